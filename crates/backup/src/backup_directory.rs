@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_never_leads_out_of_the_directory() {
+    fn a_backup_name_cannot_escape_the_directory() {
         for name in ["", ".", "..", "../a", "a/b", "/etc/passwd", "a\\b", "-a", ".a", "a b", "a\0", "a.draft"]
         {
             assert!(matches!(file_name(name), Err(BackupError::BadName(_))), "{name:?}");
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draft_that_is_dropped_leaves_nothing_and_a_name_is_given_once() {
+    fn a_dropped_draft_is_removed_and_names_are_unique() {
         let disc = FaultyDisc::new();
         let backup_directory = BackupDirectory::on(Arc::new(disc.clone()));
         let mut draft = backup_directory.create("a").unwrap();

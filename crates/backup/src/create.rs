@@ -11,9 +11,9 @@ use crate::format::{BackedTable, BackupHeader, BackupMeta};
 use crate::writer::{BackupWriter, Written};
 
 /// How long a backup may take before its snapshot is closed, in milliseconds.
-const MOMENT_TTL_MS: u64 = 4 * 3_600_000;
+const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
 /// How long a backup waits for the log to be synced up to its snapshot.
-const SYNC_WITHIN: Duration = Duration::from_secs(60);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The progress of a backup or restore. Another thread can read it and request a stop.
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ pub fn write_backup<W: Write>(
     }
     let written = writer.finish()?;
     // A backup must never contain commits that a crash could still undo.
-    source.catalog.sync(SYNC_WITHIN)?;
+    source.catalog.sync(SYNC_TIMEOUT)?;
     Ok(written)
 }
 
@@ -128,8 +128,8 @@ pub struct Source<'a> {
 }
 
 /// Opens a snapshot for a backup.
-pub(crate) async fn open_moment(catalog: &Catalog) -> CatalogSnapshot {
-    catalog.moment(MOMENT_TTL_MS).await
+pub(crate) async fn open_snapshot(catalog: &Catalog) -> CatalogSnapshot {
+    catalog.moment(SNAPSHOT_TTL_MS).await
 }
 
 /// Returns the tables that are missing from the snapshot `moment`, because only other nodes have them or a

@@ -134,7 +134,7 @@ pub(crate) fn encode_header(header: &BackupHeader) -> (Vec<u8>, u32) {
 }
 
 /// The fixed part of a header.
-pub(crate) struct Fixed {
+pub(crate) struct FixedHeader {
     pub(crate) format: u16,
     pub(crate) meta_len: u32,
     pub(crate) clock: u64,
@@ -143,7 +143,7 @@ pub(crate) struct Fixed {
     pub(crate) checksum: u32,
 }
 
-impl Fixed {
+impl FixedHeader {
     /// Returns `None` if the magic number is wrong.
     pub(crate) fn decode(bytes: &[u8; HEADER]) -> Option<Self> {
         let mut fields = Fields(bytes);
@@ -183,7 +183,7 @@ impl BlockHeader {
 
     /// Reads the payload length from a block header that is not yet verified. No other field may be used
     /// before [`BlockHeader::decode`] has verified it.
-    pub(crate) fn announced(bytes: &[u8; BLOCK_HEADER]) -> u32 {
+    pub(crate) fn declared_length(bytes: &[u8; BLOCK_HEADER]) -> u32 {
         let mut fields = Fields(bytes);
         fields.u32();
         fields.u32().unwrap_or(u32::MAX)
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_header_is_good_only_with_its_payload_and_its_file() {
+    fn a_block_checksum_covers_the_payload_and_the_salt() {
         let header = BlockHeader { stored: 3, raw: 3, entries: 1, number: 7, kind: BlockKind::Rows };
         let bytes = header.encode(b"abc", 5);
         assert_eq!(BlockHeader::decode(&bytes, b"abc", 5), Some(header));

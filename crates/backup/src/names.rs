@@ -9,7 +9,7 @@ pub(crate) const PARTIAL: &str = "-partial";
 const DAY_MS: u64 = 86_400_000;
 
 /// The name of a backup that was requested without one.
-pub(crate) fn unnamed(node: &str, now_ms: u64) -> String {
+pub(crate) fn default_name(node: &str, now_ms: u64) -> String {
     format!("{}-{}", plain(node), time_text(now_ms))
 }
 
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn any_name_of_a_node_makes_a_name() {
-        assert_eq!(unnamed("-x@y", 0), "n-x_y-19700101-000000-000");
+    fn any_node_name_yields_a_valid_backup_name() {
+        assert_eq!(default_name("-x@y", 0), "n-x_y-19700101-000000-000");
     }
 }

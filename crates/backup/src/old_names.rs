@@ -31,7 +31,7 @@ mod tests {
     use crate::{BackupDirectory, BackupPaths, BackupStatistics, Backups};
 
     #[test]
-    fn old_names_mean_what_has_new_ones() {
+    fn deprecated_names_alias_the_new_ones() {
         let _: fn(Shelf) -> BackupDirectory = |same| same;
         let _: fn(Places) -> BackupPaths = |same| same;
         let _: fn(&Backups) -> Figures = Backups::figures;

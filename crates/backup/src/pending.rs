@@ -14,7 +14,7 @@ use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
 use crate::error::BackupError;
-use crate::restore::{Mode, Notes, RestorePlan};
+use crate::restore::{Mode, RestoreJournal, RestorePlan};
 
 /// The name of the marker file in the data directory.
 pub const PENDING_FILE: &str = "restore-pending";
@@ -23,7 +23,7 @@ const FORMAT: u16 = 1;
 /// The maximum size of a valid marker file.
 const BYTES_MAX: u64 = 64 << 20;
 /// How long to wait for the rows of a restored table to become durable.
-const SYNC_WITHIN: Duration = Duration::from_secs(60);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A restore that must run at the next start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,13 +118,13 @@ impl Pending {
 }
 
 /// Records which table is being filled in place, so that the next start can complete it after a crash.
-pub(crate) struct Noted<'a> {
+pub(crate) struct MarkerJournal<'a> {
     pub(crate) pending: &'a Pending,
     pub(crate) catalog: &'a Catalog,
     pub(crate) file: PathBuf,
 }
 
-impl Notes for Noted<'_> {
+impl RestoreJournal for MarkerJournal<'_> {
     fn begin(&self, backup: [u8; 16], table: &str, mode: Mode) -> Result<(), BackupError> {
         let plan = RestorePlan::only([table], mode);
         self.pending.write(&PendingRestore::new(self.file.clone(), backup, plan))
@@ -132,7 +132,7 @@ impl Notes for Noted<'_> {
 
     fn end(&self) -> Result<(), BackupError> {
         // The restored rows must be durable before the marker is removed.
-        self.catalog.sync(SYNC_WITHIN)?;
+        self.catalog.sync(SYNC_TIMEOUT)?;
         self.pending.remove()
     }
 }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::BackupError;
 use crate::format::{
-    BACKUP_FORMAT, BLOCK_HEADER, BackedTable, BackupHeader, BlockHeader, BlockKind, Fixed, HEADER, MAX_RATIO,
-    META_MAX, Totals,
+    BACKUP_FORMAT, BLOCK_HEADER, BackedTable, BackupHeader, BlockHeader, BlockKind, FixedHeader, HEADER,
+    MAX_RATIO, META_MAX, Totals,
 };
 
 /// One part of a backup.
@@ -67,7 +67,7 @@ impl<R: Read> BackupReader<R> {
         let mut fixed = [0; HEADER];
         read_exact(&mut input, name, 0, None, &mut fixed)?;
         let known =
-            Fixed::decode(&fixed).ok_or_else(|| bad("the file does not start with a backup header"))?;
+            FixedHeader::decode(&fixed).ok_or_else(|| bad("the file does not start with a backup header"))?;
         if known.format > BACKUP_FORMAT {
             return Err(BackupError::UnknownFormat {
                 file: name.to_owned(),
@@ -123,7 +123,7 @@ impl<R: Read> BackupReader<R> {
     }
 
     /// The error for a table without an end block.
-    pub(crate) fn broken_off(&self) -> BackupError {
+    pub(crate) fn incomplete_table_error(&self) -> BackupError {
         self.corrupt(self.offset, "the table is incomplete")
     }
 
@@ -195,10 +195,10 @@ impl<R: Read> BackupReader<R> {
         let (begin, table) = (self.offset, self.table_name());
         let mut fixed = [0; BLOCK_HEADER];
         read_exact(&mut self.input, &self.name, begin, table.as_deref(), &mut fixed)?;
-        let announced = u64::from(BlockHeader::announced(&fixed));
+        let declared_length = u64::from(BlockHeader::declared_length(&fixed));
         self.stored.clear();
-        read_up_to(&mut self.input, &self.name, announced, &mut self.stored)?;
-        if self.stored.len() as u64 != announced {
+        read_up_to(&mut self.input, &self.name, declared_length, &mut self.stored)?;
+        if self.stored.len() as u64 != declared_length {
             return Err(self.corrupt(begin, "the file is cut off, or the block's length is wrong"));
         }
         let header = BlockHeader::decode(&fixed, &self.stored, self.salt)
@@ -216,7 +216,7 @@ impl<R: Read> BackupReader<R> {
         } else {
             return Err(self.corrupt(begin, "a block declares an invalid length"));
         };
-        self.offset += BLOCK_HEADER as u64 + announced;
+        self.offset += BLOCK_HEADER as u64 + declared_length;
         self.number = self.number.wrapping_add(1);
         Ok((header, raw))
     }

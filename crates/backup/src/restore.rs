@@ -150,22 +150,22 @@ pub async fn restore<R: Read + Send>(
     plan: &RestorePlan,
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
-    restore_noting(catalog, open, plan, progress, &Unnoted).await
+    restore_noting(catalog, open, plan, progress, &NoJournal).await
 }
 
 /// Records the progress of an in-place restore for crash recovery. `begin` is called before a table is
 /// modified, and what it records must survive a crash. `end` is called once the table is complete, though not
 /// necessarily durable.
-pub(crate) trait Notes: Sync {
+pub(crate) trait RestoreJournal: Sync {
     fn begin(&self, backup: [u8; 16], table: &str, mode: Mode) -> Result<(), BackupError>;
     fn end(&self) -> Result<(), BackupError>;
 }
 
 /// Does not record restore progress. Used for tables that do not survive a crash, and for a restore that is
 /// being repeated after a crash.
-pub(crate) struct Unnoted;
+pub(crate) struct NoJournal;
 
-impl Notes for Unnoted {
+impl RestoreJournal for NoJournal {
     fn begin(&self, _: [u8; 16], _: &str, _: Mode) -> Result<(), BackupError> {
         Ok(())
     }
@@ -181,7 +181,7 @@ pub(crate) async fn restore_noting<R: Read + Send>(
     mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
     plan: &RestorePlan,
     progress: &Progress,
-    notes: &dyn Notes,
+    notes: &dyn RestoreJournal,
 ) -> Result<Restored, BackupError> {
     let epoch = catalog.schema_epoch();
     let id = check(catalog, open()?, plan, progress)?;
@@ -248,7 +248,11 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
 
 /// Rejects a plan that restores replicated tables, because a restore at startup runs before the node rejoins
 /// the cluster.
-pub(crate) fn check_own(catalog: &Catalog, tables: &[String], plan: &RestorePlan) -> Result<(), BackupError> {
+pub(crate) fn check_local_tables(
+    catalog: &Catalog,
+    tables: &[String],
+    plan: &RestorePlan,
+) -> Result<(), BackupError> {
     let is_shared = |name: &&String| {
         let table = catalog.table_as_whole(name);
         plan.mode_of(name) != Mode::Skip && table.is_ok_and(|table| table.is_remote() || table.is_shared())
@@ -334,7 +338,7 @@ struct Run<'r, R> {
     reader: BackupReader<R>,
     plan: &'r RestorePlan,
     progress: &'r Progress,
-    notes: &'r dyn Notes,
+    notes: &'r dyn RestoreJournal,
     restored: Restored,
 }
 
@@ -397,7 +401,7 @@ impl<R: Read> Run<'_, R> {
         // Write a restore marker only for local tables. A replicated table cannot be restored at the next
         // start, and other nodes may have written to it by then.
         let is_own = !bulk_load.is_elsewhere() && !bulk_load.table().is_shared();
-        let notes: &dyn Notes = if is_own { self.notes } else { &Unnoted };
+        let notes: &dyn RestoreJournal = if is_own { self.notes } else { &NoJournal };
         notes.begin(self.reader.header().id, table.name(), self.plan.mode_of(table.name()))?;
         if clear {
             bulk_load.clear().await?;
@@ -432,7 +436,7 @@ impl<R: Read> Run<'_, R> {
                     self.progress.note(count, self.reader.offset());
                 }
                 Some(Part::TableEnd { rows }) => return Ok(rows),
-                _ => return Err(self.reader.broken_off()),
+                _ => return Err(self.reader.incomplete_table_error()),
             }
         }
     }

@@ -13,7 +13,7 @@ pub(crate) type Contents = (String, Vec<String>);
 /// The names of the node's scheduled backups that exceed `keep`, oldest first.
 ///
 /// Backups dated in the future were taken with a wrong clock and count as the oldest. Otherwise they would displace every new backup.
-pub(crate) fn superfluous(node: &str, backups: &[Contents], keep: usize, now_ms: u64) -> Vec<String> {
+pub(crate) fn backups_to_remove(node: &str, backups: &[Contents], keep: usize, now_ms: u64) -> Vec<String> {
     let now = scheduled(node, now_ms) + PARTIAL;
     let mut own: Vec<&Contents> = backups.iter().filter(|(name, _)| is_scheduled(node, name)).collect();
     own.sort_unstable_by_key(|backup| (backup.0 <= now, backup.0.clone()));
@@ -50,20 +50,20 @@ mod tests {
     }
 
     #[test]
-    fn retention_takes_the_oldest_of_this_nodes_scheduled_ones_and_nothing_else() {
+    fn retention_removes_only_the_oldest_scheduled_backups_of_this_node() {
         let of = |ms| scheduled("shop1@10.0.0.1", ms);
         let others = [scheduled("shop1", 1), "before-upgrade".to_owned(), format!("{}x", of(0))];
         let names = (0..5).map(|day| of(day * DAY_MS)).chain(others);
         let backups: Vec<Contents> = names.map(|name| (name, Vec::new())).collect();
-        let superfluous = |keep| superfluous("shop1@10.0.0.1", &backups, keep, 4 * DAY_MS);
-        assert_eq!(superfluous(3), [of(0), of(DAY_MS)]);
-        assert!(superfluous(9).is_empty());
-        assert_eq!(superfluous(0).len(), 4);
+        let backups_to_remove = |keep| backups_to_remove("shop1@10.0.0.1", &backups, keep, 4 * DAY_MS);
+        assert_eq!(backups_to_remove(3), [of(0), of(DAY_MS)]);
+        assert!(backups_to_remove(9).is_empty());
+        assert_eq!(backups_to_remove(0).len(), 4);
     }
 
     #[test]
-    fn a_backup_of_a_time_to_come_does_not_cost_a_new_one_its_place() {
-        let removed = superfluous("shop1", &[1, 2, 3, 400, 500].map(complete), 2, 3 * DAY_MS);
+    fn a_future_dated_backup_does_not_displace_a_new_one() {
+        let removed = backups_to_remove("shop1", &[1, 2, 3, 400, 500].map(complete), 2, 3 * DAY_MS);
         assert_eq!(removed, [400, 500, 1].map(|day| complete(day).0));
     }
 
@@ -71,16 +71,19 @@ mod tests {
     fn partial_backups_displace_only_partial_ones() {
         let mut backups = vec![complete(1), complete(2)];
         backups.extend([3, 4, 5].map(|day| partial(day, &["users"])));
-        assert_eq!(superfluous("shop1", &backups, 2, 5 * DAY_MS), [partial(3, &[]).0]);
+        assert_eq!(backups_to_remove("shop1", &backups, 2, 5 * DAY_MS), [partial(3, &[]).0]);
         backups.extend([6, 7].map(complete));
         let older: Vec<String> = backups[..5].iter().map(|(name, _)| name.clone()).collect();
-        assert_eq!(superfluous("shop1", &backups, 2, 7 * DAY_MS), older);
+        assert_eq!(backups_to_remove("shop1", &backups, 2, 7 * DAY_MS), older);
     }
 
     #[test]
     fn the_newest_backup_of_a_table_is_kept_even_if_it_is_partial() {
         let both = ["users", "orders"];
         let backups = [partial(1, &both), partial(2, &both), partial(3, &["users"]), partial(4, &["users"])];
-        assert_eq!(superfluous("shop1", &backups, 1, 4 * DAY_MS), [1, 3].map(|day| partial(day, &[]).0));
+        assert_eq!(
+            backups_to_remove("shop1", &backups, 1, 4 * DAY_MS),
+            [1, 3].map(|day| partial(day, &[]).0)
+        );
     }
 }

@@ -9,7 +9,7 @@ use crate::error::BackupError;
 use crate::service::Backups;
 
 /// How long the first backup waits for a starting node to get the cluster's tables.
-const CLUSTER_WITHIN: Duration = Duration::from_secs(60);
+const CLUSTER_WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const CLUSTER_POLL: Duration = Duration::from_millis(100);
 
 /// The interval and retention of scheduled backups.
@@ -26,7 +26,7 @@ impl Backups {
     /// is older than the interval, so restarts neither skip nor add backups. A failed backup is not retried
     /// before the next scheduled time.
     pub async fn run_schedule(self: Arc<Self>, schedule: Schedule) {
-        let until = Instant::now() + CLUSTER_WITHIN.min(schedule.every);
+        let until = Instant::now() + CLUSTER_WAIT_TIMEOUT.min(schedule.every);
         while self.catalog().awaits_groups() && Instant::now() < until {
             tokio::time::sleep(CLUSTER_POLL).await;
         }
@@ -44,13 +44,13 @@ impl Backups {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            if let Err(cause) = self.take_turn(schedule.keep).await {
+            if let Err(cause) = self.run_scheduled_backup(schedule.keep).await {
                 tracing::error!(%cause, "a scheduled backup failed; the next one will run on schedule");
             }
         }
     }
 
-    async fn take_turn(self: &Arc<Self>, keep: usize) -> Result<(), BackupError> {
+    async fn run_scheduled_backup(self: &Arc<Self>, keep: usize) -> Result<(), BackupError> {
         self.create_scheduled().await?;
         let gone = self.prune(keep).await?;
         if !gone.is_empty() {

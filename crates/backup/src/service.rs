@@ -16,18 +16,18 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::backup_directory::{BackupDirectory, Listed};
-use crate::create::{Progress, Source, left_out, open_moment, random_id, write_backup};
+use crate::create::{Progress, Source, left_out, open_snapshot, random_id, write_backup};
 use crate::error::BackupError;
 use crate::jobs::Jobs;
 use crate::names;
-use crate::pending::{Noted, Pending, PendingRestore};
+use crate::pending::{MarkerJournal, Pending, PendingRestore};
 use crate::reader::{BackupReader, Summary};
-use crate::restore::{RestorePlan, Restored, Unnoted, check, check_own, restore_noting};
+use crate::restore::{NoJournal, RestorePlan, Restored, check, check_local_tables, restore_noting};
 use crate::retention::{self, Contents};
-use crate::statistics::{BackupReport, BackupStatistics, Book, partial_cause};
+use crate::statistics::{BackupReport, BackupStatistics, StatisticsRecorder, partial_cause};
 
 /// How long a stopping node waits for an operation that changes tables.
-const STOP_WITHIN: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 256 << 10;
 
 /// The directories that the service uses.
@@ -49,22 +49,22 @@ pub struct Backups {
     /// Held by the running operation.
     turn: Arc<Semaphore>,
     progress: Mutex<Arc<Progress>>,
-    book: Book,
+    recorder: StatisticsRecorder,
     jobs: Jobs,
     /// The node's runtime, so that operations outlive the runtime of the requesting client.
     runtime: Handle,
 }
 
 /// The exclusive permit to run an operation.
-struct Turn {
+struct OperationPermit {
     owner: Arc<Backups>,
     progress: Arc<Progress>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Drop for Turn {
+impl Drop for OperationPermit {
     fn drop(&mut self) {
-        self.owner.book.running(None);
+        self.owner.recorder.running(None);
     }
 }
 
@@ -80,7 +80,7 @@ impl Backups {
             backup_directory: Mutex::default(),
             turn: Arc::new(Semaphore::new(1)),
             progress: Mutex::default(),
-            book: Book::default(),
+            recorder: StatisticsRecorder::default(),
             jobs: Jobs::default(),
             runtime: Handle::current(),
         })
@@ -103,13 +103,13 @@ impl Backups {
     /// Counters since startup, and the running operation.
     #[must_use]
     pub fn statistics(&self) -> BackupStatistics {
-        self.book.statistics()
+        self.recorder.statistics()
     }
 
     /// The age of the newest known backup.
     #[must_use]
     pub fn newest_age_ms(&self) -> Option<u64> {
-        let since_ms = self.book.statistics().newest_since_ms?;
+        let since_ms = self.recorder.statistics().newest_since_ms?;
         Some(self.catalog.monotonic_ms().saturating_sub(since_ms))
     }
 
@@ -130,15 +130,15 @@ impl Backups {
         tables: Option<Vec<String>>,
     ) -> Result<BackupReport, BackupError> {
         let began_ms = self.catalog.monotonic_ms();
-        let name = name.unwrap_or_else(|| names::unnamed(&self.node, self.catalog.now_ms()));
+        let name = name.unwrap_or_else(|| names::default_name(&self.node, self.catalog.now_ms()));
         let name = name.strip_suffix(crate::SUFFIX).map(str::to_owned).unwrap_or(name);
         let turn = self.begin("backup", &name)?;
         let taken =
-            aside(&self.runtime, async move || turn.take(&name, tables.as_deref(), began_ms).await).await;
+            offload(&self.runtime, async move || turn.take(&name, tables.as_deref(), began_ms).await).await;
         match &taken {
-            Ok(report) if names::is_partial(&report.name) => self.book.failed(&partial_cause(report)),
+            Ok(report) if names::is_partial(&report.name) => self.recorder.failed(&partial_cause(report)),
             Ok(report) => {
-                self.book.taken(report, began_ms);
+                self.recorder.taken(report, began_ms);
                 tracing::info!(
                     name = report.name,
                     tables = report.tables,
@@ -153,7 +153,7 @@ impl Backups {
                 BackupError::BadName(_) | BackupError::Exists(_) | BackupError::Table(TableError::NoTable(_)),
             ) => {}
             Err(cause) => {
-                self.book.failed(&cause.to_string());
+                self.recorder.failed(&cause.to_string());
                 tracing::error!(%cause, "a backup failed");
             }
         }
@@ -166,7 +166,7 @@ impl Backups {
     /// `Corrupt` with the table and the offset, `Missing`, `BadName`, `NoDirectory`, `Io`.
     pub async fn verify(self: &Arc<Self>, name: &str) -> Result<Summary, BackupError> {
         let (own, name) = (self.clone(), name.to_owned());
-        aside(&self.runtime, async move || own.backup_directory()?.read(&name)?.verify(|_| ())).await
+        offload(&self.runtime, async move || own.backup_directory()?.read(&name)?.verify(|_| ())).await
     }
 
     /// Lists the backups in the directory with their headers, sorted by name.
@@ -175,7 +175,7 @@ impl Backups {
     /// `NoDirectory`, `Io`.
     pub async fn list(self: &Arc<Self>) -> Result<Vec<Listed>, BackupError> {
         let own = self.clone();
-        aside(&self.runtime, async move || own.backup_directory()?.list()).await
+        offload(&self.runtime, async move || own.backup_directory()?.list()).await
     }
 
     /// Removes a backup.
@@ -184,7 +184,7 @@ impl Backups {
     /// `Missing`, `BadName`, `NoDirectory`, `Io`.
     pub async fn remove(self: &Arc<Self>, name: &str) -> Result<(), BackupError> {
         let (own, name) = (self.clone(), name.to_owned());
-        aside(&self.runtime, async move || own.backup_directory()?.remove(&name)).await
+        offload(&self.runtime, async move || own.backup_directory()?.remove(&name)).await
     }
 
     /// Restores a backup from the directory. The whole file is verified before anything is changed, then the tables are restored
@@ -196,13 +196,13 @@ impl Backups {
         let own = self.clone();
         let turn = self.begin("restore", name)?;
         let name = name.to_owned();
-        let done = aside(&self.runtime, async move || {
+        let done = offload(&self.runtime, async move || {
             let backup_directory = own.backup_directory()?;
             let file = own.path_of(&name)?;
             turn.bring(|| backup_directory.read(&name), file, &plan).await
         })
         .await;
-        self.tell_restored(done)
+        self.record_restore(done)
     }
 
     /// Like [`Backups::restore`], but from any path. Meant for the program that embeds the node, not for its clients.
@@ -217,15 +217,15 @@ impl Backups {
         let turn = self.begin("restore", &file.display().to_string())?;
         let file = file.to_owned();
         let done =
-            aside(&self.runtime, async move || turn.bring(|| open_file(&file), file.clone(), &plan).await)
+            offload(&self.runtime, async move || turn.bring(|| open_file(&file), file.clone(), &plan).await)
                 .await;
-        self.tell_restored(done)
+        self.record_restore(done)
     }
 
-    fn tell_restored(&self, done: Result<Restored, BackupError>) -> Result<Restored, BackupError> {
+    fn record_restore(&self, done: Result<Restored, BackupError>) -> Result<Restored, BackupError> {
         match &done {
             Ok(restored) => {
-                self.book.restored();
+                self.recorder.restored();
                 tracing::info!(
                     tables = restored.tables.len(),
                     skipped = restored.skipped.len(),
@@ -250,10 +250,10 @@ impl Backups {
         let own = self.clone();
         let turn = self.begin("check", name)?;
         let name = name.to_owned();
-        aside(&self.runtime, async move || {
-            let pending = own.pending()?.ok_or_else(no_data)?;
+        offload(&self.runtime, async move || {
+            let pending = own.pending()?.ok_or_else(no_data_directory_error)?;
             let reader = own.backup_directory()?.read(&name)?;
-            check_own(&own.catalog, &reader.header().meta.tables, &plan)?;
+            check_local_tables(&own.catalog, &reader.header().meta.tables, &plan)?;
             let id = check(&own.catalog, reader, &plan, &turn.progress)?;
             pending.write(&PendingRestore::new(own.path_of(&name)?, id, plan))
         })
@@ -266,7 +266,7 @@ impl Backups {
     /// `Io`, `Corrupt`.
     pub async fn pending_restore(self: &Arc<Self>) -> Result<Option<PendingRestore>, BackupError> {
         let own = self.clone();
-        aside(&self.runtime, async move || own.pending()?.map_or(Ok(None), |pending| pending.read())).await
+        offload(&self.runtime, async move || own.pending()?.map_or(Ok(None), |pending| pending.read())).await
     }
 
     /// Cancels the restore scheduled for the next start, like Mnesia's `uninstall_fallback`.
@@ -276,7 +276,7 @@ impl Backups {
     pub async fn cancel_pending_restore(self: &Arc<Self>) -> Result<(), BackupError> {
         let own = self.clone();
         let _turn = self.begin("cancel", "the restore at the next start")?;
-        aside(&self.runtime, async move || own.pending()?.map_or(Ok(()), |pending| pending.remove())).await
+        offload(&self.runtime, async move || own.pending()?.map_or(Ok(()), |pending| pending.remove())).await
     }
 
     /// Runs the pending restore, if there is one. Call this at startup, before serving clients.
@@ -287,7 +287,7 @@ impl Backups {
         let Some(note) = self.pending_restore().await? else { return Ok(None) };
         let own = self.clone();
         let turn = self.begin("restore", &note.file.display().to_string())?;
-        let done = aside(&self.runtime, async move || {
+        let done = offload(&self.runtime, async move || {
             let open = || {
                 let reader = open_file(&note.file)?;
                 if reader.header().id == note.id {
@@ -296,14 +296,14 @@ impl Backups {
                 let cause = format!("{} was replaced after its restore was scheduled", note.file.display());
                 Err(BackupError::Unsupported(cause))
             };
-            let restored = restore_noting(&own.catalog, open, &note.plan, &turn.progress, &Unnoted).await?;
+            let restored = restore_noting(&own.catalog, open, &note.plan, &turn.progress, &NoJournal).await?;
             // The rows must be durable before the marker is removed.
-            own.catalog.sync(STOP_WITHIN)?;
+            own.catalog.sync(STOP_TIMEOUT)?;
             own.pending()?.map_or(Ok(()), |pending| pending.remove())?;
             Ok(restored)
         })
         .await;
-        self.tell_restored(done).map(Some)
+        self.record_restore(done).map(Some)
     }
 
     /// Removes the oldest scheduled backups of this node beyond `keep`, and returns their names. Partial backups never displace complete ones.
@@ -312,7 +312,7 @@ impl Backups {
     /// `NoDirectory`, `Io`.
     pub async fn prune(self: &Arc<Self>, keep: usize) -> Result<Vec<String>, BackupError> {
         let own = self.clone();
-        aside(&self.runtime, async move || {
+        offload(&self.runtime, async move || {
             let backup_directory = own.backup_directory()?;
             let now_ms = own.catalog.now_ms();
             let contents = |listed: Listed| {
@@ -322,7 +322,7 @@ impl Backups {
                 (listed.name, tables)
             };
             let backups: Vec<Contents> = backup_directory.list()?.into_iter().map(contents).collect();
-            let gone = retention::superfluous(&own.node, &backups, keep, now_ms);
+            let gone = retention::backups_to_remove(&own.node, &backups, keep, now_ms);
             gone.iter().try_for_each(|name| backup_directory.remove(name))?;
             Ok(gone)
         })
@@ -352,29 +352,29 @@ impl Backups {
         };
         let complete =
             listed.iter().filter(|listed| !names::is_partial(&listed.name)).filter_map(time_ms).max();
-        self.book.known(complete.map(|at_ms| (at_ms, monotonic_ms.saturating_sub(now_ms - at_ms))));
+        self.recorder.known(complete.map(|at_ms| (at_ms, monotonic_ms.saturating_sub(now_ms - at_ms))));
         Ok(listed.iter().filter_map(time_ms).max())
     }
 
     /// Cancels a running backup and waits for a running restore. No operation can start afterwards.
     pub async fn shutdown(&self) {
         self.progress.lock().stop();
-        let ended = tokio::time::timeout(STOP_WITHIN, self.turn.acquire()).await;
+        let ended = tokio::time::timeout(STOP_TIMEOUT, self.turn.acquire()).await;
         if ended.is_err() {
             tracing::warn!("a backup or restore did not finish before shutdown and was aborted");
         }
         self.turn.close();
     }
 
-    fn begin(self: &Arc<Self>, what: &str, name: &str) -> Result<Turn, BackupError> {
+    fn begin(self: &Arc<Self>, what: &str, name: &str) -> Result<OperationPermit, BackupError> {
         let Ok(permit) = self.turn.clone().try_acquire_owned() else {
-            let running = self.book.statistics().running;
+            let running = self.recorder.statistics().running;
             return Err(BackupError::Busy(running.unwrap_or_else(|| "another backup or restore".to_owned())));
         };
         let progress = Arc::new(Progress::default());
         *self.progress.lock() = progress.clone();
-        self.book.running(Some(format!("{what} {name}")));
-        Ok(Turn { owner: self.clone(), progress, _permit: permit })
+        self.recorder.running(Some(format!("{what} {name}")));
+        Ok(OperationPermit { owner: self.clone(), progress, _permit: permit })
     }
 
     fn backup_directory(&self) -> Result<BackupDirectory, BackupError> {
@@ -404,7 +404,7 @@ impl Backups {
     }
 }
 
-impl Turn {
+impl OperationPermit {
     async fn take(
         &self,
         name: &str,
@@ -414,7 +414,7 @@ impl Turn {
         let catalog = &*self.owner.catalog;
         let draft = self.owner.backup_directory()?.create(name)?;
         let (awaited_cluster, remote) = (catalog.awaits_groups(), catalog.remote_tables());
-        let moment = open_moment(catalog).await;
+        let moment = open_snapshot(catalog).await;
         let source = Source { catalog, moment: &moment, node: &self.owner.node, id: random_id() };
         let file = format!("{name}{}", crate::SUFFIX);
         let left_out = if tables.is_none() { left_out(catalog, &moment, remote).await } else { Vec::new() };
@@ -463,10 +463,10 @@ impl Turn {
             )),
             Some(pending) => {
                 let file = std::path::absolute(&file).unwrap_or(file);
-                let notes = Noted { pending: &pending, catalog, file };
+                let notes = MarkerJournal { pending: &pending, catalog, file };
                 restore_noting(catalog, open, plan, &self.progress, &notes).await
             }
-            None => restore_noting(catalog, open, plan, &self.progress, &Unnoted).await,
+            None => restore_noting(catalog, open, plan, &self.progress, &NoJournal).await,
         }
     }
 }
@@ -481,13 +481,13 @@ pub fn open_file(path: &Path) -> Result<BackupReader<impl Read + Send + use<>>, 
     BackupReader::open(&name, BufReader::with_capacity(READ_BYTES, file))
 }
 
-fn no_data() -> BackupError {
+fn no_data_directory_error() -> BackupError {
     let cause = "this node has no data directory, so it cannot schedule a restore for its next start; restore while it is running";
     BackupError::Unsupported(cause.to_owned())
 }
 
 /// Runs file I/O on a blocking thread. The work continues if the caller is dropped.
-async fn aside<T, F>(runtime: &Handle, work: impl FnOnce() -> F + Send + 'static) -> Result<T, BackupError>
+async fn offload<T, F>(runtime: &Handle, work: impl FnOnce() -> F + Send + 'static) -> Result<T, BackupError>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, BackupError>>,

@@ -65,9 +65,9 @@ pub struct BackupStatistics {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Book(Mutex<BackupStatistics>);
+pub(crate) struct StatisticsRecorder(Mutex<BackupStatistics>);
 
-impl Book {
+impl StatisticsRecorder {
     pub(crate) fn statistics(&self) -> BackupStatistics {
         self.0.lock().clone()
     }

@@ -76,7 +76,7 @@ pub fn traverse<R: Read>(
                     *count = rows;
                 }
             }
-            (Part::Rows(_), None) => return Err(reader.broken_off()),
+            (Part::Rows(_), None) => return Err(reader.incomplete_table_error()),
         }
     }
     summary.bytes = reader.offset();

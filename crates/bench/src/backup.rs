@@ -26,7 +26,7 @@ use crate::statistics::median;
 const BACKUP_LIMIT: Duration = Duration::from_secs(120);
 
 /// Makes a server take a backup and returns when it is complete.
-type Take = fn(&mut Client, u32) -> Result<(), Error>;
+type BackupFn = fn(&mut Client, u32) -> Result<(), Error>;
 
 /// Runs the benchmark and reports the results.
 ///
@@ -58,7 +58,7 @@ fn server(
     report: &mut Report<impl Write>,
     name: &str,
     launch: &Launch,
-    take: Take,
+    take: BackupFn,
 ) -> Result<(), Error> {
     let rows = u64::from(options.records());
     let (mut alone, mut beside) = (histogram()?, histogram()?);

@@ -5,8 +5,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::audience::{CHANNEL, MESSAGE};
 use crate::error::Error;
+use crate::passive_clients::{CHANNEL, MESSAGE};
 
 /// The reply timeout. The reply to a backup comes only when the backup is complete.
 const REPLY_LIMIT: Duration = Duration::from_secs(60);
@@ -165,7 +165,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the reply is an error or does not arrive.
-    pub(crate) fn answer_length(&mut self, request: &[u8]) -> Result<u64, Error> {
+    pub(crate) fn reply_length(&mut self, request: &[u8]) -> Result<u64, Error> {
         self.send(request)?;
         self.send(b"*1\r\n$4\r\nPING\r\n")?;
         let (mut answer, mut reading) = (Vec::new(), true);

@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_past_deadline_still_looks_once() {
+    fn an_expired_deadline_still_polls_once() {
         let outcome: Result<Option<u8>, ()> = Deadline::after(Duration::ZERO).wait_for(|| Ok(Some(1)));
         assert_eq!(outcome, Ok(Some(1)));
     }

@@ -70,7 +70,7 @@ impl CommandLine {
         match ended {
             Some(status) if status.success() => Ok(String::from_utf8_lossy(&output).into_owned()),
             Some(status) => Err(Error::Failed { command: self.to_string(), status, output: tail(&output) }),
-            None => Err(Error::Late {
+            None => Err(Error::Timeout {
                 command: self.to_string(),
                 awaited: "done",
                 limit_ms: deadline.limit().as_millis(),
@@ -124,20 +124,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_shown_as_a_shell_takes_it() {
+    fn a_command_is_displayed_with_shell_quoting() {
         let command = CommandLine::new("redis-server", ["--save", "", "--x", "it's"]);
         assert_eq!(command.to_string(), r"redis-server --save '' --x 'it'\''s'");
     }
 
     #[test]
-    fn output_and_errors_of_a_finished_program_come_back() {
+    fn stdout_and_stderr_are_returned() {
         let text =
             CommandLine::new("sh", ["-c", "echo one; echo two >&2"]).run(Duration::from_secs(10)).unwrap();
         assert_eq!(text, "one\ntwo\n");
     }
 
     #[test]
-    fn a_failing_program_is_an_error_with_its_last_words() {
+    fn the_error_of_a_failing_program_includes_its_output() {
         let error =
             CommandLine::new("sh", ["-c", "echo broken; exit 3"]).run(Duration::from_secs(10)).unwrap_err();
         assert!(error.to_string().contains("broken"), "{error}");
@@ -145,9 +145,9 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_does_not_end_is_ended() {
+    fn a_program_that_times_out_is_killed() {
         let error = CommandLine::new("tail", ["-f", "/dev/null"]).run(Duration::from_millis(50)).unwrap_err();
-        assert!(matches!(error, Error::Late { awaited: "done", .. }), "{error}");
+        assert!(matches!(error, Error::Timeout { awaited: "done", .. }), "{error}");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::error::Error;
 
 /// The size of the read buffer.
-const PIECE: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// The runtime for the connections to a port.
 pub(crate) fn runtime(port: u16) -> Result<Runtime, Error> {
@@ -44,7 +44,7 @@ pub(crate) async fn write(stream: &TcpStream, mut bytes: &[u8]) -> io::Result<()
 /// # Errors
 /// `InvalidData` if more bytes arrive.
 pub(crate) async fn read(stream: &TcpStream, whole: u64) -> io::Result<Vec<u8>> {
-    let mut piece = vec![0; PIECE];
+    let mut piece = vec![0; READ_CHUNK_BYTES];
     let last = read_into(stream, whole, &mut piece).await?;
     piece.truncate(last);
     Ok(piece)

@@ -1,8 +1,8 @@
 //! Load and write speed of disk tables: embedded, compared with Mnesia's `disc_copies`, and over RESP,
 //! compared with Redis with an append-only file.
 
-pub(crate) mod alone;
-mod kept;
+pub(crate) mod disc_only;
+mod embedded_node;
 pub(crate) mod over_resp;
 
 use std::io::Write;
@@ -13,7 +13,7 @@ use crate::peer::Presence;
 use crate::peer::erlang::{Erlang, MnesiaDiscResults};
 use crate::report::{Record, Report};
 use crate::statistics::{median, ratios};
-use kept::Kept;
+use embedded_node::DiscFixture;
 
 /// Runs the embedded measurements.
 ///
@@ -27,9 +27,9 @@ pub(crate) fn run(
     let (mut loads, mut firsts, mut writes) = (Vec::new(), Vec::new(), Vec::new());
     let (mut commits, mut groups) = (Vec::new(), Vec::new());
     let mut peer: Vec<MnesiaDiscResults> = Vec::new();
-    let kept = Kept::fill(options.records())?;
+    let embedded_node = DiscFixture::fill(options.records())?;
     for _ in 0..options.runs {
-        let figures = kept.measure(options.phase())?;
+        let figures = embedded_node.measure(options.phase())?;
         loads.push(figures.load_ms);
         firsts.push(figures.first_read_ms);
         writes.push(figures.writes);

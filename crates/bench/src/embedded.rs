@@ -5,7 +5,7 @@ mod load;
 
 use std::io::Write;
 
-use crate::embedded::load::{Ours, RecordsPhase, TransactionsPhase};
+use crate::embedded::load::{EmbeddedCatalog, RecordsPhase, TransactionsPhase};
 use crate::error::Error;
 use crate::options::Options;
 use crate::peer::Presence;
@@ -40,7 +40,7 @@ fn records(
     report: &mut Report<impl Write>,
     erlang: &Presence<Erlang>,
 ) -> Result<(), Error> {
-    let ours = Ours::start()?;
+    let ours = EmbeddedCatalog::start()?;
     let phase = RecordsPhase::fill(&ours, i64::from(options.records()))?;
     let (mut reads, mut writes) = (Vec::new(), Vec::new());
     let mut peer: Vec<EtsResults> = Vec::new();
@@ -55,8 +55,8 @@ fn records(
     let name = peer.first().map(|figures| figures.name.clone());
     let lookups: Vec<f64> = peer.iter().map(|figures| figures.lookups).collect();
     let inserts: Vec<f64> = peer.iter().map(|figures| figures.inserts).collect();
-    report.add(beside("read", &reads, name.as_deref(), &lookups))?;
-    report.add(beside("write", &writes, name.as_deref(), &inserts))
+    report.add(comparison("read", &reads, name.as_deref(), &lookups))?;
+    report.add(comparison("write", &writes, name.as_deref(), &inserts))
 }
 
 /// Uncontended read-modify-write operations, transactional and dirty, compared with Mnesia.
@@ -65,7 +65,7 @@ fn transactions(
     report: &mut Report<impl Write>,
     erlang: &Presence<Erlang>,
 ) -> Result<(), Error> {
-    let ours = Ours::start()?;
+    let ours = EmbeddedCatalog::start()?;
     let phase = TransactionsPhase::fill(&ours)?;
     let (mut transactions, mut dirty) = (Vec::new(), Vec::new());
     let mut peer: Vec<MnesiaResults> = Vec::new();
@@ -83,8 +83,8 @@ fn transactions(
     let name = peer.first().map(|figures| figures.name.clone());
     let theirs: Vec<f64> = peer.iter().map(|figures| figures.transactions).collect();
     let their_dirty: Vec<f64> = peer.iter().map(|figures| figures.dirty).collect();
-    report.add(beside("transaction", &transactions, name.as_deref(), &theirs))?;
-    report.add(beside("dirty", &dirty, name.as_deref(), &their_dirty))?;
+    report.add(comparison("transaction", &transactions, name.as_deref(), &theirs))?;
+    report.add(comparison("dirty", &dirty, name.as_deref(), &their_dirty))?;
     // The cost of a transaction, measured in dirty operations.
     let costs = ratios(&dirty, &transactions);
     let their_costs = ratios(&their_dirty, &theirs);
@@ -99,7 +99,7 @@ fn transactions(
     )
 }
 
-fn beside(command: &'static str, ours: &[f64], peer: Option<&str>, theirs: &[f64]) -> Record {
+fn comparison(command: &'static str, ours: &[f64], peer: Option<&str>, theirs: &[f64]) -> Record {
     let pairs = ratios(ours, theirs);
     Record::new("embedded")
         .with("command", command)

@@ -51,7 +51,7 @@ pub(crate) enum Error {
     },
     /// A program did not finish or become ready in time.
     #[error("`{command}` was not {awaited} within {limit_ms} ms: {output}")]
-    Late {
+    Timeout {
         /// The command line in shell syntax.
         command: String,
         /// The awaited state: `ready` or `done`.

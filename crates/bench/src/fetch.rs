@@ -1,8 +1,8 @@
 //! Fetches twenty documents from a slow HTTP service, through the cache with each of its stores and through a
 //! `moka` cache.
 
+mod baseline;
 mod origin;
-mod team;
 
 use std::io::Write;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use tokio::runtime::Runtime;
 
 use crate::clock::now;
 use crate::error::Error;
+use crate::fetch::baseline::BaselineCache;
 use crate::fetch::origin::{LATENCY, start};
-use crate::fetch::team::Team;
 use crate::options::Options;
 use crate::report::{Record, Report};
 use crate::scratch::Scratch;
@@ -22,14 +22,14 @@ use crate::statistics::{median, ratios};
 
 const DOCUMENTS: usize = 20;
 /// The concurrency of the bounded strategies.
-const AT_ONCE: usize = 5;
+const CONCURRENCY: usize = 5;
 
 /// The strategies, each with its minimum duration as a multiple of the origin's latency.
 const STRATEGIES: [(&str, Strategy, usize); 4] = [
     ("one by one", Strategy::OneByOne, DOCUMENTS),
     ("together", Strategy::Together, 1),
-    ("in order", Strategy::InOrder(AT_ONCE), DOCUMENTS / AT_ONCE),
-    ("as they come", Strategy::AsTheyCome(AT_ONCE), DOCUMENTS / AT_ONCE),
+    ("in order", Strategy::InOrder(CONCURRENCY), DOCUMENTS / CONCURRENCY),
+    ("as they come", Strategy::AsTheyCome(CONCURRENCY), DOCUMENTS / CONCURRENCY),
 ];
 
 /// Measures each store with each strategy, alternating between Mnemon's cache and the `moka` baseline.
@@ -44,7 +44,7 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
     let node = Node::builder().data(scratch.path()).secret("of this measurement");
     let node = runtime.block_on(node.cluster(([127, 0, 0, 1], 0).into()).start());
     let node = node.map_err(|cause| failed(&cause))?;
-    let team = Team::start().map_err(|cause| failed(&cause))?;
+    let baseline = BaselineCache::start().map_err(|cause| failed(&cause))?;
     for kind in StoreKind::ALL {
         let settings = HttpCache::builder().store(kind).requests_a_host(DOCUMENTS);
         let cache = runtime.block_on(settings.open(&node)).map_err(|cause| failed(&cause))?;
@@ -54,12 +54,12 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
             let (mut warm, mut their_warm) = (Vec::new(), Vec::new());
             for _ in 0..options.runs {
                 runtime.block_on(cache.forget_all()).map_err(|cause| failed(&cause))?;
-                team.forget_all();
+                baseline.forget_all();
                 let ours = async || {
                     let fetched = cache.get_all(urls.iter().cloned(), strategy).all().await;
                     fetched.iter().all(|fetched| fetched.answer.is_ok())
                 };
-                let theirs = async || team.get_all(&urls, strategy).await;
+                let theirs = async || baseline.get_all(&urls, strategy).await;
                 cold.push(measure(&runtime, Duration::ZERO, &ours)?);
                 their_cold.push(measure(&runtime, Duration::ZERO, &theirs)?);
                 warm.push(measure(&runtime, options.phase() / 10, &ours)?);

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_processor_names_the_machine() {
+    fn the_cpu_model_is_read_from_the_first_entry() {
         let text = "processor\t: 0\nmodel name\t: Some CPU @ 3.0GHz\nmodel name\t: Other\n";
         assert_eq!(cpu_model(text), Some("Some CPU @ 3.0GHz"));
         assert_eq!(cpu_model("processor: 0\n"), None);

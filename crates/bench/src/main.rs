@@ -4,14 +4,12 @@
 //! is reported and reflected in the exit status, and the remaining measurements still run. Each benchmark is
 //! one module; this file selects and runs them.
 
-mod audience;
 mod backup;
 mod client;
 mod clock;
 mod cluster;
 mod command;
 mod connections;
-mod crowd;
 mod disc;
 mod embedded;
 mod error;
@@ -22,8 +20,10 @@ mod memory;
 mod mnemon_server;
 mod options;
 mod otp;
+mod passive_clients;
 mod peer;
 mod process;
+mod raw_clients;
 mod report;
 mod resp;
 mod scan;
@@ -118,7 +118,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
         report.failed("disc", "embedded", &error)?;
     }
     if options.wants(Bench::DiscOnly)
-        && let Err(error) = disc::alone::run(options, &mut report)
+        && let Err(error) = disc::disc_only::run(options, &mut report)
     {
         report.failed("disc-only", "all", &error)?;
     }

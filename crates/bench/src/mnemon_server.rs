@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn the_port_stands_in_the_address() {
+    fn the_port_is_substituted_into_the_address() {
         let launch = launch(Some(Path::new("/bin/sh"))).unwrap();
         assert!(launch.command("7070").to_string().ends_with(" serve --ram --resp 127.0.0.1:7070"));
     }

@@ -67,13 +67,13 @@ pub(crate) fn run(
         }
     }
     for line in LINES {
-        report.add(beside(line, &ours, name.as_deref(), &theirs))?;
+        report.add(comparison(line, &ours, name.as_deref(), &theirs))?;
     }
     Ok(())
 }
 
 /// Builds a result line. For every metric, a ratio above one favours Mnemon.
-fn beside(
+fn comparison(
     (command, figure, more_is_better): &Line,
     ours: &[OtpResults],
     peer: Option<&str>,
@@ -109,13 +109,13 @@ mod tests {
         };
         let theirs = OtpResults { calls_1: 1.0, restart_us: 4.0, ..ours };
         for (line, expected) in [(0, "2.0"), (4, "2.0"), (2, "1.0")] {
-            let record = format!("{:?}", beside(&LINES[line], &[ours], Some("otp25"), &[theirs]));
+            let record = format!("{:?}", comparison(&LINES[line], &[ours], Some("otp25"), &[theirs]));
             assert!(record.contains(&format!("(\"ratio\", Number({expected}))")), "{record}");
         }
     }
 
     #[test]
-    fn our_side_measures_every_figure() {
+    fn every_mnemon_metric_is_measured() {
         let figures = load::memory(100)
             .and_then(|memory| load::measure(std::time::Duration::from_millis(20), memory))
             .unwrap();

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_aligns_equal_records_and_starts_anew_for_others() {
+    fn a_new_table_starts_when_the_columns_change() {
         let (text, _) = shown(Format::Table);
         let expected = "cores              2\n\nbench  command  ops\nresp   set      1000.123\nresp   incr     -\n\n\
                         bench  peer   absent\nresp   redis  not in \"PATH\"\n";

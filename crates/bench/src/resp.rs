@@ -30,13 +30,13 @@ const COMMANDS: [(&str, &[&str]); 6] = [
     ("incr", &[]),
     ("hset", &[]),
     ("mget of 10", &MGET),
-    ("hgetall of 100", &["HGETALL", HUNDRED]),
+    ("hgetall of 100", &["HGETALL", HASH_KEY]),
 ];
 
 const KEY: &str = "key:__rand_int__";
 const MGET: [&str; 11] = ["MGET", KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY];
 /// The key of a hash with a hundred fields.
-const HUNDRED: &str = "hundred";
+const HASH_KEY: &str = "hundred";
 /// The number of connections, which is the load generator's default.
 pub(crate) const CLIENTS: u32 = 50;
 /// The exclusive upper bound of random keys and fields.
@@ -144,7 +144,7 @@ pub(crate) fn run(
 
 /// Creates the data that the commands read but do not write.
 fn prepare(server: &Server) -> Result<(), Error> {
-    Client::connect(server.port())?.fill_hash(HUNDRED, 0..100)
+    Client::connect(server.port())?.fill_hash(HASH_KEY, 0..100)
 }
 
 /// The results of both sides, or the side that failed and its error.

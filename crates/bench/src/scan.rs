@@ -32,7 +32,7 @@ const SNAPSHOT_TTL_MS: u64 = 600_000;
 /// Arithmetic steps per sample, which take about as long as one page of a scan.
 const STEPS: u64 = 60_000;
 /// The number of inserts between two control samples, chosen to take about as long as one sample.
-const INSERTS_A_TURN: u64 = 128;
+const INSERTS_PER_SAMPLE: u64 = 128;
 
 /// Runs the benchmark and reports the results.
 ///
@@ -90,7 +90,7 @@ impl Times {
         Ok(answer)
     }
 
-    fn of_machine(&mut self) {
+    fn sample_control(&mut self) {
         record(&mut self.machine, arithmetic());
     }
 }
@@ -102,8 +102,8 @@ fn filled(kind: Kind, rows: u64) -> Result<(Store, Arc<TableReplica>, Times), Er
     let mut times = Times::new()?;
     for number in 0..rows {
         times.of(|| put(&store, &copy, number))?;
-        if number % INSERTS_A_TURN == 0 {
-            times.of_machine();
+        if number % INSERTS_PER_SAMPLE == 0 {
+            times.sample_control();
         }
     }
     Ok((store, copy, times))
@@ -115,7 +115,7 @@ fn scanned(store: &Store, copy: &TableReplica) -> Result<Times, Error> {
     let mut scan = Scan::all();
     let mut times = Times::new()?;
     while times.of(|| Ok(scan.next_page(store, copy, Some(&snapshot))?))?.is_some() {
-        times.of_machine();
+        times.sample_control();
     }
     Ok(times)
 }

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_directories_for_one_purpose_differ_and_vanish() {
+    fn scratch_directories_are_unique_and_removed_on_drop() {
         let first = Scratch::new("twice").unwrap();
         let second = Scratch::new("twice").unwrap();
         assert_ne!(first.path(), second.path());

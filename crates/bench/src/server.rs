@@ -83,7 +83,7 @@ impl Server {
         if ready.is_none() {
             let output = tail(&fs::read(&log).unwrap_or_default());
             let limit_ms = deadline.limit().as_millis();
-            return Err(Error::Late { command: command.to_string(), awaited: "ready", limit_ms, output });
+            return Err(Error::Timeout { command: command.to_string(), awaited: "ready", limit_ms, output });
         }
         Ok(Self { child, port, _scratch: scratch })
     }

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_needs_no_order_and_survives_every_count() {
+    fn the_median_handles_unsorted_and_empty_input() {
         assert_eq!(median(&[]), None);
         assert_eq!(median(&[3.0]), Some(3.0));
         assert_eq!(median(&[9.0, 1.0, 5.0]), Some(5.0));
@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_without_a_quotient_is_left_out() {
+    fn non_finite_ratios_are_omitted() {
         assert_eq!(ratios(&[2.0, 1.0, 6.0], &[1.0, 0.0, 3.0]), [2.0, 2.0]);
     }
 }

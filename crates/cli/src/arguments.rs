@@ -16,7 +16,7 @@ use crate::bench::Bench;
 use crate::check::Check;
 use crate::clients::ClientSettings;
 use crate::cluster::ClusterFlags;
-use crate::config::{Config, Question};
+use crate::config::{Config, ConfigCommand};
 use crate::ctl::Ctl;
 use crate::erlang::ErlangFlags;
 use crate::error::CliError;
@@ -25,10 +25,10 @@ use crate::help;
 use crate::lab::Lab;
 use crate::layers::{self, Effective, ResolveError};
 use crate::reference;
-use crate::refusals;
 use crate::repair::Repair;
 use crate::shell::Shell;
-use crate::values::{address, bytes, durability, host_name, listen_address, some_bytes, storage};
+use crate::usage_errors;
+use crate::values::{address, bytes, durability, host_name, listen_address, nonzero_bytes, storage};
 
 /// An in-memory database for Redis clients: tables, queries and transactions.
 #[derive(Debug, Parser)]
@@ -137,7 +137,7 @@ pub(crate) struct Settings {
 
     /// Log size that triggers a checkpoint, which rewrites changed tables and frees the older log; units are
     /// k, kb, m, mb, g and gb.
-    #[arg(long, env = "MNEMON_CHECKPOINT_BYTES", value_name = "BYTES", default_value = "64mb", value_parser = some_bytes)]
+    #[arg(long, env = "MNEMON_CHECKPOINT_BYTES", value_name = "BYTES", default_value = "64mb", value_parser = nonzero_bytes)]
     pub(crate) checkpoint_bytes: u64,
 
     /// Memory shared by all disc_only tables: half for the block cache, half for unwritten changes.
@@ -233,7 +233,7 @@ pub(crate) enum Parsed {
     /// Run a node.
     Serve(Settings),
     /// A `config` subcommand, with the effective settings.
-    Config(Question, Vec<Effective>),
+    Config(ConfigCommand, Vec<Effective>),
     /// Inspect or administer a running node.
     Ctl(Ctl),
     /// Run a health check.
@@ -271,7 +271,7 @@ pub(crate) fn program() -> clap::Command {
 
 /// Parses a command line (whose first word is the program name), the environment and the configuration file.
 pub(crate) fn parse(words: impl IntoIterator<Item = OsString>) -> Parsed {
-    let words = with_command(words);
+    let words = with_default_command(words);
     let given = words.clone();
     let said = |place: usize| words.get(place).and_then(|word| word.to_str()).unwrap_or_default();
     let path: Option<Vec<String>> = match (said(1), said(2)) {
@@ -291,7 +291,7 @@ pub(crate) fn parse(words: impl IntoIterator<Item = OsString>) -> Parsed {
         Err(ResolveError::Usage(error)) => return explain(&error),
         Err(ResolveError::File(error)) => return Parsed::Refused(error),
     };
-    let parsed = layers::without_empty(program())
+    let parsed = layers::ignore_empty_variables(program())
         .try_get_matches_from(words)
         .and_then(|found| Arguments::from_arg_matches(&found));
     match parsed {
@@ -351,7 +351,7 @@ impl Settings {
         };
         self.cluster.check(self.ram)?;
         self.fetch.check(self.cluster.cluster.is_some(), !self.ram)?;
-        let protected = self.clients.are_protected();
+        let protected = self.clients.has_password();
         let https = match self.http_tls {
             Some(ListenAddress::At(address)) if http.is_some() => Some(address),
             _ => None,
@@ -379,7 +379,7 @@ impl Settings {
 
 /// Inserts `serve` if the command line has no command. This happens before parsing, so that each flag is
 /// defined once and the environment is read for the command that runs.
-fn with_command(words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+fn with_default_command(words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut words: Vec<OsString> = words.into_iter().collect();
     let is_command = words.get(1).is_some_and(|word| {
         let word = word.to_string_lossy();
@@ -394,7 +394,7 @@ fn with_command(words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
 fn explain(error: &clap::Error, words: &[OsString]) -> Parsed {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Parsed::Text(error.render().to_string()),
-        _ => Parsed::Refused(CliError::Usage(refusals::in_one_line(&program(), error, words))),
+        _ => Parsed::Refused(CliError::Usage(usage_errors::one_line_message(&program(), error, words))),
     }
 }
 
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn every_refusal_is_one_line_that_names_the_cause() {
+    fn usage_errors_are_one_line_and_name_the_cause() {
         for (words, cause) in [
             (&["--rsp", "127.0.0.1:1"][..], "'--rsp' found (try --resp)"),
             (&["--port", "6379"], "'--port' found (try --resp 127.0.0.1:PORT)"),
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_others_reach_must_be_wanted() {
+    fn a_public_address_requires_the_unprotected_flag() {
         for address in ["0.0.0.0:7070", "10.1.2.3:7070", "[::]:7070", "[::ffff:10.1.2.3]:7070"] {
             let refusal = refusal(&["--resp", address]);
             assert!(refusal.contains(address) && refusal.contains("--unprotected"), "{refusal}");
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn data_is_kept_in_a_directory_unless_it_is_to_be_in_ram() {
+    fn a_data_directory_is_used_unless_ram_is_set() {
         let directory = |words: &[&str]| settings(words).directory();
         assert_eq!(directory(&["serve"]), Some("mnemon-data".into()));
         assert_eq!(directory(&["--data", "/d"]), Some("/d".into()));
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn help_and_version_are_no_refusals() {
+    fn help_and_version_are_not_errors() {
         for word in ["--help", "-h", "--version", "-V"] {
             assert!(matches!(parsed(&[word]), Parsed::Text(text) if text.contains("mnemon")), "{word}");
         }

@@ -19,7 +19,7 @@ use serde::Serialize;
 
 use crate::client::Server;
 use crate::error::CliError;
-use crate::output::{Form, print, table};
+use crate::output::{OutputFormat, print, table};
 use crate::stop::Stop;
 use load::Requests;
 use workload::Test;
@@ -68,7 +68,7 @@ pub(crate) struct Bench {
 
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Form,
+    output: OutputFormat,
 }
 
 /// The result of one test. Latencies are those of a batch of `pipeline` requests.
@@ -86,7 +86,7 @@ struct Outcome {
 }
 
 /// The measurements of one test: batch latencies in nanoseconds, and the total duration.
-struct Measured {
+struct Measurements {
     latencies: Histogram<u64>,
     took: Duration,
 }
@@ -102,10 +102,10 @@ pub(crate) fn run(mut bench: Bench) -> Result<ExitCode, CliError> {
     let measured = measure(&bench, &stop, &mut begun);
     match (&measured, bench.output) {
         (Err(_), _) => {}
-        (Ok(outcomes), Form::Table) if outcomes.is_empty() => {}
-        (Ok(outcomes), Form::Table) => print(&for_people(&bench, outcomes)),
+        (Ok(outcomes), OutputFormat::Table) if outcomes.is_empty() => {}
+        (Ok(outcomes), OutputFormat::Table) => print(&as_table(&bench, outcomes)),
         // Serializing strings and numbers cannot fail.
-        (Ok(outcomes), Form::Json) => {
+        (Ok(outcomes), OutputFormat::Json) => {
             print(&format!("{}\n", serde_json::to_string_pretty(outcomes).unwrap_or_default()));
         }
     }
@@ -134,7 +134,7 @@ fn measure(
     Ok(outcomes)
 }
 
-fn outcome(bench: &Bench, test: Test, measured: &Measured) -> Outcome {
+fn outcome(bench: &Bench, test: Test, measured: &Measurements) -> Outcome {
     let at = |quantile: f64| measured.latencies.value_at_quantile(quantile) as f64 / 1e3;
     let seconds = measured.took.as_secs_f64();
     Outcome {
@@ -150,7 +150,7 @@ fn outcome(bench: &Bench, test: Test, measured: &Measured) -> Outcome {
     }
 }
 
-fn for_people(bench: &Bench, outcomes: &[Outcome]) -> String {
+fn as_table(bench: &Bench, outcomes: &[Outcome]) -> String {
     let header = ["test", "requests/s", "p50 µs", "p95 µs", "p99 µs", "p99.9 µs", "max µs"];
     let rows = outcomes.iter().map(|outcome| {
         let latencies = [outcome.p50_us, outcome.p95_us, outcome.p99_us, outcome.p999_us, outcome.max_us];

@@ -13,11 +13,11 @@ use crate::output::print;
 #[derive(Debug, Args)]
 pub(crate) struct Check {
     #[command(subcommand)]
-    question: Question,
+    question: CheckCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Question {
+enum CheckCommand {
     /// Checks whether the node is ready for clients. Exit status: 0 ready, 1 not ready, 2 unreachable.
     Ready(Target),
     /// Checks whether the cluster can tolerate the failure of any one node. Exit status: 0 yes, 1 no, 2 unreachable.
@@ -32,14 +32,14 @@ enum Question {
 /// `Unreachable` if the node cannot be reached; the exit status is then 2.
 pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
     match &check.question {
-        Question::Ready(target) => ready(target),
-        Question::Alarms(target) => Ok(alarms(target)),
-        Question::Quorum(target) => {
+        CheckCommand::Ready(target) => ready(target),
+        CheckCommand::Alarms(target) => Ok(alarms(target)),
+        CheckCommand::Quorum(target) => {
             let found: Nodes = target.read("/api/v1/nodes")?;
             let (is_safe, mut text) = quorum(&found.nodes);
             let placement: Placement = target.read("/api/v1/placement")?;
             let tight = placement.groups.iter().filter(|group| group.spare().unwrap_or(0) == 0);
-            let tight: String = tight.map(without_spare).collect();
+            let tight: String = tight.map(describe_group_at_risk).collect();
             if !tight.is_empty() {
                 if is_safe {
                     text = "the cluster can tolerate a node failure, but some tables cannot:\n".to_owned();
@@ -90,7 +90,7 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
 }
 
 /// Describes a group whose tables are unavailable, or would be after one more failure.
-fn without_spare(group: &Group) -> String {
+fn describe_group_at_risk(group: &Group) -> String {
     let (tables, up) = (group.tables.join(", "), group.up.join(", "));
     match group.nodes.len() {
         _ if up.is_empty() => {
@@ -115,7 +115,7 @@ const STATES: [&str; 4] = ["OK", "WARNING", "CRITICAL", "UNKNOWN"];
 
 fn alarms(target: &Target) -> ExitCode {
     let (status, text) = match target.read::<Alarms>("/api/v1/alarms") {
-        Ok(found) => judged(&found.alarms),
+        Ok(found) => summarize_alarms(&found.alarms),
         Err(cause) => (3, cause.to_string()),
     };
     print(&format!("{}: {}\n", STATES[usize::from(status)], crate::output::printable(&text)));
@@ -123,7 +123,7 @@ fn alarms(target: &Target) -> ExitCode {
 }
 
 /// The exit status for these alarms, and their messages, most severe first.
-fn judged(alarms: &[Alarm]) -> (u8, String) {
+fn summarize_alarms(alarms: &[Alarm]) -> (u8, String) {
     let mut alarms: Vec<&Alarm> = alarms.iter().collect();
     alarms.sort_by_key(|alarm| std::cmp::Reverse(alarm.severity));
     let told = |alarm: &&Alarm| {
@@ -186,17 +186,17 @@ mod tests {
     fn the_worst_alarm_gives_the_status() {
         let alarm = |name: &str, severity| Alarm { name: name.to_owned(), severity, ..Alarm::default() };
         let (mild, bad) = (alarm("clock", Severity::Warning), alarm("disc", Severity::Critical));
-        assert_eq!(judged(&[]), (0, "no active alarms".to_owned()));
-        assert_eq!(judged(std::slice::from_ref(&mild)).0, 1);
-        let (status, text) = judged(&[mild, bad]);
+        assert_eq!(summarize_alarms(&[]), (0, "no active alarms".to_owned()));
+        assert_eq!(summarize_alarms(std::slice::from_ref(&mild)).0, 1);
+        let (status, text) = summarize_alarms(&[mild, bad]);
         assert!(status == 2 && text.starts_with("disc") && text.contains("; clock"), "{text}");
     }
 
     #[test]
-    fn tables_without_a_node_to_spare_are_named() {
+    fn tables_that_cannot_tolerate_a_failure_are_named() {
         let told = |nodes: &[&str], up: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-            without_spare(&Group {
+            describe_group_at_risk(&Group {
                 tables: names(&["carts"]),
                 nodes: names(nodes),
                 up: names(up),

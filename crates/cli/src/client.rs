@@ -11,9 +11,9 @@ use crate::error::CliError;
 use crate::trust::{self, SecureStream, Trust};
 
 /// The connect timeout.
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of one read, in bytes.
-const PIECE: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// The address of a RESP server and the credentials for it.
 #[derive(Debug, Clone, Args)]
@@ -47,7 +47,7 @@ pub(crate) struct Server {
 
 /// An optional RESP server.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct MaybeServer {
+pub(crate) struct OptionalServer {
     /// Redis address of a running node on which to cache the responses. Other users of that node share the
     /// cache.
     #[arg(long, env = "MNEMON_CONNECT", value_name = "ADDR")]
@@ -72,7 +72,7 @@ pub(crate) struct MaybeServer {
     trust: Trust,
 }
 
-impl MaybeServer {
+impl OptionalServer {
     /// The server, if an address was given.
     pub(crate) fn named(self) -> Option<Server> {
         let Self { connect, user, password, tls, trust } = self;
@@ -151,7 +151,7 @@ impl Link {
     }
 
     /// Sets the read timeout.
-    pub(crate) fn wait_at_most(&self, within: Duration) -> io::Result<()> {
+    pub(crate) fn set_receive_timeout(&self, within: Duration) -> io::Result<()> {
         self.socket().set_read_timeout(Some(within))
     }
 
@@ -163,7 +163,7 @@ impl Link {
     }
 
     /// Whether the peer has closed the connection. The socket must be non-blocking.
-    fn has_ended(&mut self) -> bool {
+    fn is_closed(&mut self) -> bool {
         match self {
             Self::Plain(stream) => match stream.peek(&mut [0]) {
                 Ok(count) => count == 0,
@@ -236,12 +236,12 @@ impl Client {
             Reply::Error(text) if text.starts_with("ERR unknown command") || text.starts_with("NOPROTO") => {
                 if let Some(password) = &server.password {
                     let auth = client.ask(&["AUTH", password.as_str()]).map_err(failed)?;
-                    refuse_error(auth)?;
+                    check_reply(auth)?;
                 }
             }
             // Some commands work without a password, so continue. The server will reject any that need one.
             Reply::Error(text) if text.starts_with("NOAUTH") && server.password.is_none() => {}
-            reply => refuse_error(reply)?,
+            reply => check_reply(reply)?,
         }
         Ok(client)
     }
@@ -286,7 +286,7 @@ impl Client {
                 self.unread.drain(..len);
                 return Ok(reply);
             }
-            let mut piece = vec![0; PIECE];
+            let mut piece = vec![0; READ_CHUNK_BYTES];
             match self.link.read(&mut piece) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => self.unread.extend(piece.iter().take(count)),
@@ -301,26 +301,26 @@ impl Client {
     }
 
     /// Sets the timeout for replies and push messages; `None` waits indefinitely.
-    pub(crate) fn wait_at_most(&self, within: Option<Duration>) -> io::Result<()> {
+    pub(crate) fn set_receive_timeout(&self, within: Option<Duration>) -> io::Result<()> {
         self.link.socket().set_read_timeout(within)
     }
 
     /// Closes the connection.
-    pub(crate) fn hang_up(&self) -> io::Result<()> {
+    pub(crate) fn disconnect(&self) -> io::Result<()> {
         self.link.socket().shutdown(std::net::Shutdown::Both)
     }
 
     /// Whether the server has closed the connection. Does not block.
-    pub(crate) fn is_gone(&mut self) -> bool {
+    pub(crate) fn is_disconnected(&mut self) -> bool {
         if self.link.socket().set_nonblocking(true).is_err() {
             return true;
         }
-        let is_gone = self.link.has_ended();
-        self.link.socket().set_nonblocking(false).is_err() || is_gone
+        let is_disconnected = self.link.is_closed();
+        self.link.socket().set_nonblocking(false).is_err() || is_disconnected
     }
 }
 
-fn refuse_error(reply: Reply) -> Result<(), CliError> {
+fn check_reply(reply: Reply) -> Result<(), CliError> {
     match reply {
         Reply::Error(text) => Err(CliError::Refused(text.into_owned())),
         _ => Ok(()),
@@ -332,7 +332,7 @@ fn open(address: &str) -> io::Result<TcpStream> {
     let mut failure =
         io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any address");
     for address in address.to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, CONNECT_WITHIN) {
+        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
             Ok(stream) => return Ok(stream),
             Err(cause) => failure = cause,
         }

@@ -107,7 +107,7 @@ fn bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone 
 
 impl ClientSettings {
     /// Whether a non-empty password is set.
-    pub(crate) fn are_protected(&self) -> bool {
+    pub(crate) fn has_password(&self) -> bool {
         self.password.as_ref().is_some_and(|password| !password.is_empty())
     }
 

@@ -7,18 +7,18 @@ use serde_json::json;
 use crate::arguments::Settings;
 use crate::error::CliError;
 use crate::layers::Effective;
-use crate::output::{Form, print, table};
+use crate::output::{OutputFormat, print, table};
 use crate::{logging, serve};
 
 /// The options of `config`.
 #[derive(Debug, Args)]
 pub(crate) struct Config {
     #[command(subcommand)]
-    pub(crate) question: Question,
+    pub(crate) question: ConfigCommand,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Question {
+pub(crate) enum ConfigCommand {
     /// Checks whether a node could start with these settings; if not, prints the reason and exits with status 2.
     Check {
         #[command(flatten)]
@@ -30,11 +30,11 @@ pub(crate) enum Question {
         settings: Settings,
         /// Output format.
         #[arg(short, long, value_enum, default_value = "table")]
-        output: Form,
+        output: OutputFormat,
     },
 }
 
-impl Question {
+impl ConfigCommand {
     /// The settings given to the subcommand.
     pub(crate) fn settings(&self) -> &Settings {
         match self {
@@ -47,23 +47,23 @@ impl Question {
 ///
 /// # Errors
 /// Any error that would prevent a node from starting with these settings.
-pub(crate) fn run(question: &Question, settings: &[Effective]) -> Result<(), CliError> {
+pub(crate) fn run(question: &ConfigCommand, settings: &[Effective]) -> Result<(), CliError> {
     serve::builder(question.settings())?.check()?;
     logging::filter(question.settings().log.as_deref())?;
     match question {
-        Question::Check { settings } => {
+        ConfigCommand::Check { settings } => {
             if let Some(tls) = settings.clients.tls_at(None) {
                 tls.check().map_err(|cause| NodeError::Resp(cause.into()))?;
             }
             print("ok: a node can start with these settings\n");
         }
-        Question::Effective { output: Form::Table, .. } => {
+        ConfigCommand::Effective { output: OutputFormat::Table, .. } => {
             let rows = settings
                 .iter()
                 .map(|setting| vec![setting.name.clone(), setting.value.clone(), setting.source.to_string()]);
             print(&table(&["name", "value", "from"], rows));
         }
-        Question::Effective { output: Form::Json, .. } => {
+        ConfigCommand::Effective { output: OutputFormat::Json, .. } => {
             let all: Vec<_> = settings
                 .iter()
                 .map(|setting| {

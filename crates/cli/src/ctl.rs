@@ -23,23 +23,23 @@ use mnemon_http::api::{
 };
 use serde::Serialize;
 
-use self::backup::{BackupQuestion, Restoring};
+use self::backup::{BackupCommand, RestoreArgs};
 use self::import::Import;
-use self::recovery::Recovering;
-use self::transfer::Transfer;
+use self::recovery::RecoverArgs;
+use self::transfer::ExportArgs;
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{Form, human_bytes, human_seconds, print, table};
+use crate::output::{OutputFormat, human_bytes, human_seconds, print, table};
 
 /// The options of `ctl`.
 #[derive(Debug, Args)]
 pub(crate) struct Ctl {
     #[command(subcommand)]
-    question: Question,
+    question: CtlCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Question {
+enum CtlCommand {
     /// Shows the status of the node.
     Status(Options),
     /// Lists the nodes of the cluster, as seen by this node.
@@ -64,9 +64,9 @@ enum Question {
         options: Options,
     },
     /// Recovers a cluster that has permanently lost its quorum, with the connected node as its only member.
-    Recover(Recovering),
+    Recover(RecoverArgs),
     /// Lists the active alarms of the node and its cluster.
-    Alarms(alarms::Listing),
+    Alarms(alarms::ListOptions),
     /// Acknowledges or clears an alarm.
     Alarm {
         #[command(subcommand)]
@@ -77,7 +77,7 @@ enum Question {
     /// Lists changes made over HTTP with their user and result, newest last.
     Audit(Options),
     /// Prints recent log lines of all nodes, newest last.
-    Logs(logs::Listing),
+    Logs(logs::ListOptions),
     /// Lists the tables and their sizes.
     Tables(Options),
     /// Shows the schema and size of one table.
@@ -101,12 +101,12 @@ enum Question {
     /// Creates, verifies and lists backups.
     Backup {
         #[command(subcommand)]
-        question: BackupQuestion,
+        question: BackupCommand,
     },
     /// Restores all or some tables of a backup.
-    Restore(Restoring),
+    Restore(RestoreArgs),
     /// Writes a table to a file, as JSON lines or CSV.
-    Export(Transfer),
+    Export(ExportArgs),
     /// Imports a JSON lines or CSV file into a table, or migrates data from Redis or Mnesia.
     Import(Import),
     /// Shows the supervision tree of the node.
@@ -123,7 +123,7 @@ enum Question {
 struct Options {
     /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
-    output: Form,
+    output: OutputFormat,
     #[command(flatten)]
     target: Target,
 }
@@ -134,65 +134,65 @@ struct Options {
 /// `Unreachable`, `Refused`.
 pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
     match &ctl.question {
-        Question::Status(Options { output, target }) => {
+        CtlCommand::Status(Options { output, target }) => {
             let status: Status = target.read("/api/v1/status")?;
-            show(*output, &status, facts_of_status);
+            show(*output, &status, format_status);
         }
-        Question::Nodes(Options { output, target }) => {
+        CtlCommand::Nodes(Options { output, target }) => {
             let found: Nodes = target.read("/api/v1/nodes")?;
             show(*output, &found.nodes, |nodes| cluster::list_nodes(nodes));
         }
-        Question::Placement(Options { output, target }) => {
+        CtlCommand::Placement(Options { output, target }) => {
             let found: Placement = target.read("/api/v1/placement")?;
             show(*output, &found.groups, |groups| cluster::list_groups(groups));
         }
-        Question::Leave { if_scaled_down, options } => leaving::run(*if_scaled_down, options)?,
-        Question::Forget { name, options: Options { output, target } } => {
-            let path = format!("/api/v1/nodes/{}/forget", escaped(name));
-            let gone: LetGo = target.understand(&target.post(&path, b"{}")?)?;
+        CtlCommand::Leave { if_scaled_down, options } => leaving::run(*if_scaled_down, options)?,
+        CtlCommand::Forget { name, options: Options { output, target } } => {
+            let path = format!("/api/v1/nodes/{}/forget", percent_encode(name));
+            let gone: LetGo = target.decode_response(&target.post(&path, b"{}")?)?;
             show(*output, &gone, |gone| format!("{} is no longer a member of the cluster\n", gone.name));
         }
-        Question::Recover(recovering) => recovering.run()?,
-        Question::Alarms(listing) => alarms::list(listing)?,
-        Question::Alarm { action } => alarms::act(action)?,
-        Question::Splits(Options { output, target }) => {
+        CtlCommand::Recover(recovering) => recovering.run()?,
+        CtlCommand::Alarms(listing) => alarms::list(listing)?,
+        CtlCommand::Alarm { action } => alarms::act(action)?,
+        CtlCommand::Splits(Options { output, target }) => {
             let found: Splits = target.read("/api/v1/splits")?;
             show(*output, &found.splits, |splits| cluster::list_splits(splits));
         }
-        Question::Audit(Options { output, target }) => {
+        CtlCommand::Audit(Options { output, target }) => {
             let found: Audit = target.read("/api/v1/audit")?;
             show(*output, &found.entries, |entries| audit::list(entries));
         }
-        Question::Logs(listing) => logs::list(listing)?,
-        Question::Tables(Options { output, target }) => {
+        CtlCommand::Logs(listing) => logs::list(listing)?,
+        CtlCommand::Tables(Options { output, target }) => {
             let tables = all_tables(target)?;
             let placed: Placement = target.read("/api/v1/placement")?;
             show(*output, &tables, |tables| {
                 list_tables(tables) + &cluster::list_remote(&placed.groups, tables)
             });
         }
-        Question::Table { name, options: Options { output, target } } => {
-            let found: Table = target.read(&format!("/api/v1/tables/{}", escaped(name)))?;
-            show(*output, &found, facts_of_table);
+        CtlCommand::Table { name, options: Options { output, target } } => {
+            let found: Table = target.read(&format!("/api/v1/tables/{}", percent_encode(name)))?;
+            show(*output, &found, format_table_details);
         }
-        Question::Changes(Options { output, target }) => {
+        CtlCommand::Changes(Options { output, target }) => {
             let changes: Changes = target.read("/api/v1/changes")?;
             show(*output, &changes.changes, |changes| list_changes(changes));
         }
-        Question::Cancel { name, options: Options { output, target } } => {
-            let path = format!("/api/v1/tables/{}/cancel-change", escaped(name));
-            let cancelled: Cancelled = target.understand(&target.post(&path, b"{}")?)?;
-            show(*output, &cancelled, |cancelled| told_of_cancel(cancelled).to_owned());
+        CtlCommand::Cancel { name, options: Options { output, target } } => {
+            let path = format!("/api/v1/tables/{}/cancel-change", percent_encode(name));
+            let cancelled: Cancelled = target.decode_response(&target.post(&path, b"{}")?)?;
+            show(*output, &cancelled, |cancelled| cancel_message(cancelled).to_owned());
         }
-        Question::Clients(Options { output, target }) => {
+        CtlCommand::Clients(Options { output, target }) => {
             let clients = all_clients(target)?;
             show(*output, &clients, |clients| list_clients(clients));
         }
-        Question::Backup { question } => backup::run(question)?,
-        Question::Restore(wanted) => backup::restore(wanted)?,
-        Question::Export(wanted) => transfer::export(wanted)?,
-        Question::Import(wanted) => import::import(wanted)?,
-        Question::Tree { limit, options: Options { output, target } } => {
+        CtlCommand::Backup { question } => backup::run(question)?,
+        CtlCommand::Restore(wanted) => backup::restore(wanted)?,
+        CtlCommand::Export(wanted) => transfer::export(wanted)?,
+        CtlCommand::Import(wanted) => import::import(wanted)?,
+        CtlCommand::Tree { limit, options: Options { output, target } } => {
             let tree: Tree = target.read(&format!("/api/v1/tree?limit={limit}"))?;
             show(*output, &tree, tree::draw);
         }
@@ -200,18 +200,20 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
     Ok(())
 }
 
-fn show<T: Serialize>(form: Form, value: &T, for_people: impl Fn(&T) -> String) {
+fn show<T: Serialize>(form: OutputFormat, value: &T, as_table: impl Fn(&T) -> String) {
     match form {
-        Form::Table => print(&for_people(value)),
+        OutputFormat::Table => print(&as_table(value)),
         // Serializing strings, numbers and lists cannot fail.
-        Form::Json => print(&format!("{}\n", serde_json::to_string_pretty(value).unwrap_or_default())),
+        OutputFormat::Json => {
+            print(&format!("{}\n", serde_json::to_string_pretty(value).unwrap_or_default()))
+        }
     }
 }
 
 fn all_tables(target: &Target) -> Result<Vec<TableSummary>, CliError> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
-        let page: Tables = target.read(&format!("/api/v1/tables?after={}", escaped(&after)))?;
+        let page: Tables = target.read(&format!("/api/v1/tables?after={}", percent_encode(&after)))?;
         all.extend(page.tables);
         match page.next {
             // Stop if the cursor does not advance, which would otherwise loop forever.
@@ -234,7 +236,7 @@ fn all_clients(target: &Target) -> Result<Vec<Client>, CliError> {
 }
 
 /// Percent-encodes a name for use in a URL.
-fn escaped(name: &str) -> String {
+fn percent_encode(name: &str) -> String {
     let sign = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => char::from(byte).to_string(),
         other => format!("%{other:02X}"),
@@ -242,12 +244,12 @@ fn escaped(name: &str) -> String {
     name.bytes().map(sign).collect()
 }
 
-fn facts(pairs: Vec<(&str, String)>) -> String {
+fn format_fields(pairs: Vec<(&str, String)>) -> String {
     let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     pairs.iter().map(|(name, fact)| format!("{name:width$}  {}\n", crate::output::printable(fact))).collect()
 }
 
-fn facts_of_status(status: &Status) -> String {
+fn format_status(status: &Status) -> String {
     let mut pairs = vec![
         ("node", status.name.clone()),
         ("version", status.version.clone()),
@@ -268,15 +270,15 @@ fn facts_of_status(status: &Status) -> String {
         ("open snapshots", status.snapshots_open.to_string()),
     ]);
     if let Some(backups) = &status.backups {
-        pairs.extend(facts_of_backups(backups));
+        pairs.extend(backup_fields(backups));
     }
     if let Some(disc) = &status.disc {
-        pairs.extend(facts_of_disc(disc));
+        pairs.extend(disc_fields(disc));
     }
-    facts(pairs)
+    format_fields(pairs)
 }
 
-fn facts_of_disc(disc: &Disc) -> Vec<(&'static str, String)> {
+fn disc_fields(disc: &Disc) -> Vec<(&'static str, String)> {
     let group = disc.synced_entries as f64 / disc.syncs.max(1) as f64;
     let checkpoint = match (disc.checkpoint_age_s, disc.checkpoint_ms) {
         (Some(age_s), Some(ms)) => format!("{} ago, took {ms} ms", human_seconds(age_s)),
@@ -298,7 +300,7 @@ fn facts_of_disc(disc: &Disc) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn facts_of_backups(backups: &BackupStatus) -> Vec<(&'static str, String)> {
+fn backup_fields(backups: &BackupStatus) -> Vec<(&'static str, String)> {
     let age = backups.age_s.map_or_else(|| "never".to_owned(), |age| format!("{} ago", human_seconds(age)));
     let mut pairs = vec![("last backup", age)];
     if let Some(last) = &backups.last {
@@ -341,7 +343,7 @@ fn list_changes(changes: &[Change]) -> String {
     table(&header, rows)
 }
 
-fn told_of_cancel(cancelled: &Cancelled) -> &'static str {
+fn cancel_message(cancelled: &Cancelled) -> &'static str {
     match (cancelled.cancelled, cancelled.ended) {
         (true, true) => "cancelled: the table is unchanged\n",
         (true, false) => "cancelled: the rollback is in progress; follow it with `mnemon ctl changes`\n",
@@ -349,7 +351,7 @@ fn told_of_cancel(cancelled: &Cancelled) -> &'static str {
     }
 }
 
-fn facts_of_table(found: &Table) -> String {
+fn format_table_details(found: &Table) -> String {
     let bound = |bound: Option<u64>| bound.map_or_else(|| "-".to_owned(), |bound| bound.to_string());
     let names = |indexed: bool| {
         let chosen = found.attributes.iter().filter(|attribute| attribute.indexed || !indexed);
@@ -376,7 +378,7 @@ fn facts_of_table(found: &Table) -> String {
     ];
     pairs.extend(found.changes.iter().map(|change| ("changing", change.to_string())));
     pairs.extend(found.summary.damage.clone().map(|cause| ("DAMAGED", cause)));
-    facts(pairs)
+    format_fields(pairs)
 }
 
 fn list_clients(clients: &[Client]) -> String {
@@ -403,8 +405,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_cannot_leave_its_place_in_the_path() {
-        assert_eq!(escaped("users.2024_a-b"), "users.2024_a-b");
-        assert_eq!(escaped("a/../b?c#d é"), "a%2F..%2Fb%3Fc%23d%20%C3%A9");
+    fn names_are_percent_encoded_in_paths() {
+        assert_eq!(percent_encode("users.2024_a-b"), "users.2024_a-b");
+        assert_eq!(percent_encode("a/../b?c#d é"), "a%2F..%2Fb%3Fc%23d%20%C3%A9");
     }
 }

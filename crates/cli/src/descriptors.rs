@@ -11,7 +11,7 @@ const RESERVE: usize = 512;
 const LINE_CLIENTS: usize = 1_024;
 
 /// Raises the open file limit to its maximum, and caps the number of clients to fit it.
-pub(crate) fn provide_for(node: NodeBuilder, settings: &Settings) -> NodeBuilder {
+pub(crate) fn apply_limit(node: NodeBuilder, settings: &Settings) -> NodeBuilder {
     let limit = match rlimit::increase_nofile_limit(u64::MAX) {
         Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
         Err(cause) => {

@@ -1,7 +1,7 @@
 //! `mnemon fetch`: fetches URLs through an HTTP cache.
 
+mod deferred_store;
 mod endpoint;
-mod late_store;
 mod node_store;
 mod node_table;
 mod watched_store;
@@ -20,9 +20,9 @@ use mnemon_http_cache::{
     AnswerStore, Fetched, HeaderMap, HeaderName, HeaderValue, HttpCache, Source, StoreKind, Strategy,
 };
 
-use crate::client::MaybeServer;
+use crate::client::OptionalServer;
 use crate::error::CliError;
-use crate::output::{self, Form, human_bytes};
+use crate::output::{self, OutputFormat, human_bytes};
 use crate::progress::bar;
 pub(crate) use endpoint::FetchHosts;
 use node_store::{Connection, NodeStore};
@@ -42,7 +42,7 @@ pub(crate) struct Fetch {
 
     /// How the list is fetched.
     #[arg(long, value_enum, value_name = "HOW", default_value = "as-they-come")]
-    strategy: How,
+    strategy: FetchStrategy,
 
     /// Maximum number of concurrent requests for the strategies in-order and as-they-come.
     #[arg(long, value_name = "N", default_value = "16", value_parser = clap::value_parser!(u16).range(1..=1_000))]
@@ -72,14 +72,14 @@ pub(crate) struct Fetch {
 
     /// Output format.
     #[arg(short, long, value_enum, value_name = "FORM", default_value = "table")]
-    output: Form,
+    output: OutputFormat,
 
     #[command(flatten)]
-    through: MaybeServer,
+    through: OptionalServer,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum How {
+enum FetchStrategy {
     /// Sequentially.
     OneByOne,
     /// All at once, under one deadline.
@@ -110,10 +110,10 @@ async fn fetch_all(fetch: Fetch) -> Result<ExitCode, CliError> {
     let failure = Failure::default();
     let (cache, node) = fetch.open(&failure).await?;
     let strategy = match fetch.strategy {
-        How::OneByOne => Strategy::OneByOne,
-        How::Together => Strategy::Together,
-        How::InOrder => Strategy::InOrder(fetch.concurrency.into()),
-        How::AsTheyCome => Strategy::AsTheyCome(fetch.concurrency.into()),
+        FetchStrategy::OneByOne => Strategy::OneByOne,
+        FetchStrategy::Together => Strategy::Together,
+        FetchStrategy::InOrder => Strategy::InOrder(fetch.concurrency.into()),
+        FetchStrategy::AsTheyCome => Strategy::AsTheyCome(fetch.concurrency.into()),
     };
     let (mut fetched, mut have_all) = (Vec::new(), true);
     let bar = progress(urls.len() as u64 * u64::from(fetch.repeat));
@@ -126,7 +126,7 @@ async fn fetch_all(fetch: Fetch) -> Result<ExitCode, CliError> {
                 let place = urls.iter().position(|url| *url == one.url).unwrap_or(0);
                 save(directory, place, &one.url, answer.body())?;
             }
-            fetched.push(Shown::of(&one));
+            fetched.push(OutputRow::of(&one));
         }
     }
     bar.finish_and_clear();
@@ -234,7 +234,7 @@ fn progress(count: u64) -> ProgressBar {
 }
 
 /// One row of the output.
-struct Shown {
+struct OutputRow {
     url: String,
     status: Option<u16>,
     bytes: usize,
@@ -243,7 +243,7 @@ struct Shown {
     error: Option<String>,
 }
 
-impl Shown {
+impl OutputRow {
     fn of(Fetched { url, answer, took }: &Fetched) -> Self {
         let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         let url = url.clone();
@@ -270,15 +270,15 @@ impl Shown {
     }
 }
 
-fn shown(fetched: &[Shown], form: Form) -> String {
-    if form == Form::Json {
+fn shown(fetched: &[OutputRow], form: OutputFormat) -> String {
+    if form == OutputFormat::Json {
         let rows = fetched.iter().map(|one| {
-            let Shown { url, status, bytes, ms, source, error } = one;
+            let OutputRow { url, status, bytes, ms, source, error } = one;
             serde_json::json!({ "url": url, "status": status, "bytes": bytes, "ms": ms, "cache": source, "error": error })
         });
         return format!("{}\n", serde_json::Value::Array(rows.collect()));
     }
-    let row = |one: &Shown| {
+    let row = |one: &OutputRow| {
         let status = one.status.map_or("-".to_owned(), |status| status.to_string());
         let cache = match &one.error {
             None => one.source.to_owned(),

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use rustyline::error::ReadlineError;
 use tokio::time::Instant;
 
-use self::console::{Board, Seen};
+use self::console::{ConsoleState, NodeView};
 use self::load::{fill, watch};
 use self::machine::{Machine, NodeAddress, PARTITIONED, State};
 use crate::error::CliError;
@@ -41,8 +41,8 @@ quit                stops all nodes and removes their data
 ";
 
 /// How long to wait for nodes.
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The options of `lab`.
 #[derive(Debug, Args)]
@@ -67,13 +67,13 @@ pub(crate) struct Lab {
 pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
     let place = std::env::temp_dir().join(format!("mnemon-lab-{}", std::process::id()));
     let mut cluster = Cluster { machines: Vec::new(), keys: 0, copies: None, place, board: Arc::default() };
-    end_on_signal(cluster.board.clone(), cluster.place.clone())?;
+    kill_on_signal(cluster.board.clone(), cluster.place.clone())?;
     for _ in 0..lab.nodes {
         cluster.add()?;
-        cluster.tell();
+        cluster.publish_state();
     }
-    cluster.share()?;
-    cluster.tell();
+    cluster.replicate_databases()?;
+    cluster.publish_state();
     print(&cluster.stat());
     let cluster = Arc::new(Mutex::new(cluster));
     if let Some(port) = lab.console {
@@ -88,8 +88,8 @@ pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
 }
 
 /// Makes SIGTERM and Ctrl-C kill the nodes along with the lab, even in the middle of a command.
-fn end_on_signal(board: Arc<Mutex<Board>>, place: PathBuf) -> io::Result<()> {
-    Signals::handle_aside(async move |mut signals| {
+fn kill_on_signal(board: Arc<Mutex<ConsoleState>>, place: PathBuf) -> io::Result<()> {
+    Signals::spawn_handler(async move |mut signals| {
         let (_, status) = signals.next().await;
         let pids: Vec<String> =
             board.lock().nodes.iter().filter_map(|node| Some(node.pid?.to_string())).collect();
@@ -109,7 +109,7 @@ fn command(lab: &Lab, cluster: &Mutex<Cluster>) -> Result<(), CliError> {
             })?;
             run_script(cluster, &mut text.as_bytes())
         }
-        None if io::stdin().is_terminal() => converse(cluster),
+        None if io::stdin().is_terminal() => run_interactive(cluster),
         _ => run_script(cluster, &mut io::stdin().lock()),
     }
 }
@@ -123,7 +123,7 @@ struct Cluster {
     copies: Option<u64>,
     place: PathBuf,
     /// The state shown in the console.
-    board: Arc<Mutex<Board>>,
+    board: Arc<Mutex<ConsoleState>>,
 }
 
 impl Drop for Cluster {
@@ -151,7 +151,7 @@ fn run_script(cluster: &Mutex<Cluster>, script: &mut dyn BufRead) -> Result<(), 
     Ok(())
 }
 
-fn converse(cluster: &Mutex<Cluster>) -> Result<(), CliError> {
+fn run_interactive(cluster: &Mutex<Cluster>) -> Result<(), CliError> {
     let failed = |cause: ReadlineError| CliError::Terminal(cause.to_string());
     let mut editor = rustyline::DefaultEditor::new().map_err(failed)?;
     print("type help to list the commands, or quit to exit\n");
@@ -199,8 +199,8 @@ impl Cluster {
     }
 
     /// Publishes the state of the nodes to the console.
-    fn tell(&self) {
-        let seen = |machine: &Machine| Seen {
+    fn publish_state(&self) {
+        let seen = |machine: &Machine| NodeView {
             name: format!("n{}", machine.number),
             state: machine.state,
             http: machine.http_address(),
@@ -213,7 +213,7 @@ impl Cluster {
     fn run(&mut self, line: &str) -> Result<bool, CliError> {
         line.clone_into(&mut self.board.lock().busy);
         let ran = self.execute(line);
-        self.tell();
+        self.publish_state();
         self.board.lock().busy.clear();
         ran
     }
@@ -283,7 +283,7 @@ impl Cluster {
     }
 
     /// Replicates every database on all nodes, except the one that `partition` uses.
-    fn share(&mut self) -> Result<(), CliError> {
+    fn replicate_databases(&mut self) -> Result<(), CliError> {
         for database in (0..16).map(|number| format!("db{number}")).filter(|name| name != PARTITIONED) {
             let said = self.machines[0].ask(&["T.PLACE", &database, "COPIES", "all"])?;
             if said.trim() != "OK" {
@@ -337,7 +337,7 @@ impl Cluster {
             for number in here {
                 let machine = &mut self.machines[number - 1];
                 machine.cut_off.extend(there.iter().map(|other| format!("n{other}")));
-                machine.tell_cut()?;
+                machine.send_cut_list()?;
             }
         }
         Ok(())
@@ -346,7 +346,7 @@ impl Cluster {
     fn heal(&mut self) -> Result<(), CliError> {
         for machine in &mut self.machines {
             machine.cut_off.clear();
-            machine.tell_cut()?;
+            machine.send_cut_list()?;
         }
         Ok(())
     }
@@ -431,10 +431,10 @@ fn number(word: &str) -> Result<u64, CliError> {
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) -> Result<(), CliError> {
     let began = Instant::now();
     while !is_so() {
-        if began.elapsed() > PATIENCE {
-            return refuse(format!("timed out after {} s waiting for {what}", PATIENCE.as_secs()));
+        if began.elapsed() > WAIT_TIMEOUT {
+            return refuse(format!("timed out after {} s waiting for {what}", WAIT_TIMEOUT.as_secs()));
         }
-        std::thread::park_timeout(LOOK_EVERY);
+        std::thread::park_timeout(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -75,8 +75,8 @@ pub(crate) fn resolve(
     path: &[String],
     words: Vec<OsString>,
 ) -> Result<(Vec<OsString>, Vec<Effective>), ResolveError> {
-    let reading = without_empty(command.clone());
-    let matches = told_by(&reading, &words).map_err(ResolveError::Usage)?;
+    let reading = ignore_empty_variables(command.clone());
+    let matches = parse_leniently(&reading, &words).map_err(ResolveError::Usage)?;
     let (target, told) = descend(command, &matches, path);
     let file = told.try_get_one::<PathBuf>(FILE).ok().flatten().cloned();
     let entries = match &file {
@@ -85,7 +85,7 @@ pub(crate) fn resolve(
     };
     let mut all = words;
     for (id, entry) in &entries {
-        if !is_said(told, id) {
+        if !is_set_explicitly(told, id) {
             all.extend(entry.words.iter().cloned());
         }
     }
@@ -106,17 +106,17 @@ pub(crate) fn resolve(
 
 /// Makes the command treat empty environment variables as unset, because containers and systemd units often
 /// define them.
-pub(crate) fn without_empty(command: Command) -> Command {
+pub(crate) fn ignore_empty_variables(command: Command) -> Command {
     let heeded = |arg: Arg| {
         let is_empty = arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
         if is_empty { arg.env(clap::builder::Resettable::Reset) } else { arg }
     };
-    command.mut_args(heeded).mut_subcommands(without_empty)
+    command.mut_args(heeded).mut_subcommands(ignore_empty_variables)
 }
 
 /// Parses the command line and the environment. Missing required settings are tolerated, because the file may
 /// supply them.
-fn told_by(command: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
+fn parse_leniently(command: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     match command.clone().try_get_matches_from(words) {
         Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
             command.clone().ignore_errors(true).try_get_matches_from(words)
@@ -161,7 +161,7 @@ pub(crate) fn variable_of(command: &Command, long: &str) -> Option<String> {
     own.or_else(|| command.get_subcommands().find_map(|below| variable_of(below, long)))
 }
 
-fn is_said(told: &ArgMatches, id: &str) -> bool {
+fn is_set_explicitly(told: &ArgMatches, id: &str) -> bool {
     matches!(told.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
 }
 
@@ -215,9 +215,9 @@ fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, Resolv
             .ok_or_else(|| refuse(unknown(name, target)))?;
         let words = words_for(arg, value).map_err(|cause| refuse(format!("{name}: {cause}")))?;
         // Validate each entry separately, so that an error can name its line.
-        let tried = alone(arg).try_get_matches_from(words.clone());
+        let tried = single_flag_command(arg).try_get_matches_from(words.clone());
         if let Err(error) = tried {
-            return Err(refuse(crate::refusals::first_paragraph(&error)));
+            return Err(refuse(crate::usage_errors::first_paragraph(&error)));
         }
         entries.insert(name.to_owned(), Entry { line, words });
     }
@@ -225,7 +225,7 @@ fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, Resolv
 }
 
 /// A command with only this setting, without its environment variable or its dependencies.
-fn alone(arg: &Arg) -> Command {
+fn single_flag_command(arg: &Arg) -> Command {
     let id = arg.get_id().as_str().to_owned();
     let mut copy =
         Arg::new(id.clone()).long(arg.get_long().unwrap_or(&id).to_owned()).action(arg.get_action().clone());

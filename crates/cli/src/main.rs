@@ -26,7 +26,6 @@ mod operator;
 mod output;
 mod progress;
 mod reference;
-mod refusals;
 mod repair;
 mod serve;
 mod shell;
@@ -35,6 +34,7 @@ mod start_command;
 mod stop;
 mod systemd;
 mod trust;
+mod usage_errors;
 mod values;
 mod webhook;
 

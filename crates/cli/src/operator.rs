@@ -14,9 +14,9 @@ use crate::error::CliError;
 use crate::trust::Trust;
 
 /// The minimum timeout, in seconds, of a RESP connection to the node. Imports send long pipelines over it.
-const REDIS_WITHIN: u64 = 60;
+const MIN_RESP_TIMEOUT_SECS: u64 = 60;
 /// The maximum size of a response, in bytes.
-const ANSWER_MAX: u64 = 64 << 20;
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 
 /// The node to connect to.
 #[derive(Debug, Clone, Args)]
@@ -42,7 +42,7 @@ pub(crate) struct Target {
 }
 
 /// The status and body of a response.
-pub(crate) struct Said {
+pub(crate) struct HttpReply {
     pub(crate) status: u16,
     pub(crate) text: String,
 }
@@ -64,7 +64,7 @@ impl Target {
     ///
     /// # Errors
     /// `Unreachable`; `Refused` if the node has no RESP listener.
-    pub(crate) fn for_redis_clients(&self) -> Result<Server, CliError> {
+    pub(crate) fn resp_server(&self) -> Result<Server, CliError> {
         let status: Status = self.read("/api/v1/status")?;
         let address = status.resp.as_deref().and_then(|address| address.parse::<SocketAddr>().ok());
         let address = address.ok_or_else(|| {
@@ -78,14 +78,14 @@ impl Target {
         };
         let (user, password, trust) = (self.user.clone(), self.password.clone(), self.trust.clone());
         let tls = url.starts_with("https://");
-        Ok(Server { connect, user, password, tls, trust, timeout: self.timeout.max(REDIS_WITHIN) })
+        Ok(Server { connect, user, password, tls, trust, timeout: self.timeout.max(MIN_RESP_TIMEOUT_SECS) })
     }
 
     /// Sends a GET request.
     ///
     /// # Errors
     /// `Unreachable`.
-    pub(crate) fn get(&self, path: &str) -> Result<Said, CliError> {
+    pub(crate) fn get(&self, path: &str) -> Result<HttpReply, CliError> {
         self.said(self.request(path, None)?)
     }
 
@@ -93,7 +93,7 @@ impl Target {
     ///
     /// # Errors
     /// `Unreachable`; the outcome of the request is then unknown.
-    pub(crate) fn post(&self, path: &str, body: &[u8]) -> Result<Said, CliError> {
+    pub(crate) fn post(&self, path: &str, body: &[u8]) -> Result<HttpReply, CliError> {
         self.said(self.request(path, Some(body))?)
     }
 
@@ -156,10 +156,10 @@ impl Target {
         sent.map_err(|cause| self.failed(cause.to_string()))
     }
 
-    fn said(&self, mut response: Response<Body>) -> Result<Said, CliError> {
+    fn said(&self, mut response: Response<Body>) -> Result<HttpReply, CliError> {
         let status = response.status().as_u16();
-        let text = response.body_mut().with_config().limit(ANSWER_MAX).read_to_string();
-        Ok(Said { status, text: text.map_err(|cause| self.failed(cause.to_string()))? })
+        let text = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES).read_to_string();
+        Ok(HttpReply { status, text: text.map_err(|cause| self.failed(cause.to_string()))? })
     }
 
     /// Sends a GET request and decodes the response.
@@ -167,14 +167,14 @@ impl Target {
     /// # Errors
     /// `Unreachable`; `Refused` with the node's error.
     pub(crate) fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, CliError> {
-        self.understand(&self.get(path)?)
+        self.decode_response(&self.get(path)?)
     }
 
     /// Decodes a JSON response.
     ///
     /// # Errors
     /// `Refused` with the node's error.
-    pub(crate) fn understand<T: DeserializeOwned>(&self, said: &Said) -> Result<T, CliError> {
+    pub(crate) fn decode_response<T: DeserializeOwned>(&self, said: &HttpReply) -> Result<T, CliError> {
         if !matches!(said.status, 200 | 202) {
             return Err(self.refusal(said));
         }
@@ -186,7 +186,7 @@ impl Target {
         })
     }
 
-    fn refusal(&self, said: &Said) -> CliError {
+    fn refusal(&self, said: &HttpReply) -> CliError {
         CliError::Refused(match serde_json::from_str::<Failure>(&said.text) {
             // The node's message is written for HTTP clients, so replace it.
             Ok(failure) if failure.error == "NOAUTH" && self.password.is_none() => {

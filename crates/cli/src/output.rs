@@ -8,7 +8,7 @@ use comfy_table::{CellAlignment, Table};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Form {
+pub(crate) enum OutputFormat {
     /// A human-readable table.
     Table,
     /// Machine-readable JSON.
@@ -91,13 +91,13 @@ mod tests {
     }
 
     #[test]
-    fn columns_line_up_and_numbers_stand_to_the_right() {
+    fn columns_line_up_and_numbers_are_right_aligned() {
         let rows = [["a", "1"], ["long", "100"]].map(|row| row.map(str::to_owned).to_vec());
         assert_eq!(table(&["name", "rows"], rows.into_iter()), "NAME  ROWS\na        1\nlong   100\n");
     }
 
     #[test]
-    fn a_cell_cannot_steer_the_terminal() {
+    fn control_characters_in_cells_are_replaced() {
         let rows = [vec!["\u{1b}[31mred\n".to_owned()]];
         assert_eq!(table(&["x"], rows.into_iter()), "X\n\u{fffd}[31mred\u{fffd}\n");
     }

@@ -50,7 +50,7 @@ pub(crate) fn bar(total: Option<u64>, template: &str) -> ProgressBar {
 }
 
 /// Prints a status line, whether or not the bar is visible.
-pub(crate) fn tell(bar: &ProgressBar, text: &str) {
+pub(crate) fn print_status(bar: &ProgressBar, text: &str) {
     if bar.is_hidden() {
         note(text);
     } else {
@@ -59,8 +59,8 @@ pub(crate) fn tell(bar: &ProgressBar, text: &str) {
 }
 
 /// Reports that a copy has caught up with its source.
-pub(crate) fn tell_in_step(bar: &ProgressBar, source: &str) {
-    tell(
+pub(crate) fn print_caught_up(bar: &ProgressBar, source: &str) {
+    print_status(
         bar,
         &format!("in step with {source}: stop the writers, press Ctrl-C, then restart them against Mnemon"),
     );

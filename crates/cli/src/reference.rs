@@ -37,7 +37,7 @@ pub(crate) fn completions(program: Command, shell: Shell) -> String {
 /// One page for `man`, with a section for each command.
 pub(crate) fn page(program: Command) -> String {
     // Flattening makes the synopsis list every command.
-    let mut program = terse(program).disable_help_flag(false).flatten_help(true);
+    let mut program = without_help_flag(program).disable_help_flag(false).flatten_help(true);
     program.build();
     let mut text = Vec::new();
     write_page(&program, &mut text).expect("writing to a Vec cannot fail");
@@ -45,8 +45,8 @@ pub(crate) fn page(program: Command) -> String {
 }
 
 /// The command without `--help`, which would be repeated in each section.
-fn terse(command: Command) -> Command {
-    command.disable_help_flag(true).mut_subcommands(terse)
+fn without_help_flag(command: Command) -> Command {
+    command.disable_help_flag(true).mut_subcommands(without_help_flag)
 }
 
 fn write_page(program: &Command, out: &mut Vec<u8>) -> io::Result<()> {

@@ -14,7 +14,7 @@ use crate::signals::{Hangups, Signals};
 use crate::{descriptors, logging, progress, systemd, webhook};
 
 /// How long the start banner waits for tables to load.
-const READY_WITHIN: Duration = Duration::from_millis(50);
+const BANNER_DELAY: Duration = Duration::from_millis(50);
 
 /// Runs a node until a signal stops it.
 pub(crate) fn run(settings: Settings) -> Result<(), CliError> {
@@ -36,15 +36,15 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
         }
     });
     let endpoint = settings.fetch.endpoint()?;
-    let node = descriptors::provide_for(builder(&settings)?, &settings).load_in_background(true).logs(logs);
+    let node = descriptors::apply_limit(builder(&settings)?, &settings).load_in_background(true).logs(logs);
     let node =
         endpoint.iter().fold(node, |node, endpoint| node.http_fetcher(endpoint.clone())).start().await?;
-    endpoint.iter().for_each(|endpoint| endpoint.keep_on(&node));
+    endpoint.iter().for_each(|endpoint| endpoint.attach_to(&node));
     if let Some(url) = &settings.alarm_webhook {
         webhook::start(url.clone(), node.alarms())?;
     }
     // A small node loads immediately, and its banner should report it as ready.
-    let mut loaded = tokio::time::timeout(READY_WITHIN, node.loaded()).await;
+    let mut loaded = tokio::time::timeout(BANNER_DELAY, node.loaded()).await;
     if let Some(address) = node.resp_addr()
         && !matches!(loaded, Ok(Err(_)))
     {
@@ -56,7 +56,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
             line: node.line_addr(),
             cluster: node.cluster_addr(),
             erlang: settings.erlang.name().zip(node.erlang_addr()),
-            protected: settings.clients.are_protected(),
+            protected: settings.clients.has_password(),
             data: settings.directory(),
             loading: node.catalog().loading().len(),
             awaits_cluster: node.catalog().awaits_groups(),
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_banner_tells_of_tls_and_passwords() {
+    fn the_banner_shows_tls_and_password_options() {
         let resp: SocketAddr = "0.0.0.0:7070".parse().unwrap();
         let http = ([127, 0, 0, 1], 7072).into();
         let text = banner(

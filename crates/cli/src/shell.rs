@@ -26,7 +26,7 @@ use print::render;
 /// The maximum length of a script line, in bytes.
 const LINE_MAX: u64 = 512 << 20;
 /// How often to check for Ctrl-C while listening.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The options of `shell`.
 #[derive(Debug, Args)]
@@ -68,7 +68,8 @@ pub(crate) fn run(mut shell: Shell) -> Result<ExitCode, CliError> {
     let by_default = if io::stdout().is_terminal() { Style::Pretty } else { Style::Raw };
     let style = shell.output.unwrap_or(by_default);
     let client = Client::connect(&shell.server)?;
-    let mut talk = Talk { server: shell.server, client, style, width: None, interrupt: None, failed: false };
+    let mut talk =
+        Session { server: shell.server, client, style, width: None, interrupt: None, failed: false };
     if !shell.command.is_empty() {
         for command in &shell.command {
             talk.run_line(command.as_bytes())?;
@@ -85,7 +86,7 @@ pub(crate) fn run(mut shell: Shell) -> Result<ExitCode, CliError> {
 }
 
 /// A shell session.
-struct Talk {
+struct Session {
     server: Server,
     client: Client,
     style: Style,
@@ -97,7 +98,7 @@ struct Talk {
     failed: bool,
 }
 
-impl Talk {
+impl Session {
     fn run_script(&mut self, script: &mut dyn BufRead) -> Result<(), CliError> {
         loop {
             let mut line = Vec::new();
@@ -114,7 +115,7 @@ impl Talk {
         let words = match split(line) {
             Ok(words) => words,
             Err(cause) => {
-                self.complain(&cause);
+                self.report_error(&cause);
                 return Ok(());
             }
         };
@@ -122,14 +123,14 @@ impl Talk {
             None => Ok(()),
             Some(name) if name.first() == Some(&b'#') => Ok(()),
             Some(name) if name.eq_ignore_ascii_case(b"help") || name == b"?" => self.help(&words),
-            Some(_) => match manner(&words) {
-                Manner::Silent => {
-                    self.complain(
+            Some(_) => match reply_mode(&words) {
+                ReplyMode::Silent => {
+                    self.report_error(
                         "ERR the shell needs replies, so CLIENT REPLY OFF and SKIP are not supported",
                     );
                     Ok(())
                 }
-                manner => self.exchange(&words, &manner),
+                reply_mode => self.exchange(&words, &reply_mode),
             },
         }
     }
@@ -137,21 +138,21 @@ impl Talk {
     /// Handles `help` in a script. Uses a separate connection, because the script may be inside `MULTI`.
     fn help(&self, words: &Words) -> Result<(), CliError> {
         let lost = |cause| CliError::Lost { url: self.server.connect.clone(), cause };
-        let guide = Guide::learn(&mut Client::connect(&self.server)?).map_err(lost)?;
+        let guide = Guide::load_guide(&mut Client::connect(&self.server)?).map_err(lost)?;
         let topic = words.get(1).map(|topic| String::from_utf8_lossy(topic));
         crate::output::print(&guide.help(topic.as_deref()));
         Ok(())
     }
 
-    fn exchange(&mut self, words: &Words, manner: &Manner) -> Result<(), CliError> {
+    fn exchange(&mut self, words: &Words, reply_mode: &ReplyMode) -> Result<(), CliError> {
         let lost = |address: &str, cause: io::Error| CliError::Lost { url: address.to_owned(), cause };
         let address = self.client.address().to_owned();
         self.client.send(words).map_err(|cause| lost(&address, cause))?;
-        if *manner == Manner::Listens {
+        if *reply_mode == ReplyMode::Stream {
             if self.interrupt.is_some() {
                 return self.listen(words).map_err(|cause| lost(&address, cause));
             }
-            self.client.wait_at_most(None).map_err(|cause| lost(&address, cause))?;
+            self.client.set_receive_timeout(None).map_err(|cause| lost(&address, cause))?;
         }
         let mut messages = 0;
         loop {
@@ -160,10 +161,10 @@ impl Talk {
             let is_refusal = reply.is_error();
             self.show(&reply);
             messages += 1;
-            match manner {
-                Manner::Listens if !is_refusal => {}
-                Manner::ByMessages(count) if !is_refusal && messages < *count => {}
-                Manner::ByMessages(_) => return Ok(()),
+            match reply_mode {
+                ReplyMode::Stream if !is_refusal => {}
+                ReplyMode::PushMessages(count) if !is_refusal && messages < *count => {}
+                ReplyMode::PushMessages(_) => return Ok(()),
                 _ if !is_message => return Ok(()),
                 _ => {}
             }
@@ -175,30 +176,32 @@ impl Talk {
         let Some(interrupt) = self.interrupt.take() else { return Ok(()) };
         crate::output::print("(listening; press Ctrl-C to stop)\n");
         interrupt.begin();
-        let listened = self.listen_until(words, &|| interrupt.is_asked());
+        let listened = self.listen_until(words, &|| interrupt.is_stop_requested());
         interrupt.end();
         self.interrupt = Some(interrupt);
         listened
     }
 
-    fn listen_until(&mut self, words: &Words, is_asked: &dyn Fn() -> bool) -> io::Result<()> {
-        self.client.wait_at_most(Some(LOOK))?;
-        while !is_asked() {
+    fn listen_until(&mut self, words: &Words, is_stop_requested: &dyn Fn() -> bool) -> io::Result<()> {
+        self.client.set_receive_timeout(Some(POLL_INTERVAL))?;
+        while !is_stop_requested() {
             match self.client.receive() {
                 Ok(reply) => {
                     self.show(&reply);
                     if reply.is_error() {
-                        return self.client.wait_at_most(Some(Duration::from_secs(self.server.timeout)));
+                        return self
+                            .client
+                            .set_receive_timeout(Some(Duration::from_secs(self.server.timeout)));
                     }
                 }
                 Err(cause) if cause.kind() == io::ErrorKind::TimedOut => {}
                 Err(cause) => return Err(cause),
             }
         }
-        self.client.wait_at_most(Some(Duration::from_secs(self.server.timeout)))?;
-        let Some(end) = end_of(words) else {
+        self.client.set_receive_timeout(Some(Duration::from_secs(self.server.timeout)))?;
+        let Some(end) = unsubscribe_command(words) else {
             // This command can be stopped only by disconnecting. The next line uses a new connection.
-            return self.client.hang_up();
+            return self.client.disconnect();
         };
         self.client.send(&[end])?;
         // Discard messages that were already in flight.
@@ -209,7 +212,7 @@ impl Talk {
 
     fn show(&mut self, reply: &Reply) {
         if let Reply::Error(text) = reply {
-            self.complain(text);
+            self.report_error(text);
             return;
         }
         let mut text = render(reply, self.style, self.width);
@@ -219,7 +222,7 @@ impl Talk {
         drop(out.write_all(&text).and_then(|()| out.flush()));
     }
 
-    fn complain(&mut self, text: &str) {
+    fn report_error(&mut self, text: &str) {
         self.failed = true;
         drop(writeln!(io::stderr(), "{}", crate::output::printable(text)));
     }
@@ -227,35 +230,35 @@ impl Talk {
 
 /// How the server responds to a command.
 #[derive(Debug, PartialEq, Eq)]
-enum Manner {
+enum ReplyMode {
     /// With one reply.
     Once,
     /// With a stream of messages, until the client stops it.
-    Listens,
+    Stream,
     /// With this many push messages instead of a reply.
-    ByMessages(usize),
+    PushMessages(usize),
     /// With no reply at all.
     Silent,
 }
 
-fn manner(words: &Words) -> Manner {
+fn reply_mode(words: &Words) -> ReplyMode {
     let is_at = |place: usize, word: &str| {
         words.get(place).is_some_and(|found| found.eq_ignore_ascii_case(word.as_bytes()))
     };
     let is = |word: &str| is_at(0, word);
     if ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "T.SUBSCRIBE", "MONITOR"].iter().any(|word| is(word)) {
-        return Manner::Listens;
+        return ReplyMode::Stream;
     }
     if ["UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE"].iter().any(|word| is(word)) {
         // The server confirms each channel with one message. If no channel is named, it sends exactly one,
         // because the shell has no subscriptions at this point.
-        return Manner::ByMessages(words.len().saturating_sub(1).max(1));
+        return ReplyMode::PushMessages(words.len().saturating_sub(1).max(1));
     }
-    if is("CLIENT") && is_at(1, "REPLY") { Manner::Silent } else { Manner::Once }
+    if is("CLIENT") && is_at(1, "REPLY") { ReplyMode::Silent } else { ReplyMode::Once }
 }
 
 /// The command that ends the subscription started by `words`.
-fn end_of(words: &Words) -> Option<&'static str> {
+fn unsubscribe_command(words: &Words) -> Option<&'static str> {
     let name = String::from_utf8_lossy(words.first()?).to_ascii_uppercase();
     Some(match &*name {
         "SUBSCRIBE" => "UNSUBSCRIBE",
@@ -283,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_cut_as_redis_cuts_them() {
+    fn lines_are_split_with_redis_quoting_rules() {
         let words = |line: &str| {
             split(line.as_bytes()).map(|words| {
                 words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect::<Vec<_>>()
@@ -303,14 +306,14 @@ mod tests {
     }
 
     #[test]
-    fn commands_without_an_ordinary_answer_are_known() {
-        let manner = |line: &str| manner(&split(line.as_bytes()).unwrap());
-        assert_eq!(manner("get k"), Manner::Once);
-        assert_eq!(manner("t.subscribe users"), Manner::Listens);
-        assert_eq!(manner("T.UNSUBSCRIBE a b"), Manner::Once);
-        assert_eq!(manner("UNSUBSCRIBE"), Manner::ByMessages(1));
-        assert_eq!(manner("unsubscribe a b"), Manner::ByMessages(2));
-        assert_eq!(manner("CLIENT reply off"), Manner::Silent);
-        assert_eq!(manner("CLIENT list"), Manner::Once);
+    fn commands_are_classified_by_reply_mode() {
+        let reply_mode = |line: &str| reply_mode(&split(line.as_bytes()).unwrap());
+        assert_eq!(reply_mode("get k"), ReplyMode::Once);
+        assert_eq!(reply_mode("t.subscribe users"), ReplyMode::Stream);
+        assert_eq!(reply_mode("T.UNSUBSCRIBE a b"), ReplyMode::Once);
+        assert_eq!(reply_mode("UNSUBSCRIBE"), ReplyMode::PushMessages(1));
+        assert_eq!(reply_mode("unsubscribe a b"), ReplyMode::PushMessages(2));
+        assert_eq!(reply_mode("CLIENT reply off"), ReplyMode::Silent);
+        assert_eq!(reply_mode("CLIENT list"), ReplyMode::Once);
     }
 }

@@ -31,7 +31,7 @@ impl Signals {
     ///
     /// # Errors
     /// If the thread or the handlers cannot be created.
-    pub(crate) fn handle_aside(handle: impl AsyncFnOnce(Self) + Send + 'static) -> io::Result<()> {
+    pub(crate) fn spawn_handler(handle: impl AsyncFnOnce(Self) + Send + 'static) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
         let signals = {
             let _inside = runtime.enter();

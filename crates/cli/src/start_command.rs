@@ -6,7 +6,7 @@ use std::path::Path;
 /// The placeholder for a secret.
 const HIDDEN: &str = "...";
 /// Files that Docker and Podman put into each container.
-const OF_CONTAINERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
+const CONTAINER_MARKERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
 /// The flags and environment variables whose values are secret, as marked by clap's `hide_env_values`.
 struct Secrets {
@@ -44,7 +44,7 @@ pub(crate) fn start_command() -> String {
     }
     // Suggest restarting the container only if the node is its main process.
     let is_main = std::process::id() == 1 || std::os::unix::process::parent_id() == 1;
-    if is_main && OF_CONTAINERS.iter().any(|file| Path::new(file).exists()) {
+    if is_main && CONTAINER_MARKERS.iter().any(|file| Path::new(file).exists()) {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         return format!("start its container again: {}", host.trim());
     }
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_can_be_typed_again_and_tells_no_secret() {
+    fn the_start_command_is_quoted_and_hides_secrets() {
         let words =
             ["mnemon", "serve", "--data", "my data", "--secret", "s1", "--password=s2", "--name", "n2"];
         let words = words.map(str::to_owned);

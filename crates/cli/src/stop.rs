@@ -19,7 +19,7 @@ impl Stop {
     pub(crate) fn on_signals() -> io::Result<Self> {
         let stop = Self::default();
         let asked = stop.0.clone();
-        Signals::handle_aside(async move |mut signals| {
+        Signals::spawn_handler(async move |mut signals| {
             let (name, status) = signals.next().await;
             drop(writeln!(
                 io::stderr(),

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_socket_without_a_file_gets_the_message() {
+    fn an_abstract_socket_receives_the_notification() {
         let name = format!("mnemon-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let receiver = UnixDatagram::bind_addr(&address).unwrap();

@@ -40,7 +40,7 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
 }
 
 /// Parses a size that must not be zero. A checkpoint threshold of zero would trigger checkpoints endlessly.
-pub(crate) fn some_bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn nonzero_bytes(text: &str) -> Result<u64, String> {
     bytes(text)
         .and_then(|bytes| if bytes > 0 { Ok(bytes) } else { Err("must be at least 1 byte".to_owned()) })
 }

@@ -13,10 +13,10 @@ use ureq::http::Uri;
 use crate::error::CliError;
 use crate::trust::Trust;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Validates a webhook URL.
 ///
@@ -40,26 +40,28 @@ pub(crate) fn url(text: &str) -> Result<String, String> {
 /// `Trust` for an https:// URL if no trusted certificates can be loaded.
 pub(crate) fn start(url: String, log: &Arc<AlarmLog>) -> Result<(), CliError> {
     let mut config = Agent::config_builder()
-        .timeout_global(Some(ANSWER_WITHIN))
+        .timeout_global(Some(REPLY_TIMEOUT))
         .max_redirects(0)
         .http_status_as_error(false);
     if url.starts_with("https://") {
         config = config.tls_config(Trust { ca: None }.for_http()?);
     }
     let (agent, log) = (Agent::from(config.build()), Arc::downgrade(log));
-    std::thread::Builder::new().name("webhook".to_owned()).spawn(move || tell(&agent, &url, &log))?;
+    std::thread::Builder::new()
+        .name("webhook".to_owned())
+        .spawn(move || deliver_alarms(&agent, &url, &log))?;
     Ok(())
 }
 
-fn tell(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
+fn deliver_alarms(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
     // Start with this process's alarms. Those from before a restart were posted by the previous process.
     let mut told = 0;
-    let mut pause = LOOK_EVERY;
+    let mut pause = POLL_INTERVAL;
     while let Some(log) = log.upgrade() {
         let (last, records) = log.changes(Some(told));
         drop(log);
         match records.iter().try_for_each(|record| post(agent, url, record)) {
-            Ok(()) => (told, pause) = (last, LOOK_EVERY),
+            Ok(()) => (told, pause) = (last, POLL_INTERVAL),
             Err(cause) => {
                 // Do not log the URL, whose path may contain a secret.
                 tracing::warn!(%cause, "cannot deliver an alarm to the webhook; retrying");
@@ -76,31 +78,31 @@ fn post(agent: &Agent, url: &str, record: &AlarmRecord) -> Result<(), ureq::Erro
     let body = serde_json::to_vec(record).unwrap_or_default();
     let status =
         agent.post(url).header("content-type", "application/json").send(&body[..])?.status().as_u16();
-    match answer(status) {
-        Answer::Taken => Ok(()),
-        Answer::Refused => {
+    match classify_status(status) {
+        Delivery::Accepted => Ok(()),
+        Delivery::Refused => {
             tracing::warn!(status, "the webhook rejected an alarm; skipping it");
             Ok(())
         }
-        Answer::Failed => Err(ureq::Error::StatusCode(status)),
+        Delivery::Failed => Err(ureq::Error::StatusCode(status)),
     }
 }
 
 /// The outcome of a delivery, derived from the HTTP status.
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
-    Taken,
+enum Delivery {
+    Accepted,
     /// A permanent rejection, which a retry would not fix.
     Refused,
     /// A transient failure. A redirect also counts as not delivered.
     Failed,
 }
 
-fn answer(status: u16) -> Answer {
+fn classify_status(status: u16) -> Delivery {
     match status {
-        200..300 => Answer::Taken,
-        400..500 if ![408, 429].contains(&status) => Answer::Refused,
-        _ => Answer::Failed,
+        200..300 => Delivery::Accepted,
+        400..500 if ![408, 429].contains(&status) => Delivery::Refused,
+        _ => Delivery::Failed,
     }
 }
 
@@ -109,18 +111,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_may_be_taken_later_is_sent_again() {
-        assert_eq!([200, 204].map(answer), [Answer::Taken, Answer::Taken]);
+    fn only_transient_failures_are_retried() {
+        assert_eq!([200, 204].map(classify_status), [Delivery::Accepted, Delivery::Accepted]);
         for status in [400, 404, 413] {
-            assert_eq!(answer(status), Answer::Refused, "{status}");
+            assert_eq!(classify_status(status), Delivery::Refused, "{status}");
         }
         for status in [301, 307, 408, 429, 500, 503] {
-            assert_eq!(answer(status), Answer::Failed, "{status}");
+            assert_eq!(classify_status(status), Delivery::Failed, "{status}");
         }
     }
 
     #[test]
-    fn only_addresses_of_the_web_are_taken() {
+    fn only_http_and_https_urls_are_accepted() {
         assert!(url("https://hooks.example/x?key=1").is_ok() && url("http://127.0.0.1:9/").is_ok());
         for wrong in ["", "hooks.example", "ftp://hooks.example/", "http://", "/x"] {
             assert!(url(wrong).is_err(), "{wrong}");

@@ -14,26 +14,26 @@ use tokio_rustls::server::TlsStream;
 use crate::connection::Connection;
 use crate::endpoint::{Endpoint, Next};
 
-use crate::frame::{Kind, LONGEST_BODY};
+use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::Handler;
-use crate::handshake::{self, Met};
+use crate::handshake::{self, HandshakeResult};
 use crate::hello::Purpose;
 use crate::local::{HANDSHAKE_WITHIN, Local, Task};
 use crate::queue::Queue;
 use crate::tls::{Socket, prepare};
 
 /// The maximum number of unauthenticated connections. Further connections wait in the listen backlog.
-const STRANGERS: usize = 64;
+const MAX_UNAUTHENTICATED: usize = 64;
 /// The maximum bytes of replies queued for one connection.
 const REPLY_BYTES: usize = 64 << 20;
 /// The maximum number of requests in progress, across all nodes.
-const ANSWERS: usize = 65_536;
+const MAX_INBOUND_REQUESTS: usize = 65_536;
 /// The back-off after `accept` fails.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the task is aborted.
 pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
-    let strangers = Arc::new(Semaphore::new(STRANGERS));
+    let strangers = Arc::new(Semaphore::new(MAX_UNAUTHENTICATED));
     let mut handshakes = tokio::task::JoinSet::new();
     let mut has_failed = false;
     loop {
@@ -44,7 +44,7 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
                 has_failed = false;
                 let local = local.clone();
                 handshakes.spawn(async move {
-                    meet(&local, stream, from).await;
+                    handshake_inbound(&local, stream, from).await;
                     drop(place);
                 });
             }
@@ -60,7 +60,7 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
 }
 
 /// Performs the handshake and, if it succeeds, spawns a task for the connection.
-async fn meet(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
+async fn handshake_inbound(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
     let handshake = async {
         let mut stream = local.tls.acceptor.accept(prepare(stream)?).await?;
         let met = handshake::accept(&mut stream, local, from).await;
@@ -72,14 +72,14 @@ async fn meet(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
     };
     match timeout(HANDSHAKE_WITHIN, handshake).await {
         Ok(Ok((stream, Ok((met, purpose))))) => admit(local, stream, met, purpose),
-        Ok(Ok((_, Err((Some(node), error))))) => local.told.failed(node, &error),
+        Ok(Ok((_, Err((Some(node), error))))) => local.link_log.failed(node, &error),
         Ok(Ok((_, Err((None, error))))) => tracing::debug!(%from, %error, "rejected an incoming connection"),
         Ok(Err(cause)) => tracing::debug!(%from, %cause, "the handshake of an incoming connection failed"),
         Err(_) => tracing::debug!(%from, "the handshake of an incoming connection timed out"),
     }
 }
 
-fn admit(local: &Arc<Local>, stream: TlsStream<Socket>, met: Met, purpose: Purpose) {
+fn admit(local: &Arc<Local>, stream: TlsStream<Socket>, met: HandshakeResult, purpose: Purpose) {
     let node = met.peer.node;
     let mut incoming = local.incoming.lock();
     // Check under the lock: once the handler is removed, no connection may be added to the set being closed.
@@ -94,9 +94,9 @@ fn admit(local: &Arc<Local>, stream: TlsStream<Socket>, met: Met, purpose: Purpo
         }
     };
     if purpose != Purpose::Call {
-        local.told.met(node);
+        local.link_log.met(node);
         if let Some(known) = local.known.read().get(&node) {
-            known.consensus.encourage();
+            known.consensus.skip_reconnect_delay();
         }
     }
     // The peer has abandoned its previous connection. That connection's remaining frames must not be
@@ -112,8 +112,8 @@ async fn serve(stream: TlsStream<Socket>, endpoint: Incoming, earlier: Option<Ta
         earlier.stop().await;
     }
     let node = endpoint.met.peer.node;
-    let connection = Connection::new(&endpoint.met, &endpoint.queue, &endpoint.local.terms);
-    let cause = connection.carry(stream, &endpoint).await;
+    let connection = Connection::new(&endpoint.met, &endpoint.queue, &endpoint.local.shared_state);
+    let cause = connection.run(stream, &endpoint).await;
     tracing::debug!(%node, %cause, "a connection from a node has closed");
 }
 
@@ -121,7 +121,7 @@ async fn serve(stream: TlsStream<Socket>, endpoint: Incoming, earlier: Option<Ta
 struct Incoming {
     local: Arc<Local>,
     handler: Arc<dyn Handler>,
-    met: Met,
+    met: HandshakeResult,
     /// Outgoing replies.
     queue: Arc<Queue>,
 }
@@ -148,11 +148,11 @@ impl Incoming {
             while answers.try_join_next().is_some() {}
             answers.len()
         };
-        if under_way >= ANSWERS {
+        if under_way >= MAX_INBOUND_REQUESTS {
             self.queue.push(Kind::Busy(number), Vec::new());
             return;
         }
-        let promised = Promised { queue: self.queue.clone(), number, body: None };
+        let promised = PendingReply { queue: self.queue.clone(), number, body: None };
         let answer = self.handler.answer(self.met.peer.clone(), request);
         let work = async move { promised.keep(answer.await) };
         self.local.answers.lock().spawn_on(work, &self.local.runtime);
@@ -160,27 +160,27 @@ impl Incoming {
 }
 
 /// A pending reply. It is sent on drop, so that the caller is notified even if the handler panics.
-struct Promised {
+struct PendingReply {
     queue: Arc<Queue>,
     number: u64,
     body: Option<Vec<u8>>,
 }
 
-impl Promised {
+impl PendingReply {
     fn keep(mut self, body: Vec<u8>) {
         self.body = Some(body);
     }
 }
 
-impl Drop for Promised {
+impl Drop for PendingReply {
     fn drop(&mut self) {
         let (kind, body) = match self.body.take() {
-            Some(body) if body.len() <= LONGEST_BODY => (Kind::Reply(self.number), body),
+            Some(body) if body.len() <= MAX_BODY_BYTES => (Kind::Reply(self.number), body),
             given => {
                 if let Some(body) = given {
                     tracing::error!(
                         bytes = body.len(),
-                        limit = LONGEST_BODY,
+                        limit = MAX_BODY_BYTES,
                         "a reply to another node exceeds the size limit and was not sent"
                     );
                 } else if std::thread::panicking() {

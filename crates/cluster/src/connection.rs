@@ -20,11 +20,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use crate::endpoint::{End, Endpoint, Next};
 use crate::frame::{Decoder, Kind, encode_head};
-use crate::handshake::Met;
-use crate::hello::agree_on_cluster;
+use crate::handshake::HandshakeResult;
+use crate::hello::check_same_cluster;
 use crate::identity::NodeId;
 use crate::queue::{Entry, Queue};
-use crate::terms::Terms;
+use crate::shared_state::SharedState;
 
 pub(crate) const BEAT: Duration = Duration::from_millis(500);
 /// Silent beats after which the connection is closed: three seconds.
@@ -37,7 +37,7 @@ const RECORD: usize = 16 << 10;
 /// The approximate size of a write batch.
 const BATCH: usize = 64 << 10;
 /// Frames of at least this length are written without copying.
-const LARGE: usize = 16 << 10;
+const ZERO_COPY_BYTES: usize = 16 << 10;
 
 /// One end of a connection.
 pub(crate) struct Connection<'a> {
@@ -46,7 +46,7 @@ pub(crate) struct Connection<'a> {
     /// The cluster that the peer last reported.
     cluster: Mutex<Option<NodeId>>,
     queue: &'a Queue,
-    terms: &'a Terms,
+    shared_state: &'a SharedState,
     /// Whether anything was received since the last beat.
     heard: AtomicBool,
     wrote: AtomicBool,
@@ -57,19 +57,19 @@ pub(crate) struct Connection<'a> {
     is_finishing: AtomicBool,
     /// The write side was shut down.
     has_finished: AtomicBool,
-    has_carried: AtomicBool,
+    has_sent_message: AtomicBool,
 }
 
 impl<'a> Connection<'a> {
     /// Creates a connection to the peer `met` that sends the frames in `queue`.
-    pub(crate) fn new(met: &Met, queue: &'a Queue, terms: &'a Terms) -> Self {
+    pub(crate) fn new(met: &HandshakeResult, queue: &'a Queue, shared_state: &'a SharedState) -> Self {
         let no = || AtomicBool::new(false);
         Self {
             node: met.peer.node,
             address: met.peer.address,
             cluster: Mutex::new(met.cluster),
             queue,
-            terms,
+            shared_state,
             heard: no(),
             wrote: no(),
             has_sent: no(),
@@ -77,18 +77,18 @@ impl<'a> Connection<'a> {
             needs_heartbeat: no(),
             is_finishing: no(),
             has_finished: no(),
-            has_carried: no(),
+            has_sent_message: no(),
         }
     }
 
     /// Whether any message sent on this connection may not have arrived.
     pub(crate) fn may_have_lost(&self, end: &End) -> bool {
         let has_read_all = self.has_finished.load(Relaxed) && matches!(end, End::Closed);
-        self.has_carried.load(Relaxed) && !has_read_all
+        self.has_sent_message.load(Relaxed) && !has_read_all
     }
 
     /// Transfers frames in both directions until the connection ends.
-    pub(crate) async fn carry(&self, stream: impl AsyncRead + AsyncWrite, endpoint: &impl Endpoint) -> End {
+    pub(crate) async fn run(&self, stream: impl AsyncRead + AsyncWrite, endpoint: &impl Endpoint) -> End {
         let (from, mut to) = tokio::io::split(stream);
         let end = tokio::select! {
             end = self.read(from, endpoint) => end,
@@ -112,15 +112,15 @@ impl<'a> Connection<'a> {
                 Err(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => return End::Gone,
                 Err(cause) => return End::Broken(cause),
             };
-            self.terms.hears(self.node).await;
+            self.shared_state.wait_until_receivable(self.node).await;
             self.heard.store(true, Relaxed);
             let mut input = &chunk[..length];
             loop {
                 match decoder.next(&mut input) {
-                    Ok(Some((Kind::Heartbeat, cluster))) => self.note_cluster(&cluster),
+                    Ok(Some((Kind::Heartbeat, cluster))) => self.record_cluster(&cluster),
                     Ok(Some((kind, body))) => endpoint.receive(kind, body),
                     Ok(None) => break,
-                    Err(bad) => return End::Garbled(bad),
+                    Err(bad) => return End::Malformed(bad),
                 }
             }
         }
@@ -136,12 +136,12 @@ impl<'a> Connection<'a> {
         let mut batch = Vec::new();
         loop {
             if self.needs_heartbeat.swap(false, Relaxed) {
-                self.terms.reaches(self.node).await;
+                self.shared_state.wait_until_sendable(self.node).await;
                 self.fill_heartbeat(&mut batch);
                 self.put(&mut to, &batch).await?;
                 self.flush(&mut to).await?;
             } else if !self.queue.is_empty() {
-                self.terms.reaches(self.node).await;
+                self.shared_state.wait_until_sendable(self.node).await;
                 let mut waiting = self.queue.take().filter(|entry| endpoint.is_wanted(entry));
                 loop {
                     let large = self.fill(&mut batch, &mut waiting);
@@ -167,13 +167,13 @@ impl<'a> Connection<'a> {
     /// A heartbeat carries the sender's current cluster ID, if it has one.
     fn fill_heartbeat(&self, batch: &mut Vec<u8>) {
         batch.clear();
-        let cluster = self.terms.cluster().map(|cluster| cluster.0.to_be_bytes());
-        self.terms.note_frame();
+        let cluster = self.shared_state.cluster().map(|cluster| cluster.0.to_be_bytes());
+        self.shared_state.count_frame();
         encode_head(Kind::Heartbeat, cluster.map_or(0, |bytes| bytes.len()), batch);
         batch.extend(cluster.into_iter().flatten());
     }
 
-    fn note_cluster(&self, heartbeat: &[u8]) {
+    fn record_cluster(&self, heartbeat: &[u8]) {
         if let Ok(bytes) = heartbeat.try_into() {
             *self.cluster.lock() = Some(NodeId(u128::from_be_bytes(bytes)));
         }
@@ -186,12 +186,12 @@ impl<'a> Connection<'a> {
         while batch.len() < BATCH {
             let Entry { kind, body } = waiting.next()?;
             self.has_sent.store(true, Relaxed);
-            self.terms.note_frame();
+            self.shared_state.count_frame();
             if kind == Kind::Message {
-                self.has_carried.store(true, Relaxed);
+                self.has_sent_message.store(true, Relaxed);
             }
             encode_head(kind, body.len(), batch);
-            if body.len() >= LARGE {
+            if body.len() >= ZERO_COPY_BYTES {
                 return Some(body);
             }
             batch.extend_from_slice(&body);
@@ -232,7 +232,7 @@ impl<'a> Connection<'a> {
             stuck = count(stuck, wrote || !self.is_writing.load(Relaxed));
             idle = count(idle, self.has_sent.swap(false, Relaxed));
             if silent == HUSHED_BEATS {
-                endpoint.fell_silent();
+                endpoint.on_silence();
             }
             if silent >= SILENT_BEATS {
                 return End::Silent;
@@ -240,9 +240,9 @@ impl<'a> Connection<'a> {
             if stuck >= SILENT_BEATS {
                 return End::Stuck;
             }
-            let (ours, theirs) = (self.terms.cluster(), *self.cluster.lock());
-            if let Err(reason) = agree_on_cluster(ours, theirs, &self.address.to_string()) {
-                return End::Parted(reason);
+            let (ours, theirs) = (self.shared_state.cluster(), *self.cluster.lock());
+            if let Err(reason) = check_same_cluster(ours, theirs, &self.address.to_string()) {
+                return End::ClusterMismatch(reason);
             }
             match endpoint.next(idle) {
                 Next::Go => self.needs_heartbeat.store(true, Relaxed),
@@ -271,44 +271,45 @@ mod tests {
         }
     }
 
-    fn met(node: u128) -> Met {
+    fn met(node: u128) -> HandshakeResult {
         let peer = Peer { node: NodeId(node), name: String::new(), address: ([127, 0, 0, 1], 1).into() };
-        Met { peer, cluster: None }
+        HandshakeResult { peer, cluster: None }
     }
 
     const NEVER: Quiet = Quiet(u32::MAX);
 
     #[tokio::test(start_paused = true)]
-    async fn idle_connection_stands_by_its_heartbeats_and_ends_in_good_order() {
-        let (queues, terms) = ([Queue::new(100), Queue::new(100)], Terms::default());
-        let [one, two] = [1, 2].map(|node| Connection::new(&met(node), &queues[node as usize - 1], &terms));
+    async fn heartbeats_keep_an_idle_connection_open_until_it_closes_gracefully() {
+        let (queues, shared_state) = ([Queue::new(100), Queue::new(100)], SharedState::default());
+        let [one, two] =
+            [1, 2].map(|node| Connection::new(&met(node), &queues[node as usize - 1], &shared_state));
         queues[0].push(Kind::Message, vec![1; 10]);
         let (here, there) = duplex(1_000);
         let began = Instant::now();
-        let ends = tokio::join!(one.carry(here, &Quiet(100)), two.carry(there, &NEVER));
+        let ends = tokio::join!(one.run(here, &Quiet(100)), two.run(there, &NEVER));
         assert!(matches!(ends, (End::Closed, End::Closed)), "{ends:?}");
         assert_eq!(began.elapsed(), 101 * BEAT);
         assert!(!one.may_have_lost(&ends.0));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn side_that_says_nothing_is_given_up_after_three_seconds() {
-        let (queue, terms) = (Queue::new(100), Terms::default());
+    async fn a_silent_peer_is_disconnected_after_three_seconds() {
+        let (queue, shared_state) = (Queue::new(100), SharedState::default());
         queue.push(Kind::Message, vec![1; 10]);
-        let connection = Connection::new(&met(1), &queue, &terms);
+        let connection = Connection::new(&met(1), &queue, &shared_state);
         let (here, _there) = duplex(1_000);
         let began = Instant::now();
-        let end = connection.carry(here, &NEVER).await;
+        let end = connection.run(here, &NEVER).await;
         assert!(matches!(end, End::Silent) && connection.may_have_lost(&end), "{end:?}");
         assert_eq!(began.elapsed(), Duration::from_secs(3));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn side_that_takes_nothing_is_given_up_though_it_speaks() {
-        let (queue, terms) = (Queue::new(10_000), Terms::default());
+    async fn a_peer_that_never_reads_is_disconnected_despite_heartbeats() {
+        let (queue, shared_state) = (Queue::new(10_000), SharedState::default());
         queue.push(Kind::Message, vec![1; 5_000]);
         queue.push(Kind::Message, vec![2; 10]);
-        let connection = Connection::new(&met(1), &queue, &terms);
+        let connection = Connection::new(&met(1), &queue, &shared_state);
         let (here, mut there) = duplex(1_000);
         let mut heartbeat = Vec::new();
         encode_head(Kind::Heartbeat, 0, &mut heartbeat);
@@ -320,7 +321,7 @@ mod tests {
             }
         };
         let end = tokio::select! {
-            end = connection.carry(here, &NEVER) => end,
+            end = connection.run(here, &NEVER) => end,
             () = speak => unreachable!("it speaks until the end"),
         };
         assert!(matches!(end, End::Stuck), "{end:?}");

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
 use crate::error::ClusterError;
-use crate::handshake::{self, Met};
+use crate::handshake::{self, HandshakeResult};
 use crate::hello::Purpose;
 use crate::identity::NodeId;
 use crate::local::{HANDSHAKE_WITHIN, Local};
@@ -24,11 +24,11 @@ pub(crate) async fn dial(
     address: &str,
     expected: Option<NodeId>,
     purpose: Purpose,
-) -> Result<(TlsStream<Socket>, Met), ClusterError> {
+) -> Result<(TlsStream<Socket>, HandshakeResult), ClusterError> {
     let unreachable = |cause: String| ClusterError::Unreachable { address: address.to_owned(), cause };
     let attempt = async {
         if let Some(node) = expected {
-            local.terms.reaches(node).await;
+            local.shared_state.wait_until_sendable(node).await;
         }
         let stream = connect(address).await?;
         let mut stream =

@@ -22,10 +22,10 @@ pub(crate) enum End {
     #[error("{0}")]
     Broken(#[from] io::Error),
     #[error("{0}")]
-    Garbled(#[from] BadFrame),
+    Malformed(#[from] BadFrame),
     /// The nodes have joined different clusters since the handshake.
     #[error("{0}")]
-    Parted(ClusterError),
+    ClusterMismatch(ClusterError),
 }
 
 /// The role-specific behaviour of one end of a connection.
@@ -39,7 +39,7 @@ pub(crate) trait Endpoint {
     }
 
     /// Called when nothing was received for a second: [`HUSHED_BEATS`](crate::connection::HUSHED_BEATS).
-    fn fell_silent(&self) {}
+    fn on_silence(&self) {}
 
     /// Called on each beat. `idle` is the number of consecutive beats in which only heartbeats were sent.
     fn next(&self, idle: u32) -> Next;

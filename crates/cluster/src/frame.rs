@@ -7,10 +7,10 @@
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of a message, request or reply.
-pub const LONGEST_BODY: usize = 64 << 20;
+pub const MAX_BODY_BYTES: usize = 64 << 20;
 
 /// The maximum header length: a five-byte varint, a ten-byte varint and the kind.
-const LONGEST_HEAD: usize = 16;
+const MAX_HEADER_BYTES: usize = 16;
 
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ struct Head {
 pub(crate) enum BadFrame {
     #[error("received a frame with an invalid header")]
     Head,
-    #[error("received a frame with a length of {0} bytes, but the limit is {LONGEST_BODY}")]
+    #[error("received a frame with a length of {0} bytes, but the limit is {MAX_BODY_BYTES}")]
     TooLarge(u32),
 }
 
@@ -46,7 +46,7 @@ pub(crate) enum BadFrame {
 pub(crate) fn encode_head(kind: Kind, length: usize, into: &mut Vec<u8>) {
     let head =
         Head { kind, length: u32::try_from(length).expect("the body length was checked against the limit") };
-    let mut bytes = [0; LONGEST_HEAD];
+    let mut bytes = [0; MAX_HEADER_BYTES];
     let bytes = postcard::to_slice(&head, &mut bytes).expect("the buffer fits the longest header");
     into.push(u8::try_from(bytes.len()).expect("at most 16"));
     into.extend_from_slice(bytes);
@@ -91,7 +91,7 @@ impl Decoder {
     fn take_head(&mut self, input: &mut &[u8]) -> Result<Option<Head>, BadFrame> {
         let Some(&length) = self.head.first().or(input.first()) else { return Ok(None) };
         let whole = 1 + usize::from(length);
-        if whole > 1 + LONGEST_HEAD {
+        if whole > 1 + MAX_HEADER_BYTES {
             return Err(BadFrame::Head);
         }
         let (part, rest) = input.split_at(input.len().min(whole - self.head.len()));
@@ -111,7 +111,7 @@ impl Decoder {
 
 fn read_head(bytes: &[u8]) -> Result<Head, BadFrame> {
     let head: Head = postcard::from_bytes(bytes).map_err(|_| BadFrame::Head)?;
-    if head.length as usize > LONGEST_BODY { Err(BadFrame::TooLarge(head.length)) } else { Ok(head) }
+    if head.length as usize > MAX_BODY_BYTES { Err(BadFrame::TooLarge(head.length)) } else { Ok(head) }
 }
 
 #[cfg(test)]
@@ -147,9 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn what_has_not_arrived_is_not_allocated() {
+    fn the_body_buffer_grows_only_as_data_arrives() {
         let mut bytes = Vec::new();
-        encode_head(Kind::Message, LONGEST_BODY, &mut bytes);
+        encode_head(Kind::Message, MAX_BODY_BYTES, &mut bytes);
         bytes.extend([0; 100]);
         let mut decoder = Decoder::default();
         for _ in 0..20 {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_frame_is_refused() {
+    fn malformed_frames_are_rejected() {
         let mut large = vec![6, 1];
         large.extend([0xff, 0xff, 0xff, 0xff, 0x0f]);
         assert_eq!(Decoder::default().next(&mut &large[..]), Err(BadFrame::TooLarge(u32::MAX)));

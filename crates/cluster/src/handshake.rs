@@ -10,7 +10,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::{client, server};
 
 use crate::error::ClusterError;
-use crate::hello::{Admission, Claim, Greeting, Introduction, LONGEST, Purpose, VERSIONS, agree_on_cluster};
+use crate::hello::{
+    Admission, Claim, Greeting, Introduction, MAX_MESSAGE_BYTES, Purpose, VERSIONS, check_same_cluster,
+};
 use crate::identity::{NodeId, Peer};
 use crate::local::Local;
 use crate::secret::{Binding, Proof, Side};
@@ -18,7 +20,7 @@ use crate::tls::Socket;
 
 /// The result of a handshake: the peer and its cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Met {
+pub(crate) struct HandshakeResult {
     pub(crate) peer: Peer,
     pub(crate) cluster: Option<NodeId>,
 }
@@ -34,19 +36,19 @@ pub(crate) async fn dial(
     purpose: Purpose,
     expected: Option<NodeId>,
     address: &str,
-) -> Result<Met, ClusterError> {
+) -> Result<HandshakeResult, ClusterError> {
     let broken = |cause| unreachable(address, &cause);
     let session = export(stream.get_ref().1, address)?;
     let greeting = greet(local);
     let ours = greeting.encode();
     send(stream, &ours).await.map_err(broken)?;
     let theirs = receive(stream).await.map_err(broken)?;
-    let other = Greeting::decode(&theirs).ok_or_else(|| stranger(address))?;
+    let other = Greeting::decode(&theirs).ok_or_else(|| protocol_error(address))?;
     greeting.agree(&other, address)?;
     if let Some(expected) = expected.filter(|expected| *expected != other.node) {
         return Err(ClusterError::OtherNode { address: address.to_owned(), expected, found: other.node });
     }
-    local.terms.hears(other.node).await;
+    local.shared_state.wait_until_receivable(other.node).await;
 
     let binding = Binding { session: &session, dialler: &ours, acceptor: &theirs };
     let claim = Claim { introduction: introduce(local, Side::Dialler, &binding), purpose };
@@ -57,9 +59,9 @@ pub(crate) async fn dial(
     if !is_trusted(local, Side::Acceptor, &binding, them.proof.as_ref()) {
         return Err(wrong());
     }
-    agree_on_cluster(local.terms.cluster(), them.cluster, address)?;
+    check_same_cluster(local.shared_state.cluster(), them.cluster, address)?;
     let address = stream.get_ref().0.get_ref().peer_addr().map_err(broken)?;
-    Ok(Met { peer: Peer { node: other.node, name: them.name, address }, cluster: them.cluster })
+    Ok(HandshakeResult { peer: Peer { node: other.node, name: them.name, address }, cluster: them.cluster })
 }
 
 /// Performs the handshake on an incoming connection.
@@ -67,13 +69,13 @@ pub(crate) async fn accept(
     stream: &mut server::TlsStream<Socket>,
     local: &Local,
     from: SocketAddr,
-) -> Result<(Met, Purpose), Failure> {
+) -> Result<(HandshakeResult, Purpose), Failure> {
     let address = &from.to_string();
     let unnamed = |error| (None, error);
     let session = export(stream.get_ref().1, address).map_err(unnamed)?;
     let theirs = receive(stream).await.map_err(|cause| unnamed(unreachable(address, &cause)))?;
-    let other = Greeting::decode(&theirs).ok_or_else(|| unnamed(stranger(address)))?;
-    local.terms.hears(other.node).await;
+    let other = Greeting::decode(&theirs).ok_or_else(|| unnamed(protocol_error(address)))?;
+    local.shared_state.wait_until_receivable(other.node).await;
 
     let named = |error| (Some(other.node), error);
     let broken = |cause| named(unreachable(address, &cause));
@@ -93,9 +95,9 @@ pub(crate) async fn accept(
     let welcome = Admission::Welcome(introduce(local, Side::Acceptor, &binding));
     send(stream, &encode(&welcome)).await.map_err(broken)?;
     let them = claim.introduction;
-    agree_on_cluster(local.terms.cluster(), them.cluster, address).map_err(named)?;
+    check_same_cluster(local.shared_state.cluster(), them.cluster, address).map_err(named)?;
     let peer = Peer { node: other.node, name: them.name, address: from };
-    Ok((Met { peer, cluster: them.cluster }, claim.purpose))
+    Ok((HandshakeResult { peer, cluster: them.cluster }, claim.purpose))
 }
 
 fn greet(local: &Local) -> Greeting {
@@ -106,7 +108,7 @@ fn greet(local: &Local) -> Greeting {
 
 fn introduce(local: &Local, side: Side, binding: &Binding<'_>) -> Introduction {
     let proof = local.secret.as_ref().map(|secret| secret.prove(side, binding));
-    Introduction { proof, name: local.name.clone(), cluster: local.terms.cluster() }
+    Introduction { proof, name: local.name.clone(), cluster: local.shared_state.cluster() }
 }
 
 /// Whether the peer is authenticated: it has proved the secret, or this node has no secret.
@@ -135,7 +137,7 @@ async fn send(stream: &mut (impl AsyncWriteExt + Unpin), part: &[u8]) -> io::Res
 
 async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
-    if length > LONGEST {
+    if length > MAX_MESSAGE_BYTES {
         return Err(io::Error::other("its handshake message is too long"));
     }
     let mut part = vec![0; length];
@@ -148,10 +150,10 @@ fn encode(part: &impl Serialize) -> Vec<u8> {
 }
 
 fn decode<T: DeserializeOwned>(part: &[u8], address: &str) -> Result<T, ClusterError> {
-    postcard::from_bytes(part).map_err(|_| stranger(address))
+    postcard::from_bytes(part).map_err(|_| protocol_error(address))
 }
 
-fn stranger(address: &str) -> ClusterError {
+fn protocol_error(address: &str) -> ClusterError {
     let cause = "its handshake message cannot be decoded".to_owned();
     ClusterError::OtherProtocol { address: address.to_owned(), cause }
 }

@@ -19,10 +19,10 @@ use crate::secret::Proof;
 pub(crate) const VERSIONS: (u16, u16) = (2, 2);
 
 /// The maximum length of a handshake message.
-pub(crate) const LONGEST: usize = 1024;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 1024;
 
 /// The longest name of a node, in bytes.
-pub(crate) const LONGEST_NAME: usize = 255;
+pub(crate) const MAX_NAME_BYTES: usize = 255;
 
 const MAGIC: [u8; 8] = *b"mnemon\0\x01";
 
@@ -113,7 +113,7 @@ impl Greeting {
 
 /// Checks that a node of cluster `ours` may communicate with the node of cluster `theirs` at `address`. A
 /// node without a cluster may communicate with any node, so that it can join.
-pub(crate) fn agree_on_cluster(
+pub(crate) fn check_same_cluster(
     ours: Option<NodeId>,
     theirs: Option<NodeId>,
     address: &str,
@@ -173,11 +173,11 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_two_clusters_are_parted_and_one_without_may_talk_to_both() {
+    fn different_clusters_are_rejected_and_a_node_without_one_is_accepted() {
         let (one, other) = (Some(NodeId(1)), Some(NodeId(2)));
-        assert!(matches!(agree_on_cluster(one, other, "x"), Err(ClusterError::OtherCluster { .. })));
+        assert!(matches!(check_same_cluster(one, other, "x"), Err(ClusterError::OtherCluster { .. })));
         for (ours, theirs) in [(one, one), (one, None), (None, other), (None, None)] {
-            assert_eq!(agree_on_cluster(ours, theirs, "x"), Ok(()));
+            assert_eq!(check_same_cluster(ours, theirs, "x"), Ok(()));
         }
     }
 }

@@ -46,17 +46,17 @@ impl fmt::Debug for NodeId {
 /// The error returned when a string is not a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid node ID: expected a UUID such as 67e55044-10b1-426f-9247-bb680e5fe0c8")]
-pub struct NotAnId;
+pub struct ParseNodeIdError;
 
 impl FromStr for NodeId {
-    type Err = NotAnId;
+    type Err = ParseNodeIdError;
 
-    fn from_str(text: &str) -> Result<Self, NotAnId> {
+    fn from_str(text: &str) -> Result<Self, ParseNodeIdError> {
         let lengths = text.split('-').map(str::len);
         if !lengths.eq([8, 4, 4, 4, 12]) || text.contains('+') {
-            return Err(NotAnId);
+            return Err(ParseNodeIdError);
         }
-        u128::from_str_radix(&text.replace('-', ""), 16).map(NodeId).map_err(|_| NotAnId)
+        u128::from_str_radix(&text.replace('-', ""), 16).map(NodeId).map_err(|_| ParseNodeIdError)
     }
 }
 
@@ -86,18 +86,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn number_is_written_as_a_uuid_and_read_back() {
+    fn a_node_id_round_trips_as_a_uuid() {
         let text = "67e55044-10b1-426f-9247-bb680e5fe0c8";
         let node: NodeId = text.parse().unwrap();
         assert_eq!(node.to_string(), text);
         assert_eq!(NodeId(1).to_string(), "00000000-0000-0000-0000-000000000001");
         for other in ["", "67e5504410b1426f9247bb680e5fe0c8", "+7e55044-10b1-426f-9247-bb680e5fe0c8", "ä"] {
-            assert_eq!(other.parse::<NodeId>(), Err(NotAnId), "{other}");
+            assert_eq!(other.parse::<NodeId>(), Err(ParseNodeIdError), "{other}");
         }
     }
 
     #[test]
-    fn number_takes_sixteen_bytes_between_nodes() {
+    fn a_node_id_is_encoded_in_sixteen_bytes() {
         let bytes = postcard::to_stdvec(&NodeId(u128::MAX)).unwrap();
         assert_eq!(bytes.len(), 16);
         assert_eq!(postcard::from_bytes::<NodeId>(&bytes).unwrap(), NodeId(u128::MAX));

@@ -89,13 +89,13 @@ mod multicast;
 mod queue;
 mod requests;
 mod secret;
-mod terms;
+mod shared_state;
 mod tls;
 
 pub use error::ClusterError;
-pub use frame::LONGEST_BODY;
+pub use frame::MAX_BODY_BYTES;
 pub use handler::{BoxFuture, Class, Handler};
-pub use identity::{NodeId, NotAnId, Peer};
+pub use identity::{NodeId, ParseNodeIdError, Peer};
 pub use link::Reachability;
 pub use links::{Links, LinksConfig};
 pub use multicast::Multicast;

@@ -30,10 +30,10 @@ const IDLE_BEATS: u32 = 20;
 
 /// How long messages are kept for an unreachable node. Keeping them longer would only deliver a burst of
 /// stale messages.
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const QUEUE_RETENTION: Duration = Duration::from_secs(10);
 
 const FIRST_DELAY: Duration = Duration::from_millis(50);
-const LONGEST_DELAY: Duration = Duration::from_secs(1);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of the connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub(crate) struct Link {
     /// The state of a persistent link while it has no connection.
     while_down: Mutex<Reachability>,
     /// Notified when the node is likely to be reachable again.
-    hope: Notify,
+    retry_now: Notify,
 }
 
 impl Link {
@@ -96,7 +96,7 @@ impl Link {
             is_awaited: AtomicBool::new(false),
             is_up: AtomicBool::new(false),
             while_down: Mutex::new(Reachability::Connecting),
-            hope: Notify::new(),
+            retry_now: Notify::new(),
         }
     }
 
@@ -119,7 +119,7 @@ impl Link {
     }
 
     /// Sets whether the connection stays open while idle.
-    pub(crate) fn keep_if(&self, is_kept: bool) {
+    pub(crate) fn set_persistent(&self, is_kept: bool) {
         if self.is_kept.swap(is_kept, Ordering::Relaxed) != is_kept {
             self.is_awaited.store(is_kept && !self.is_up(), Ordering::Relaxed);
             self.queue.wake();
@@ -138,7 +138,7 @@ impl Link {
         let mut before = self.address.lock();
         if *before != address {
             address.clone_into(&mut before);
-            self.hope.notify_one();
+            self.retry_now.notify_one();
         }
     }
 
@@ -148,8 +148,8 @@ impl Link {
     }
 
     /// Skips the reconnect delay if the link is disconnected.
-    pub(crate) fn encourage(&self) {
-        self.hope.notify_one();
+    pub(crate) fn skip_reconnect_delay(&self) {
+        self.retry_now.notify_one();
     }
 
     /// Closes the queue and fails all pending calls.
@@ -175,10 +175,10 @@ impl Link {
                     let began = Instant::now();
                     self.is_up.store(true, Ordering::Relaxed);
                     self.is_awaited.store(false, Ordering::Relaxed);
-                    local.told.reached(self.node, self.is_kept(), &met.peer.name, &address);
-                    let connection = Connection::new(&met, &self.queue, &local.terms);
+                    local.link_log.reached(self.node, self.is_kept(), &met.peer.name, &address);
+                    let connection = Connection::new(&met, &self.queue, &local.shared_state);
                     let endpoint = Outgoing { link: &self, address: &address, local: &local };
-                    let end = connection.carry(stream, &endpoint).await;
+                    let end = connection.run(stream, &endpoint).await;
                     *self.while_down.lock() = match end {
                         End::Silent | End::Stuck => Reachability::Silent,
                         _ => Reachability::Connecting,
@@ -186,23 +186,24 @@ impl Link {
                     self.is_up.store(false, Ordering::Relaxed);
                     self.fail_sent(&address);
                     if self.class == Class::Consensus {
-                        local.tell_parted(self.node, Duration::ZERO);
+                        local.notify_disconnected(self.node, Duration::ZERO);
                     }
                     if connection.may_have_lost(&end) {
-                        local.tell_lost(self.node);
+                        local.notify_lost(self.node);
                     }
-                    local.told.ended(self.node, self.is_kept(), &address, &end);
-                    if began.elapsed() > LONGEST_DELAY {
+                    local.link_log.ended(self.node, self.is_kept(), &address, &end);
+                    if began.elapsed() > MAX_RECONNECT_DELAY {
                         delay = FIRST_DELAY;
                     }
                 }
                 Err(error) => {
-                    local.told.failed(self.node, &error);
+                    local.link_log.failed(self.node, &error);
                     *self.while_down.lock() = Reachability::after(&error);
                     self.is_awaited.store(false, Ordering::Relaxed);
-                    let is_long_away = away_since.get_or_insert_with(Instant::now).elapsed() > KEPT_FOR;
-                    if self.give_up(&error, is_long_away) {
-                        local.tell_lost(self.node);
+                    let is_long_away =
+                        away_since.get_or_insert_with(Instant::now).elapsed() > QUEUE_RETENTION;
+                    if self.fail_pending(&error, is_long_away) {
+                        local.notify_lost(self.node);
                     }
                 }
             }
@@ -210,14 +211,14 @@ impl Link {
                 return;
             }
             // Retry when the delay expires or the node is likely to be reachable again.
-            let _ = timeout(with_jitter(delay), self.hope.notified()).await;
-            delay = (2 * delay).min(LONGEST_DELAY);
+            let _ = timeout(with_jitter(delay), self.retry_now.notified()).await;
+            delay = (2 * delay).min(MAX_RECONNECT_DELAY);
         }
     }
 
     /// Fails all calls to an unreachable node, and drops queued messages if `is_long_away`. Returns whether
     /// any message was dropped.
-    fn give_up(&self, error: &ClusterError, is_long_away: bool) -> bool {
+    fn fail_pending(&self, error: &ClusterError, is_long_away: bool) -> bool {
         let mut has_dropped = false;
         self.queue.retain(|entry| {
             let is_message = entry.kind == Kind::Message;
@@ -266,9 +267,9 @@ impl Endpoint for Outgoing<'_> {
         }
     }
 
-    fn fell_silent(&self) {
+    fn on_silence(&self) {
         if self.link.class == Class::Consensus {
-            self.local.tell_parted(self.link.node, BEAT * HUSHED_BEATS);
+            self.local.notify_disconnected(self.link.node, BEAT * HUSHED_BEATS);
         }
     }
 

@@ -11,17 +11,17 @@ use crate::identity::NodeId;
 
 /// The maximum number of failures remembered. Further failures are not logged, because this many suggests
 /// forged node IDs.
-const MOST: usize = 1_000;
+const MAX_LOGGED_FAILURES: usize = 1_000;
 
 /// The failures that were logged and are still current.
 #[derive(Default)]
-pub(crate) struct Told(Mutex<HashSet<(NodeId, Discriminant<ClusterError>)>>);
+pub(crate) struct LinkLog(Mutex<HashSet<(NodeId, Discriminant<ClusterError>)>>);
 
-impl Told {
+impl LinkLog {
     /// Logs a new failure between this node and `node`, regardless of which side dialled.
     pub(crate) fn failed(&self, node: NodeId, error: &ClusterError) {
         let mut told = self.0.lock();
-        if told.len() < MOST && told.insert((node, discriminant(error))) {
+        if told.len() < MAX_LOGGED_FAILURES && told.insert((node, discriminant(error))) {
             tracing::warn!(%node, "{error}");
         }
     }

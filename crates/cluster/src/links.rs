@@ -13,19 +13,19 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::acceptor;
 use crate::error::ClusterError;
-use crate::frame::{Kind, LONGEST_BODY};
+use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::{Class, Handler};
-use crate::hello::LONGEST_NAME;
+use crate::hello::MAX_NAME_BYTES;
 use crate::identity::NodeId;
 use crate::link::{Link, Reachability};
-use crate::link_log::Told;
+use crate::link_log::LinkLog;
 use crate::local::{Known, Local};
 use crate::secret::Secret;
-use crate::terms::Terms;
+use crate::shared_state::SharedState;
 use crate::tls::Tls;
 
 /// How long [`Links::shutdown`] waits for queued messages to be delivered.
-const FAREWELL: Duration = Duration::from_secs(1);
+const SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The configuration of a node's links.
 #[derive(Clone, Debug)]
@@ -60,11 +60,11 @@ impl Links {
     /// `TooLarge` if the name is too long; `Listen` if the address cannot be bound.
     pub async fn bind(config: LinksConfig) -> Result<Self, ClusterError> {
         let LinksConfig { listen, node, name, secret } = config;
-        if name.len() > LONGEST_NAME {
+        if name.len() > MAX_NAME_BYTES {
             return Err(ClusterError::TooLarge {
                 what: "a node's name",
                 bytes: name.len(),
-                limit: LONGEST_NAME,
+                limit: MAX_NAME_BYTES,
             });
         }
         match &secret {
@@ -81,7 +81,7 @@ impl Links {
             name,
             secret,
             tls: Tls::new()?,
-            terms: Terms::default(),
+            shared_state: SharedState::default(),
             runtime: Handle::current(),
             handler: RwLock::new(None),
             known: RwLock::default(),
@@ -89,7 +89,7 @@ impl Links {
             incoming: Mutex::default(),
             answers: Mutex::new(JoinSet::new()),
             acceptor: Mutex::new(None),
-            told: Told::default(),
+            link_log: LinkLog::default(),
         };
         Ok(Self(Arc::new(Owner { local: Arc::new(local), listener: Mutex::new(Some(listener)), address })))
     }
@@ -112,7 +112,7 @@ impl Links {
     /// Sets this node's cluster. Nodes of other clusters are then rejected, and their connections close
     /// within a second. Nodes without a cluster can still connect, so that they can join.
     pub fn join_cluster(&self, cluster: u128) {
-        self.0.local.terms.join(NodeId(cluster));
+        self.0.local.shared_state.join(NodeId(cluster));
     }
 
     /// Sets the address (host and port) at which `node` is dialled. The host is resolved on each attempt.
@@ -147,7 +147,7 @@ impl Links {
         }
         let known = local.known.write();
         for (node, known) in known.iter() {
-            known.consensus.keep_if(nodes.as_ref().is_none_or(|nodes| nodes.contains(node)));
+            known.consensus.set_persistent(nodes.as_ref().is_none_or(|nodes| nodes.contains(node)));
         }
         *local.kept.write() = nodes;
     }
@@ -157,7 +157,7 @@ impl Links {
         let local = &self.0.local;
         let known = local.known.write().remove(&node);
         local.incoming.lock().retain(|(from, _), _| *from != node);
-        local.told.met(node);
+        local.link_log.met(node);
         drop(known.map(Known::hang_up));
     }
 
@@ -167,7 +167,7 @@ impl Links {
     ///
     /// `true` does not guarantee delivery; see [`Handler::lost`].
     pub fn send(&self, to: NodeId, class: Class, message: Vec<u8>) -> bool {
-        if message.len() > LONGEST_BODY {
+        if message.len() > MAX_BODY_BYTES {
             return false;
         }
         let known = self.0.local.known.read();
@@ -198,27 +198,27 @@ impl Links {
 
     /// Returns the reachability of a known node.
     #[must_use]
-    pub fn presence_of(&self, node: NodeId) -> Option<Reachability> {
+    pub fn reachability_of(&self, node: NodeId) -> Option<Reachability> {
         self.0.local.known.read().get(&node).map(|known| known.consensus.reachability())
     }
 
     /// Returns the number of frames sent since startup, including heartbeats.
     #[must_use]
     pub fn frames_sent(&self) -> u64 {
-        self.0.local.terms.frames_sent()
+        self.0.local.shared_state.frames_sent()
     }
 
     /// Simulates a network partition from `nodes` and heals it for all other nodes; an empty list heals it
     /// fully. As in a real partition, there is no notification: sent data stalls, connections close after
     /// three seconds of silence, and a shorter partition loses nothing. For tests.
     pub fn cut_off(&self, nodes: &[NodeId]) {
-        self.0.local.terms.cut_off(nodes, false);
+        self.0.local.shared_state.cut_off(nodes, false);
     }
 
     /// Simulates a one-way partition: `nodes` receive from this node, but this node receives nothing from
     /// them.
-    pub fn deafen_to(&self, nodes: &[NodeId]) {
-        self.0.local.terms.cut_off(nodes, true);
+    pub fn cut_off_inbound(&self, nodes: &[NodeId]) {
+        self.0.local.shared_state.cut_off(nodes, true);
     }
 
     /// Flushes the queues of connected nodes for at most a second, then closes all connections and releases
@@ -229,7 +229,7 @@ impl Links {
         let mut known = std::mem::take(&mut *local.known.write());
         let links = || known.values().flat_map(|known| [&known.consensus, &known.bulk]);
         links().for_each(|link| link.queue.close());
-        let until = Instant::now() + FAREWELL;
+        let until = Instant::now() + SHUTDOWN_FLUSH_TIMEOUT;
         for known in known.values_mut() {
             for (link, task) in [&known.consensus, &known.bulk].into_iter().zip(&mut known.tasks) {
                 if link.is_up() {

@@ -12,9 +12,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::handler::{Class, Handler};
 use crate::identity::NodeId;
 use crate::link::Link;
-use crate::link_log::Told;
+use crate::link_log::LinkLog;
 use crate::secret::Secret;
-use crate::terms::Terms;
+use crate::shared_state::SharedState;
 use crate::tls::Tls;
 
 /// The timeout from connecting to the end of the handshake.
@@ -25,7 +25,7 @@ pub(crate) struct Local {
     pub(crate) name: String,
     pub(crate) secret: Option<Secret>,
     pub(crate) tls: Tls,
-    pub(crate) terms: Terms,
+    pub(crate) shared_state: SharedState,
     pub(crate) runtime: Handle,
     pub(crate) handler: RwLock<Option<Arc<dyn Handler>>>,
     /// The nodes with a known address.
@@ -37,7 +37,7 @@ pub(crate) struct Local {
     /// Inbound requests in progress.
     pub(crate) answers: Mutex<JoinSet<()>>,
     pub(crate) acceptor: Mutex<Option<Task>>,
-    pub(crate) told: Told,
+    pub(crate) link_log: LinkLog,
 }
 
 /// A node that can be dialled.
@@ -73,17 +73,17 @@ impl Local {
     }
 
     /// Notifies the handler that messages to `node` may be lost.
-    pub(crate) fn tell_lost(&self, node: NodeId) {
-        self.tell(node, |handler| handler.lost(node));
+    pub(crate) fn notify_lost(&self, node: NodeId) {
+        self.call_handler(node, |handler| handler.lost(node));
     }
 
     /// Notifies the handler that the connection to `node` has closed or has been silent for `silence`.
-    pub(crate) fn tell_parted(&self, node: NodeId, silence: Duration) {
-        self.tell(node, |handler| handler.parted(node, silence));
+    pub(crate) fn notify_disconnected(&self, node: NodeId, silence: Duration) {
+        self.call_handler(node, |handler| handler.parted(node, silence));
     }
 
     /// Calls the handler and catches any panic, which must not stop the link.
-    fn tell(&self, node: NodeId, what: impl FnOnce(&dyn Handler)) {
+    fn call_handler(&self, node: NodeId, what: impl FnOnce(&dyn Handler)) {
         let handler = self.handler.read().clone();
         if let Some(handler) = handler
             && catch_unwind(AssertUnwindSafe(|| what(&*handler))).is_err()

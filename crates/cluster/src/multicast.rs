@@ -25,9 +25,9 @@ use crate::secret::Secret;
 const MAGIC: [u8; 8] = *b"mnemon?\x01";
 const PROOF: usize = 32;
 /// The length of a query: magic bytes, nonce and proof.
-const QUESTION: usize = 8 + 32 + PROOF;
+const QUERY_BYTES: usize = 8 + 32 + PROOF;
 /// The maximum length of a response, which includes a host name and a port.
-const LONGEST: usize = QUESTION + 262;
+const MAX_MESSAGE_BYTES: usize = QUERY_BYTES + 262;
 /// The interval at which the query is repeated, because datagrams can be lost.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 /// The back-off after a receive error.
@@ -42,8 +42,8 @@ pub struct Multicast {
 }
 
 /// Domain separation labels, so that a query's proof is not valid for a response.
-const ASKS: &[u8] = b"asks";
-const ANSWERS: &[u8] = b"answers";
+const QUERY_LABEL: &[u8] = b"asks";
+const RESPONSE_LABEL: &[u8] = b"answers";
 
 impl Multicast {
     /// `interface` is this machine's address on the target network. With `0.0.0.0`, the system chooses the
@@ -81,15 +81,17 @@ impl Multicast {
         let socket = UdpSocket::from_std(socket.into())?;
         let mut nonce = [0; 32];
         SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("cannot generate random bytes"))?;
-        let question = [&MAGIC[..], &nonce, self.prove(ASKS, &nonce, b"").as_ref()].concat();
-        let (until, mut found, mut bytes) = (Instant::now() + within, BTreeSet::new(), [0; LONGEST]);
+        let question = [&MAGIC[..], &nonce, self.prove(QUERY_LABEL, &nonce, b"").as_ref()].concat();
+        let (until, mut found, mut bytes) =
+            (Instant::now() + within, BTreeSet::new(), [0; MAX_MESSAGE_BYTES]);
         while Instant::now() < until {
             socket.send_to(&question, self.group).await?;
             let next = until.min(Instant::now() + ASK_EVERY);
             while let Ok(received) = timeout_at(next, socket.recv_from(&mut bytes)).await {
                 let Ok((length, from)) = received else { continue };
                 found.extend(
-                    self.address_in(&bytes[..length], &nonce).map(|address| seen_from(address, from)),
+                    self.address_in(&bytes[..length], &nonce)
+                        .map(|address| replace_unspecified_ip(address, from)),
                 );
             }
         }
@@ -98,9 +100,10 @@ impl Multicast {
 
     /// Returns the address in `answer` if it is a valid response to the query with this nonce.
     fn address_in(&self, answer: &[u8], nonce: &[u8]) -> Option<String> {
-        let (head, address) = answer.split_at_checked(QUESTION)?;
-        let (start, proof) = head.split_at_checked(QUESTION - PROOF)?;
-        let is_ours = start == [&MAGIC[..], nonce].concat() && self.is_proved(ANSWERS, nonce, address, proof);
+        let (head, address) = answer.split_at_checked(QUERY_BYTES)?;
+        let (start, proof) = head.split_at_checked(QUERY_BYTES - PROOF)?;
+        let is_ours =
+            start == [&MAGIC[..], nonce].concat() && self.is_proved(RESPONSE_LABEL, nonce, address, proof);
         is_ours.then(|| String::from_utf8(address.to_vec()).ok()).flatten()
     }
 
@@ -108,10 +111,10 @@ impl Multicast {
     fn answer_to(&self, question: &[u8], address: &str) -> Option<Vec<u8>> {
         let (nonce, proof) = question.strip_prefix(&MAGIC)?.split_at_checked(32)?;
         let answer = || {
-            let tag = self.prove(ANSWERS, nonce, address.as_bytes());
+            let tag = self.prove(RESPONSE_LABEL, nonce, address.as_bytes());
             [&MAGIC[..], nonce, tag.as_ref(), address.as_bytes()].concat()
         };
-        self.is_proved(ASKS, nonce, b"", proof).then(answer)
+        self.is_proved(QUERY_LABEL, nonce, b"", proof).then(answer)
     }
 
     /// Responds to queries with `address` until the future is dropped.
@@ -127,7 +130,7 @@ impl Multicast {
         // Binding to the group address filters out all other traffic.
         socket.bind(&SocketAddr::V4(self.group).into())?;
         socket.join_multicast_v4(self.group.ip(), &self.interface)?;
-        let (socket, mut bytes) = (UdpSocket::from_std(socket.into())?, [0; LONGEST]);
+        let (socket, mut bytes) = (UdpSocket::from_std(socket.into())?, [0; MAX_MESSAGE_BYTES]);
         loop {
             match socket.recv_from(&mut bytes).await {
                 Ok((length, from)) => {
@@ -147,7 +150,7 @@ impl Multicast {
 
 /// Replaces an unspecified IP with the source of the response. A node that listens on all interfaces does not
 /// know which of its addresses this node can reach.
-fn seen_from(address: String, from: SocketAddr) -> String {
+fn replace_unspecified_ip(address: String, from: SocketAddr) -> String {
     match address.parse::<SocketAddr>() {
         Ok(named) if named.ip().is_unspecified() => SocketAddr::new(from.ip(), named.port()).to_string(),
         _ => address,
@@ -192,25 +195,25 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_listens_everywhere_is_where_its_answer_comes_from() {
+    fn an_unspecified_ip_is_replaced_by_the_source_address() {
         let from = "10.0.0.7:4711".parse().unwrap();
-        assert_eq!(seen_from("0.0.0.0:7101".to_owned(), from), "10.0.0.7:7101");
-        assert_eq!(seen_from("10.0.0.1:7101".to_owned(), from), "10.0.0.1:7101");
-        assert_eq!(seen_from("n1:7101".to_owned(), from), "n1:7101");
+        assert_eq!(replace_unspecified_ip("0.0.0.0:7101".to_owned(), from), "10.0.0.7:7101");
+        assert_eq!(replace_unspecified_ip("10.0.0.1:7101".to_owned(), from), "10.0.0.1:7101");
+        assert_eq!(replace_unspecified_ip("n1:7101".to_owned(), from), "n1:7101");
     }
 
     #[test]
-    fn an_answer_holds_for_its_question_alone() {
+    fn a_response_is_valid_only_for_its_query() {
         let (ours, nonce) = (group(1, "cobalt"), [7; 32]);
-        let question = [&MAGIC[..], &nonce, ours.prove(ASKS, &nonce, b"").as_ref()].concat();
+        let question = [&MAGIC[..], &nonce, ours.prove(QUERY_LABEL, &nonce, b"").as_ref()].concat();
         let answer = ours.answer_to(&question, "n1:1").unwrap();
         assert_eq!(ours.address_in(&answer, &nonce), Some("n1:1".to_owned()));
         assert_eq!(ours.address_in(&answer, &[8; 32]), None);
-        let forged = [&answer[..QUESTION], b"n2:1"].concat();
+        let forged = [&answer[..QUERY_BYTES], b"n2:1"].concat();
         assert_eq!(ours.address_in(&forged, &nonce), None);
         // A query is not accepted as a response, nor a response as a query.
         assert_eq!(ours.address_in(&question, &nonce), None);
-        assert_eq!(ours.answer_to(&answer[..QUESTION], "n1:1"), None);
-        assert!((0..QUESTION).all(|length| ours.answer_to(&question[..length], "n1:1").is_none()));
+        assert_eq!(ours.answer_to(&answer[..QUERY_BYTES], "n1:1"), None);
+        assert!((0..QUERY_BYTES).all(|length| ours.answer_to(&question[..length], "n1:1").is_none()));
     }
 }

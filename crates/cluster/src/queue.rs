@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_sent_stays_in_front_of_what_came_later() {
+    fn unsent_entries_return_to_the_front_of_the_queue() {
         let queue = Queue::new(1_000);
         for byte in 1..=3 {
             assert!(queue.push(Kind::Message, vec![byte]));

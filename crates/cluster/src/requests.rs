@@ -9,7 +9,7 @@ use crate::connection::Connection;
 use crate::dialling::dial;
 use crate::endpoint::{Endpoint, Next};
 use crate::error::ClusterError;
-use crate::frame::{Kind, LONGEST_BODY};
+use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::Class;
 use crate::hello::Purpose;
 use crate::identity::{NodeId, Peer};
@@ -81,33 +81,33 @@ impl Links {
         let (stream, met) =
             timeout_at(until, dial(local, address, None, Purpose::Call)).await.map_err(late)??;
 
-        let (queue, calls) = (Queue::new(LONGEST_BODY), Calls::default());
+        let (queue, calls) = (Queue::new(MAX_BODY_BYTES), Calls::default());
         let call = calls.begin();
         queue.push(Kind::Request(call.number), request);
-        let connection = Connection::new(&met, &queue, &local.terms);
-        let endpoint = Asking { calls: &calls, address };
+        let connection = Connection::new(&met, &queue, &local.shared_state);
+        let endpoint = SingleCallEndpoint { calls: &calls, address };
         let reply = tokio::select! {
             reply = call.reply(to, until.saturating_duration_since(Instant::now())) => reply?,
-            _ = connection.carry(stream, &endpoint) => return Err(ClusterError::Closed { to: to() }),
+            _ = connection.run(stream, &endpoint) => return Err(ClusterError::Closed { to: to() }),
         };
         Ok((met.peer, reply))
     }
 }
 
 fn check_length(request: &[u8]) -> Result<(), ClusterError> {
-    if request.len() <= LONGEST_BODY {
+    if request.len() <= MAX_BODY_BYTES {
         return Ok(());
     }
-    Err(ClusterError::TooLarge { what: "a request", bytes: request.len(), limit: LONGEST_BODY })
+    Err(ClusterError::TooLarge { what: "a request", bytes: request.len(), limit: MAX_BODY_BYTES })
 }
 
 /// The dialler's end of a connection for one request.
-struct Asking<'a> {
+struct SingleCallEndpoint<'a> {
     calls: &'a Calls,
     address: &'a str,
 }
 
-impl Endpoint for Asking<'_> {
+impl Endpoint for SingleCallEndpoint<'_> {
     fn receive(&self, kind: Kind, body: Vec<u8>) {
         self.calls.settle(kind, body, self.address);
     }

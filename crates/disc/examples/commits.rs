@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mnemon_disc::log::{LogPlace, open};
+use mnemon_disc::log::{LogEnvironment, open};
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_disc::{DiscError, Durability, FsDisc, Log, LogConfig, NodeId, StreamId};
 
@@ -43,7 +43,7 @@ fn measure(
 ) -> Result<String, DiscError> {
     let disc = std::sync::Arc::new(FsDisc::open(directory)?);
     let monotonic_clock = Box::new(SystemMonotonicClock::new());
-    let place = LogPlace { disc, node: NodeId([1; 16]), monotonic_clock, config: LogConfig::default() };
+    let place = LogEnvironment { disc, node: NodeId([1; 16]), monotonic_clock, config: LogConfig::default() };
     let (log, workers, _) = open(place, 1, |_| Ok::<(), DiscError>(()))?.start()?;
     let stop = AtomicBool::new(false);
     let clock = SystemMonotonicClock::new();
@@ -63,7 +63,8 @@ fn measure(
     let found = {
         let disc = std::sync::Arc::new(FsDisc::open(directory)?);
         let monotonic_clock = Box::new(SystemMonotonicClock::new());
-        let place = LogPlace { disc, node: NodeId([1; 16]), monotonic_clock, config: LogConfig::default() };
+        let place =
+            LogEnvironment { disc, node: NodeId([1; 16]), monotonic_clock, config: LogConfig::default() };
         open(place, 1, |_| Ok::<(), DiscError>(()))?.found
     };
     let replay_ms = (clock.now_us() - begun) / 1000;

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use crate::checkpoint::{
     Checkpoint, CheckpointHeader, CheckpointOptions, CheckpointWriter, parse_checkpoint_name,
 };
-use crate::disc::{DRAFT_SUFFIX, Disc};
+use crate::disc::{Disc, TEMP_SUFFIX};
 use crate::error::DiscError;
 use crate::identity::{self, IDENTITY_NAME, NodeId};
-use crate::log::{LogConfig, LogPlace, Opened, Record, parse_segment_name};
+use crate::log::{LogConfig, LogEnvironment, Opened, Record, parse_segment_name};
 use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
 use crate::time::MonotonicClock;
 use crate::volume;
@@ -79,7 +79,7 @@ impl DataDirectory {
         }
         let node = if names.iter().any(|name| name == IDENTITY_NAME) {
             identity::read(&*disc)?
-        } else if let Some(left) = names.iter().find(|name| holds_data(name)) {
+        } else if let Some(left) = names.iter().find(|name| is_data_file(name)) {
             let what = format!("this file must hold the node's ID, because the directory contains {left}");
             return Err(DiscError::Missing { file: IDENTITY_NAME.to_owned(), what });
         } else {
@@ -157,7 +157,7 @@ impl DataDirectory {
         monotonic_clock: Box<dyn MonotonicClock>,
         replay: impl FnMut(Record<'_>) -> Result<(), E>,
     ) -> Result<Opened, E> {
-        let place = LogPlace { disc: self.disc.clone(), node: self.node, monotonic_clock, config };
+        let place = LogEnvironment { disc: self.disc.clone(), node: self.node, monotonic_clock, config };
         crate::log::open(place, self.manifest.log_from, replay)
     }
 
@@ -235,7 +235,7 @@ impl DataDirectory {
         let old =
             |name: &&String| parse_manifest_name(name).is_some_and(|found| found != self.manifest.generation);
         let unused = |name: &&String| {
-            name.ends_with(DRAFT_SUFFIX) || parse_checkpoint_name(name).is_some() && !counts.contains(name)
+            name.ends_with(TEMP_SUFFIX) || parse_checkpoint_name(name).is_some() && !counts.contains(name)
         };
         for name in names.iter().filter(old).chain(names.iter().filter(unused)) {
             match self.disc.remove(name) {
@@ -250,7 +250,7 @@ impl DataDirectory {
 }
 
 /// Whether `name` is a segment, manifest or checkpoint, which occur only in a node's data directory.
-pub(crate) fn holds_data(name: &str) -> bool {
+pub(crate) fn is_data_file(name: &str) -> bool {
     parse_segment_name(name).is_some()
         || parse_manifest_name(name).is_some()
         || parse_checkpoint_name(name).is_some()

@@ -4,8 +4,8 @@
 use std::fmt;
 
 use crate::checkpoint::{Checkpoint, parse_checkpoint_name};
-use crate::directory::holds_data;
-use crate::disc::{DRAFT_SUFFIX, Disc};
+use crate::directory::is_data_file;
+use crate::disc::{Disc, TEMP_SUFFIX};
 use crate::error::DiscError;
 use crate::fs_disc::LOCK_NAME;
 use crate::identity::{self, IDENTITY_NAME, NodeId};
@@ -69,15 +69,15 @@ impl DirectoryReport {
         names.sort_unstable();
         let found = identity::read(disc);
         let node = node_of(disc, &names);
-        let look = Look { disc, node, manifest: None, segments: log_segments(&names) };
+        let look = Inspector { disc, node, manifest: None, segments: log_segments(&names) };
         let manifest = node.and_then(|node| {
             let good = |generation: u64| Manifest::read(disc, generation, node).ok();
             generations(&names).into_iter().find_map(good)
         });
-        let look = Look { manifest, ..look };
+        let look = Inspector { manifest, ..look };
         let mut files: Vec<FileReport> = names.iter().map(|name| look.file(name)).collect();
         if let (Err(cause), false) = (found, names.iter().any(|name| name == IDENTITY_NAME))
-            && names.iter().any(|name| holds_data(name))
+            && names.iter().any(|name| is_data_file(name))
         {
             files.push(report(IDENTITY_NAME, FileKind::Identity, true, Err(cause)));
         }
@@ -120,19 +120,19 @@ impl fmt::Display for DirectoryReport {
     }
 }
 
-struct Look<'d> {
+struct Inspector<'d> {
     disc: &'d dyn Disc,
     node: Option<NodeId>,
     manifest: Option<Manifest>,
     segments: Vec<u64>,
 }
 
-impl Look<'_> {
+impl Inspector<'_> {
     fn file(&self, name: &str) -> FileReport {
         if name == IDENTITY_NAME {
             return report(name, FileKind::Identity, true, identity::read(self.disc).map(|_| 0));
         }
-        if name == LOCK_NAME || name.ends_with(DRAFT_SUFFIX) || parse_spare_name(name).is_some() {
+        if name == LOCK_NAME || name.ends_with(TEMP_SUFFIX) || parse_spare_name(name).is_some() {
             return report(name, FileKind::Spare, false, Ok(0));
         }
         let Some(node) = self.node else {

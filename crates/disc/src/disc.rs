@@ -126,7 +126,7 @@ pub(crate) fn read_whole(disc: &dyn Disc, name: &str, limit: u64) -> Result<Vec<
 
 /// Atomically and durably replaces the file `name` with `bytes` by writing and renaming a temporary file.
 pub(crate) fn replace(disc: &dyn Disc, name: &str, bytes: &[u8]) -> Result<(), DiscError> {
-    let draft = format!("{name}{DRAFT_SUFFIX}");
+    let draft = format!("{name}{TEMP_SUFFIX}");
     let file = disc.create(&draft, 0).map_err(DiscError::io("create", &draft))?;
     file.write_at(0, bytes).map_err(DiscError::io("write", &draft))?;
     file.sync().map_err(DiscError::io("sync", &draft))?;
@@ -134,4 +134,4 @@ pub(crate) fn replace(disc: &dyn Disc, name: &str, bytes: &[u8]) -> Result<(), D
 }
 
 /// Name suffix of incomplete files. Any such file found at startup was left by a crash.
-pub(crate) const DRAFT_SUFFIX: &str = ".draft";
+pub(crate) const TEMP_SUFFIX: &str = ".draft";

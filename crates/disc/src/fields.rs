@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_bytes_give_nothing() {
+    fn truncated_input_returns_none() {
         let mut fields = Fields(&[1, 0, 2]);
         assert_eq!(fields.u16(), Some(1));
         assert_eq!(fields.u16(), None);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_comes_back() {
+    fn lengths_round_trip() {
         for length in [0, 1, 127, 128, 300, 1 << 14, 1 << 21, 1 << 28, u32::MAX] {
             let mut bytes = Vec::new();
             put_length(&mut bytes, length);

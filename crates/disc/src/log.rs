@@ -41,13 +41,13 @@ use std::time::Duration;
 pub use committer::Committer;
 pub use config::LogConfig;
 pub use frame::StreamId;
-pub use opening::{Found, LogPlace, Opened, Torn, open};
+pub use opening::{Found, LogEnvironment, Opened, Torn, open};
 pub(crate) use opening::{read_prefix as read_log_prefix, segments as log_segments, survey_segment};
 pub use preparer::Preparer;
 pub use reader::Reader;
 pub use record::{Content, Record};
 pub(crate) use segment::{parse_number, parse_segment_name, parse_spare_name, segment_name};
-pub use statistics::{LATENCY_CLASSES, LogStatistics};
+pub use statistics::{LATENCY_BUCKETS, LogStatistics};
 pub use synced::Synced;
 pub use worker_run::{WorkerExit, WorkerRun};
 pub use workers::Workers;
@@ -168,7 +168,7 @@ impl Log {
         let mut asked = false;
         let mut deadline_us = None;
         loop {
-            match self.try_in(&mut state, purpose, bytes) {
+            match self.try_reserve_locked(&mut state, purpose, bytes) {
                 Err(DiscError::Busy { buffered }) => {
                     let now_us = self.shared.monotonic_clock.now_us();
                     let wait_us = u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX);
@@ -195,7 +195,7 @@ impl Log {
     /// # Errors
     /// Same as [`Log::reserve`].
     pub fn try_reserve(&self, bytes: usize) -> Result<Reservation<'_>, DiscError> {
-        let reserved = self.try_in(&mut self.shared.state.lock(), Purpose::Write, bytes);
+        let reserved = self.try_reserve_locked(&mut self.shared.state.lock(), Purpose::Write, bytes);
         if matches!(reserved, Err(DiscError::Busy { .. })) {
             self.shared.prepare.notify_all();
         }
@@ -214,13 +214,13 @@ impl Log {
         matches!(self.try_reserve(bytes), Err(DiscError::Busy { .. }))
     }
 
-    fn try_in(
+    fn try_reserve_locked(
         &self,
         state: &mut LogState,
         purpose: Purpose,
         bytes: usize,
     ) -> Result<Reservation<'_>, DiscError> {
-        refuse_ended(state)?;
+        check_writable(state)?;
         let (bytes, limit) = (bytes as u64, self.shared.config.max_entry_bytes);
         if bytes > limit {
             return Err(DiscError::TooLarge { bytes, limit });
@@ -234,11 +234,11 @@ impl Log {
         // Count a large entry as at most half the buffer limit. Otherwise a steady stream of small entries
         // could block it indefinitely.
         let is_much = buffered > 0 && buffered + cost.min(most / 2) > most;
-        if buffered + cost > most || state.room_for(purpose) < state.reserved + cost {
+        if buffered + cost > most || state.free_bytes_for(purpose) < state.reserved + cost {
             self.shared.crowded.store(true, Relaxed);
         }
-        if state.room_for(purpose) < state.reserved + cost {
-            state.demand = state.demand.max(state.reserved + cost + state.kept_from(purpose));
+        if state.free_bytes_for(purpose) < state.reserved + cost {
+            state.demand = state.demand.max(state.reserved + cost + state.reserved_against(purpose));
             return Err(match &state.no_space {
                 Some(cause) => DiscError::Full { bytes, cause: cause.clone() },
                 None => DiscError::Busy { buffered },
@@ -272,12 +272,12 @@ impl Log {
         // again.
         let checksum = crc32c::crc32c(payload);
         let mut state = self.shared.state.lock();
-        refuse_ended(&state)?;
+        check_writable(&state)?;
         state.reserved -= std::mem::take(&mut reservation.cost);
         let spares = state.spares.len();
         let (sequence, last) = state.append(stream, payload, checksum);
         let used_spare = state.spares.len() < spares;
-        let wake = note_durability(&mut state, last, durability);
+        let wake = schedule_sync(&mut state, last, durability);
         drop(state);
         if wake {
             self.shared.work.notify_one();
@@ -369,10 +369,10 @@ impl Log {
         durability: Durability,
     ) -> Result<Position, DiscError> {
         let mut state = self.shared.state.lock();
-        let mut reservation = self.try_in(&mut state, Purpose::Clear, size_of::<u64>())?;
+        let mut reservation = self.try_reserve_locked(&mut state, Purpose::Clear, size_of::<u64>())?;
         state.reserved -= std::mem::take(&mut reservation.cost);
         let sequence = state.mark(kind, stream, argument);
-        let wake = note_durability(&mut state, sequence, durability);
+        let wake = schedule_sync(&mut state, sequence, durability);
         drop(state);
         if wake {
             self.shared.work.notify_one();
@@ -404,8 +404,8 @@ impl Log {
             buffered_bytes: state.buffered(),
             waiters: self.shared.durable.waiters(),
             no_space: state.halted.clone().or_else(|| {
-                let is_short = state.room_for(Purpose::Write) < state.segment_room() / 4;
-                state.no_space.clone().filter(|_| is_short)
+                let needs_spares = state.free_bytes_for(Purpose::Write) < state.segment_capacity() / 4;
+                state.no_space.clone().filter(|_| needs_spares)
             }),
             failure: state.failure.clone(),
         }
@@ -439,7 +439,7 @@ pub struct LogStatus {
     pub failure: Option<Arc<str>>,
 }
 
-fn refuse_ended(state: &LogState) -> Result<(), DiscError> {
+fn check_writable(state: &LogState) -> Result<(), DiscError> {
     match &state.failure {
         Some(cause) => Err(DiscError::Poisoned { cause: cause.clone() }),
         None if state.closing => Err(DiscError::Closed),
@@ -448,7 +448,7 @@ fn refuse_ended(state: &LogState) -> Result<(), DiscError> {
 }
 
 /// Records when an entry must be durable. Returns whether the committer must be woken.
-fn note_durability(state: &mut LogState, last: u64, durability: Durability) -> bool {
+fn schedule_sync(state: &mut LogState, last: u64, durability: Durability) -> bool {
     match durability {
         Durability::Commit => state.sync_wanted = state.sync_wanted.max(last + 1),
         Durability::Interval(ms) => {
@@ -460,6 +460,6 @@ fn note_durability(state: &mut LogState, last: u64, durability: Durability) -> b
         CommitterState::Busy => false,
         CommitterState::Asleep => true,
         // The first waiter wakes the committer for a sync. Until then, more entries can join the batch.
-        CommitterState::Napping => state.batch.bytes >= WRITE_AT_BYTES,
+        CommitterState::BriefWait => state.batch.bytes >= WRITE_AT_BYTES,
     }
 }

@@ -53,7 +53,7 @@ impl<'a> RowSpan<'a> {
     /// Returns an equivalent span whose bounds are truncated to the maximum key length. A key equal to a
     /// truncated bound sorts before the original bound, so a truncated lower bound is exclusive and a
     /// truncated upper bound is inclusive.
-    fn within_keys(self) -> Self {
+    fn clamp_to_key_limit(self) -> Self {
         let cut = |bound: Bound<&'a [u8]>| match bound {
             Bound::Included(key) | Bound::Excluded(key) if key.len() > MAX_ROW_KEY_BYTES => {
                 key.get(..MAX_ROW_KEY_BYTES)

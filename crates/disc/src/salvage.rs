@@ -38,7 +38,7 @@ pub struct SalvagedCheckpoint {
 /// Why reading stopped.
 enum Stopped<E> {
     Damage(DiscError),
-    Own(E),
+    Callback(E),
 }
 
 impl<E> From<DiscError> for Stopped<E> {
@@ -139,12 +139,12 @@ impl Salvage {
     ) -> Result<Option<DiscError>, E> {
         let from = self.manifest.as_ref().map(|manifest| manifest.log_from);
         let read = read_log_prefix(&*self.disc, self.node, from, &self.names, |record| {
-            each(record).map_err(Stopped::Own)
+            each(record).map_err(Stopped::Callback)
         });
         match read {
             Ok(()) => Ok(None),
             Err(Stopped::Damage(cause)) => Ok(Some(cause)),
-            Err(Stopped::Own(cause)) => Err(cause),
+            Err(Stopped::Callback(cause)) => Err(cause),
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::cluster::Cluster;
 use crate::deadline::{self, millis};
 use crate::error::Error;
-use crate::wire::{Message, RemoteError, Reply, Request, decode, encode, open, seal};
+use crate::wire::{Message, RemoteError, Reply, Request, decode, decode_envelope, encode, encode_envelope};
 
 /// The results of a call to several nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Cluster {
         function: &str,
         argument: &(impl Serialize + ?Sized),
     ) -> Result<(), Error> {
-        self.tell(node, &Message::Cast { function, argument: &encode(argument)? })
+        self.send_message(node, &Message::Cast { function, argument: &encode(argument)? })
     }
 
     /// Pings a node and returns the round-trip time.
@@ -124,7 +124,7 @@ impl Cluster {
     /// `NoNode`, `NoConnection`, `Timeout`, `ConnectionLost`.
     pub async fn ping(&self, node: &str, limit: Duration) -> Result<Duration, Error> {
         let began = tokio::time::Instant::now();
-        self.ask(node, &Request::Ping, deadline::left(limit)).await?;
+        self.send_request(node, &Request::Ping, deadline::left(limit)).await?;
         Ok(began.elapsed())
     }
 
@@ -149,47 +149,47 @@ impl Cluster {
         limit: Duration,
     ) -> Result<Vec<u8>, Error> {
         let request = Request::Call { function, left_ms: millis(limit), argument };
-        match self.ask(node, &request, limit).await? {
+        match self.send_request(node, &request, limit).await? {
             Reply::Value(value) => Ok(value),
             Reply::Refused(RemoteError::Unknown) => {
                 Err(Error::NoFunction { node: node.to_owned(), function: function.to_owned() })
             }
-            other => Err(refused(other, node, function, limit)),
+            other => Err(reply_to_error(other, node, function, limit)),
         }
     }
 
-    pub(crate) async fn ask(
+    pub(crate) async fn send_request(
         &self,
         node: &str,
         request: &Request<'_>,
         within: Duration,
     ) -> Result<Reply, Error> {
-        let request = seal(request);
+        let request = encode_envelope(request);
         let reply = if node == self.0.name {
             let late = |_| Error::Timeout { node: node.to_owned(), within };
             tokio::time::timeout(within, self.answer(&request)).await.map_err(late)?
         } else {
             match &self.0.network {
                 Some(network) => network.request(node, request, within).await?,
-                None => return Err(self.unknown(node)),
+                None => return Err(self.no_node_error(node)),
             }
         };
-        Ok(open(&reply).unwrap_or(Reply::Refused(RemoteError::Older)))
+        Ok(decode_envelope(&reply).unwrap_or(Reply::Refused(RemoteError::Older)))
     }
 
-    pub(crate) fn tell(&self, node: &str, message: &Message<'_>) -> Result<(), Error> {
-        let message = seal(message);
+    pub(crate) fn send_message(&self, node: &str, message: &Message<'_>) -> Result<(), Error> {
+        let message = encode_envelope(message);
         if node == self.0.name {
             self.receive(&self.0.name, &message);
             return Ok(());
         }
         match &self.0.network {
             Some(network) => network.send(node, message),
-            None => Err(self.unknown(node)),
+            None => Err(self.no_node_error(node)),
         }
     }
 
-    fn unknown(&self, node: &str) -> Error {
+    fn no_node_error(&self, node: &str) -> Error {
         let nodes: Vec<String> = self.nodes().into_iter().map(|node| node.name).collect();
         Error::NoNode { node: node.to_owned(), nodes: nodes.join(", ") }
     }
@@ -201,7 +201,7 @@ pub(crate) fn result<R: DeserializeOwned>(reply: &[u8], node: &str, name: &str) 
 }
 
 /// Converts a reply that the caller does not handle itself into an error.
-pub(crate) fn refused(reply: Reply, node: &str, name: &str, within: Duration) -> Error {
+pub(crate) fn reply_to_error(reply: Reply, node: &str, name: &str, within: Duration) -> Error {
     let (node, name) = (node.to_owned(), name.to_owned());
     let mismatch = |what: String, cause: String| Error::Mismatch { what, cause };
     match reply {

@@ -11,11 +11,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use crate::events::{DownReason, NodeEvent, NodeEvents, Nodes, note, note_leaving};
-use crate::exposed::{Exposed, ServersOf};
+use crate::events::{DownReason, NodeEvent, NodeEvents, Nodes, record_leaving, record_states};
+use crate::exposed::{Exposed, TypedServer};
 use crate::functions::{Function, function};
 use crate::groups::Groups;
-use crate::names::{GlobalNames, Held, OwnNames};
+use crate::names::{GlobalNames, HeldNames, StandaloneNames};
 use crate::network::Network;
 
 /// The nodes of a cluster, as seen from one of them. Cheap to clone. A standalone node acts as a cluster of
@@ -33,7 +33,7 @@ pub(crate) struct Inner {
     pub(crate) others: watch::Sender<Nodes>,
     /// The cluster-wide table of global names. The `held` field lists the names that this node holds.
     pub(crate) names: Arc<dyn GlobalNames>,
-    pub(crate) held: Mutex<Held>,
+    pub(crate) held: Mutex<HeldNames>,
     pub(crate) groups: Groups,
 }
 
@@ -54,8 +54,8 @@ impl Cluster {
     #[must_use]
     pub fn new(name: impl Into<String>, system: &System) -> Self {
         let name = name.into();
-        let names = Arc::new(OwnNames::new(&name));
-        Self::over(name, system, None, names)
+        let names = Arc::new(StandaloneNames::new(&name));
+        Self::with_network(name, system, None, names)
     }
 
     /// Like [`new`](Self::new), for a node that is connected to others.
@@ -67,10 +67,10 @@ impl Cluster {
         network: Arc<dyn Network>,
         names: Arc<dyn GlobalNames>,
     ) -> Self {
-        Self::over(name.into(), system, Some(network), names)
+        Self::with_network(name.into(), system, Some(network), names)
     }
 
-    fn over(
+    fn with_network(
         name: String,
         system: &System,
         network: Option<Arc<dyn Network>>,
@@ -81,7 +81,7 @@ impl Cluster {
             system: system.clone(),
             network,
             names,
-            held: Held::new(),
+            held: HeldNames::new(),
             groups: Groups::new(),
             functions: RwLock::default(),
             servers: RwLock::default(),
@@ -127,7 +127,7 @@ impl Cluster {
     pub fn set_nodes(&self, nodes: BTreeMap<String, Option<DownReason>>) -> Vec<NodeEvent> {
         let mut events = Vec::new();
         self.0.others.send_if_modified(|known| {
-            events = note(known, nodes);
+            events = record_states(known, nodes);
             !events.is_empty()
         });
         events
@@ -138,7 +138,7 @@ impl Cluster {
     pub fn set_leaving(&self, name: &str) -> Option<NodeEvent> {
         let mut event = None;
         self.0.others.send_if_modified(|known| {
-            event = note_leaving(known, name);
+            event = record_leaving(known, name);
             event.is_some()
         });
         event
@@ -171,7 +171,7 @@ impl Cluster {
     where
         S: GenServer<Call: DeserializeOwned, Cast: DeserializeOwned, Reply: Serialize>,
     {
-        self.0.servers.write().insert(server.into(), Arc::new(ServersOf::<S>::new()));
+        self.0.servers.write().insert(server.into(), Arc::new(TypedServer::<S>::new()));
     }
 }
 

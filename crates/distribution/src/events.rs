@@ -56,7 +56,7 @@ pub enum NodeEvent {
 
 /// The observed state of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct NodeState {
     /// Why it is down, if it is.
     pub(crate) down: Option<DownReason>,
     /// The reason for its most recent down event.
@@ -64,25 +64,28 @@ pub(crate) struct Seen {
     /// The number of up and down transitions.
     changes: u64,
     /// The value of `changes` when the node started to leave.
-    leaving_after: Option<u64>,
+    leaving_at_transition: Option<u64>,
 }
 
 /// All nodes that were ever seen, by name.
-pub(crate) type Nodes = BTreeMap<String, Seen>;
+pub(crate) type Nodes = BTreeMap<String, NodeState>;
 
 /// Records the current node states and returns the resulting events. Nodes missing from `now` have left.
-pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReason>>) -> Vec<NodeEvent> {
+pub(crate) fn record_states(
+    nodes: &mut Nodes,
+    mut now: BTreeMap<String, Option<DownReason>>,
+) -> Vec<NodeEvent> {
     for name in nodes.keys() {
         now.entry(name.clone()).or_insert(Some(DownReason::Left));
     }
     let mut events = Vec::new();
     for (node, down) in now {
         let is_new = !nodes.contains_key(&node);
-        let seen = nodes.entry(node.clone()).or_insert(Seen {
+        let seen = nodes.entry(node.clone()).or_insert(NodeState {
             down,
             last: DownReason::Stopped,
             changes: 0,
-            leaving_after: None,
+            leaving_at_transition: None,
         });
         if !is_new && seen.down.is_some() == down.is_some() {
             // The node was already up or already down. A changed down reason alone produces no event.
@@ -101,9 +104,9 @@ pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReaso
 }
 
 /// Records that a node has started to leave. Returns the event unless it was already recorded.
-pub(crate) fn note_leaving(nodes: &mut Nodes, name: &str) -> Option<NodeEvent> {
-    let seen = nodes.get_mut(name).filter(|seen| seen.leaving_after != Some(seen.changes))?;
-    seen.leaving_after = Some(seen.changes);
+pub(crate) fn record_leaving(nodes: &mut Nodes, name: &str) -> Option<NodeEvent> {
+    let seen = nodes.get_mut(name).filter(|seen| seen.leaving_at_transition != Some(seen.changes))?;
+    seen.leaving_at_transition = Some(seen.changes);
     Some(NodeEvent::Leaving { node: name.to_owned() })
 }
 
@@ -143,10 +146,10 @@ impl NodeEvents {
                     let earlier = if seen.down.is_none() { Some(seen.last) } else { None };
                     self.next.push_back(event(name.clone(), earlier));
                 }
-                let known = self.known.get(name).and_then(|before| before.leaving_after);
+                let known = self.known.get(name).and_then(|before| before.leaving_at_transition);
                 let mut leaving =
-                    (seen.leaving_after != known).then(|| NodeEvent::Leaving { node: name.clone() });
-                self.next.extend(leaving.take_if(|_| seen.leaving_after < Some(seen.changes)));
+                    (seen.leaving_at_transition != known).then(|| NodeEvent::Leaving { node: name.clone() });
+                self.next.extend(leaving.take_if(|_| seen.leaving_at_transition < Some(seen.changes)));
                 if seen.changes > before {
                     self.next.push_back(event(name.clone(), seen.down));
                 }
@@ -177,14 +180,14 @@ mod tests {
     fn each_change_is_one_event() {
         let mut nodes = Nodes::new();
         let silent = Some(DownReason::Silent);
-        assert_eq!(note(&mut nodes, now(&[("n2", None), ("n3", silent)])), [up("n2")]);
-        assert_eq!(note(&mut nodes, now(&[("n2", None), ("n3", silent)])), []);
+        assert_eq!(record_states(&mut nodes, now(&[("n2", None), ("n3", silent)])), [up("n2")]);
+        assert_eq!(record_states(&mut nodes, now(&[("n2", None), ("n3", silent)])), []);
         assert_eq!(
-            note(&mut nodes, now(&[("n2", silent), ("n3", None)])),
+            record_states(&mut nodes, now(&[("n2", silent), ("n3", None)])),
             [down("n2", DownReason::Silent), up("n3")]
         );
-        assert_eq!(note(&mut nodes, now(&[("n2", Some(DownReason::Stopped)), ("n3", None)])), []);
-        assert_eq!(note(&mut nodes, now(&[("n2", None)])), [up("n2"), down("n3", DownReason::Left)]);
+        assert_eq!(record_states(&mut nodes, now(&[("n2", Some(DownReason::Stopped)), ("n3", None)])), []);
+        assert_eq!(record_states(&mut nodes, now(&[("n2", None)])), [up("n2"), down("n3", DownReason::Left)]);
     }
 
     #[tokio::test]
@@ -192,9 +195,9 @@ mod tests {
         let (tell, nodes) = watch::channel(Nodes::new());
         let mut events = NodeEvents::new(nodes);
         tell.send_modify(|nodes| {
-            note(nodes, now(&[("n2", None)]));
-            assert!(note_leaving(nodes, "n2").is_some() && note_leaving(nodes, "n2").is_none());
-            note(nodes, now(&[]));
+            record_states(nodes, now(&[("n2", None)]));
+            assert!(record_leaving(nodes, "n2").is_some() && record_leaving(nodes, "n2").is_none());
+            record_states(nodes, now(&[]));
         });
         for event in [up("n2"), NodeEvent::Leaving { node: "n2".to_owned() }, down("n2", DownReason::Left)] {
             assert_eq!(events.recv().await, Some(event));
@@ -204,16 +207,17 @@ mod tests {
     #[tokio::test]
     async fn a_subscriber_that_is_slow_hears_that_a_node_was_away() {
         let (tell, nodes) = watch::channel(Nodes::new());
-        let note = |state| tell.send_modify(|nodes| drop(note(nodes, now(&[("n2", state)]))));
-        note(None);
+        let record_states =
+            |state| tell.send_modify(|nodes| drop(record_states(nodes, now(&[("n2", state)]))));
+        record_states(None);
         let mut events = NodeEvents::new(nodes);
         for _ in 0..3 {
-            note(Some(DownReason::Stopped));
-            note(None);
+            record_states(Some(DownReason::Stopped));
+            record_states(None);
         }
         assert_eq!(events.recv().await, Some(down("n2", DownReason::Stopped)));
         assert_eq!(events.recv().await, Some(up("n2")));
-        note(Some(DownReason::Silent));
+        record_states(Some(DownReason::Silent));
         assert_eq!(events.recv().await, Some(down("n2", DownReason::Silent)));
         drop(tell);
         assert_eq!(events.recv().await, None);

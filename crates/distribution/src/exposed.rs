@@ -17,15 +17,15 @@ pub(crate) trait Exposed: Send + Sync {
     fn cast(&self, system: &System, server: Pid, cast: &[u8]) -> Result<(), RemoteError>;
 }
 
-pub(crate) struct ServersOf<S>(PhantomData<fn() -> S>);
+pub(crate) struct TypedServer<S>(PhantomData<fn() -> S>);
 
-impl<S> ServersOf<S> {
+impl<S> TypedServer<S> {
     pub(crate) fn new() -> Self {
         Self(PhantomData)
     }
 }
 
-impl<S> Exposed for ServersOf<S>
+impl<S> Exposed for TypedServer<S>
 where
     S: GenServer<Call: DeserializeOwned, Cast: DeserializeOwned, Reply: Serialize>,
 {

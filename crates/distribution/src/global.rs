@@ -17,11 +17,11 @@ use tokio::time::{Instant, timeout};
 use crate::cluster::Cluster;
 use crate::deadline;
 use crate::error::Error;
-use crate::names::{Taken, local_name};
+use crate::names::{ClaimedName, local_name};
 use crate::remote_server::RemoteServer;
 
 /// The retry interval for a call whose server is unreachable.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A registered global name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Cluster {
     where
         S: GenServer<Call: DeserializeOwned, Cast: DeserializeOwned, Reply: Serialize>,
     {
-        self.take_name(name).await?.start(start, None).await
+        self.claim_name(name).await?.start(start, None).await
     }
 
     /// Returns a child specification for a singleton server, to be added to a supervisor on every node. The
@@ -142,7 +142,7 @@ where
 {
     ctx.trap_exit(true);
     let me = ctx.me();
-    let taken: Result<Taken, Error> = tokio::select! {
+    let taken: Result<ClaimedName, Error> = tokio::select! {
         taken = cluster.wait_for_name(&name) => taken,
         reason = exit_signal(&mut ctx) => return reason,
     };
@@ -220,10 +220,10 @@ where
                 Err(cause) => Err(cause),
             };
             match answer {
-                Err(cause) if cause.is_retryable() && Instant::now() + ASK_AGAIN < until => {
+                Err(cause) if cause.is_retryable() && Instant::now() + RETRY_INTERVAL < until => {
                     // Retry after a short delay even if the name table is unchanged: a name is claimed before
                     // its server starts, and the start itself sends no notification.
-                    drop(timeout(ASK_AGAIN, changed).await);
+                    drop(timeout(RETRY_INTERVAL, changed).await);
                 }
                 done => return done,
             }

@@ -19,14 +19,14 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Cluster;
 use crate::deadline;
 use crate::events::NodeEvent;
-use crate::exposed::{Exposed, ServersOf};
+use crate::exposed::{Exposed, TypedServer};
 use crate::remote_server::RemoteServer;
 use crate::wire::{Message, Reply, Request};
 
 /// The interval at which a node with members announces its latest sequence number.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for fetching another node's members.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const FETCH_MEMBERS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of a node's servers in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(crate) struct Change<'a> {
 }
 
 impl Change<'_> {
-    fn make(&self, to: &mut Members) {
+    fn apply(&self, to: &mut Members) {
         if self.has_joined {
             to.entry(self.group.to_owned()).or_default().push(self.server.to_owned());
         } else if let Some(members) = to.get_mut(self.group) {
@@ -68,13 +68,13 @@ impl Change<'_> {
 
 /// The membership that another node has announced.
 #[derive(Debug, Default)]
-struct Said {
+struct RemoteMembership {
     members: Members,
     /// The sequence number of the last change applied to `members`.
     known: ChangeNumber,
     /// The sequence number of the latest change that the node has announced.
     last: ChangeNumber,
-    is_asked: bool,
+    is_fetching: bool,
 }
 
 /// The sequence number of a change within one run of a node.
@@ -87,11 +87,11 @@ pub(crate) struct ChangeNumber {
 
 /// This node's view of all process groups: its own members, and those announced by other nodes.
 pub(crate) struct Groups {
-    own: Mutex<Own>,
-    others: Mutex<BTreeMap<String, Said>>,
+    own: Mutex<LocalMembership>,
+    others: Mutex<BTreeMap<String, RemoteMembership>>,
 }
 
-struct Own {
+struct LocalMembership {
     members: Members,
     now: ChangeNumber,
     servers: BTreeMap<Pid, Server>,
@@ -108,7 +108,7 @@ impl Groups {
     pub(crate) fn new() -> Self {
         let start = RandomState::new().hash_one(());
         let now = ChangeNumber { start, changes: 0 };
-        let own = Own { members: Members::new(), now, servers: BTreeMap::new() };
+        let own = LocalMembership { members: Members::new(), now, servers: BTreeMap::new() };
         Self { own: Mutex::new(own), others: Mutex::default() }
     }
 
@@ -146,12 +146,12 @@ impl Cluster {
             let this = self.clone();
             tokio::spawn(async move {
                 end.await;
-                this.has_ended(server);
+                this.leave_all_groups(server);
             });
-            Server { exposed: Arc::new(ServersOf::<S>::new()), groups: Vec::new() }
+            Server { exposed: Arc::new(TypedServer::<S>::new()), groups: Vec::new() }
         });
         known.groups.push(group.to_owned());
-        self.tell_change(&mut own, &Change { group, server: &server.to_string(), has_joined: true });
+        self.apply_and_broadcast(&mut own, &Change { group, server: &server.to_string(), has_joined: true });
         Ok(())
     }
 
@@ -161,7 +161,7 @@ impl Cluster {
         let Some(known) = own.servers.get_mut(&server) else { return false };
         let Some(place) = known.groups.iter().position(|joined| joined == group) else { return false };
         known.groups.swap_remove(place);
-        self.tell_change(&mut own, &Change { group, server: &server.to_string(), has_joined: false });
+        self.apply_and_broadcast(&mut own, &Change { group, server: &server.to_string(), has_joined: false });
         true
     }
 
@@ -199,11 +199,11 @@ impl Cluster {
         groups
     }
 
-    fn has_ended(&self, server: Pid) {
+    fn leave_all_groups(&self, server: Pid) {
         let mut own = self.0.groups.own.lock();
         let groups = own.servers.remove(&server).map(|known| known.groups).unwrap_or_default();
         for group in groups {
-            self.tell_change(
+            self.apply_and_broadcast(
                 &mut own,
                 &Change { group: &group, server: &server.to_string(), has_joined: false },
             );
@@ -211,15 +211,15 @@ impl Cluster {
     }
 
     /// Applies a local membership change and broadcasts it.
-    fn tell_change(&self, own: &mut Own, change: &Change<'_>) {
-        change.make(&mut own.members);
+    fn apply_and_broadcast(&self, own: &mut LocalMembership, change: &Change<'_>) {
+        change.apply(&mut own.members);
         own.now.changes += 1;
-        self.tell_others(&Message::Group { last: own.now, change: Some(*change) });
+        self.broadcast(&Message::Group { last: own.now, change: Some(*change) });
     }
 
-    fn tell_others(&self, message: &Message<'_>) {
+    fn broadcast(&self, message: &Message<'_>) {
         for node in self.nodes().iter().filter(|node| !node.is_this && node.down.is_none()) {
-            if let Err(error) = self.tell(&node.name, message) {
+            if let Err(error) = self.send_message(&node.name, message) {
                 // The other node detects the missed update from the next sequence number that it receives.
                 tracing::debug!(node = node.name, %error, "cannot send a process group update");
             }
@@ -227,27 +227,28 @@ impl Cluster {
     }
 
     /// Applies a membership announcement from another node.
-    pub(crate) fn note_change(&self, node: &str, last: ChangeNumber, change: Option<&Change<'_>>) {
+    pub(crate) fn apply_announcement(&self, node: &str, last: ChangeNumber, change: Option<&Change<'_>>) {
         let is_behind = {
             let mut others = self.0.groups.others.lock();
             let said = others.entry(node.to_owned()).or_default();
             let next = ChangeNumber { changes: said.known.changes + 1, ..said.known };
             said.last = last;
             if let Some(change) = change.filter(|_| last == next) {
-                change.make(&mut said.members);
+                change.apply(&mut said.members);
                 said.known = last;
             }
-            said.known != last && !std::mem::replace(&mut said.is_asked, true)
+            said.known != last && !std::mem::replace(&mut said.is_fetching, true)
         };
         if is_behind {
-            tokio::spawn(self.clone().ask_members(node.to_owned()));
+            tokio::spawn(self.clone().fetch_members(node.to_owned()));
         }
     }
 
     /// Fetches a node's full membership, repeating until it includes the latest announced change.
-    async fn ask_members(self, node: String) {
+    async fn fetch_members(self, node: String) {
         loop {
-            let answer = self.ask(&node, &Request::Members, deadline::left(ANSWER_WITHIN)).await;
+            let answer =
+                self.send_request(&node, &Request::Members, deadline::left(FETCH_MEMBERS_TIMEOUT)).await;
             let mut others = self.0.groups.others.lock();
             let Some(said) = others.get_mut(&node) else { return };
             if let Ok(Reply::Members { last, members }) = answer {
@@ -257,7 +258,7 @@ impl Cluster {
                     continue;
                 }
             }
-            said.is_asked = false;
+            said.is_fetching = false;
             return;
         }
     }
@@ -267,25 +268,25 @@ impl Cluster {
     #[doc(hidden)]
     pub async fn keep_groups(self) {
         let mut events = self.events();
-        let mut next = tokio::time::interval(TELL_EVERY);
+        let mut next = tokio::time::interval(ANNOUNCE_INTERVAL);
         loop {
             tokio::select! {
                 event = events.recv() => match event {
                     Some(NodeEvent::Down { node, .. }) => drop(self.0.groups.others.lock().remove(&node)),
-                    Some(NodeEvent::Up { .. }) => self.tell_last(),
+                    Some(NodeEvent::Up { .. }) => self.broadcast_sequence_number(),
                     Some(NodeEvent::Leaving { .. }) => {}
                     None => return,
                 },
-                _ = next.tick() => self.tell_last(),
+                _ = next.tick() => self.broadcast_sequence_number(),
             }
         }
     }
 
     /// Broadcasts the latest sequence number.
-    fn tell_last(&self) {
+    fn broadcast_sequence_number(&self) {
         let own = self.0.groups.own.lock();
         if own.now.changes > 0 {
-            self.tell_others(&Message::Group { last: own.now, change: None });
+            self.broadcast(&Message::Group { last: own.now, change: None });
         }
     }
 }

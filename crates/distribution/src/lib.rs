@@ -41,7 +41,6 @@
 //! ```
 
 mod answering;
-mod begun;
 mod calling;
 mod cluster;
 mod deadline;
@@ -54,6 +53,7 @@ mod groups;
 mod names;
 mod network;
 mod remote_server;
+mod start_eagerly;
 mod wire;
 
 pub use calling::Replies;

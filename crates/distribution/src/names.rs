@@ -19,12 +19,12 @@ use crate::error::Error;
 use crate::network::BoxFuture;
 
 /// The interval at which a node that holds names renews its lease.
-const CONFIRM_EVERY: Duration = Duration::from_millis(500);
+const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node that holds names checks its lease. This bounds the delay between resuming from a machine
 /// suspend and stopping the servers whose lease has expired.
 const CHECK_LEASE_EVERY: Duration = Duration::from_millis(100);
 /// How long a server that has lost its name may take to exit before it is killed.
-const END_WITHIN: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest name, in bytes.
 const NAME_MAX: usize = 255;
 
@@ -70,12 +70,12 @@ pub trait GlobalNames: Send + Sync {
 }
 
 /// The name table of a standalone node.
-pub(crate) struct OwnNames {
+pub(crate) struct StandaloneNames {
     own: String,
     names: watch::Sender<(BTreeMap<String, u64>, u64)>,
 }
 
-impl OwnNames {
+impl StandaloneNames {
     pub(crate) fn new(own: &str) -> Self {
         Self { own: own.to_owned(), names: watch::Sender::default() }
     }
@@ -85,7 +85,7 @@ impl OwnNames {
     }
 }
 
-impl GlobalNames for OwnNames {
+impl GlobalNames for StandaloneNames {
     fn take(&self, name: &str) -> BoxFuture<Result<(Holder, bool), Error>> {
         let (mut claim, mut is_new) = (0, false);
         self.names.send_modify(|(names, made)| {
@@ -133,21 +133,21 @@ impl GlobalNames for OwnNames {
 }
 
 /// The names that this node holds.
-pub(crate) struct Held {
+pub(crate) struct HeldNames {
     names: BTreeMap<String, (u64, Option<Pid>)>,
     /// The start time of the last lease renewal that a quorum confirmed, as read from [`GlobalNames::now`].
     confirmed: Duration,
     /// The number of claims in progress.
-    taking: usize,
+    pending_claims: usize,
     /// Set if a claim or release has an unknown outcome. The cluster-wide table may then assign names to this
     /// node that are missing from `names`.
-    may_have_more: bool,
+    may_have_stale_claims: bool,
 }
 
-impl Held {
+impl HeldNames {
     pub(crate) fn new() -> Mutex<Self> {
         let (names, confirmed) = (BTreeMap::new(), Duration::ZERO);
-        Mutex::new(Self { names, confirmed, taking: 0, may_have_more: false })
+        Mutex::new(Self { names, confirmed, pending_claims: 0, may_have_stale_claims: false })
     }
 }
 
@@ -157,26 +157,26 @@ pub(crate) fn local_name(name: &str) -> String {
 }
 
 /// A name claimed by this node. Dropping it releases the name.
-pub(crate) struct Taken {
+pub(crate) struct ClaimedName {
     cluster: Cluster,
     name: String,
     claim: u64,
 }
 
-impl Drop for Taken {
+impl Drop for ClaimedName {
     fn drop(&mut self) {
         let mut held = self.cluster.0.held.lock();
         if held.names.get(&self.name).is_some_and(|(claim, _)| *claim == self.claim) {
             held.names.remove(&self.name);
         }
         // `keep_names` checks later that the release succeeded.
-        held.may_have_more = true;
+        held.may_have_stale_claims = true;
         drop(held);
         drop(self.cluster.0.names.free(&self.name, self.claim));
     }
 }
 
-impl Taken {
+impl ClaimedName {
     /// Starts the server for this name, linked to `me` if given.
     pub(crate) async fn start<S>(self, start: Start<S>, me: Option<&Me>) -> Result<ServerRef<S>, Error>
     where
@@ -216,7 +216,7 @@ impl Cluster {
     /// # Errors
     /// `NameTaken`, `BadName`, `TooManyNames`, `NoQuorum`, or `ConnectionLost`. After `ConnectionLost`, the
     /// name was either not claimed or is released again.
-    pub(crate) async fn take_name(&self, name: &str) -> Result<Taken, Error> {
+    pub(crate) async fn claim_name(&self, name: &str) -> Result<ClaimedName, Error> {
         if name.is_empty() || name.len() > NAME_MAX {
             return Err(Error::BadName { bytes: name.len(), limit: NAME_MAX });
         }
@@ -226,12 +226,12 @@ impl Cluster {
         taken.await.unwrap_or_else(|_| Err(Error::ConnectionLost { node: self.name().to_owned() }))
     }
 
-    async fn take(self, name: String) -> Result<Taken, Error> {
+    async fn take(self, name: String) -> Result<ClaimedName, Error> {
         let asked = self.0.names.now();
-        self.0.held.lock().taking += 1;
+        self.0.held.lock().pending_claims += 1;
         let answer = self.0.names.take(&name).await;
         let mut held = self.0.held.lock();
-        held.taking -= 1;
+        held.pending_claims -= 1;
         match answer {
             Ok((Holder { claim, .. }, true)) => {
                 if held.names.is_empty() {
@@ -239,30 +239,30 @@ impl Cluster {
                 }
                 held.names.insert(name.clone(), (claim, None));
                 drop(held);
-                Ok(Taken { cluster: self, name, claim })
+                Ok(ClaimedName { cluster: self, name, claim })
             }
             Ok((Holder { node, .. }, false)) => Err(Error::NameTaken { name, node }),
             Err(cause) => {
-                held.may_have_more |= cause.is_outcome_unknown();
+                held.may_have_stale_claims |= cause.is_outcome_unknown();
                 Err(cause)
             }
         }
     }
 
     /// Waits until this node acquires a name.
-    pub(crate) async fn wait_for_name(&self, name: &str) -> Result<Taken, Error> {
+    pub(crate) async fn wait_for_name(&self, name: &str) -> Result<ClaimedName, Error> {
         let mut told = None;
         loop {
             let changed = self.0.names.changed();
             if self.0.names.holder(name).is_none() {
-                match self.take_name(name).await {
+                match self.claim_name(name).await {
                     Err(Error::NameTaken { .. }) => {}
                     Err(cause) if cause.is_retryable() || cause.is_outcome_unknown() => {
                         if told.as_ref() != Some(&cause) {
                             tracing::warn!(name, %cause, "cannot register a global name yet");
                             told = Some(cause);
                         }
-                        sleep(CONFIRM_EVERY).await;
+                        sleep(LEASE_RENEWAL_INTERVAL).await;
                         continue;
                     }
                     done => return done,
@@ -279,7 +279,7 @@ impl Cluster {
         loop {
             tokio::select! {
                 biased;
-                () = self.lease_expired() => self.lose_names(|_, _| true),
+                () = self.lease_expired() => self.stop_lost_servers(|_, _| true),
                 () = self.renew_lease() => {}
             }
         }
@@ -287,15 +287,15 @@ impl Cluster {
 
     /// Waits for the next renewal, and attempts it once.
     async fn renew_lease(&self) {
-        sleep(CONFIRM_EVERY).await;
+        sleep(LEASE_RENEWAL_INTERVAL).await;
         let is_idle = {
             let held = self.0.held.lock();
-            held.names.is_empty() && !held.may_have_more
+            held.names.is_empty() && !held.may_have_stale_claims
         };
         let asked = self.0.names.now();
         if !is_idle && self.0.names.confirm().await {
             self.0.held.lock().confirmed = asked;
-            self.settle_names().await;
+            self.reconcile_names().await;
         }
     }
 
@@ -311,7 +311,7 @@ impl Cluster {
             match age.map(|age| self.0.names.lease().saturating_sub(age)) {
                 Some(Duration::ZERO) => return,
                 Some(left) => sleep(left.min(CHECK_LEASE_EVERY)).await,
-                None => sleep(CONFIRM_EVERY).await,
+                None => sleep(LEASE_RENEWAL_INTERVAL).await,
             }
         }
     }
@@ -330,13 +330,15 @@ impl Cluster {
             }
         };
         // On timeout, the other nodes release the names once this node has been silent for a while.
-        drop(tokio::time::timeout(END_WITHIN, freed).await);
+        drop(tokio::time::timeout(EXIT_TIMEOUT, freed).await);
     }
 
     /// Reconciles the names that this node holds with the cluster-wide table.
-    async fn settle_names(&self) {
-        self.lose_names(|name, claim| self.0.names.holder(name).is_none_or(|holder| holder.claim != claim));
-        if !self.0.held.lock().may_have_more {
+    async fn reconcile_names(&self) {
+        self.stop_lost_servers(|name, claim| {
+            self.0.names.holder(name).is_none_or(|holder| holder.claim != claim)
+        });
+        if !self.0.held.lock().may_have_stale_claims {
             return;
         }
         let mut is_left = false;
@@ -344,18 +346,18 @@ impl Cluster {
             let is_ours = holder.node == self.0.name;
             let is_forgotten = {
                 let held = self.0.held.lock();
-                held.taking == 0 && !held.names.contains_key(&name)
+                held.pending_claims == 0 && !held.names.contains_key(&name)
             };
             if is_ours && is_forgotten {
                 is_left |= !self.0.names.free(&name, holder.claim).await;
             }
         }
         let mut held = self.0.held.lock();
-        held.may_have_more = is_left || held.taking > 0;
+        held.may_have_stale_claims = is_left || held.pending_claims > 0;
     }
 
     /// Stops the servers whose names this node has lost.
-    fn lose_names(&self, is_lost: impl Fn(&str, u64) -> bool) {
+    fn stop_lost_servers(&self, is_lost: impl Fn(&str, u64) -> bool) {
         let lost: Vec<_> = {
             let mut held = self.0.held.lock();
             held.names.extract_if(.., |name, (claim, _)| is_lost(name, *claim)).collect()
@@ -366,7 +368,7 @@ impl Cluster {
             let system = self.system().clone();
             system.exit(pid, ExitReason::NoConnection);
             tokio::spawn(async move {
-                if tokio::time::timeout(END_WITHIN, system.watch(pid)).await.is_err() {
+                if tokio::time::timeout(EXIT_TIMEOUT, system.watch(pid)).await.is_err() {
                     system.exit(pid, ExitReason::Kill);
                 }
             });

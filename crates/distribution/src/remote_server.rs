@@ -10,15 +10,15 @@ use mnemon_otp::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::begun::begun;
-use crate::calling::{refused, result};
+use crate::calling::{reply_to_error, result};
 use crate::cluster::Cluster;
 use crate::deadline::{self, millis};
 use crate::error::Error;
+use crate::start_eagerly::start_eagerly;
 use crate::wire::{Message, RemoteError, Reply, Request, encode};
 
 /// The timeout of one watch request. The request is sent again if the server is still running by then.
-const WATCH_LIMIT: Duration = Duration::from_secs(30 * 24 * 3_600);
+const WATCH_TIMEOUT: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// A handle to a named server on a node, like Erlang's `{Name, Node}`. Clones refer to the same server.
 pub struct RemoteServer<S> {
@@ -73,9 +73,9 @@ where
     pub async fn call_within(&self, call: &S::Call, limit: Duration) -> Result<S::Reply, Error> {
         let (limit, call) = (deadline::left(limit), encode(call)?);
         let request = Request::CallServer { server: &self.name, left_ms: millis(limit), call: &call };
-        match self.cluster.ask(&self.node, &request, limit).await? {
+        match self.cluster.send_request(&self.node, &request, limit).await? {
             Reply::Value(value) => result(&value, &self.node, &self.name),
-            other => Err(refused(other, &self.node, &self.name, limit)),
+            other => Err(reply_to_error(other, &self.node, &self.name, limit)),
         }
     }
 
@@ -86,7 +86,8 @@ where
     /// An error means that nothing was sent. Even without an error, the cast is lost if the connection or the
     /// server fails.
     pub fn cast(&self, cast: &S::Cast) -> Result<(), Error> {
-        self.cluster.tell(&self.node, &Message::CastServer { server: &self.name, cast: &encode(cast)? })
+        self.cluster
+            .send_message(&self.node, &Message::CastServer { server: &self.name, cast: &encode(cast)? })
     }
 }
 
@@ -108,7 +109,7 @@ impl<S: 'static> RemoteServer<S> {
     pub async fn watch(&self) -> ExitReason {
         loop {
             let request = Request::Watch { server: &self.name };
-            match self.cluster.ask(&self.node, &request, WATCH_LIMIT).await {
+            match self.cluster.send_request(&self.node, &request, WATCH_TIMEOUT).await {
                 Ok(Reply::Ended(reason)) => return reason.into(),
                 Ok(Reply::Refused(RemoteError::Unknown)) => return ExitReason::NoProcess,
                 Err(Error::Timeout { .. }) => {}
@@ -123,7 +124,7 @@ impl<S: 'static> RemoteServer<S> {
     /// # Errors
     /// An error means that nothing was sent.
     pub fn exit(&self, reason: &ExitReason) -> Result<(), Error> {
-        self.cluster.tell(&self.node, &Message::Exit { server: &self.name, reason: reason.into() })
+        self.cluster.send_message(&self.node, &Message::Exit { server: &self.name, reason: reason.into() })
     }
 
     /// Monitors the server: `me` receives one [`Message::Down`](Received::Down) when it exits, with the
@@ -137,7 +138,7 @@ impl<S: 'static> RemoteServer<S> {
         let proxy =
             me.spawn_with(SpawnOptions::new().module("distribution::Monitor").monitor(), |mut proxy| {
                 proxy.monitor(watcher);
-                let end = begun(async move { this.watch().await });
+                let end = start_eagerly(async move { this.watch().await });
                 async move {
                     tokio::select! {
                         reason = end => reason,
@@ -160,7 +161,7 @@ impl<S: 'static> RemoteServer<S> {
         let proxy = me.spawn_with(SpawnOptions::new().module("distribution::Link").link(), |mut proxy| {
             proxy.trap_exit(true);
             let watched = this.clone();
-            let end = begun(async move { watched.watch().await });
+            let end = start_eagerly(async move { watched.watch().await });
             async move {
                 let ended = async {
                     loop {

@@ -150,12 +150,12 @@ impl From<Reason> for ExitReason {
     }
 }
 
-pub(crate) fn seal(envelope: &impl Serialize) -> Vec<u8> {
+pub(crate) fn encode_envelope(envelope: &impl Serialize) -> Vec<u8> {
     // Envelopes contain only strings, numbers and bytes, so encoding cannot fail.
     postcard::to_stdvec(envelope).unwrap_or_default()
 }
 
-pub(crate) fn open<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {
+pub(crate) fn decode_envelope<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }
 
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_arrive_as_they_were() {
+    fn exit_reasons_round_trip() {
         let panic = PanicReport { message: "no".to_owned(), location: Some("a.rs:1:2".to_owned()) };
         for reason in [
             ExitReason::Normal,
@@ -187,8 +187,8 @@ mod tests {
             ExitReason::Panic(Arc::new(panic)),
             ExitReason::error("disc full"),
         ] {
-            let bytes = seal(&Reason::from(&reason));
-            assert_eq!(ExitReason::from(open::<Reason>(&bytes).unwrap()), reason);
+            let bytes = encode_envelope(&Reason::from(&reason));
+            assert_eq!(ExitReason::from(decode_envelope::<Reason>(&bytes).unwrap()), reason);
         }
     }
 

@@ -43,21 +43,21 @@ impl Answer {
 
     /// `{ok, Value}`
     pub(crate) fn value(value: &Term) -> Self {
-        let mut encoded = ok_with(2);
+        let mut encoded = ok_tuple_header(2);
         encoding::term(value, &mut encoded);
         Self(encoded)
     }
 
     /// `{ok, Value}` for an already encoded value.
     pub(crate) fn encoded(value: &[u8]) -> Self {
-        let mut encoded = ok_with(2);
+        let mut encoded = ok_tuple_header(2);
         encoded.extend(value);
         Self(encoded)
     }
 
     /// `{ok, Value, Token}` for an already encoded value.
     pub(crate) fn with_token(value: &[u8], token: &[u8]) -> Self {
-        let mut encoded = ok_with(3);
+        let mut encoded = ok_tuple_header(3);
         encoded.extend(value);
         encoding::term(TermRef::Binary(token), &mut encoded);
         Self(encoded)
@@ -74,14 +74,14 @@ impl Answer {
     ///
     /// # Errors
     /// `TooDeep`, `TooLarge`.
-    pub(crate) fn of_program(value: &Term) -> mnemon_etf::Result<Self> {
+    pub(crate) fn from_function_result(value: &Term) -> mnemon_etf::Result<Self> {
         let mut encoded = Vec::new();
         encode_bare(value, &mut encoded)?;
         Ok(Self(encoded))
     }
 
     /// Wraps an already encoded reply.
-    pub(crate) fn of_encoded(answer: Vec<u8>) -> Self {
+    pub(crate) fn from_encoded(answer: Vec<u8>) -> Self {
         Self(answer)
     }
 
@@ -108,7 +108,7 @@ impl From<Result<Answer, ErrorReply>> for Answer {
     }
 }
 
-fn ok_with(arity: usize) -> Vec<u8> {
+fn ok_tuple_header(arity: usize) -> Vec<u8> {
     let mut encoded = Vec::with_capacity(64);
     encoding::tuple(arity, &mut encoded);
     encoding::atom("ok", &mut encoded);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_beyond_the_bound_is_refused_as_soon_as_it_is() {
+    fn list_encoding_stops_at_the_size_limit() {
         let mut written = 0;
         let refused = list(&[0; 100], 10, |_, out| {
             written += 1;

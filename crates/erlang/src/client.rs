@@ -30,19 +30,19 @@ use crate::{dialling, encoding};
 /// The maximum size of an incoming message.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// The read timeout: Erlang's default `net_ticktime` of 60 s, plus 25 %.
-const SILENCE: Duration = Duration::from_secs(75);
+const READ_TIMEOUT: Duration = Duration::from_secs(75);
 const IDLE: Duration = Duration::from_secs(15);
 const WRITE_WITHIN: Duration = Duration::from_secs(60);
 
 /// The pending callers by request number, or the reason why the connection closed.
-type Waiting = Result<HashMap<i64, oneshot::Sender<Encoded>>, String>;
+type PendingCalls = Result<HashMap<i64, oneshot::Sender<Encoded>>, String>;
 
 /// A connection to an Erlang node. Dropping the client closes it.
 #[derive(Debug)]
 pub struct Client {
     process: Encoded,
     outbox: Outbox,
-    waiting: Arc<Mutex<Waiting>>,
+    waiting: Arc<Mutex<PendingCalls>>,
     asked: AtomicI64,
     connection: JoinHandle<()>,
 }
@@ -160,7 +160,7 @@ impl Drop for Client {
 /// Handles incoming frames.
 struct Inbox<F> {
     outbox: Outbox,
-    waiting: Arc<Mutex<Waiting>>,
+    waiting: Arc<Mutex<PendingCalls>>,
     on_message: F,
 }
 
@@ -168,7 +168,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
     async fn serve(mut self, stream: TcpStream, outgoing: Outgoing) {
         let (read, write) = stream.into_split();
         let ended = tokio::select! {
-            ended = self.listen(Frames::new(read, MESSAGE_BYTES_MAX, SILENCE)) => ended,
+            ended = self.listen(Frames::new(read, MESSAGE_BYTES_MAX, READ_TIMEOUT)) => ended,
             ended = outgoing.write(write, IDLE, WRITE_WITHIN) => ended,
         };
         let cause = ended

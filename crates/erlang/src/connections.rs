@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
 
-use crate::peer::{self, Patience};
+use crate::peer::{self, ConnectionLimits};
 use crate::service::Service;
 
 /// State shared by all connections.
 pub(crate) struct Connections {
     service: Arc<Service>,
-    patience: Patience,
+    connection_limits: ConnectionLimits,
     open: Mutex<HashMap<String, Connection>>,
     opened: AtomicU64,
     /// Signals that a connection was opened or closed.
@@ -32,9 +32,9 @@ struct Connection {
 }
 
 impl Connections {
-    pub(crate) fn new(service: Arc<Service>, patience: Patience) -> Self {
+    pub(crate) fn new(service: Arc<Service>, connection_limits: ConnectionLimits) -> Self {
         let changes = watch::Sender::new(0);
-        Self { service, patience, open: Mutex::default(), opened: AtomicU64::new(0), changes }
+        Self { service, connection_limits, open: Mutex::default(), opened: AtomicU64::new(0), changes }
     }
 
     pub(crate) fn service(&self) -> &Service {
@@ -48,14 +48,15 @@ impl Connections {
         self.open.lock().insert(node.to_owned(), Connection { number, _replaced });
         let open = Open { connections: self, node, number };
         self.changes.send_modify(|changes| *changes += 1);
-        let served = peer::serve(stream.into_split(), self.service.clone(), self.patience, node, replaced);
+        let served =
+            peer::serve(stream.into_split(), self.service.clone(), self.connection_limits, node, replaced);
         let unfinished = served.await;
         drop(open);
-        peer::finish(unfinished, self.patience).await
+        peer::finish(unfinished, self.connection_limits).await
     }
 
     /// Waits until there is no connection with this node.
-    pub(crate) async fn without(&self, node: &str) {
+    pub(crate) async fn wait_until_disconnected(&self, node: &str) {
         let mut changes = self.changes.subscribe();
         while self.open.lock().contains_key(node) {
             // The sender lives as long as `self`.

@@ -58,13 +58,13 @@ impl Cookie {
     }
 
     /// Computes the MD5 digest for the peer's challenge.
-    pub(crate) fn prove(&self, challenge: u32) -> [u8; 16] {
+    pub(crate) fn digest_for(&self, challenge: u32) -> [u8; 16] {
         Md5::new().chain_update(&self.0).chain_update(challenge.to_string()).finalize().into()
     }
 
     /// Checks the digest for a challenge in constant time.
     pub(crate) fn accepts(&self, challenge: u32, proof: &[u8; 16]) -> bool {
-        let right = self.prove(challenge);
+        let right = self.digest_for(challenge);
         right.iter().zip(proof).fold(0, |difference, (one, other)| difference | (one ^ other)) == 0
     }
 }
@@ -95,7 +95,7 @@ mod tests {
         // erlang:md5(["secret", "4711"])
         let proof = [73, 27, 207, 149, 98, 217, 235, 210, 181, 208, 212, 17, 112, 163, 222, 126];
         let cookie = Cookie::new("secret\n").unwrap();
-        assert_eq!(cookie.prove(4711), proof);
+        assert_eq!(cookie.digest_for(4711), proof);
         assert!(cookie.accepts(4711, &proof) && !cookie.accepts(4712, &proof));
         assert!(!Cookie::new("Secret").unwrap().accepts(4711, &proof));
     }

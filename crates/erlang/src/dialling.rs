@@ -21,7 +21,7 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(7);
 
 /// A node to connect to.
 #[derive(Clone)]
-pub(crate) struct Dialling {
+pub(crate) struct Dialer {
     pub(crate) node: NodeName,
     /// The port of EPMD, which is the same on all machines.
     pub(crate) epmd_port: u16,
@@ -29,19 +29,19 @@ pub(crate) struct Dialling {
 }
 
 /// The child specification of the process.
-pub(crate) fn child(dialling: Dialling) -> ChildSpec {
+pub(crate) fn child(dialling: Dialer) -> ChildSpec {
     let id = format!("dialling {}", dialling.node);
-    let child = ChildSpec::process(id, "erlang::Dialling", move |_| keep(dialling.clone()));
+    let child = ChildSpec::process(id, "erlang::Dialling", move |_| maintain_connection(dialling.clone()));
     child.shutdown(Shutdown::Brutal)
 }
 
-async fn keep(dialling: Dialling) -> ExitReason {
-    let Dialling { node, connections, .. } = &dialling;
+async fn maintain_connection(dialling: Dialer) -> ExitReason {
+    let Dialer { node, connections, .. } = &dialling;
     // Log a failure only once, until the next successful connection.
     let mut is_told = false;
     loop {
         // The remote node may already have connected to this one.
-        connections.without(node.as_str()).await;
+        connections.wait_until_disconnected(node.as_str()).await;
         match timeout(WITHIN, connect(&connections.service().identity, node, dialling.epmd_port))
             .await
             .unwrap_or_else(|late| Err(late.into()))

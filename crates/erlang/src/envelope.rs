@@ -6,7 +6,7 @@ use crate::encoding;
 use crate::signal::{self, Raw};
 
 /// The encoded header of an improper list with one element and a tail, such as `[alias | Ref]`.
-const PAIR: &[u8] = &[108, 0, 0, 0, 1];
+const IMPROPER_PAIR_HEADER: &[u8] = &[108, 0, 0, 0, 1];
 
 /// The kind of a request, and its sender if known.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,8 +65,8 @@ impl Caller {
 
 /// The alias of a tag `[alias | Ref]` or `[[alias | Ref] | _]`.
 fn alias(tag: &[u8]) -> Option<Raw<'_>> {
-    let inner = tag.strip_prefix(PAIR)?;
-    let inner = inner.strip_prefix(PAIR).unwrap_or(inner);
+    let inner = tag.strip_prefix(IMPROPER_PAIR_HEADER)?;
+    let inner = inner.strip_prefix(IMPROPER_PAIR_HEADER).unwrap_or(inner);
     let mut reader = Reader::new(inner, Limits::default());
     let label = reader.atom().ok()?;
     (label.as_str() == "alias").then(|| reader.skip().ok()).flatten()
@@ -92,8 +92,8 @@ mod tests {
 
     #[test]
     fn a_caller_with_an_alias_is_answered_through_it() {
-        let tag = [PAIR, b"w\x05alias", REF].concat();
-        for tag in [tag.clone(), [PAIR, &tag, b"j"].concat()] {
+        let tag = [IMPROPER_PAIR_HEADER, b"w\x05alias", REF].concat();
+        for tag in [tag.clone(), [IMPROPER_PAIR_HEADER, &tag, b"j"].concat()] {
             let message = call(&tag);
             let (caller, request) = opened(&message);
             assert_eq!(message[request..], *b"w\x05first");
@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn a_caller_without_an_alias_is_answered_itself() {
+    fn a_caller_without_an_alias_is_answered_at_its_pid() {
         let message = call(REF);
         let frame = opened(&message).0.answer(PID, b"w\x02ok");
         assert_eq!(frame[4..], [b"p\x83h\x03a\x02w\0", PID, b"\x83h\x02", REF, b"w\x02ok"].concat());
     }
 
     #[test]
-    fn the_beginning_of_a_call_tells_who_has_sent_it() {
+    fn a_truncated_call_still_identifies_its_sender() {
         let message = call(REF);
         let (whole, request) = opened(&message);
         assert_eq!(opened(&message[..request]), (whole, request));

@@ -11,9 +11,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, BufReader};
 use tokio::time::timeout;
 
 /// The number of bytes kept from an oversized message.
-const HEAD: usize = 16 << 10;
+const OVERSIZED_PREFIX_BYTES: usize = 16 << 10;
 /// The size of one read from the socket.
-const PIECE: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// A received frame.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,19 +28,19 @@ pub(crate) enum Frame {
 pub(crate) struct Frames<R> {
     stream: BufReader<R>,
     max_bytes: usize,
-    silence: Duration,
+    read_timeout: Duration,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// `silence` is the idle time after which the peer is considered dead.
-    pub(crate) fn new(stream: R, max_bytes: usize, silence: Duration) -> Self {
-        Self { stream: BufReader::with_capacity(PIECE, stream), max_bytes, silence }
+    /// `read_timeout` is the idle time after which the peer is considered dead.
+    pub(crate) fn new(stream: R, max_bytes: usize, read_timeout: Duration) -> Self {
+        Self { stream: BufReader::with_capacity(READ_CHUNK_BYTES, stream), max_bytes, read_timeout }
     }
 
     /// Returns the next frame, or `None` if the peer closed the connection at a frame boundary.
     ///
     /// # Errors
-    /// I/O errors, or `TimedOut` if nothing arrives for `silence`.
+    /// I/O errors, or `TimedOut` if nothing arrives for `read_timeout`.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Frame>> {
         let mut length = Vec::with_capacity(4);
         self.read(4, &mut length).await?;
@@ -52,8 +52,8 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         if length == 0 {
             return Ok(Some(Frame::Tick));
         }
-        let kept = if length > self.max_bytes { HEAD.min(length) } else { length };
-        let mut message = Vec::with_capacity(kept.min(PIECE));
+        let kept = if length > self.max_bytes { OVERSIZED_PREFIX_BYTES.min(length) } else { length };
+        let mut message = Vec::with_capacity(kept.min(READ_CHUNK_BYTES));
         self.read(kept, &mut message).await?;
         if message.len() < kept {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -70,7 +70,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         let end = into.len() + count;
         while into.len() < end {
             let mut rest = (&mut self.stream).take((end - into.len()) as u64);
-            if timeout(self.silence, rest.read_buf(into)).await?? == 0 {
+            if timeout(self.read_timeout, rest.read_buf(into)).await?? == 0 {
                 break;
             }
         }
@@ -78,10 +78,10 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     }
 
     async fn drop_bytes(&mut self, mut count: usize) -> io::Result<()> {
-        let mut piece = Vec::with_capacity(PIECE);
+        let mut piece = Vec::with_capacity(READ_CHUNK_BYTES);
         while count > 0 {
             piece.clear();
-            self.read(count.min(PIECE), &mut piece).await?;
+            self.read(count.min(READ_CHUNK_BYTES), &mut piece).await?;
             if piece.is_empty() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -97,10 +97,10 @@ mod tests {
 
     use super::*;
 
-    const SILENCE: Duration = Duration::from_secs(60);
+    const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
     async fn all(bytes: &[u8], max_bytes: usize) -> io::Result<Vec<Frame>> {
-        let mut frames = Frames::new(bytes, max_bytes, SILENCE);
+        let mut frames = Frames::new(bytes, max_bytes, READ_TIMEOUT);
         let mut found = Vec::new();
         while let Some(frame) = frames.next().await? {
             found.push(frame);
@@ -116,10 +116,11 @@ mod tests {
 
     #[tokio::test]
     async fn what_follows_a_message_beyond_the_limit_is_read() {
-        let long = vec![b'x'; HEAD * 10];
+        let long = vec![b'x'; OVERSIZED_PREFIX_BYTES * 10];
         let length = (long.len() as u32).to_be_bytes();
-        let frames = all(&[&length[..], &long, b"\0\0\0\x01a"].concat(), HEAD).await.unwrap();
-        let head = Frame::Oversized(vec![b'x'; HEAD], long.len());
+        let frames =
+            all(&[&length[..], &long, b"\0\0\0\x01a"].concat(), OVERSIZED_PREFIX_BYTES).await.unwrap();
+        let head = Frame::Oversized(vec![b'x'; OVERSIZED_PREFIX_BYTES], long.len());
         assert_eq!(frames, [head, Frame::Message(b"a".to_vec())]);
     }
 
@@ -131,12 +132,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_is_silent_is_given_up_and_a_slow_one_is_not() {
+    async fn a_silent_node_times_out_and_a_slow_one_does_not() {
         let (mut theirs, ours) = tokio::io::duplex(16);
-        let mut frames = Frames::new(ours, 10, SILENCE);
+        let mut frames = Frames::new(ours, 10, READ_TIMEOUT);
         let writing = tokio::spawn(async move {
             for byte in b"\0\0\0\x01a" {
-                tokio::time::advance(SILENCE - Duration::from_secs(1)).await;
+                tokio::time::advance(READ_TIMEOUT - Duration::from_secs(1)).await;
                 theirs.write_all(&[*byte]).await.unwrap();
                 tokio::task::yield_now().await;
             }

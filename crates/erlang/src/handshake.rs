@@ -110,11 +110,11 @@ where
     } else {
         // The node sent only its host and requests a dynamic name for the life of the connection.
         name = format!("{:08x}{:08x}@{name}", random()?, random()?);
-        send(stream, &naming(&name, random()? | 0x100)).await?;
+        send(stream, &dynamic_name_message(&name, random()? | 0x100)).await?;
     }
     let challenge = random()?;
     // A node that requested a name expects `NAME_ME` to be echoed.
-    send(stream, &question(me, flag::OWN | flags & flag::NAME_ME, challenge)).await?;
+    send(stream, &challenge_message(me, flag::OWN | flags & flag::NAME_ME, challenge)).await?;
     let answer = receive(stream).await?;
     let Some((b'r', answer)) = answer.split_first() else {
         return Err(refused("the peer's reply violates the handshake protocol"));
@@ -125,7 +125,7 @@ where
         return Err(refused("the peer has a different cookie"));
     }
     let mut proof = vec![b'a'];
-    proof.extend(me.cookie.prove(theirs));
+    proof.extend(me.cookie.digest_for(theirs));
     send(stream, &proof).await?;
     Ok(name)
 }
@@ -152,11 +152,11 @@ where
         b"snok" => return Err(refused("the peer is already connecting to this node")),
         _ => return Err(refused("the peer refused the connection")),
     }
-    let question = receive(stream).await?;
-    let Some((b'N', question)) = question.split_first() else {
+    let challenge_message = receive(stream).await?;
+    let Some((b'N', challenge_message)) = challenge_message.split_first() else {
         return Err(refused("the peer uses a protocol older than OTP 23"));
     };
-    let mut fields = Fields(question);
+    let mut fields = Fields(challenge_message);
     let _flags = fields.number::<8>()?;
     let theirs = u32::from_be_bytes(fields.array()?);
     let _creation = fields.number::<4>()?;
@@ -167,7 +167,7 @@ where
     let challenge = random()?;
     let mut answer = vec![b'r'];
     answer.extend(challenge.to_be_bytes());
-    answer.extend(me.cookie.prove(theirs));
+    answer.extend(me.cookie.digest_for(theirs));
     send(stream, &answer).await?;
     // On a cookie mismatch, Erlang closes the connection without a reply.
     let proof = receive(stream).await.map_err(|cause| match cause.kind() {
@@ -180,7 +180,7 @@ where
     }
 }
 
-fn naming(name: &str, creation: u32) -> Vec<u8> {
+fn dynamic_name_message(name: &str, creation: u32) -> Vec<u8> {
     let mut message = b"snamed:".to_vec();
     message.extend(u16::try_from(name.len()).unwrap_or(u16::MAX).to_be_bytes());
     message.extend(name.as_bytes());
@@ -188,7 +188,7 @@ fn naming(name: &str, creation: u32) -> Vec<u8> {
     message
 }
 
-fn question(me: &Identity, flags: u64, challenge: u32) -> Vec<u8> {
+fn challenge_message(me: &Identity, flags: u64, challenge: u32) -> Vec<u8> {
     let name = me.name.as_str().as_bytes();
     let mut message = vec![b'N'];
     message.extend(flags.to_be_bytes());
@@ -272,15 +272,15 @@ mod tests {
         let serving = tokio::spawn(async move { accept(&mut ours, &identity("right")).await });
         send(&mut theirs, &greeting(flags, name)).await.unwrap();
         let status = receive(&mut theirs).await.unwrap();
-        if let Ok(question) = receive(&mut theirs).await {
-            let challenge = u32::from_be_bytes(question[9..13].try_into().unwrap());
+        if let Ok(challenge_message) = receive(&mut theirs).await {
+            let challenge = u32::from_be_bytes(challenge_message[9..13].try_into().unwrap());
             let cookie = Cookie::new(cookie).unwrap();
             let mut answer = vec![b'r'];
             answer.extend(99_u32.to_be_bytes());
-            answer.extend(cookie.prove(challenge));
+            answer.extend(cookie.digest_for(challenge));
             send(&mut theirs, &answer).await.unwrap();
             if let Ok(proof) = receive(&mut theirs).await {
-                assert_eq!(proof[1..], cookie.prove(99));
+                assert_eq!(proof[1..], cookie.digest_for(99));
             }
         }
         (serving.await.unwrap(), status)
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_another_cookie_or_is_too_old_is_sent_away() {
+    async fn a_wrong_cookie_or_an_old_version_is_rejected() {
         let (refused, _) = connect(flag::MANDATORY_25, "ada@localhost", "wrong").await;
         assert!(refused.unwrap_err().to_string().contains("cookie"));
         let (refused, status) =

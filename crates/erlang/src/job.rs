@@ -10,25 +10,25 @@ use tokio::sync::Semaphore;
 use crate::answer::{Answer, ErrorReply};
 use crate::encoding;
 use crate::envelope::Caller;
-use crate::outbox::{Outbox, Waiting};
-use crate::service::{Called, Service, stack};
+use crate::outbox::{Outbox, QueuedFrame};
+use crate::service::{CallResult, Service, stack};
 use crate::signal::{self, Name};
-use crate::tables::{has_long, is_long};
+use crate::tables::{is_long, mentions_long_request};
 
 /// Requests larger than this are decoded on a separate thread.
-const LONG: usize = 64 << 10;
+const LARGE_REQUEST_BYTES: usize = 64 << 10;
 
 /// A queued or running request.
 pub(crate) struct Job {
     /// The sending process. Requests from one process run in order, matching Erlang's message ordering.
     pub(crate) process: Box<[u8]>,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: RequestKind,
     /// The message, and the request's range within it.
     pub(crate) message: (Vec<u8>, Range<usize>),
 }
 
 /// The kind of request and the destination of its reply.
-pub(crate) enum Wanted {
+pub(crate) enum RequestKind {
     /// A request to a registered name. The caller is `None` if no reply is expected.
     Answer(Name, Option<Caller>),
     /// A function call in a new process, whose exit reason carries the result.
@@ -63,15 +63,16 @@ impl Job {
     fn is_long(&self, service: &Service) -> bool {
         let mut reader = Reader::new(self.request(), service.limits);
         let verb = match &self.wanted {
-            Wanted::Call(call) => Ok(call.function.clone()),
-            Wanted::Answer(..) => {
+            RequestKind::Call(call) => Ok(call.function.clone()),
+            RequestKind::Answer(..) => {
                 reader.clone().atom().or_else(|_| reader.tuple().and_then(|_| reader.atom()))
             }
         };
         // A transaction is also long if it contains a long read, such as `select`.
-        self.bytes() > LONG
+        self.bytes() > LARGE_REQUEST_BYTES
             || verb.is_ok_and(|verb| {
-                is_long(verb.as_str()) || verb.as_str().starts_with("transaction") && has_long(self.request())
+                is_long(verb.as_str())
+                    || verb.as_str().starts_with("transaction") && mentions_long_request(self.request())
             })
     }
 
@@ -79,18 +80,18 @@ impl Job {
     pub(crate) async fn run(self, service: Arc<Service>, outbox: Outbox, own_long: Arc<Semaphore>) {
         if !self.is_long(&service) {
             if let Some(frame) = self.perform(&service, &outbox).await {
-                outbox.give(frame).await;
+                outbox.send_reserved(frame).await;
             }
             return;
         }
         let Ok(_own) = own_long.acquire().await else { return };
         let Ok(thread) = service.long_requests.clone().acquire_owned().await else { return };
-        let (runtime, room) = (Handle::current(), outbox.clone());
+        let (runtime, capacity) = (Handle::current(), outbox.clone());
         let performed = tokio::task::spawn_blocking(move || {
-            (runtime.block_on(service.permits.run(self.perform(&service, &room))), thread)
+            (runtime.block_on(service.permits.run(self.perform(&service, &capacity))), thread)
         });
         match performed.await {
-            Ok((Some(frame), _thread)) => outbox.give(frame).await,
+            Ok((Some(frame), _thread)) => outbox.send_reserved(frame).await,
             Ok((None, _)) => {}
             // Propagate the panic to the request queue, which handles it.
             Err(stopped) if stopped.is_panic() => std::panic::resume_unwind(stopped.into_panic()),
@@ -99,21 +100,21 @@ impl Job {
     }
 
     /// Executes the request and encodes the reply once the outbox has capacity for it.
-    async fn perform(&self, service: &Service, outbox: &Outbox) -> Option<Waiting> {
+    async fn perform(&self, service: &Service, outbox: &Outbox) -> Option<QueuedFrame> {
         match &self.wanted {
-            Wanted::Answer(name, caller) => {
+            RequestKind::Answer(name, caller) => {
                 let reply = service.answer(name, self.request()).await;
                 let caller = caller.as_ref()?;
-                let room = outbox.room(reply.bytes()).await;
-                Some((caller.answer(&service.own, reply.encode().as_bytes()), room))
+                let capacity = outbox.capacity(reply.bytes()).await;
+                Some((caller.answer(&service.own, reply.encode().as_bytes()), capacity))
             }
-            Wanted::Call(call) => {
+            RequestKind::Call(call) => {
                 let called = service.call(&call.module, &call.function, self.request()).await;
-                let room = match &called {
-                    Called::Returned(reply) => outbox.room(reply.bytes()).await,
-                    Called::Raised(cause) => outbox.room(cause.len() + self.request().len()).await,
+                let capacity = match &called {
+                    CallResult::Returned(reply) => outbox.capacity(reply.bytes()).await,
+                    CallResult::Raised(cause) => outbox.capacity(cause.len() + self.request().len()).await,
                 };
-                Some((call.end(called, self.request())?, room))
+                Some((call.end(called, self.request())?, capacity))
             }
         }
     }
@@ -122,27 +123,27 @@ impl Job {
     pub(crate) fn refuse(&self, service: &Service, refusal: ErrorReply) -> Option<Vec<u8>> {
         let answer = Answer::from(refusal);
         match &self.wanted {
-            Wanted::Answer(_, caller) => {
+            RequestKind::Answer(_, caller) => {
                 caller.as_ref().map(|caller| caller.answer(&service.own, answer.as_bytes()))
             }
-            Wanted::Call(call) => call.end(Called::Returned(answer.into()), &[]),
+            RequestKind::Call(call) => call.end(CallResult::Returned(answer.into()), &[]),
         }
     }
 }
 
 impl Call {
     /// Builds the signal for the process's exit, whose reason carries the result.
-    fn end(&self, called: Called, arguments: &[u8]) -> Option<Vec<u8>> {
+    fn end(&self, called: CallResult, arguments: &[u8]) -> Option<Vec<u8>> {
         let result = self.result.as_ref()?;
         let mut reason = Vec::new();
         match called {
-            Called::Returned(value) => {
+            CallResult::Returned(value) => {
                 encoding::tuple(3, &mut reason);
                 reason.extend(result);
                 encoding::atom("return", &mut reason);
                 reason.extend(value.encode().as_bytes());
             }
-            Called::Raised(cause) => {
+            CallResult::Raised(cause) => {
                 encoding::tuple(4, &mut reason);
                 reason.extend(result);
                 encoding::atom("error", &mut reason);

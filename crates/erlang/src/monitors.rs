@@ -37,14 +37,14 @@ impl Monitors {
         by: Raw<'_>,
         target: Raw<'_>,
         reference: Raw<'_>,
-        is_there: impl FnOnce(&str) -> bool,
+        exists: impl FnOnce(&str) -> bool,
     ) -> Option<Vec<u8>> {
         // A pid as target is treated as nonexistent. The only processes with pids run one function and exit,
         // and their caller has monitored them since the spawn.
         let name = Reader::new(target, Limits::default()).atom().ok();
         let name = name.as_ref().map(|name| name.as_str()).unwrap_or_default();
         let monitored = Monitored { name: name.to_owned(), target: target.into(), by: by.into() };
-        if name.is_empty() || !is_there(name) {
+        if name.is_empty() || !exists(name) {
             return Some(monitored.down(reference, "noproc"));
         }
         let mut all = self.0.lock();
@@ -60,8 +60,8 @@ impl Monitors {
     }
 
     /// Removes the monitors whose process has exited, and returns their `DOWN` signals.
-    pub(crate) fn ended(&self, is_there: impl Fn(&str) -> bool) -> Vec<Vec<u8>> {
-        let ended = self.0.lock().extract_if(|_, monitored| !is_there(&monitored.name)).collect::<Vec<_>>();
+    pub(crate) fn ended(&self, exists: impl Fn(&str) -> bool) -> Vec<Vec<u8>> {
+        let ended = self.0.lock().extract_if(|_, monitored| !exists(&monitored.name)).collect::<Vec<_>>();
         ended.iter().map(|(reference, monitored)| monitored.down(reference, "shutdown")).collect()
     }
 }
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn who_monitors_a_table_hears_once_that_it_is_gone() {
+    fn a_monitor_fires_once_when_its_table_is_dropped() {
         let monitors = Monitors::default();
         assert_eq!(monitors.add(PID, NAME, REF, |name| name == "users"), None);
         assert!(monitors.ended(|_| true).is_empty());
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn who_monitors_nobody_hears_so_at_once() {
+    fn a_monitor_on_an_unknown_name_fires_immediately() {
         let monitors = Monitors::default();
         assert_eq!(monitors.add(PID, NAME, REF, |_| false), Some(down("noproc")));
         assert!(monitors.add(PID, PID, REF, |_| true).is_some());
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_demonitored_hears_nothing() {
+    fn a_removed_monitor_does_not_fire() {
         let monitors = Monitors::default();
         monitors.add(PID, NAME, REF, |_| true);
         monitors.remove(REF);

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_erlang_cannot_call_a_node_is_refused() {
+    fn invalid_node_names_are_rejected() {
         for text in
             ["", "mnemon", "@host", "mnemon@", "a@b@c", "a b@c", "é@c", &format!("{}@c", "a".repeat(255))]
         {

@@ -13,56 +13,59 @@ use tokio::time::timeout;
 
 /// The maximum number of queued frames.
 const QUEUE: usize = 1_024;
-/// The total byte budget for queued frames longer than `SHORT`. A frame that exceeds the budget takes all of
+/// The total byte budget for queued frames longer than `SMALL_FRAME_BYTES`. A frame that exceeds the budget takes all of
 /// it.
 const QUEUE_BYTES: u32 = 32 << 20;
 /// Frames up to this length do not count against the byte budget.
-const SHORT: usize = 64 << 10;
+const SMALL_FRAME_BYTES: usize = 64 << 10;
 /// Frames shorter than this are batched into one write.
-const TOGETHER: usize = 16 << 10;
+const WRITE_BUFFER_BYTES: usize = 16 << 10;
 
 const TICK: [u8; 4] = [0; 4];
 
 /// The sending side of the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Outbox {
-    frames: mpsc::Sender<Waiting>,
-    room: Arc<Semaphore>,
+    frames: mpsc::Sender<QueuedFrame>,
+    capacity: Arc<Semaphore>,
 }
 
 /// A queued frame, with the share of the byte budget that it holds until it is written.
-pub(crate) type Waiting = (Vec<u8>, Option<OwnedSemaphorePermit>);
+pub(crate) type QueuedFrame = (Vec<u8>, Option<OwnedSemaphorePermit>);
 
 /// The receiving side of the queue.
-pub(crate) struct Outgoing(mpsc::Receiver<Waiting>);
+pub(crate) struct Outgoing(mpsc::Receiver<QueuedFrame>);
 
 pub(crate) fn outbox() -> (Outbox, Outgoing) {
-    let (give, take) = mpsc::channel(QUEUE);
-    (Outbox { frames: give, room: Arc::new(Semaphore::new(QUEUE_BYTES as usize)) }, Outgoing(take))
+    let (send_reserved, take) = mpsc::channel(QUEUE);
+    (
+        Outbox { frames: send_reserved, capacity: Arc::new(Semaphore::new(QUEUE_BYTES as usize)) },
+        Outgoing(take),
+    )
 }
 
 impl Outbox {
     /// Waits for capacity for a frame of `bytes` bytes. Short frames need none.
-    pub(crate) async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        if bytes <= SHORT {
+    pub(crate) async fn capacity(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        if bytes <= SMALL_FRAME_BYTES {
             return None;
         }
         let bytes = u32::try_from(bytes).unwrap_or(QUEUE_BYTES).min(QUEUE_BYTES);
         tokio::select! {
             // The semaphore is never closed.
-            room = self.room.clone().acquire_many_owned(bytes) => room.ok(),
+            capacity = self.capacity.clone().acquire_many_owned(bytes) => capacity.ok(),
             () = self.frames.closed() => None,
         }
     }
 
     /// Enqueues a frame with its reserved capacity. The frame is dropped if the connection has closed.
-    pub(crate) async fn give(&self, frame: Waiting) {
+    pub(crate) async fn send_reserved(&self, frame: QueuedFrame) {
         drop(self.frames.send(frame).await);
     }
 
     /// Enqueues a short frame.
     pub(crate) async fn send(&self, frame: Vec<u8>) {
-        self.give((frame, None)).await;
+        self.send_reserved((frame, None)).await;
     }
 
     /// Replies to a tick. If the queue is full, the queued frames serve as the keepalive.
@@ -82,7 +85,7 @@ impl Outgoing {
         idle: Duration,
         write_within: Duration,
     ) -> io::Result<()> {
-        let mut stream = BufWriter::with_capacity(TOGETHER, stream);
+        let mut stream = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
         loop {
             let mut frame = match timeout(idle, self.0.recv()).await {
                 Ok(Some(frame)) => frame,
@@ -122,7 +125,7 @@ mod tests {
     const WITHIN: Duration = Duration::from_secs(60);
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_hears_nothing_else_hears_ticks() {
+    async fn an_idle_connection_sends_ticks() {
         let (mut theirs, ours) = tokio::io::duplex(100);
         let (outbox, outgoing) = outbox();
         let writing = tokio::spawn(outgoing.write(ours, IDLE, WITHIN));
@@ -139,17 +142,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn long_frames_wait_for_room_and_short_ones_do_not() {
         let (outbox, outgoing) = outbox();
-        let first = outbox.room(usize::MAX).await;
-        assert!(first.is_some() && timeout(WITHIN, outbox.room(SHORT + 1)).await.is_err());
-        assert!(outbox.room(SHORT).await.is_none());
-        outbox.give((vec![0; SHORT + 1], first)).await;
+        let first = outbox.capacity(usize::MAX).await;
+        assert!(first.is_some() && timeout(WITHIN, outbox.capacity(SMALL_FRAME_BYTES + 1)).await.is_err());
+        assert!(outbox.capacity(SMALL_FRAME_BYTES).await.is_none());
+        outbox.send_reserved((vec![0; SMALL_FRAME_BYTES + 1], first)).await;
         let writing = tokio::spawn(outgoing.write(tokio::io::sink(), IDLE, WITHIN));
-        assert!(outbox.room(SHORT + 1).await.is_some());
+        assert!(outbox.capacity(SMALL_FRAME_BYTES + 1).await.is_some());
         writing.abort();
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_takes_nothing_is_given_up() {
+    async fn a_node_that_stops_reading_times_out() {
         let (_theirs, ours) = tokio::io::duplex(100);
         let (outbox, outgoing) = outbox();
         let writing = tokio::spawn(outgoing.write(ours, IDLE, WITHIN));

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use crate::answer::ErrorReply;
 use crate::envelope::Envelope;
 use crate::frames::{Frame, Frames};
-use crate::job::{Call, Job, Wanted};
+use crate::job::{Call, Job, RequestKind};
 use crate::monitors::Monitors;
 use crate::outbox::{Outbox, outbox};
 use crate::queue::Queue;
@@ -24,13 +24,13 @@ use crate::service::Service;
 use crate::signal::{self, Name, Raw, Signal};
 
 /// The capacity of the channel from the reader to the request queue.
-const HANDED_ON: usize = 64;
+const JOB_CHANNEL_CAPACITY: usize = 64;
 
 /// The timeouts and the message size limit of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct ConnectionLimits {
     /// The read timeout. Idle nodes send ticks.
-    pub(crate) silence: Duration,
+    pub(crate) read_timeout: Duration,
     /// The write timeout.
     pub(crate) write_within: Duration,
     /// The idle time after which a tick is sent.
@@ -55,7 +55,7 @@ pub(crate) type Unfinished = Pin<Box<dyn Future<Output = io::Result<()>> + Send>
 pub(crate) async fn serve<R, W>(
     (read, write): (R, W),
     service: Arc<Service>,
-    patience: Patience,
+    connection_limits: ConnectionLimits,
     name: &str,
     replaced: oneshot::Receiver<()>,
 ) -> io::Result<Unfinished>
@@ -64,14 +64,14 @@ where
     W: AsyncWrite + Unpin,
 {
     let (outbox, outgoing) = outbox();
-    let (jobs, taken) = mpsc::channel(HANDED_ON);
+    let (jobs, taken) = mpsc::channel(JOB_CHANNEL_CAPACITY);
     let mut working: Unfinished = Box::pin(Queue::new(service.clone(), outbox.clone()).run(taken));
-    let frames = Frames::new(read, patience.max_message_bytes, patience.silence);
+    let frames = Frames::new(read, connection_limits.max_message_bytes, connection_limits.read_timeout);
     let peer = Peer { service, outbox, monitors: Monitors::default(), jobs };
     let ended = tokio::select! {
         ended = peer.listen(frames) => ended,
-        ended = outgoing.write(write, patience.idle, patience.write_within) => ended,
-        ended = peer.follow_tables() => ended,
+        ended = outgoing.write(write, connection_limits.idle, connection_limits.write_within) => ended,
+        ended = peer.notify_dropped_tables() => ended,
         _ = replaced => Err(io::Error::other("the node opened a new connection")),
         ended = &mut working => return ended.and(Err(io::Error::other("the request queue has closed"))),
     };
@@ -83,9 +83,12 @@ where
 }
 
 /// Completes the requests that a node sent before it disconnected.
-pub(crate) async fn finish(unfinished: io::Result<Unfinished>, patience: Patience) -> ExitReason {
+pub(crate) async fn finish(
+    unfinished: io::Result<Unfinished>,
+    connection_limits: ConnectionLimits,
+) -> ExitReason {
     let finished = async { unfinished?.await };
-    match timeout(patience.write_within, finished).await {
+    match timeout(connection_limits.write_within, finished).await {
         Ok(Ok(())) => ExitReason::Normal,
         Ok(Err(cause)) => ExitReason::error(cause.to_string()),
         Err(_) => ExitReason::error("timed out finishing the requests of a disconnected Erlang node"),
@@ -106,10 +109,10 @@ impl Peer {
     }
 
     /// Fires the monitors of dropped tables.
-    async fn follow_tables(&self) -> io::Result<()> {
+    async fn notify_dropped_tables(&self) -> io::Result<()> {
         let mut changes = self.service.tables.catalog.watch_tables();
         while changes.changed().await.is_ok() {
-            for signal in self.monitors.ended(|name| self.service.is_there(name)) {
+            for signal in self.monitors.ended(|name| self.service.exists(name)) {
                 self.outbox.send(signal).await;
             }
         }
@@ -123,19 +126,19 @@ impl Peer {
         match signal.map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))? {
             Signal::Send { from, to, message } => match Envelope::open(&message, self.service.limits) {
                 Envelope::Call(caller, at) => {
-                    let (wanted, request) = (Wanted::Answer(to, Some(caller)), at..message.len());
-                    self.hand_on(from.into(), wanted, (message.into(), request), oversized).await;
+                    let (wanted, request) = (RequestKind::Answer(to, Some(caller)), at..message.len());
+                    self.enqueue_request(from.into(), wanted, (message.into(), request), oversized).await;
                 }
                 Envelope::Cast(at) => {
-                    let (wanted, request) = (Wanted::Answer(to, None), at..message.len());
-                    self.hand_on(from.into(), wanted, (message.into(), request), oversized).await;
+                    let (wanted, request) = (RequestKind::Answer(to, None), at..message.len());
+                    self.enqueue_request(from.into(), wanted, (message.into(), request), oversized).await;
                 }
                 Envelope::Other => {
                     tracing::debug!(%to, "dropped a message from an Erlang node that is not a request");
                 }
             },
             Signal::Monitor { from, target, reference } => {
-                let refused = self.monitors.add(from, target, reference, |name| self.service.is_there(name));
+                let refused = self.monitors.add(from, target, reference, |name| self.service.exists(name));
                 self.answer(refused).await;
             }
             Signal::Demonitor { reference } => self.monitors.remove(reference),
@@ -145,7 +148,7 @@ impl Peer {
             Signal::Unlink { id, from, to } => self.answer(Some(signal::unlinked(id, to, from))).await,
             Signal::Spawn { id, from, module, function, arguments } => {
                 let wanted = if module.as_str() == "erpc" {
-                    self.called((id, from), &function, &arguments)
+                    self.parse_erpc_call((id, from), &function, &arguments)
                 } else {
                     None
                 };
@@ -155,7 +158,13 @@ impl Peer {
                         let spawned = signal::spawned(id, from, Ok((&call.process, is_monitored)));
                         self.outbox.send(spawned).await;
                         let process = call.process.clone().into();
-                        self.hand_on(process, Wanted::Call(call), (arguments.into(), given), oversized).await;
+                        self.enqueue_request(
+                            process,
+                            RequestKind::Call(call),
+                            (arguments.into(), given),
+                            oversized,
+                        )
+                        .await;
                     }
                     None => self.answer(Some(signal::spawned(id, from, Err("notsup")))).await,
                 }
@@ -170,7 +179,7 @@ impl Peer {
 
     /// Parses the arguments of `erpc:execute_call(Result, Module, Function,
     /// Arguments)` or `execute_cast`. Returns the call and the byte range of its `Arguments`.
-    fn called(
+    fn parse_erpc_call(
         &self,
         (id, from): (Raw<'_>, Raw<'_>),
         way: &Name,
@@ -199,10 +208,10 @@ impl Peer {
         }
     }
 
-    async fn hand_on(
+    async fn enqueue_request(
         &self,
         process: Box<[u8]>,
-        wanted: Wanted,
+        wanted: RequestKind,
         message: (Vec<u8>, Range<usize>),
         oversized: Option<usize>,
     ) {
@@ -235,8 +244,8 @@ mod tests {
     use crate::tables::Tables;
     use crate::{Cookie, encoding};
 
-    const PATIENCE: Patience = Patience {
-        silence: Duration::from_secs(60),
+    const CONNECTION_LIMITS: ConnectionLimits = ConnectionLimits {
+        read_timeout: Duration::from_secs(60),
         write_within: Duration::from_secs(60),
         idle: Duration::from_secs(15),
         max_message_bytes: 1 << 20,
@@ -281,7 +290,11 @@ mod tests {
         let (mut theirs, ours) = tokio::io::duplex(1 << 20);
         let (_open, replaced) = oneshot::channel();
         let serving = async {
-            finish(serve((sent, ours), service.clone(), PATIENCE, "a@b", replaced).await, PATIENCE).await
+            finish(
+                serve((sent, ours), service.clone(), CONNECTION_LIMITS, "a@b", replaced).await,
+                CONNECTION_LIMITS,
+            )
+            .await
         };
         let mut answers = Vec::new();
         let (ended, read) = tokio::join!(serving, theirs.read_to_end(&mut answers));
@@ -290,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_signal_is_answered_as_it_wants() {
+    async fn each_signal_gets_its_expected_reply() {
         // The expected signals: a tick, the exit for the link, the `DOWN` for the call, the spawn reply, two
         // replies, and the unlink acknowledgement.
         let expected = [None, Some(3), Some(21), Some(31), Some(33), Some(33), Some(36)];
@@ -298,7 +311,11 @@ mod tests {
         let (_open, replaced) = oneshot::channel();
         let service = service().await;
         let serving = async {
-            finish(serve(tokio::io::split(ours), service, PATIENCE, "a@b", replaced).await, PATIENCE).await
+            finish(
+                serve(tokio::io::split(ours), service, CONNECTION_LIMITS, "a@b", replaced).await,
+                CONNECTION_LIMITS,
+            )
+            .await
         };
         let asking = async move {
             theirs.write_all(&session()).await.unwrap();
@@ -318,7 +335,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_asked_before_the_connection_ended_is_done() {
+    async fn pending_requests_complete_after_a_disconnect() {
         let service = service().await;
         let cast = encoding::frame(
             &[b"a\x06", PID, b"w\0", b"w\x01t"],
@@ -332,7 +349,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
         #[test]
-        fn no_bytes_make_a_connection_fail(
+        fn arbitrary_input_does_not_crash_the_connection(
             changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
             end in any::<prop::sample::Index>(),
             is_cut in any::<bool>(),

@@ -9,7 +9,7 @@ use std::pin::pin;
 use parking_lot::{Condvar, Mutex};
 
 /// The maximum number of requests that compute concurrently.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT: usize = 4;
 
 /// A blocking semaphore.
 pub(crate) struct Permits {
@@ -19,7 +19,7 @@ pub(crate) struct Permits {
 
 impl Default for Permits {
     fn default() -> Self {
-        Self { free: Mutex::new(AT_ONCE), freed: Condvar::new() }
+        Self { free: Mutex::new(MAX_CONCURRENT), freed: Condvar::new() }
     }
 }
 
@@ -60,13 +60,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_has_no_permit() {
+    fn a_waiting_request_holds_no_permit() {
         let permits = Permits::default();
         let mut cx = Context::from_waker(Waker::noop());
         let mut waiting: Vec<_> =
-            (0..AT_ONCE * 2).map(|_| Box::pin(permits.run(std::future::pending::<()>()))).collect();
+            (0..MAX_CONCURRENT * 2).map(|_| Box::pin(permits.run(std::future::pending::<()>()))).collect();
         assert!(waiting.iter_mut().all(|work| work.as_mut().poll(&mut cx).is_pending()));
-        let held: Vec<_> = (0..AT_ONCE).map(|_| permits.take()).collect();
+        let held: Vec<_> = (0..MAX_CONCURRENT).map(|_| permits.take()).collect();
         assert_eq!(*permits.free.lock(), 0);
         drop(held);
         assert_eq!(pin!(permits.run(async { 7 })).poll(&mut cx), Poll::Ready(7));

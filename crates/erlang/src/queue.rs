@@ -31,12 +31,12 @@ const LONG_REQUESTS: usize = 8;
 const PROGRESS_WITHIN: Duration = Duration::from_millis(500);
 
 /// The process whose request has completed, and the size of the request.
-type Ended = (Box<[u8]>, usize);
+type CompletedRequest = (Box<[u8]>, usize);
 
 pub(crate) struct Queue {
     service: Arc<Service>,
     outbox: Outbox,
-    running: JoinSet<Ended>,
+    running: JoinSet<CompletedRequest>,
     /// Each process's requests that are queued behind its running request.
     waiting: HashMap<Box<[u8]>, VecDeque<Job>>,
     long_requests: Arc<Semaphore>,
@@ -67,7 +67,7 @@ impl Queue {
     pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) -> io::Result<()> {
         loop {
             tokio::select! {
-                ended = self.running.join_next(), if !self.running.is_empty() => self.go_on(ended)?,
+                ended = self.running.join_next(), if !self.running.is_empty() => self.finish_request(ended)?,
                 job = jobs.recv() => match job {
                     Some(job) => self.take(job).await?,
                     None => break,
@@ -76,7 +76,7 @@ impl Queue {
         }
         while !self.running.is_empty() {
             let ended = self.running.join_next().await;
-            self.go_on(ended)?;
+            self.finish_request(ended)?;
         }
         Ok(())
     }
@@ -85,7 +85,7 @@ impl Queue {
         while self.requests >= MAX_REQUESTS || self.requests > 0 && self.bytes + job.bytes() > MAX_BYTES {
             if !self.is_stuck {
                 match timeout(PROGRESS_WITHIN, self.running.join_next()).await {
-                    Ok(ended) => self.go_on(ended)?,
+                    Ok(ended) => self.finish_request(ended)?,
                     Err(_) => self.is_stuck = true,
                 }
                 continue;
@@ -96,7 +96,7 @@ impl Queue {
                 return Ok(());
             }
             let ended = self.running.join_next().await;
-            self.go_on(ended)?;
+            self.finish_request(ended)?;
         }
         self.requests += 1;
         self.bytes += job.bytes();
@@ -111,7 +111,7 @@ impl Queue {
     }
 
     /// Handles a completed request and starts the same process's next one.
-    fn go_on(&mut self, ended: Option<Result<Ended, JoinError>>) -> io::Result<()> {
+    fn finish_request(&mut self, ended: Option<Result<CompletedRequest, JoinError>>) -> io::Result<()> {
         let Some((process, bytes)) = ended.transpose().map_err(io::Error::other)? else { return Ok(()) };
         self.is_stuck = false;
         self.requests -= 1;

@@ -30,19 +30,19 @@ impl Read {
         Ok(Some(match (verb, args) {
             ("read", [key]) => Self::Key(schema.spell(0, key.clone())),
             ("index_read", [attribute, value]) => {
-                let attribute = text_of(attribute, "an attribute")?;
+                let attribute = parse_name(attribute, "an attribute")?;
                 // For an unknown attribute, use a position that does not exist. Running the read reports the
                 // error.
                 let place = schema.place_of(&attribute).unwrap_or(u16::MAX);
                 Self::Index { attribute, value: schema.spell(place, value.clone()) }
             }
-            ("match_object", [pattern]) => Self::Search(Search::of_pattern(&name, pattern, None)?),
+            ("match_object", [pattern]) => Self::Search(Search::from_pattern(&name, pattern, None)?),
             ("match_object", [pattern, limit]) => {
-                Self::Search(Search::of_pattern(&name, pattern, Some(limit_of(limit)?))?)
+                Self::Search(Search::from_pattern(&name, pattern, Some(parse_limit(limit)?))?)
             }
-            ("select", [specs]) => Self::Search(Search::of_specifications(&name, specs, None)?),
+            ("select", [specs]) => Self::Search(Search::from_match_specs(&name, specs, None)?),
             ("select", [specs, limit]) => {
-                Self::Search(Search::of_specifications(&name, specs, Some(limit_of(limit)?))?)
+                Self::Search(Search::from_match_specs(&name, specs, Some(parse_limit(limit)?))?)
             }
             ("all_keys", []) => Self::Search(Search::keys()),
             _ => return Ok(None),
@@ -61,7 +61,7 @@ impl Read {
     }
 
     /// Runs the read in a transaction.
-    pub(crate) async fn run_within(
+    pub(crate) async fn run_in_transaction(
         &self,
         transaction: &Transaction,
         table: &Arc<Table>,
@@ -69,12 +69,12 @@ impl Read {
         match self {
             Self::Key(key) => transaction.lookup(table, key).await,
             Self::Index { attribute, value } => transaction.index_read(table, attribute, value).await,
-            Self::Search(search) => search.run_within(transaction, table).await,
+            Self::Search(search) => search.run_in_transaction(transaction, table).await,
         }
     }
 
     /// Encodes the result as a list.
-    pub(crate) fn tell(
+    pub(crate) fn encode_results(
         &self,
         table: &Table,
         objects: &[Object],
@@ -82,7 +82,7 @@ impl Read {
     ) -> Result<Vec<u8>, ErrorReply> {
         let name = table.name();
         match self {
-            Self::Search(search) => search.tell(&name, objects, max_bytes),
+            Self::Search(search) => search.encode_results(&name, objects, max_bytes),
             _ => answer::list(objects, max_bytes, |object, out| answer::record(&name, object, out)),
         }
     }
@@ -102,7 +102,7 @@ pub(crate) fn token(objects: &[Object]) -> Vec<u8> {
 }
 
 /// Converts an atom or a binary to a name. `what` says in the error message what the name is for.
-pub(crate) fn text_of(term: &Term, what: &str) -> Result<String, ErrorReply> {
+pub(crate) fn parse_name(term: &Term, what: &str) -> Result<String, ErrorReply> {
     match term {
         Term::Atom(name) => Ok(name.as_str().to_owned()),
         _ => match term.as_str() {
@@ -114,7 +114,7 @@ pub(crate) fn text_of(term: &Term, what: &str) -> Result<String, ErrorReply> {
     }
 }
 
-fn limit_of(term: &Term) -> Result<usize, ErrorReply> {
+fn parse_limit(term: &Term) -> Result<usize, ErrorReply> {
     let limit = term.as_int().and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
     limit.ok_or_else(|| {
         ErrorReply::request(format!("a limit must be a positive number of records, not {term:.64?}"))

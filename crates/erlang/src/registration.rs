@@ -32,12 +32,13 @@ pub(crate) struct Registration {
 
 /// The child specification of the process.
 pub(crate) fn child(registration: Registration) -> ChildSpec {
-    let child =
-        ChildSpec::process("registration", "erlang::Registration", move |_| keep(registration.clone()));
+    let child = ChildSpec::process("registration", "erlang::Registration", move |_| {
+        maintain_registration(registration.clone())
+    });
     child.shutdown(Shutdown::Brutal)
 }
 
-async fn keep(registration: Registration) -> ExitReason {
+async fn maintain_registration(registration: Registration) -> ExitReason {
     let Registration { epmd, name, port } = &registration;
     // The last error logged, so that a lasting outage is logged only once.
     let mut told = None;
@@ -53,7 +54,7 @@ async fn keep(registration: Registration) -> ExitReason {
             }
             Err(cause) => {
                 if told.replace(cause.kind()) != Some(cause.kind()) {
-                    tell(&registration, &cause);
+                    log_failure(&registration, &cause);
                 }
             }
         }
@@ -67,7 +68,7 @@ async fn register(registration: &Registration) -> io::Result<TcpStream> {
     Ok(connection)
 }
 
-fn tell(Registration { epmd, name, .. }: &Registration, cause: &io::Error) {
+fn log_failure(Registration { epmd, name, .. }: &Registration, cause: &io::Error) {
     match cause.kind() {
         io::ErrorKind::ConnectionRefused => tracing::warn!(
             %epmd,

@@ -41,7 +41,7 @@ impl Reply {
             Self::Ready(answer) => return answer,
             Self::Found(found) => found,
         };
-        match (found.read.tell(&found.table, &found.objects, found.max_bytes), &found.token) {
+        match (found.read.encode_results(&found.table, &found.objects, found.max_bytes), &found.token) {
             (Ok(told), None) => Answer::encoded(&told),
             (Ok(told), Some(token)) => Answer::with_token(&told, token),
             (Err(refusal), _) => refusal.into(),

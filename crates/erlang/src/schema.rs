@@ -10,7 +10,7 @@ use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
 use crate::copies::Copies;
-use crate::read::text_of;
+use crate::read::parse_name;
 use crate::tables::Tables;
 
 /// Executes a schema request. Returns `None` if the request is not one.
@@ -29,17 +29,19 @@ pub(crate) async fn request(
         ("create_table", [name, options]) => create(tables, name, options).await?,
         ("delete_table", [name]) => catalog.drop_table(&tables.writable_name(name)?).await?,
         ("add_table_index", [name, attribute]) => {
-            let (name, attribute) = (tables.writable_name(name)?, text_of(attribute, "an attribute")?);
+            let (name, attribute) = (tables.writable_name(name)?, parse_name(attribute, "an attribute")?);
             catalog.add_table_index(&name, &attribute).await?;
         }
         ("del_table_index", [name, attribute]) => {
-            let (name, attribute) = (tables.writable_name(name)?, text_of(attribute, "an attribute")?);
+            let (name, attribute) = (tables.writable_name(name)?, parse_name(attribute, "an attribute")?);
             catalog.del_table_index(&name, &attribute).await?;
         }
         ("wait_for_tables", [Term::List(names), timeout_ms]) => {
             let names: Vec<String> =
-                names.iter().map(|name| tables.known_name(name)).collect::<Result<_, _>>()?;
-            catalog.wait_for_tables(&names, Duration::from_millis(natural(timeout_ms, "a timeout")?)).await?;
+                names.iter().map(|name| tables.accessible_name(name)).collect::<Result<_, _>>()?;
+            catalog
+                .wait_for_tables(&names, Duration::from_millis(parse_unsigned(timeout_ms, "a timeout")?))
+                .await?;
         }
         _ => return Ok(None),
     }
@@ -53,7 +55,7 @@ fn names(tables: &Tables) -> Term {
     names.sort_unstable();
     names.dedup();
     names.retain(|name| {
-        tables.may_know(name) && !is_partition(name) && mnemon_table::database_number(name).is_none()
+        tables.has_any_access(name) && !is_partition(name) && mnemon_table::database_number(name).is_none()
     });
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
 }
@@ -68,13 +70,13 @@ async fn create(tables: &Tables, name: &Term, options: &Term) -> Result<(), Erro
 
 fn with_options(mut builder: SchemaBuilder, options: &Term) -> Result<SchemaBuilder, ErrorReply> {
     let mut copies = Copies::default();
-    for (option, value) in options_of(options)? {
+    for (option, value) in parse_options(options)? {
         match option.as_str() {
-            "ram_copies" => copies.add_nodes(&word_of(value)?, Some(Storage::Ram))?,
-            "disc_copies" => copies.add_nodes(&word_of(value)?, Some(Storage::Disc))?,
-            "disc_only_copies" => copies.add_nodes(&word_of(value)?, Some(Storage::DiscOnly))?,
-            "copies" => copies.add_nodes(&word_of(value)?, None)?,
-            "storage" => copies.add_storage(word_of(value)?.parse()?),
+            "ram_copies" => copies.add_nodes(&option_value_text(value)?, Some(Storage::Ram))?,
+            "disc_copies" => copies.add_nodes(&option_value_text(value)?, Some(Storage::Disc))?,
+            "disc_only_copies" => copies.add_nodes(&option_value_text(value)?, Some(Storage::DiscOnly))?,
+            "copies" => copies.add_nodes(&option_value_text(value)?, None)?,
+            "storage" => copies.add_storage(option_value_text(value)?.parse()?),
             _ => builder = with_option(builder, &option, value)?,
         }
     }
@@ -82,23 +84,23 @@ fn with_options(mut builder: SchemaBuilder, options: &Term) -> Result<SchemaBuil
 }
 
 /// Converts the value of an option to the syntax of `T.CREATE`.
-fn word_of(value: &Term) -> Result<String, ErrorReply> {
+fn option_value_text(value: &Term) -> Result<String, ErrorReply> {
     match value {
         Term::Int(number) => Ok(number.to_string()),
         Term::List(names) => {
-            let names = names.iter().map(|name| text_of(name, "a node")).collect::<Result<Vec<_>, _>>()?;
+            let names = names.iter().map(|name| parse_name(name, "a node")).collect::<Result<Vec<_>, _>>()?;
             Ok(names.join(","))
         }
-        word => text_of(word, "an option value"),
+        word => parse_name(word, "an option value"),
     }
 }
 
 /// The options in a list of pairs or a map.
-fn options_of(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
+fn parse_options(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
     let refused = || ErrorReply::request("options must be a list of {Name, Value} or a map");
     match options {
         Term::Map(pairs) => {
-            pairs.iter().map(|(name, value)| Ok((text_of(name, "an option")?, value))).collect()
+            pairs.iter().map(|(name, value)| Ok((parse_name(name, "an option")?, value))).collect()
         }
         Term::List(pairs) => {
             let pair = |pair: &'_ Term| match pair {
@@ -110,7 +112,7 @@ fn options_of(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
                 Term::Tuple(parts) => parts.first().zip(parts.get(1)),
                 _ => None,
             });
-            parts.map(|(name, value)| Ok((text_of(name, "an option")?, value))).collect()
+            parts.map(|(name, value)| Ok((parse_name(name, "an option")?, value))).collect()
         }
         _ => Err(refused()),
     }
@@ -120,8 +122,8 @@ const OPTIONS: &str = "type, attributes, index, access_mode, load_order, ram_cop
                        consistency, ttl_ms, max_entries, max_bytes";
 
 fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<SchemaBuilder, ErrorReply> {
-    let word = || word_of(value);
-    let bound = || natural(value, option).map(Some);
+    let word = || option_value_text(value);
+    let bound = || parse_unsigned(value, option).map(Some);
     Ok(match option {
         "type" => builder.kind(kind(&word()?)?),
         "attributes" => builder.attributes(attributes(value)?),
@@ -129,7 +131,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
             let Term::List(names) = value else {
                 return Err(ErrorReply::new("bad_schema", "the index option must be a list of attributes"));
             };
-            let names = names.iter().map(|name| text_of(name, "an attribute"));
+            let names = names.iter().map(|name| parse_name(name, "an attribute"));
             names.collect::<Result<Vec<_>, _>>()?.into_iter().fold(builder, SchemaBuilder::index)
         }
         "access_mode" => builder.access(word()?.parse::<AccessMode>()?),
@@ -174,17 +176,17 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
     let attribute = |attribute: &Term| match attribute {
         Term::Tuple(parts) => match &**parts {
             [name, takes] => {
-                let takes: AttributeType = text_of(takes, "a type")?.parse()?;
-                Ok(Attribute::new(text_of(name, "an attribute")?, takes))
+                let takes: AttributeType = parse_name(takes, "a type")?.parse()?;
+                Ok(Attribute::new(parse_name(name, "an attribute")?, takes))
             }
             _ => Err(ErrorReply::new("bad_schema", "a typed attribute must be {Name, Type}")),
         },
-        name => Ok(Attribute::new(text_of(name, "an attribute")?, AttributeType::Any)),
+        name => Ok(Attribute::new(parse_name(name, "an attribute")?, AttributeType::Any)),
     };
     attributes.iter().map(attribute).collect()
 }
 
-fn natural(term: &Term, what: &str) -> Result<u64, ErrorReply> {
+fn parse_unsigned(term: &Term, what: &str) -> Result<u64, ErrorReply> {
     let number = term.as_int().and_then(|number| u64::try_from(number).ok());
     number
         .ok_or_else(|| ErrorReply::request(format!("{what} must be a non-negative integer, not {term:.64?}")))

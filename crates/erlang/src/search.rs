@@ -54,13 +54,17 @@ impl Clause {
 
 impl Search {
     /// A search for records that match `{Table, Attribute, …}`, where `'_'` and `'$1'` match any value.
-    pub(crate) fn of_pattern(table: &str, pattern: &Term, limit: Option<usize>) -> Result<Self, ErrorReply> {
+    pub(crate) fn from_pattern(
+        table: &str,
+        pattern: &Term,
+        limit: Option<usize>,
+    ) -> Result<Self, ErrorReply> {
         let clause = Clause { head: head(table, pattern)?, guard: Condition::all(), shape: Shape::record() };
-        Self::of_clauses(vec![clause], limit)
+        Self::from_clauses(vec![clause], limit)
     }
 
     /// A search by match specifications.
-    pub(crate) fn of_specifications(
+    pub(crate) fn from_match_specs(
         table: &str,
         specs: &Term,
         limit: Option<usize>,
@@ -82,7 +86,7 @@ impl Search {
             },
             _ => Err(ErrorReply::new("bad_query", FORM)),
         };
-        Self::of_clauses(specs.iter().map(clause).collect::<Result<_, _>>()?, limit)
+        Self::from_clauses(specs.iter().map(clause).collect::<Result<_, _>>()?, limit)
     }
 
     /// The keys of all records.
@@ -95,7 +99,7 @@ impl Search {
         Self { query: Query::all(), clauses: vec![clause], limit: None }
     }
 
-    fn of_clauses(clauses: Vec<Clause>, limit: Option<usize>) -> Result<Self, ErrorReply> {
+    fn from_clauses(clauses: Vec<Clause>, limit: Option<usize>) -> Result<Self, ErrorReply> {
         let wanted = |clause: &Clause| Condition::And(vec![clause.head.to_condition(), clause.guard.clone()]);
         let condition = match &*clauses {
             [clause] => wanted(clause),
@@ -106,7 +110,7 @@ impl Search {
 
     /// Returns the pattern if the search has one clause without guards that the query can only approximate.
     /// Matching that pattern directly avoids fetching many records that do not match.
-    fn lone_pattern(&self) -> Option<&Pattern> {
+    fn direct_pattern(&self) -> Option<&Pattern> {
         match &*self.clauses {
             [clause] if !clause.is_exact() && clause.guard == Condition::all() => Some(&clause.head),
             _ => None,
@@ -125,7 +129,7 @@ impl Search {
 
     /// Runs the search on the table.
     pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
-        match self.lone_pattern() {
+        match self.direct_pattern() {
             Some(pattern) if is_dirty => table.dirty_match_object(pattern),
             Some(pattern) => table.match_object(pattern).await,
             None if is_dirty => table.dirty_select(&self.query()),
@@ -134,19 +138,19 @@ impl Search {
     }
 
     /// Runs the search in a transaction.
-    pub(crate) async fn run_within(
+    pub(crate) async fn run_in_transaction(
         &self,
         transaction: &Transaction,
         table: &Arc<Table>,
     ) -> Result<Vec<Object>, TableError> {
-        match self.lone_pattern() {
+        match self.direct_pattern() {
             Some(pattern) => transaction.match_object(table, pattern).await,
             None => transaction.select(table, &self.query()).await,
         }
     }
 
     /// Filters the records and encodes the results as a list.
-    pub(crate) fn tell(
+    pub(crate) fn encode_results(
         &self,
         table: &str,
         objects: &[Object],

@@ -12,12 +12,12 @@ use mnemon_table::Catalog;
 use crate::acceptor::{self, Acceptor, PEERS};
 use crate::connections::Connections;
 use crate::cookie::Cookie;
-use crate::dialling::{self, Dialling};
+use crate::dialling::{self, Dialer};
 use crate::error::ErlangError;
 use crate::functions::Functions;
 use crate::handshake::Identity;
 use crate::node_name::NodeName;
-use crate::peer::Patience;
+use crate::peer::ConnectionLimits;
 use crate::registration::{self, Registration};
 use crate::rights::Rights;
 use crate::service::Service;
@@ -81,7 +81,7 @@ pub struct ErlangServer {
     addr: SocketAddr,
     max_nodes: usize,
     registration: Registration,
-    dialling: Vec<Dialling>,
+    dialling: Vec<Dialer>,
     acceptor: Arc<Acceptor>,
 }
 
@@ -105,14 +105,14 @@ impl ErlangServer {
         let limits = Limits { bytes: config.max_message_bytes, ..Limits::default() };
         let identity = Identity::new(config.name, config.cookie)?;
         let service = Arc::new(Service::new(identity, tables, config.functions, limits));
-        let patience = Patience {
-            silence: config.tick_time + config.tick_time / 4,
+        let connection_limits = ConnectionLimits {
+            read_timeout: config.tick_time + config.tick_time / 4,
             write_within: config.tick_time,
             idle: config.tick_time / 4,
             max_message_bytes: config.max_message_bytes,
         };
-        let connections = Arc::new(Connections::new(service, patience));
-        let dial = |node| Dialling { node, epmd_port: config.epmd.port(), connections: connections.clone() };
+        let connections = Arc::new(Connections::new(service, connection_limits));
+        let dial = |node| Dialer { node, epmd_port: config.epmd.port(), connections: connections.clone() };
         let dialling = config.connect.into_iter().map(dial).collect();
         let acceptor = Arc::new(Acceptor { listener, connections, admitted: AtomicU64::new(0) });
         Ok(Self { addr, max_nodes: config.max_nodes, registration, dialling, acceptor })

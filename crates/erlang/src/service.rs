@@ -15,7 +15,7 @@ use crate::handshake::Identity;
 use crate::permits::Permits;
 use crate::reply::Reply;
 use crate::signal::Name;
-use crate::tables::{Tables, verb_of};
+use crate::tables::{Tables, split_request};
 
 /// The registered name for requests that concern no single table, and the module name of the table functions.
 pub(crate) const MNEMON: &str = "mnemon";
@@ -42,7 +42,7 @@ pub(crate) struct Service {
 }
 
 /// The outcome of a function call: an encoded value or an encoded error reason.
-pub(crate) enum Called {
+pub(crate) enum CallResult {
     Returned(Reply),
     Raised(Vec<u8>),
 }
@@ -63,20 +63,20 @@ impl Service {
     }
 
     /// Whether a process of this name can be called.
-    pub(crate) fn is_there(&self, name: &str) -> bool {
-        matches!(name, MNEMON | NET_KERNEL | REX) || self.tables.is_there(name)
+    pub(crate) fn exists(&self, name: &str) -> bool {
+        matches!(name, MNEMON | NET_KERNEL | REX) || self.tables.exists(name)
     }
 
     /// Answers a request to a registered name.
     pub(crate) async fn answer(&self, name: &Name, request: &[u8]) -> Reply {
         if name.as_str() == REX {
-            return self.call_for(request).await;
+            return self.handle_rex_call(request).await;
         }
         let request = match Reader::new(request, self.limits).term() {
             Ok(request) => request,
-            Err(cause) => return unreadable(&cause).into(),
+            Err(cause) => return decode_error(&cause).into(),
         };
-        let answered = match (name.as_str(), verb_of(&request)) {
+        let answered = match (name.as_str(), split_request(&request)) {
             (NET_KERNEL, Ok(("is_auth", [_]))) => return Answer::atom("yes").into(),
             (NET_KERNEL, _) => Err(ErrorReply::request("net_kernel on this node supports only is_auth")),
             (_, Err(refusal)) => Err(refusal),
@@ -87,7 +87,7 @@ impl Service {
     }
 
     /// Handles `{call, Module, Function, Arguments, GroupLeader}`, as sent by `rpc:block_call`.
-    async fn call_for(&self, request: &[u8]) -> Reply {
+    async fn handle_rex_call(&self, request: &[u8]) -> Reply {
         let mut reader = Reader::new(request, self.limits);
         let mut opened = || {
             let arity = reader.tuple()?;
@@ -99,11 +99,11 @@ impl Service {
         };
         let (module, function, arguments) = match opened() {
             Ok(opened) => opened,
-            Err(cause) => return unreadable(&cause).into(),
+            Err(cause) => return decode_error(&cause).into(),
         };
         match self.call(&module, &function, arguments).await {
-            Called::Returned(value) => value,
-            Called::Raised(reason) => {
+            CallResult::Returned(value) => value,
+            CallResult::Raised(reason) => {
                 let mut exit = Vec::with_capacity(32 + reason.len());
                 encoding::tuple(2, &mut exit);
                 encoding::atom("badrpc", &mut exit);
@@ -112,20 +112,20 @@ impl Service {
                 encoding::tuple(2, &mut exit);
                 exit.extend(reason);
                 stack(&module, &function, arguments, &mut exit);
-                Answer::of_encoded(exit).into()
+                Answer::from_encoded(exit).into()
             }
         }
     }
 
     /// Calls a function with an encoded list of arguments.
-    pub(crate) async fn call(&self, module: &Name, function: &Name, arguments: &[u8]) -> Called {
-        let raised = |reason: &Term| Called::Raised(Answer::bare(reason).as_bytes().to_vec());
+    pub(crate) async fn call(&self, module: &Name, function: &Name, arguments: &[u8]) -> CallResult {
+        let raised = |reason: &Term| CallResult::Raised(Answer::bare(reason).as_bytes().to_vec());
         let read = Reader::new(arguments, self.limits).term();
         if module.as_str() == MNEMON {
-            return Called::Returned(match read {
+            return CallResult::Returned(match read {
                 Ok(Term::List(arguments)) => self.tables.request(function.as_str(), &arguments).await.into(),
                 Ok(_) => ErrorReply::request("the arguments must be a list").into(),
-                Err(cause) => unreadable(&cause).into(),
+                Err(cause) => decode_error(&cause).into(),
             });
         }
         let body = self.functions.find(module.as_str(), function.as_str());
@@ -134,15 +134,15 @@ impl Service {
         };
         match read {
             Ok(Term::List(arguments)) => match body(arguments).await {
-                Ok(value) => match Answer::of_program(&value) {
-                    Ok(value) => Called::Returned(value.into()),
+                Ok(value) => match Answer::from_function_result(&value) {
+                    Ok(value) => CallResult::Returned(value.into()),
                     Err(cause) => raised(&Term::from(cause.to_string().as_str())),
                 },
                 Err(reason) => raised(&reason),
             },
             Ok(_) => raised(&Term::atom("badarg")),
             Err(cause) => {
-                let refusal = unreadable(&cause);
+                let refusal = decode_error(&cause);
                 raised(&Term::tuple([Term::atom(refusal.reason), Term::from(refusal.text.as_str())]))
             }
         }
@@ -160,7 +160,7 @@ pub(crate) fn stack(module: &Name, function: &Name, arguments: &[u8], out: &mut 
     encoding::end_of_list(out);
 }
 
-fn unreadable(cause: &Error) -> ErrorReply {
+fn decode_error(cause: &Error) -> ErrorReply {
     let reason = if matches!(cause, Error::Foreign { .. }) { "unsupported_term" } else { "bad_request" };
     ErrorReply::new(reason, cause.to_string())
 }

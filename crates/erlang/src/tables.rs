@@ -8,20 +8,20 @@ use mnemon_table::{Catalog, Table, TableError, TableVersion, check_whole};
 use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
-use crate::read::{Read, text_of};
+use crate::read::{Read, parse_name};
 use crate::reply::{Found, Reply};
 use crate::rights::Rights;
 use crate::write::Write;
 use crate::{schema, transaction};
 
 /// The names of the per-table requests, for error messages.
-const OF_A_TABLE: &str = "read, write, insert_new, delete, delete_object, match_object, select, index_read, update_counter, first, last, next, prev, \
+const TABLE_REQUESTS: &str = "read, write, insert_new, delete, delete_object, match_object, select, index_read, update_counter, first, last, next, prev, \
                           all_keys, clear_table, table_info";
 /// The names of the requests that are not sent to a table, for error messages.
-const OF_ALL: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read";
+const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read";
 
 /// Requests that examine many records.
-const LONG: [&str; 5] = ["match_object", "select", "index_read", "all_keys", "clear_table"];
+const LONG_REQUEST_NAMES: [&str; 5] = ["match_object", "select", "index_read", "all_keys", "clear_table"];
 
 /// The tables, with the permissions that apply to Erlang nodes.
 pub(crate) struct Tables {
@@ -31,7 +31,7 @@ pub(crate) struct Tables {
 }
 
 /// Splits a request such as `{read, Key}`, or a bare atom, into its name and arguments.
-pub(crate) fn verb_of(request: &Term) -> Result<(&str, &[Term]), ErrorReply> {
+pub(crate) fn split_request(request: &Term) -> Result<(&str, &[Term]), ErrorReply> {
     match request {
         Term::Atom(verb) => Ok((verb.as_str(), &[])),
         Term::Tuple(parts) => match parts.split_first() {
@@ -48,24 +48,25 @@ pub(crate) fn verb_of(request: &Term) -> Result<(&str, &[Term]), ErrorReply> {
 
 /// Whether a request may be slow because it examines many records.
 pub(crate) fn is_long(verb: &str) -> bool {
-    LONG.contains(&verb.strip_prefix("dirty_").unwrap_or(verb))
+    LONG_REQUEST_NAMES.contains(&verb.strip_prefix("dirty_").unwrap_or(verb))
 }
 
 /// Whether the name of a long request occurs anywhere in these encoded requests. A value that contains such a
 /// name causes a harmless false positive: the requests run on a separate thread.
-pub(crate) fn has_long(requests: &[u8]) -> bool {
-    LONG.iter().any(|verb| requests.windows(verb.len()).any(|part| part == verb.as_bytes()))
+pub(crate) fn mentions_long_request(requests: &[u8]) -> bool {
+    LONG_REQUEST_NAMES.iter().any(|verb| requests.windows(verb.len()).any(|part| part == verb.as_bytes()))
 }
 
 impl Tables {
     /// Whether the table exists, so that its name counts as a registered process. Always `true` if the caller
     /// has no access to the table, to avoid revealing whether it exists.
-    pub(crate) fn is_there(&self, table: &str) -> bool {
-        !self.may_know(table) || !matches!(self.catalog.table_anywhere(table), Err(TableError::NoTable(_)))
+    pub(crate) fn exists(&self, table: &str) -> bool {
+        !self.has_any_access(table)
+            || !matches!(self.catalog.table_anywhere(table), Err(TableError::NoTable(_)))
     }
 
     /// Whether the caller has any access to the table.
-    pub(crate) fn may_know(&self, table: &str) -> bool {
+    pub(crate) fn has_any_access(&self, table: &str) -> bool {
         self.rights.may_read(table) || self.rights.may_write(table)
     }
 
@@ -73,15 +74,15 @@ impl Tables {
     ///
     /// # Errors
     /// `no_permission`.
-    pub(crate) fn known_name(&self, table: &Term) -> Result<String, ErrorReply> {
-        let name = text_of(table, "a table")?;
-        if self.may_know(&name) { Ok(name) } else { Err(forbidden("use", &name)) }
+    pub(crate) fn accessible_name(&self, table: &Term) -> Result<String, ErrorReply> {
+        let name = parse_name(table, "a table")?;
+        if self.has_any_access(&name) { Ok(name) } else { Err(forbidden("use", &name)) }
     }
 
     /// # Errors
     /// `no_permission`, `no_table`, `loading`.
     pub(crate) fn readable(&self, table: &Term) -> Result<Arc<Table>, ErrorReply> {
-        let name = text_of(table, "a table")?;
+        let name = parse_name(table, "a table")?;
         if self.rights.may_read(&name) { self.open(&name) } else { Err(forbidden("read", &name)) }
     }
 
@@ -91,7 +92,7 @@ impl Tables {
     /// See [`Tables::readable`].
     pub(crate) fn writable(&self, table: &Term, verb: &str) -> Result<Arc<Table>, ErrorReply> {
         let name = self.writable_name(table)?;
-        if Write::tells(verb) { self.readable(table) } else { self.open(&name) }
+        if Write::reveals_data(verb) { self.readable(table) } else { self.open(&name) }
     }
 
     /// Parses a write request. Returns `None` if the request is not a write.
@@ -125,7 +126,7 @@ impl Tables {
     /// # Errors
     /// `no_permission`; `unsupported` for a partition.
     pub(crate) fn writable_name(&self, table: &Term) -> Result<String, ErrorReply> {
-        let name = text_of(table, "a table")?;
+        let name = parse_name(table, "a table")?;
         if !self.rights.may_write(&name) {
             return Err(forbidden("write", &name));
         }
@@ -160,7 +161,7 @@ impl Tables {
                 }
                 match args.split_first() {
                     Some((table, args)) => self.request_to(table, verb, args).await,
-                    None => Err(unknown(verb, 0, OF_ALL)),
+                    None => Err(unknown(verb, 0, GLOBAL_REQUESTS)),
                 }
             }
         }
@@ -207,12 +208,12 @@ impl Tables {
                     ("next", [key]) => table.next(key).await?,
                     ("prev", [key]) => table.prev(key).await?,
                     ("table_info", []) => return Ok(Answer::value(&schema::describe(&table)).into()),
-                    _ => return Err(unknown(verb, args.len(), OF_A_TABLE)),
+                    _ => return Err(unknown(verb, args.len(), TABLE_REQUESTS)),
                 };
                 return Ok(Answer::value(&neighbour.unwrap_or(Term::atom("$end_of_table"))).into());
             }
         }
-        Err(unknown(verb, args.len(), OF_A_TABLE))
+        Err(unknown(verb, args.len(), TABLE_REQUESTS))
     }
 }
 

@@ -14,7 +14,7 @@ use mnemon_term::Term;
 use crate::answer::{Answer, ErrorReply};
 use crate::read::{Read, token};
 use crate::reply::{Found, Reply};
-use crate::tables::{Tables, verb_of};
+use crate::tables::{Tables, split_request};
 use crate::write::Write;
 
 /// The maximum number of reads and writes in a transaction.
@@ -30,19 +30,19 @@ struct Step<'t> {
 }
 
 /// The reason why a `transaction_read` is rolled back.
-enum Ended {
+enum RollbackReason {
     Failed(ErrorReply),
     /// The read succeeded, and the preceding writes must be discarded.
     Read(Reply),
 }
 
-impl From<TableError> for Ended {
+impl From<TableError> for RollbackReason {
     fn from(error: TableError) -> Self {
         Self::Failed(error.into())
     }
 }
 
-impl From<ErrorReply> for Ended {
+impl From<ErrorReply> for RollbackReason {
     fn from(refusal: ErrorReply) -> Self {
         Self::Failed(refusal)
     }
@@ -51,7 +51,7 @@ impl From<ErrorReply> for Ended {
 /// Handles `{transaction, [{Table, Request, Token}], [{Table, Request}]}`. Replies `{ok, Results}` with the
 /// results of the writes.
 pub(crate) async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Result<Answer, ErrorReply> {
-    let (reads, writes) = (reads_of(tables, reads)?, writes_of(tables, writes)?);
+    let (reads, writes) = (parse_reads(tables, reads)?, parse_writes(tables, writes)?);
     let body = |transaction: Transaction| {
         let (reads, writes) = (&reads, &writes);
         async move {
@@ -71,7 +71,7 @@ pub(crate) async fn read(
     writes: &Term,
     wanted: &Term,
 ) -> Result<Reply, ErrorReply> {
-    let (reads, writes) = (reads_of(tables, reads)?, writes_of(tables, writes)?);
+    let (reads, writes) = (parse_reads(tables, reads)?, parse_writes(tables, writes)?);
     let wanted = match wanted {
         Term::Tuple(parts) => match &**parts {
             [table, request] => step(tables.readable(table)?, request, &[])?,
@@ -85,21 +85,21 @@ pub(crate) async fn read(
         async move {
             check(&transaction, reads).await?;
             let read = wanted.read()?;
-            let before = read.run_within(&transaction, &wanted.table).await?;
+            let before = read.run_in_transaction(&transaction, &wanted.table).await?;
             let token = token(&before);
             let objects = if writes.is_empty() {
                 before
             } else {
                 apply(tables, &transaction, writes).await?;
-                read.run_within(&transaction, &wanted.table).await?
+                read.run_in_transaction(&transaction, &wanted.table).await?
             };
             let (table, token) = (wanted.table.clone(), Some(token));
-            Err::<Reply, _>(Ended::Read(Found { read, table, objects, token, max_bytes }.into()))
+            Err::<Reply, _>(RollbackReason::Read(Found { read, table, objects, token, max_bytes }.into()))
         }
     };
     match tables.catalog.transaction(body).await {
-        Ok(reply) | Err(Ended::Read(reply)) => Ok(reply),
-        Err(Ended::Failed(refusal)) => Err(refusal),
+        Ok(reply) | Err(RollbackReason::Read(reply)) => Ok(reply),
+        Err(RollbackReason::Failed(refusal)) => Err(refusal),
     }
 }
 
@@ -124,7 +124,7 @@ impl Step<'_> {
 /// Fails with `conflict` if the result of any read has changed.
 async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), ErrorReply> {
     for step in reads {
-        let found = step.read()?.run_within(transaction, &step.table).await?;
+        let found = step.read()?.run_in_transaction(transaction, &step.table).await?;
         if token(&found) != step.token {
             let text = format!(
                 "the data read from table {:?} has changed; retry the transaction",
@@ -143,21 +143,21 @@ async fn apply(
 ) -> Result<Vec<Term>, ErrorReply> {
     let mut results = Vec::with_capacity(writes.len());
     for step in writes {
-        results.push(step.write(tables)?.run_within(transaction, &step.table).await?.into());
+        results.push(step.write(tables)?.run_in_transaction(transaction, &step.table).await?.into());
     }
     Ok(results)
 }
 
-fn reads_of<'t>(tables: &Tables, reads: &'t Term) -> Result<Vec<Step<'t>>, ErrorReply> {
+fn parse_reads<'t>(tables: &Tables, reads: &'t Term) -> Result<Vec<Step<'t>>, ErrorReply> {
     each(reads, |parts| match parts {
         [table, request, Term::Binary(token)] => step(tables.readable(table)?, request, token),
         _ => Err(malformed()),
     })
 }
 
-fn writes_of<'t>(tables: &Tables, writes: &'t Term) -> Result<Vec<Step<'t>>, ErrorReply> {
+fn parse_writes<'t>(tables: &Tables, writes: &'t Term) -> Result<Vec<Step<'t>>, ErrorReply> {
     each(writes, |parts| match parts {
-        [table, request] => step(tables.writable(table, verb_of(request)?.0)?, request, &[]),
+        [table, request] => step(tables.writable(table, split_request(request)?.0)?, request, &[]),
         _ => Err(malformed()),
     })
 }
@@ -176,7 +176,7 @@ fn each<'t>(
 }
 
 fn step<'t>(table: Arc<Table>, request: &'t Term, token: &'t [u8]) -> Result<Step<'t>, ErrorReply> {
-    let (verb, args) = verb_of(request)?;
+    let (verb, args) = split_request(request)?;
     Ok(Step { table, verb, args, token })
 }
 

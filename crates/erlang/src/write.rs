@@ -6,14 +6,14 @@ use mnemon_table::{Prepared, Table, TableError, TableVersion, Transaction};
 use mnemon_term::{Record, Term};
 
 use crate::answer::{Answer, ErrorReply};
-use crate::read::text_of;
+use crate::read::parse_name;
 
 /// A write to one table.
 #[derive(Debug)]
 pub(crate) enum Write {
     Put(Prepared<Record>),
     /// A write with a TTL in milliseconds.
-    PutFor(Prepared<Record>, u64),
+    PutWithTtl(Prepared<Record>, u64),
     PutNew(Prepared<Record>),
     Delete(Term),
     DeleteObject(Prepared<Record>),
@@ -60,7 +60,7 @@ impl Write {
     pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, ErrorReply> {
         let key = |key: &Term| table.schema().spell(0, key.clone());
         Ok(Some(match (verb, args) {
-            ("write", [record]) => Self::Put(record_of(table, record)?),
+            ("write", [record]) => Self::Put(parse_record(table, record)?),
             ("write", [record, ttl_ms]) => {
                 let ttl_ms = ttl_ms
                     .as_int()
@@ -68,11 +68,11 @@ impl Write {
                     .filter(|ttl_ms| *ttl_ms > 0);
                 let refused =
                     || ErrorReply::request("a time to live must be a positive number of milliseconds");
-                Self::PutFor(record_of(table, record)?, ttl_ms.ok_or_else(refused)?)
+                Self::PutWithTtl(parse_record(table, record)?, ttl_ms.ok_or_else(refused)?)
             }
-            ("insert_new", [record]) => Self::PutNew(record_of(table, record)?),
+            ("insert_new", [record]) => Self::PutNew(parse_record(table, record)?),
             ("delete", [deleted]) => Self::Delete(key(deleted)),
-            ("delete_object", [record]) => Self::DeleteObject(record_of(table, record)?),
+            ("delete_object", [record]) => Self::DeleteObject(parse_record(table, record)?),
             // As in Mnesia, the counter is the attribute after the key.
             ("update_counter", [counted, by]) => Self::Count {
                 key: key(counted),
@@ -80,7 +80,7 @@ impl Write {
                 by: increment(by)?,
             },
             ("update_counter", [counted, attribute, by]) => {
-                let (epoch, name) = (table.schema_epoch(), text_of(attribute, "an attribute")?);
+                let (epoch, name) = (table.schema_epoch(), parse_name(attribute, "an attribute")?);
                 let place = table.schema().place_of(&name).filter(|place| *place > 0).ok_or_else(|| {
                     let known = table.schema().attribute_names().split_off(1).join(", ");
                     let text =
@@ -99,7 +99,7 @@ impl Write {
     }
 
     /// Whether the reply to this write reveals stored data.
-    pub(crate) fn tells(verb: &str) -> bool {
+    pub(crate) fn reveals_data(verb: &str) -> bool {
         verb == "update_counter"
     }
 
@@ -107,7 +107,7 @@ impl Write {
     pub(crate) async fn run(&self, table: &TableVersion) -> Result<Written, TableError> {
         match self {
             Self::Put(record) => table.write(record.as_ref()).await?,
-            Self::PutFor(record, ttl_ms) => table.write_with_ttl(record.as_ref(), *ttl_ms).await?,
+            Self::PutWithTtl(record, ttl_ms) => table.write_with_ttl(record.as_ref(), *ttl_ms).await?,
             Self::PutNew(record) => return table.insert_new(record.as_ref()).await.map(Written::New),
             Self::Delete(key) => drop(table.delete(key).await?),
             Self::DeleteObject(record) => drop(table.delete_object(record.as_ref()).await?),
@@ -119,14 +119,14 @@ impl Write {
     }
 
     /// Applies the write in a transaction.
-    pub(crate) async fn run_within(
+    pub(crate) async fn run_in_transaction(
         &self,
         transaction: &Transaction,
         table: &Arc<Table>,
     ) -> Result<Written, TableError> {
         match self {
             Self::Put(record) => transaction.write(table, record.as_ref()).await?,
-            Self::PutFor(..) => {
+            Self::PutWithTtl(..) => {
                 let cause = "a record with its own time to live cannot be written in a transaction";
                 return Err(TableError::Unsupported { table: table.name(), cause });
             }
@@ -144,7 +144,7 @@ impl Write {
 }
 
 /// Parses a record in Mnesia's form: a tuple of the table name and the attributes.
-fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply> {
+fn parse_record(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply> {
     // Read the epoch before the schema that the record is checked against.
     let (epoch, schema) = (table.schema_epoch(), table.schema());
     let refused = |cause: String| {

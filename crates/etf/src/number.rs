@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_finite_number_is_no_float() {
+    fn float_text_must_be_a_finite_number() {
         assert_eq!(float_text(b"1.5e-300\0\0"), Some(Ok(Float::new(1.5e-300).unwrap())));
         assert_eq!(float_text(b"inf\0"), Some(Err(Foreign::NotFinite)));
         assert_eq!(float_text(b"\0"), None);

@@ -11,7 +11,7 @@ use crate::{Limits, VERSION, tag};
 const HEAD_BYTES: usize = 5;
 
 /// The initial size of the decompression buffer.
-const FIRST_BYTES: usize = 4 << 10;
+const INITIAL_BUFFER_BYTES: usize = 4 << 10;
 
 /// An uncompressed term without its version byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +57,7 @@ fn inflate(stream: &[u8], length: usize) -> Result<(Vec<u8>, &[u8])> {
         if inflated.len() == inflated.capacity() {
             // Allow one extra byte, to detect output longer than the declared length.
             let missing = length.saturating_add(1) - inflated.len();
-            inflated.reserve_exact(missing.min(inflated.len().max(FIRST_BYTES)));
+            inflated.reserve_exact(missing.min(inflated.len().max(INITIAL_BUFFER_BYTES)));
         }
         let (read, written) = (inflater.total_in(), inflated.len());
         let status = inflater

@@ -137,18 +137,18 @@ impl<'a> Reader<'a> {
             tag::NIL => Term::List(Vec::new()),
             tag::STRING | tag::LIST => {
                 self.at = start;
-                self.list(inside(depth)?)?
+                self.list(child_depth(depth)?)?
             }
             tag::SMALL_TUPLE | tag::LARGE_TUPLE => {
                 self.at = start;
-                let (depth, count) = (inside(depth)?, self.tuple()?);
+                let (depth, count) = (child_depth(depth)?, self.tuple()?);
                 let mut elements = Vec::with_capacity(count);
                 for _ in 0..count {
                     elements.push(self.nested(depth)?);
                 }
                 Term::Tuple(elements)
             }
-            tag::MAP => self.map(inside(depth)?, start)?,
+            tag::MAP => self.map(child_depth(depth)?, start)?,
             tag::PID | tag::NEW_PID => return Err(foreign(Foreign::Pid)),
             tag::PORT | tag::NEW_PORT | tag::V4_PORT => return Err(foreign(Foreign::Port)),
             tag::REFERENCE | tag::NEW_REFERENCE | tag::NEWER_REFERENCE => {
@@ -245,6 +245,6 @@ impl<'a> Reader<'a> {
 }
 
 /// Returns the depth of the contents of a container at `depth`.
-fn inside(depth: usize) -> Result<usize> {
+fn child_depth(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(Error::TooDeep) }
 }

@@ -77,17 +77,17 @@ impl<'a> Reader<'a> {
             tag::EXPORT => return Ok(3),
             // A pid, a module, two integers and the captured variables.
             tag::FUN => return Ok(self.length()? as u64 + 4),
-            tag::PID => self.behind_node(9)?,
-            tag::NEW_PID | tag::V4_PORT => self.behind_node(12)?,
-            tag::PORT | tag::REFERENCE => self.behind_node(5)?,
-            tag::NEW_PORT => self.behind_node(8)?,
+            tag::PID => self.skip_node_name(9)?,
+            tag::NEW_PID | tag::V4_PORT => self.skip_node_name(12)?,
+            tag::PORT | tag::REFERENCE => self.skip_node_name(5)?,
+            tag::NEW_PORT => self.skip_node_name(8)?,
             tag::NEW_REFERENCE => {
                 let words = usize::from(self.short()?);
-                self.behind_node(1 + 4 * words)?
+                self.skip_node_name(1 + 4 * words)?
             }
             tag::NEWER_REFERENCE => {
                 let words = usize::from(self.short()?);
-                self.behind_node(4 + 4 * words)?
+                self.skip_node_name(4 + 4 * words)?
             }
             _ => return Err(Error::Malformed { offset: start, reason: "unknown term tag" }),
         };
@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Skips the node name of an identifier and returns `length`, the number of bytes that follow the name.
-    fn behind_node(&mut self, length: usize) -> Result<usize> {
+    fn skip_node_name(&mut self, length: usize) -> Result<usize> {
         self.atom().map(|_| length)
     }
 }

@@ -8,7 +8,7 @@ use mnemon_term::{RecordRef, TermRef};
 use serde::{Deserialize, Serialize};
 
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::{InitialRecord, Parts, Place, Share};
+use crate::key_timestamps::{CounterLocation, InitialRecord, Parts, Share};
 
 pub(crate) type Bytes<'a> = Cow<'a, [u8]>;
 
@@ -25,7 +25,7 @@ pub(crate) struct Change<'a> {
     pub(crate) whole: Option<Whole<'a>>,
     #[serde(borrow)]
     pub(crate) elements: Vec<Element<'a>>,
-    pub(crate) shares: Vec<(Place, Share)>,
+    pub(crate) shares: Vec<(CounterLocation, Share)>,
     /// Sent with the shares of a record's attributes.
     pub(crate) initial: Option<Cow<'a, InitialRecord>>,
     /// Whether the elements are set members. On the wire, the `Item` variant encodes this.
@@ -56,7 +56,7 @@ pub(crate) struct Element<'a> {
 }
 
 /// Subtracts `sum` from a decimal number. Other text cannot have been incremented and is returned unchanged.
-fn text_without(text: &[u8], sum: i64) -> Bytes<'_> {
+fn text_without_increments(text: &[u8], sum: i64) -> Bytes<'_> {
     match decimal::parse_integer(text) {
         Some(number) if sum != 0 => number.wrapping_sub(sum).to_string().into_bytes().into(),
         _ => text.into(),
@@ -64,10 +64,10 @@ fn text_without(text: &[u8], sum: i64) -> Bytes<'_> {
 }
 
 /// The value as it was written, excluding later increments.
-fn body_without<'r>(body: &'r [u8], parts: &Parts) -> Bytes<'r> {
-    let mut written = text_without(body, parts.sum(&Place::Value).unwrap_or(0));
+fn body_without_increments<'r>(body: &'r [u8], parts: &Parts) -> Bytes<'r> {
+    let mut written = text_without_increments(body, parts.sum(&CounterLocation::Value).unwrap_or(0));
     for place in parts.shares.keys() {
-        let (Place::Attribute(attribute), Some(sum)) = (place, parts.sum(place)) else { continue };
+        let (CounterLocation::Attribute(attribute), Some(sum)) = (place, parts.sum(place)) else { continue };
         let record = RecordRef::trusted(&written);
         let attribute = usize::from(*attribute);
         if let Some(TermRef::Int(number)) = record.get(attribute)
@@ -135,11 +135,11 @@ impl<'a> Change<'a> {
     ) -> Self {
         let shares = shares_of(parts, told);
         // Counter shares of a record's attribute can be applied only to the record, so send the record too.
-        let is_in_record = shares.iter().any(|(place, _)| matches!(place, Place::Attribute(_)));
+        let is_in_record = shares.iter().any(|(place, _)| matches!(place, CounterLocation::Attribute(_)));
         let whole = (told.has(parts.whole) || is_in_record).then(|| {
             // If the value expired here, the row can hold only later increments.
             let body = row.filter(|_| !parts.is_lost).and_then(|row| match row.value() {
-                Value::Bytes(body) => Some(body_without(body, parts)),
+                Value::Bytes(body) => Some(body_without_increments(body, parts)),
                 _ => None,
             });
             Whole { timestamp: parts.whole, body, is_lost: parts.is_lost }
@@ -162,7 +162,7 @@ impl<'a> Change<'a> {
     /// When an element was last written or incremented, or `None` if the change adds no element.
     pub(crate) fn latest_element(&self) -> Option<HybridTimestamp> {
         let written = self.elements.iter().filter(|element| element.value.is_some());
-        let counted = self.shares.iter().filter(|(place, _)| matches!(place, Place::Field(_)));
+        let counted = self.shares.iter().filter(|(place, _)| matches!(place, CounterLocation::Field(_)));
         written.map(|element| element.timestamp).chain(counted.map(|(_, share)| share.last)).max()
     }
 
@@ -173,24 +173,24 @@ impl<'a> Change<'a> {
 
     /// The latest time at which a node began incrementing the whole value, or `None` if no node has.
     pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
-        let counted = self.shares.iter().filter(|(place, _)| *place == Place::Value);
+        let counted = self.shares.iter().filter(|(place, _)| *place == CounterLocation::Value);
         counted.map(|(_, share)| share.begun).max()
     }
 
     /// Whether the change contains any of the selected parts.
-    pub(crate) fn is_news(&self, told: Told<'_>) -> bool {
+    pub(crate) fn has_selected_parts(&self, told: Told<'_>) -> bool {
         self.whole.is_some() || !self.elements.is_empty() || !self.shares.is_empty() || told.has(self.expiry)
     }
 }
 
-fn shares_of(parts: &Parts, told: Told<'_>) -> Vec<(Place, Share)> {
-    let of = |(place, shares): (&Place, &Vec<Share>)| {
+fn shares_of(parts: &Parts, told: Told<'_>) -> Vec<(CounterLocation, Share)> {
+    let of = |(place, shares): (&CounterLocation, &Vec<Share>)| {
         let told = shares.iter().filter(|share| told.has(share.last));
         told.map(|share| (place.clone(), *share)).collect::<Vec<_>>()
     };
     match told {
         Told::At(_, Some(names)) => {
-            let fields = names.iter().map(|name| Place::Field(name.clone()));
+            let fields = names.iter().map(|name| CounterLocation::Field(name.clone()));
             fields.filter_map(|place| parts.shares.get_key_value(&place)).flat_map(of).collect()
         }
         _ => parts.shares.iter().flat_map(of).collect(),
@@ -199,8 +199,9 @@ fn shares_of(parts: &Parts, told: Told<'_>) -> Vec<(Place, Share)> {
 
 fn elements_of<'a>(parts: &'a Parts, row: Option<&'a Row>, told: Told<'a>) -> Vec<Element<'a>> {
     let element = |name: &'a [u8], timestamp| {
-        let sum = if parts.shares.is_empty() { None } else { parts.sum(&Place::Field(name.into())) };
-        let value = value_of(row, name).map(|value| text_without(value, sum.unwrap_or(0)));
+        let sum =
+            if parts.shares.is_empty() { None } else { parts.sum(&CounterLocation::Field(name.into())) };
+        let value = value_of(row, name).map(|value| text_without_increments(value, sum.unwrap_or(0)));
         Element { name: name.into(), timestamp, value }
     };
     if let Told::At(timestamp, Some(names)) = told {

@@ -9,20 +9,20 @@ use mnemon_store::{Conflict, Conflicts};
 use crate::hybrid_clock::HybridTimestamp;
 
 /// Number of conflicts listed per table.
-const LISTED: usize = 100;
+const MAX_LISTED_CONFLICTS: usize = 100;
 /// Maximum length of a losing value that is retained.
-const LONGEST_VALUE: usize = 1024;
+const MAX_CONFLICT_VALUE_BYTES: usize = 1024;
 
 /// A part of a key that lost a conflict.
-pub(crate) struct Lost {
+pub(crate) struct LostWrite {
     pub(crate) element: Option<Box<[u8]>>,
     pub(crate) value: Option<Box<[u8]>>,
     pub(crate) timestamp: HybridTimestamp,
 }
 
-impl Lost {
+impl LostWrite {
     pub(crate) fn new(element: Option<&[u8]>, value: Option<&[u8]>, timestamp: HybridTimestamp) -> Self {
-        let value = value.filter(|value| value.len() <= LONGEST_VALUE);
+        let value = value.filter(|value| value.len() <= MAX_CONFLICT_VALUE_BYTES);
         Self { element: element.map(Box::from), value: value.map(Box::from), timestamp }
     }
 }
@@ -35,9 +35,14 @@ pub(crate) struct LostWrites {
 }
 
 impl LostWrites {
-    pub(crate) fn note(&mut self, key: &[u8], node: &str, Lost { element, value, timestamp }: Lost) {
+    pub(crate) fn note(
+        &mut self,
+        key: &[u8],
+        node: &str,
+        LostWrite { element, value, timestamp }: LostWrite,
+    ) {
         self.count += 1;
-        self.latest.truncate(LISTED - 1);
+        self.latest.truncate(MAX_LISTED_CONFLICTS - 1);
         let (key, node, time_ms) = (key.into(), node.to_owned(), timestamp.time_ms());
         self.latest.push_front(Conflict { key, element, value, node, time_ms });
     }

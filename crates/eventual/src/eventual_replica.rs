@@ -84,7 +84,7 @@ impl EventualReplica {
 
     /// Schedules anti-entropy with all peers. Call it periodically and whenever rows may be missing.
     pub fn compare_with_all(&self) {
-        self.peers.suspect_all();
+        self.peers.schedule_repair_with_all();
     }
 
     /// The peers that have not confirmed all local writes.
@@ -105,7 +105,7 @@ impl EventualReplica {
 
     /// The number of deleted keys whose tombstones are still retained.
     #[cfg(test)]
-    pub(crate) fn remembered(&self) -> usize {
+    pub(crate) fn tombstone_count(&self) -> usize {
         let tables = self.tables.load();
         let keys = tables.values().flat_map(|table| (0..SHARDS).map(|shard| table.lock(shard).known.len()));
         let rows: usize = self.store.copies().iter().map(|copy| copy.len()).sum();
@@ -114,8 +114,8 @@ impl EventualReplica {
 
     /// Flags the table as having writes to replicate, and wakes the senders. Must be called before the
     /// write's timestamp is taken.
-    pub(crate) fn expect_news(&self, table: &Table) {
-        if table.expect_news() {
+    pub(crate) fn flag_pending_writes(&self, table: &Table) {
+        if table.flag_pending_writes() {
             self.news.notify_waiters();
         }
     }
@@ -137,7 +137,7 @@ impl EventualReplica {
             tables
         });
         // Peers may already have rows of this table, so schedule anti-entropy.
-        self.peers.suspect_all();
+        self.peers.schedule_repair_with_all();
         self.news.notify_waiters();
         Ok(id)
     }
@@ -187,12 +187,12 @@ impl EventualReplica {
         let mut shards: Vec<_> = (0..SHARDS).map(|number| table.lock(number)).collect();
         self.check_takes_writes()?;
         let single = self.store.commit_prepared(&table.copy, given, time_ms, op)?;
-        self.note_cleared(table, shards.iter_mut().map(|shard| &mut **shard), time_ms);
+        self.record_clear(table, shards.iter_mut().map(|shard| &mut **shard), time_ms);
         Ok(single)
     }
 
-    fn note_cleared<'s>(&self, table: &Table, shards: impl Iterator<Item = &'s mut Shard>, time_ms: u64) {
-        self.expect_news(table);
+    fn record_clear<'s>(&self, table: &Table, shards: impl Iterator<Item = &'s mut Shard>, time_ms: u64) {
+        self.flag_pending_writes(table);
         let timestamp = self.clock.tick(time_ms);
         table.clear_before(timestamp);
         let mut last = None;
@@ -207,7 +207,7 @@ impl EventualReplica {
     }
 
     /// Commits several operations atomically on this node. Other nodes apply them key by key.
-    fn write_several(&self, commit: &Commit<'_>) -> Result<Applied, StoreError> {
+    fn commit_multiple(&self, commit: &Commit<'_>) -> Result<Applied, StoreError> {
         let is_of_rows =
             |check: &&Check<'_>| !matches!(check, Check::Schema { .. } | Check::SchemaEpoch { .. });
         if let Some(read) = commit.checks.iter().find(is_of_rows) {
@@ -252,7 +252,7 @@ impl EventualReplica {
                 self.note(&mut locked, op, outcome, at, before);
             } else if let (Op::Clear, Some(cleared)) = (op, tables.get(table)) {
                 let of_table = shards.range_mut((*table, 0)..=(*table, SHARDS));
-                self.note_cleared(cleared, of_table.map(|(_, shard)| &mut **shard), commit.time_ms);
+                self.record_clear(cleared, of_table.map(|(_, shard)| &mut **shard), commit.time_ms);
             }
         }
         Ok(applied)
@@ -280,7 +280,7 @@ impl Replica for EventualReplica {
     }
 
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        CommitResult::Ready(self.write_several(commit))
+        CommitResult::Ready(self.commit_multiple(commit))
     }
 
     fn commit_prepared(

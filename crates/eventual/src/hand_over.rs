@@ -8,7 +8,7 @@ use crate::change::Told;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::messages::{Answer, Message, append};
-use crate::repair::Asked;
+use crate::repair::PageRequest;
 
 /// The transfer of a replica's last writes to one peer, a message at a time. A clone resumes at the same
 /// position.
@@ -18,7 +18,7 @@ pub struct HandOver {
     /// Whether the peer has reported which writes it already has.
     has_begun: bool,
     /// The keys that remain to be sent.
-    next: Option<Asked>,
+    next: Option<PageRequest>,
 }
 
 impl HandOver {
@@ -80,16 +80,16 @@ impl EventualReplica {
         HandOver {
             confirmed: self.peers.confirmed_by_any(remaining),
             has_begun: false,
-            next: Some(Asked::all()),
+            next: Some(PageRequest::all()),
         }
     }
 
-    pub(crate) fn take_over(&self, from: u64, now: HybridTimestamp, items: &[u8]) -> Answer {
+    pub(crate) fn apply_hand_over(&self, from: u64, now: HybridTimestamp, items: &[u8]) -> Answer {
         if let Some(by_ms) = self.ahead_by(now) {
             return Answer::Ahead { by_ms };
         }
         self.clock.see(now);
-        self.take_in(items, None);
+        self.merge_items(items, None);
         if !items.is_empty() {
             // The sender may fail to reach the other replicas, so they must fetch these rows from here.
             self.collect();
@@ -97,11 +97,11 @@ impl EventualReplica {
         }
         // Schedule anti-entropy. Another replica may still have a tombstone, already purged here, for one of
         // these rows. It may also have a write that the hand-over skips because that replica confirmed it.
-        self.peers.suspect_all();
+        self.peers.schedule_repair_with_all();
         if self.tables.load().values().any(|table| table.copy.is_write_locked()) {
             // This replica has been removed too.
             return Answer::Unknown;
         }
-        Answer::Taken(self.peers.heard_of_removed(from))
+        Answer::Taken(self.peers.received_from_removed(from))
     }
 }

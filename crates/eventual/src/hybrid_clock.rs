@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_comes_after_all_that_its_node_knew() {
+    fn a_write_is_ordered_after_all_observed_timestamps() {
         let (one, two) = (HybridClock::new(1), HybridClock::new(2));
         let early = one.tick(1_000);
         let behind = two.tick(10);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_lies_between_what_was_written_and_what_will_be() {
+    fn a_limit_separates_past_and_future_timestamps() {
         let clock = HybridClock::new(7);
         let before = clock.tick(5);
         let limit = clock.limit(5);

@@ -25,9 +25,9 @@ pub(crate) fn hash_of(key: &[u8], seed: u64) -> KeyHash {
 
 /// An identity hasher for keys that are already hashes.
 #[derive(Default)]
-pub(crate) struct AsIs(u64);
+pub(crate) struct IdentityHasher(u64);
 
-impl Hasher for AsIs {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -41,7 +41,7 @@ impl Hasher for AsIs {
     }
 }
 
-pub(crate) type KnownKeys = HashMap<KeyHash, KeyTimestamps, BuildHasherDefault<AsIs>>;
+pub(crate) type KnownKeys = HashMap<KeyHash, KeyTimestamps, BuildHasherDefault<IdentityHasher>>;
 
 /// The timestamps of one key.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub(crate) enum KeyTimestamps {
 
 /// The location of a counter within a value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Place {
+pub(crate) enum CounterLocation {
     /// The value is a number.
     Value,
     /// An attribute of a record.
@@ -103,7 +103,7 @@ pub(crate) struct Parts {
     pub(crate) rest: HybridTimestamp,
     /// Fields or objects that were written or deleted at other times than `rest`.
     pub(crate) elements: BTreeMap<Box<[u8]>, HybridTimestamp>,
-    pub(crate) shares: BTreeMap<Place, Vec<Share>>,
+    pub(crate) shares: BTreeMap<CounterLocation, Vec<Share>>,
     /// The default record for attribute counters. Kept as long as there are shares.
     pub(crate) initial: Option<Box<InitialRecord>>,
 }
@@ -161,7 +161,7 @@ impl Parts {
 
     /// Whether any element was written after the whole value, which makes the key a collection.
     pub(crate) fn has_elements(&self) -> bool {
-        let are_counted = || matches!(self.shares.last_key_value(), Some((Place::Field(_), _)));
+        let are_counted = || matches!(self.shares.last_key_value(), Some((CounterLocation::Field(_), _)));
         !self.elements.is_empty() || self.rest > HybridTimestamp::ZERO || are_counted()
     }
 
@@ -179,11 +179,11 @@ impl Parts {
 
     /// The latest time at which a node began incrementing the whole value, or `None` if no node has.
     pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
-        self.shares.get(&Place::Value)?.iter().map(|share| share.begun).max()
+        self.shares.get(&CounterLocation::Value)?.iter().map(|share| share.begun).max()
     }
 
     /// Records a write or deletion of the whole value, and discards all older parts.
-    pub(crate) fn end_before(&mut self, timestamp: HybridTimestamp) {
+    pub(crate) fn discard_before(&mut self, timestamp: HybridTimestamp) {
         self.whole = timestamp;
         self.is_lost = false;
         self.shares.retain(|_, shares| {
@@ -198,7 +198,7 @@ impl Parts {
             if *written < timestamp {
                 // Keep the element only if it has later increments.
                 *written = HybridTimestamp::ZERO;
-                return !shares.is_empty() && shares.contains_key(&Place::Field(name.clone()));
+                return !shares.is_empty() && shares.contains_key(&CounterLocation::Field(name.clone()));
             }
             true
         });
@@ -209,7 +209,7 @@ impl Parts {
 
     /// Records that the row expired. Its contents' timestamps are dropped, so that they can be merged again
     /// if another node extended the TTL. Earlier deletions are retained.
-    pub(crate) fn lose(&mut self, row: Option<&Row>) {
+    pub(crate) fn mark_expired(&mut self, row: Option<&Row>) {
         self.elements.retain(|name, _| value_of(row, name).is_none());
         self.shares.clear();
         self.initial = None;
@@ -226,7 +226,7 @@ impl Parts {
     /// Adds an increment to a node's share. A share from before the node's restart is reused only if this
     /// replica `is_complete`. Otherwise a peer may have a newer sum for that share, which would be
     /// overwritten.
-    pub(crate) fn count(&mut self, place: Place, new: Share, is_complete: impl Fn() -> bool) {
+    pub(crate) fn count(&mut self, place: CounterLocation, new: Share, is_complete: impl Fn() -> bool) {
         let shares = self.shares.entry(place).or_default();
         let own = shares.iter().position(|share| share.node == new.node && share.start == new.start);
         let earlier = || shares.iter().position(|share| share.node == new.node).filter(|_| is_complete());
@@ -248,7 +248,7 @@ impl Parts {
     }
 
     /// Merges another node's share. Returns the change in the sum, or `None` if the share was already known.
-    pub(crate) fn take_share(&mut self, place: &Place, share: Share) -> Option<i64> {
+    pub(crate) fn merge_share(&mut self, place: &CounterLocation, share: Share) -> Option<i64> {
         let shares = self.shares.entry(place.clone()).or_default();
         match shares.iter_mut().find(|own| (own.node, own.begun) == (share.node, share.begun)) {
             Some(own) if own.last >= share.last => None,
@@ -261,11 +261,11 @@ impl Parts {
     }
 
     /// Records a write to a field, which discards its earlier increments.
-    pub(crate) fn end_field(&mut self, name: &[u8], timestamp: HybridTimestamp) {
-        if !matches!(self.shares.last_key_value(), Some((Place::Field(_), _))) {
+    pub(crate) fn discard_field_shares(&mut self, name: &[u8], timestamp: HybridTimestamp) {
+        if !matches!(self.shares.last_key_value(), Some((CounterLocation::Field(_), _))) {
             return;
         }
-        let place = Place::Field(name.into());
+        let place = CounterLocation::Field(name.into());
         if let Some(shares) = self.shares.get_mut(&place) {
             shares.retain(|share| share.begun > timestamp);
             if shares.is_empty() {
@@ -275,7 +275,7 @@ impl Parts {
     }
 
     /// The sum of all shares of a counter, or `None` if it has none.
-    pub(crate) fn sum(&self, place: &Place) -> Option<i64> {
+    pub(crate) fn sum(&self, place: &CounterLocation) -> Option<i64> {
         let shares = self.shares.get(place)?;
         Some(shares.iter().fold(0, |sum, share| sum.wrapping_add(share.sum)))
     }

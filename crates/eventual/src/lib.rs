@@ -7,7 +7,7 @@
 //! increments are summed. A replica's state therefore depends only on which changes it has received, not on
 //! their order.
 //!
-//! The rows are held in memory. The caller provides the transport: [`EventualReplica::news_for`] and
+//! The rows are held in memory. The caller provides the transport: [`EventualReplica::next_message_for`] and
 //! [`Repair`] produce messages, and [`EventualReplica::answer`] handles them.
 //!
 //! Invariant: a tombstone is purged only when all nodes have it and all earlier writes, so deleted data never

@@ -13,7 +13,7 @@ use mnemon_store::{Cause, Commit, ExpireWhen, Expiry, Kind, Op, Row, TableOp, Va
 use crate::change::{Bytes, Change, Element, Whole, is_set, names_of, value_of};
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::{InitialRecord, Parts, Place, Share};
+use crate::key_timestamps::{CounterLocation, InitialRecord, Parts, Share};
 use crate::table::{Locked, Table};
 
 /// The kind of value that a key holds.
@@ -61,30 +61,30 @@ impl EventualReplica {
         let row = locked.row();
         let mut parts = locked.take(row.as_ref());
         let ended = row.as_ref().filter(|row| row.is_expired(now_ms));
-        ended.into_iter().for_each(|row| parts.lose(Some(row)));
+        ended.into_iter().for_each(|row| parts.mark_expired(Some(row)));
         let has_row_left = ended.is_some();
         let mut merging = Merging::new(parts, row.filter(|_| !has_row_left), &change.key);
         merging.ops.extend(has_row_left.then(|| delete(&change.key)));
         merging.is_bag = table.copy.spec().kind == Kind::Bag;
         if let Some(from) = from {
-            for lost in merging.lost_to(self.node, change, from.heard) {
+            for lost in merging.incoming_losers(self.node, change, from.heard) {
                 table.lost.lock().note(&change.key, from.name, lost);
             }
-            for lost in merging.lost_unsent(self.node, change, from.sent) {
+            for lost in merging.unsent_losers(self.node, change, from.sent) {
                 table.lost.lock().note(&change.key, &self.name, lost);
             }
         }
         merging.clear(table.cleared());
-        let is_complete = merging.take_expiry(change, now_ms);
-        let has_ended = merging.end_life(change, now_ms);
+        let is_complete = merging.merge_expiry(change, now_ms);
+        let has_ended = merging.discard_expired(change, now_ms);
         let has_changed_type = merging.take(change);
         if merging.parts.expires_at.is_some_and(|at_ms| at_ms <= now_ms) {
-            merging.lose(locked.row().as_ref());
+            merging.mark_expired(locked.row().as_ref());
         }
         self.apply(&mut locked, merging, now_ms, change.latest());
         if let Some(end) = has_changed_type.or(has_ended) {
-            self.expect_news(table);
-            locked.tell(end, None);
+            self.flag_pending_writes(table);
+            locked.queue_for_replication(end, None);
         }
         is_complete
     }
@@ -161,7 +161,7 @@ impl<'c> Merging<'c> {
 
     /// Applies the table's last clear to this key.
     fn clear(&mut self, cleared: HybridTimestamp) {
-        self.take_whole(cleared, None);
+        self.merge_whole(cleared, None);
         if self.parts.expiry < cleared {
             self.needs_expiry = self.parts.expires_at.is_some();
             (self.parts.expiry, self.parts.expires_at) = (cleared, None);
@@ -169,7 +169,7 @@ impl<'c> Merging<'c> {
     }
 
     /// Merges the expiry. Returns `false` if it extends the TTL of a row that has already been removed here.
-    fn take_expiry(&mut self, change: &Change<'_>, now_ms: u64) -> bool {
+    fn merge_expiry(&mut self, change: &Change<'_>, now_ms: u64) -> bool {
         if change.expiry <= self.parts.expiry {
             return true;
         }
@@ -185,21 +185,21 @@ impl<'c> Merging<'c> {
     /// Discards the expired value if the key was written again after its expiry, so that the new value
     /// inherits neither the old expiry nor the old contents. Returns the timestamp of that deletion, which is
     /// the same on all nodes.
-    fn end_life(&mut self, change: &Change<'_>, now_ms: u64) -> Option<HybridTimestamp> {
+    fn discard_expired(&mut self, change: &Change<'_>, now_ms: u64) -> Option<HybridTimestamp> {
         let at_ms = self.parts.expires_at.filter(|at_ms| *at_ms <= now_ms)?;
         let end = HybridTimestamp::end(self.parts.expiry, at_ms);
         if self.parts.latest().max(change.latest()) < end {
             return None;
         }
-        self.take_whole(end, None);
+        self.merge_whole(end, None);
         (self.parts.expiry, self.parts.expires_at) = (end, None);
         self.needs_expiry = self.shape != Shape::Nothing;
         Some(end)
     }
 
     /// Discards the merged change and any existing row, because they have expired.
-    fn lose(&mut self, row: Option<&Row>) {
-        self.parts.lose(row);
+    fn mark_expired(&mut self, row: Option<&Row>) {
+        self.parts.mark_expired(row);
         for op in std::mem::take(&mut self.ops) {
             match op {
                 Op::FieldPut { fields, .. } => {
@@ -229,12 +229,12 @@ impl<'c> Merging<'c> {
     fn take(&mut self, change: &'c Change<'c>) -> Option<HybridTimestamp> {
         if let Some(Whole { timestamp, body, is_lost }) = &change.whole {
             let is_newer = *timestamp > self.parts.whole;
-            self.take_whole(*timestamp, body.as_deref());
+            self.merge_whole(*timestamp, body.as_deref());
             self.parts.is_lost |= is_newer && *is_lost;
         }
         let deleted = self.choose_counter_or_elements(change).max(self.choose_type(change));
-        self.take_elements(&change.elements);
-        change.shares.iter().for_each(|(place, share)| self.take_share(place, *share));
+        self.merge_elements(&change.elements);
+        change.shares.iter().for_each(|(place, share)| self.merge_share(place, *share));
         if let Some(initial) = &change.initial {
             self.parts.set_initial(&initial.body, initial.counted, initial.expires_at);
         }
@@ -259,7 +259,7 @@ impl<'c> Merging<'c> {
             (self.parts.expiry, self.parts.expires_at) = (counted, expires_at);
         }
         self.put(body.into_vec().into());
-        self.count_everywhere();
+        self.reapply_all_shares();
         sets_expiry.then_some(counted)
     }
 
@@ -272,7 +272,7 @@ impl<'c> Merging<'c> {
         if self.shape == Shape::Elements {
             let end = self.parts.latest_element().min(theirs).just_after();
             deleted = Some(end).filter(|end| *end > self.parts.whole);
-            self.take_whole(end, None);
+            self.merge_whole(end, None);
         }
         if self.shape != Shape::Elements {
             self.is_set = change.is_set;
@@ -289,11 +289,11 @@ impl<'c> Merging<'c> {
             (self.parts.latest_counter()?, change.latest_element_or_deletion()?)
         };
         let end = Some(counter.min(element).just_after()).filter(|end| *end > self.parts.whole)?;
-        self.take_whole(end, None);
+        self.merge_whole(end, None);
         Some(end)
     }
 
-    fn take_whole(&mut self, timestamp: HybridTimestamp, body: Option<&'c [u8]>) {
+    fn merge_whole(&mut self, timestamp: HybridTimestamp, body: Option<&'c [u8]>) {
         // Accept an equal timestamp if the value is missing here: a record created by an increment keeps the
         // timestamp of the previous value.
         let is_first = timestamp == self.parts.whole
@@ -305,16 +305,16 @@ impl<'c> Merging<'c> {
         let names = self.row.as_ref().map(names_of).unwrap_or_default().into_iter();
         let ended = names.filter(|name| self.parts.element(name, true) < timestamp).map(Box::from);
         let ended: Vec<Box<[u8]>> = ended.collect();
-        self.parts.end_before(timestamp);
+        self.parts.discard_before(timestamp);
         if self.parts.has_elements() {
-            return self.end_elements(ended);
+            return self.delete_older_elements(ended);
         }
         match body {
             Some(body) => self.put(body.into()),
             None => self.remove(),
         }
         // Increments made after the write may have arrived first.
-        self.count_everywhere();
+        self.reapply_all_shares();
     }
 
     /// Replaces the row with a string or a record.
@@ -325,20 +325,20 @@ impl<'c> Merging<'c> {
     }
 
     /// Applies all shares to a row that has just been replaced or deleted.
-    fn count_everywhere(&mut self) {
-        let places: Vec<Place> = self.parts.shares.keys().cloned().collect();
-        places.iter().for_each(|place| self.count_all(place));
+    fn reapply_all_shares(&mut self) {
+        let places: Vec<CounterLocation> = self.parts.shares.keys().cloned().collect();
+        places.iter().for_each(|place| self.reapply_shares(place));
     }
 
     /// Deletes the elements older than a write or deletion of the whole value. Later elements and increments
     /// survive.
-    fn end_elements(&mut self, ended: Vec<Box<[u8]>>) {
+    fn delete_older_elements(&mut self, ended: Vec<Box<[u8]>>) {
         if self.shape == Shape::Plain {
             self.remove();
         }
         for name in ended {
             self.delete_element(name.to_vec().into());
-            self.count_all(&Place::Field(name));
+            self.reapply_shares(&CounterLocation::Field(name));
         }
     }
 
@@ -356,7 +356,7 @@ impl<'c> Merging<'c> {
         });
     }
 
-    fn take_elements(&mut self, elements: &'c [Element<'c>]) {
+    fn merge_elements(&mut self, elements: &'c [Element<'c>]) {
         let Some(first) = elements.first() else { return };
         let is_alike =
             |element: &Element<'_>| element.timestamp == first.timestamp && element.value.is_some();
@@ -377,16 +377,16 @@ impl<'c> Merging<'c> {
             if element.timestamp <= own || element.timestamp < self.parts.whole {
                 continue;
             }
-            self.make_elements();
-            let place = Place::Field((&*element.name).into());
+            self.remove_plain_value();
+            let place = CounterLocation::Field((&*element.name).into());
             self.parts.elements.insert((&*element.name).into(), element.timestamp);
-            self.parts.end_field(&element.name, element.timestamp);
+            self.parts.discard_field_shares(&element.name, element.timestamp);
             if element.value.is_some() {
                 self.put_element(element);
             } else {
                 self.delete_element((&*element.name).into());
             }
-            self.count_all(&place);
+            self.reapply_shares(&place);
         }
     }
 
@@ -396,7 +396,7 @@ impl<'c> Merging<'c> {
     }
 
     /// Removes a string or record value, because elements that were written later replace it.
-    fn make_elements(&mut self) {
+    fn remove_plain_value(&mut self) {
         if self.shape == Shape::Plain {
             self.remove();
         }
@@ -422,17 +422,17 @@ impl<'c> Merging<'c> {
         self.shape = shape;
     }
 
-    fn take_share(&mut self, place: &Place, share: Share) {
+    fn merge_share(&mut self, place: &CounterLocation, share: Share) {
         let written = match place {
-            Place::Value | Place::Attribute(_) => HybridTimestamp::ZERO,
-            Place::Field(name) => self.written(name),
+            CounterLocation::Value | CounterLocation::Attribute(_) => HybridTimestamp::ZERO,
+            CounterLocation::Field(name) => self.written(name),
         };
         if share.begun <= written.max(self.parts.whole) {
             return;
         }
-        let Some(by) = self.parts.take_share(place, share) else { return };
-        if let Place::Field(name) = place {
-            self.make_elements();
+        let Some(by) = self.parts.merge_share(place, share) else { return };
+        if let CounterLocation::Field(name) = place {
+            self.remove_plain_value();
             if value_of(self.row.as_ref(), name).is_none() && !self.made.contains(&**name) {
                 self.parts.elements.entry(name.clone()).or_insert(HybridTimestamp::ZERO);
             }
@@ -441,25 +441,25 @@ impl<'c> Merging<'c> {
     }
 
     /// Reapplies a counter's shares after its location was written or deleted.
-    fn count_all(&mut self, place: &Place) {
+    fn reapply_shares(&mut self, place: &CounterLocation) {
         if let Some(sum) = self.parts.sum(place) {
             self.count(place.clone(), sum);
         }
     }
 
-    fn count(&mut self, place: Place, by: i64) {
-        let is_hidden = !matches!(place, Place::Field(_)) && self.parts.has_elements();
-        let is_missing = matches!(place, Place::Attribute(_)) && self.shape == Shape::Nothing;
+    fn count(&mut self, place: CounterLocation, by: i64) {
+        let is_hidden = !matches!(place, CounterLocation::Field(_)) && self.parts.has_elements();
+        let is_missing = matches!(place, CounterLocation::Attribute(_)) && self.shape == Shape::Nothing;
         if is_hidden || is_missing {
             return;
         }
         let key = self.key.into();
         let (op, shape) = match place {
-            Place::Value => (Op::Increment { key, by }, Shape::Plain),
-            Place::Attribute(attribute) => {
+            CounterLocation::Value => (Op::Increment { key, by }, Shape::Plain),
+            CounterLocation::Attribute(attribute) => {
                 (Op::Counter { key, attribute, by, initial: None, expires_at: None }, Shape::Plain)
             }
-            Place::Field(name) => {
+            CounterLocation::Field(name) => {
                 (Op::FieldIncrement { key, field: name.into_vec().into(), by }, Shape::Elements)
             }
         };

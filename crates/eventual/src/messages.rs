@@ -11,13 +11,13 @@ use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::KeyTimestamps;
 use crate::merging::Origin;
-use crate::repair::{Asked, Digests, Page};
+use crate::repair::{Digests, Page, PageRequest};
 use crate::table::{LocalWrite, Locked, Table};
 
 /// Maximum number of writes considered for one message.
-const NEWS_AT_ONCE: usize = 1 << 13;
+const MAX_BATCH_WRITES: usize = 1 << 13;
 /// The size in bytes at which a message accepts no more changes.
-pub(crate) const LONG_MESSAGE: usize = if cfg!(test) { 100 } else { 1 << 20 };
+pub(crate) const MESSAGE_TARGET_BYTES: usize = if cfg!(test) { 100 } else { 1 << 20 };
 /// Timestamps further ahead than this are rejected, because they would advance every node's clock.
 const AHEAD_MAX: Duration = Duration::from_secs(60);
 
@@ -26,7 +26,7 @@ const AHEAD_MAX: Duration = Duration::from_secs(60);
 pub(crate) enum Message {
     News(Header),
     Digests,
-    Page(Asked),
+    Page(PageRequest),
     /// A removed replica's current time, followed by its last writes.
     HandOver(HybridTimestamp),
     /// Asks whether the receiver has loaded the sender's rows.
@@ -108,8 +108,8 @@ impl EventualReplica {
     }
 
     /// Completes when there are new local writes. Create the future before calling
-    /// [`EventualReplica::news_for`], and await it afterwards.
-    pub fn has_news(&self) -> Notified<'_> {
+    /// [`EventualReplica::next_message_for`], and await it afterwards.
+    pub fn writes_notified(&self) -> Notified<'_> {
         self.news.notified()
     }
 
@@ -120,28 +120,28 @@ impl EventualReplica {
         // Any write with an earlier timestamp has finished or still holds its shard lock.
         let limit = self.clock.limit(now_ms);
         let mut news = Vec::new();
-        self.tables.load().values().for_each(|table| table.take_news(&mut news));
+        self.tables.load().values().for_each(|table| table.take_pending_writes(&mut news));
         self.peers.add(news, limit);
         limit
     }
 
     /// The next message for a peer, if any. A message without writes is sent only on first contact, or if
     /// `is_due` and a node is waiting for progress. One message may be in flight at a time; complete it with
-    /// [`EventualReplica::told`] or [`EventualReplica::not_told`].
-    pub fn news_for(&self, peer: u64, is_due: bool) -> Option<Vec<u8>> {
+    /// [`EventualReplica::told`] or [`EventualReplica::mark_unanswered`].
+    pub fn next_message_for(&self, peer: u64, is_due: bool) -> Option<Vec<u8>> {
         self.collect();
-        let stretch = self.peers.stretch(peer, NEWS_AT_ONCE)?;
+        let stretch = self.peers.stretch(peer, MAX_BATCH_WRITES)?;
         let waits = self.waits();
-        let is_awaited = is_due && (waits || stretch.is_unconfirmed || self.peers.does_any_wait());
+        let is_awaited = is_due && (waits || stretch.is_unconfirmed || self.peers.any_awaits_watermarks());
         if stretch.news.is_empty() && !stretch.is_first && !is_awaited {
             return None;
         }
         let (mut items, mut count) = (Vec::new(), 0);
         for news in &stretch.news {
-            if items.len() >= LONG_MESSAGE {
+            if items.len() >= MESSAGE_TARGET_BYTES {
                 break;
             }
-            items = self.append_news(news, items);
+            items = self.append_write(news, items);
             count += 1;
         }
         let (from, until) = (stretch.from, self.peers.sending(peer, count, &stretch));
@@ -159,7 +159,7 @@ impl EventualReplica {
     }
 
     /// Appends the parts of a write that are still current. Later writes have their own queue entries.
-    fn append_news(&self, news: &LocalWrite, to: Vec<u8>) -> Vec<u8> {
+    fn append_write(&self, news: &LocalWrite, to: Vec<u8>) -> Vec<u8> {
         let Some(table) = self.table_numbered(news.table) else { return to };
         let Some(key) = &news.key else {
             return append(&Item::Cleared { table: news.table, timestamp: news.timestamp }, to);
@@ -174,7 +174,7 @@ impl EventualReplica {
         let Some(parts) = locked.known().map(KeyTimestamps::parts) else { return to };
         let row = locked.row();
         let change = Change::of(table.number(), key, &parts, row.as_ref(), told);
-        if !change.is_news(told) {
+        if !change.has_selected_parts(told) {
             return to;
         }
         append(&if change.is_set { Item::SetChange(change) } else { Item::Change(change) }, to)
@@ -200,7 +200,7 @@ impl EventualReplica {
     }
 
     /// Records that a peer did not reply to a batch and may not have received it.
-    pub fn not_told(&self, peer: u64) {
+    pub fn mark_unanswered(&self, peer: u64) {
         self.peers.failed(peer);
     }
 
@@ -208,10 +208,10 @@ impl EventualReplica {
     #[must_use]
     pub fn answer(&self, from: u64, message: &[u8]) -> Vec<u8> {
         let answer = match postcard::take_from_bytes(message) {
-            Ok((Message::News(header), items)) => self.hear(from, &header, items),
+            Ok((Message::News(header), items)) => self.receive_batch(from, &header, items),
             Ok((Message::Digests, _)) => Answer::Digests(self.digests()),
             Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
-            Ok((Message::HandOver(now), items)) => self.take_over(from, now, items),
+            Ok((Message::HandOver(now), items)) => self.apply_hand_over(from, now, items),
             Ok((Message::HasRows, _)) => Answer::HasRows(!self.incomplete().contains(&from)),
             Err(_) => Answer::Unknown,
         };
@@ -225,27 +225,27 @@ impl EventualReplica {
         (u128::from(by_ms) > AHEAD_MAX.as_millis()).then_some(by_ms)
     }
 
-    fn hear(&self, from: u64, header: &Header, items: &[u8]) -> Answer {
+    fn receive_batch(&self, from: u64, header: &Header, items: &[u8]) -> Answer {
         if let Some(by_ms) = self.ahead_by(header.now) {
             return Answer::Ahead { by_ms };
         }
-        let (name, heard) = self.peers.heard_of(from);
-        if self.peers.is_overtaken(from, header.start, header.now) {
+        let (name, heard) = self.peers.received_from(from);
+        if self.peers.is_stale_message(from, header.start, header.now) {
             // Ignore a stale message. It may contain rows that were deleted since, and whose tombstones are
             // purged.
             return Answer::Heard { start: self.peers.start, heard, waits: self.waits() };
         }
         self.clock.see(header.now);
         self.peers.meet(from, header.start);
-        if !self.take_in(items, Some(Origin { name: &name, heard, sent: self.peers.sent_to(from) })) {
-            self.peers.lack_survivor(from);
+        if !self.merge_items(items, Some(Origin { name: &name, heard, sent: self.peers.sent_to(from) })) {
+            self.peers.record_extended_ttl(from);
         }
-        let heard = self.peers.hear(from, (header.from, header.until), header.knows, header.waits);
+        let heard = self.peers.receive_batch(from, (header.from, header.until), header.knows, header.waits);
         Answer::Heard { start: self.peers.start, heard, waits: self.waits() }
     }
 
     /// Merges encoded changes. Returns `false` if some could not be applied completely.
-    pub(crate) fn take_in(&self, mut items: &[u8], from: Option<Origin<'_>>) -> bool {
+    pub(crate) fn merge_items(&self, mut items: &[u8], from: Option<Origin<'_>>) -> bool {
         let mut is_complete = true;
         while !items.is_empty() {
             let Ok((item, rest)) = postcard::take_from_bytes(items) else { return false };
@@ -272,9 +272,9 @@ impl EventualReplica {
     pub fn forget(&self) {
         // While no peer is reachable, only this call collects the local writes.
         let limit = self.collect();
-        let known_to_all = if self.peers.are_any() { self.peers.known_to_all() } else { limit };
+        let global_watermark = if self.peers.are_any() { self.peers.global_watermark() } else { limit };
         for table in self.tables.load().values().filter(|table| table.has_gone()) {
-            table.forget_gone(known_to_all);
+            table.purge_tombstones(global_watermark);
         }
     }
 
@@ -282,7 +282,7 @@ impl EventualReplica {
         append(&Message::Digests, Vec::new())
     }
 
-    pub(crate) fn message_for_page(asked: Asked) -> Vec<u8> {
+    pub(crate) fn message_for_page(asked: PageRequest) -> Vec<u8> {
         append(&Message::Page(asked), Vec::new())
     }
 }

@@ -16,9 +16,9 @@ use crate::hybrid_clock::HybridTimestamp;
 use crate::table::LocalWrite;
 
 /// Maximum number of writes queued for lagging peers. Beyond that, they catch up by anti-entropy.
-const NEWS_MAX: usize = if cfg!(test) { 64 } else { 1 << 20 };
+const MAX_QUEUED_WRITES: usize = if cfg!(test) { 64 } else { 1 << 20 };
 /// Number of writes retained after all peers have them, for peers that restart.
-const NEWS_KEPT: usize = if cfg!(test) { 8 } else { 1 << 8 };
+const MIN_RETAINED_WRITES: usize = if cfg!(test) { 8 } else { 1 << 8 };
 /// Number of removed replicas whose progress is retained for their hand-over.
 const REMOVED_KEPT: usize = 16;
 
@@ -44,10 +44,10 @@ struct Peer {
     has_gap: bool,
     /// How often anti-entropy with the peer has been scheduled, because it may have other nodes' writes that
     /// are missing here. `cleared` is how many of those requests have been completed.
-    suspicions: u64,
+    repairs_scheduled: u64,
     cleared: u64,
     /// Whether the peer extended the TTL of a row that has already expired here.
-    has_survivor: bool,
+    has_extended_ttl: bool,
     /// Whether the last repair rejected the peer's rows, because its clock is too far ahead.
     is_ahead: bool,
     /// Whether the peer has tombstones and is waiting for the other nodes' watermarks.
@@ -67,7 +67,7 @@ struct Sent {
 }
 
 /// A batch of writes for one peer.
-pub(crate) struct Stretch {
+pub(crate) struct WriteBatch {
     /// The queue position of the first write.
     first: u64,
     pub(crate) news: Vec<LocalWrite>,
@@ -83,18 +83,18 @@ pub(crate) struct Stretch {
 }
 
 impl Peer {
-    fn suspect(&mut self) {
-        self.suspicions += 1;
+    fn schedule_repair(&mut self) {
+        self.repairs_scheduled += 1;
     }
 
     /// Whether the peer may have rows that are missing here.
     fn is_incomplete(&self) -> bool {
-        self.has_gap || self.has_survivor || self.suspicions > self.cleared
+        self.has_gap || self.has_extended_ttl || self.repairs_scheduled > self.cleared
     }
 
     /// Records that all its writes in a range were received. Returns `false` if there is a gap before the
     /// range.
-    fn hear(&mut self, (from, until): (HybridTimestamp, HybridTimestamp)) -> bool {
+    fn receive_batch(&mut self, (from, until): (HybridTimestamp, HybridTimestamp)) -> bool {
         if self.heard < from {
             self.ahead = match self.ahead {
                 Some((first, last)) if first <= from && from <= last => Some((first, last.max(until))),
@@ -148,20 +148,21 @@ impl State {
     }
 
     /// Whether a peer has confirmed all writes before queue position `end`, without gaps.
-    fn has_news(&self, peer: &Peer, end: u64) -> bool {
+    fn has_confirmed_until(&self, peer: &Peer, end: u64) -> bool {
         peer.next >= end && self.has_confirmed(peer)
     }
 
     /// Drops the writes that all peers have, and any beyond the queue limit.
     fn trim(&mut self) {
         let needed = self.peers.values().map(|peer| self.end().saturating_sub(peer.next)).max();
-        let kept = needed
-            .map_or(0, |needed| usize::try_from(needed).unwrap_or(usize::MAX).clamp(NEWS_KEPT, NEWS_MAX));
+        let kept = needed.map_or(0, |needed| {
+            usize::try_from(needed).unwrap_or(usize::MAX).clamp(MIN_RETAINED_WRITES, MAX_QUEUED_WRITES)
+        });
         if let Some(surplus) = self.news.len().checked_sub(kept).filter(|surplus| *surplus > 0) {
             self.news.drain(..surplus);
             self.first += surplus as u64;
             self.lost = self.limit;
-            if self.news.capacity() > 4 * (self.news.len() + NEWS_KEPT) {
+            if self.news.capacity() > 4 * (self.news.len() + MIN_RETAINED_WRITES) {
                 self.news.shrink_to_fit();
             }
         }
@@ -182,14 +183,14 @@ impl Peers {
             let peer = old.remove(&number);
             has_changed |= peer.is_none();
             let (next, told) = (state.first, state.lost);
-            let peer = peer.unwrap_or_else(|| Peer { next, told, suspicions: 1, ..Peer::default() });
+            let peer = peer.unwrap_or_else(|| Peer { next, told, repairs_scheduled: 1, ..Peer::default() });
             state.peers.insert(number, Peer { name, ..peer });
         }
         old.iter().for_each(|(number, peer)| state.removed.push_front((*number, peer.heard)));
         state.removed.truncate(REMOVED_KEPT);
         if !old.is_empty() {
             // A removed peer may have sent some writes to only some of the nodes.
-            state.peers.values_mut().for_each(Peer::suspect);
+            state.peers.values_mut().for_each(Peer::schedule_repair);
         }
         has_changed || !old.is_empty()
     }
@@ -217,7 +218,7 @@ impl Peers {
     }
 
     /// The next batch of at most `most` writes for a peer, or `None` while one is in flight.
-    pub(crate) fn stretch(&self, number: u64, most: usize) -> Option<Stretch> {
+    pub(crate) fn stretch(&self, number: u64, most: usize) -> Option<WriteBatch> {
         let state = self.state.lock();
         let peer = state.peers.get(&number).filter(|peer| peer.sent.is_none())?;
         let first = peer.next.max(state.first);
@@ -228,16 +229,16 @@ impl Peers {
         let news: Vec<LocalWrite> = state.news.iter().skip(skipped).take(most).cloned().collect();
         let is_all = skipped + news.len() >= state.news.len();
         let (is_first, is_unconfirmed) = (peer.start == 0, !state.has_confirmed(peer));
-        Some(Stretch { first, news, from, until: state.limit, is_all, is_first, is_unconfirmed })
+        Some(WriteBatch { first, news, from, until: state.limit, is_all, is_first, is_unconfirmed })
     }
 
     /// Whether any peer is waiting for watermarks. If so, every node must send its own to every other.
-    pub(crate) fn does_any_wait(&self) -> bool {
+    pub(crate) fn any_awaits_watermarks(&self) -> bool {
         self.state.lock().peers.values().any(|peer| peer.waits)
     }
 
     /// Marks the first `count` writes of a batch as in flight. Returns the end of the range that they cover.
-    pub(crate) fn sending(&self, number: u64, count: usize, stretch: &Stretch) -> HybridTimestamp {
+    pub(crate) fn sending(&self, number: u64, count: usize, stretch: &WriteBatch) -> HybridTimestamp {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&number) else { return stretch.from };
         let is_all = stretch.is_all && count == stretch.news.len();
@@ -252,7 +253,7 @@ impl Peers {
         let mut state = self.state.lock();
         if let Some(peer) = state.peers.get_mut(&number).filter(|peer| peer.start != start) {
             (peer.start, peer.confirmed) = (start, HybridTimestamp::ZERO);
-            state.peers.values_mut().for_each(Peer::suspect);
+            state.peers.values_mut().for_each(Peer::schedule_repair);
         }
     }
 
@@ -284,14 +285,14 @@ impl Peers {
 
     /// Whether the message sent at `sent_at` is stale, because the same or a later message from the peer has
     /// already arrived.
-    pub(crate) fn is_overtaken(&self, number: u64, start: u64, sent_at: HybridTimestamp) -> bool {
+    pub(crate) fn is_stale_message(&self, number: u64, start: u64, sent_at: HybridTimestamp) -> bool {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&number) else { return false };
-        let is_overtaken = peer.last_message.0 == start && sent_at <= peer.last_message.1;
-        if !is_overtaken {
+        let is_stale_message = peer.last_message.0 == start && sent_at <= peer.last_message.1;
+        if !is_stale_message {
             peer.last_message = (start, sent_at);
         }
-        is_overtaken
+        is_stale_message
     }
 
     /// The time up to which local writes have been sent to a peer, including a batch in flight.
@@ -301,7 +302,7 @@ impl Peers {
     }
 
     /// The time up to which the writes of a removed, or soon to be removed, replica have been received.
-    pub(crate) fn heard_of_removed(&self, number: u64) -> HybridTimestamp {
+    pub(crate) fn received_from_removed(&self, number: u64) -> HybridTimestamp {
         let state = self.state.lock();
         let removed = || state.removed.iter().find(|(known, _)| *known == number).map(|(_, heard)| *heard);
         state.peers.get(&number).map(|peer| peer.heard).or_else(removed).unwrap_or_default()
@@ -313,13 +314,13 @@ impl Peers {
     }
 
     /// A peer's name and the time up to which its writes have been received.
-    pub(crate) fn heard_of(&self, number: u64) -> (String, HybridTimestamp) {
+    pub(crate) fn received_from(&self, number: u64) -> (String, HybridTimestamp) {
         let state = self.state.lock();
         state.peers.get(&number).map(|peer| (peer.name.clone(), peer.heard)).unwrap_or_default()
     }
 
     /// Records a batch from a peer. Returns the time up to which all its writes have been received.
-    pub(crate) fn hear(
+    pub(crate) fn receive_batch(
         &self,
         number: u64,
         stretch: (HybridTimestamp, HybridTimestamp),
@@ -329,15 +330,15 @@ impl Peers {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&number) else { return HybridTimestamp::ZERO };
         (peer.knows, peer.waits) = (knows, waits);
-        peer.has_gap = !peer.hear(stretch);
+        peer.has_gap = !peer.receive_batch(stretch);
         peer.heard
     }
 
     /// Records that a peer extended the TTL of a row that has expired here. This can happen continually, so
-    /// it does not increment `suspicions`, which could keep anti-entropy from ever finishing.
-    pub(crate) fn lack_survivor(&self, number: u64) {
+    /// it does not increment `repairs_scheduled`, which could keep anti-entropy from ever finishing.
+    pub(crate) fn record_extended_ttl(&self, number: u64) {
         if let Some(peer) = self.state.lock().peers.get_mut(&number) {
-            peer.has_survivor = true;
+            peer.has_extended_ttl = true;
         }
     }
 
@@ -353,8 +354,8 @@ impl Peers {
     }
 
     /// Schedules anti-entropy with all peers.
-    pub(crate) fn suspect_all(&self) {
-        self.state.lock().peers.values_mut().for_each(Peer::suspect);
+    pub(crate) fn schedule_repair_with_all(&self) {
+        self.state.lock().peers.values_mut().for_each(Peer::schedule_repair);
     }
 
     /// The peers that may have rows missing here.
@@ -376,8 +377,8 @@ impl Peers {
     }
 
     /// How often anti-entropy with a peer has been scheduled.
-    pub(crate) fn suspicions(&self, number: u64) -> u64 {
-        self.state.lock().peers.get(&number).map_or(0, |peer| peer.suspicions)
+    pub(crate) fn repairs_scheduled(&self, number: u64) -> u64 {
+        self.state.lock().peers.get(&number).map_or(0, |peer| peer.repairs_scheduled)
     }
 
     /// For each peer, the time up to which its writes have been received.
@@ -386,23 +387,23 @@ impl Peers {
     }
 
     /// Records completed anti-entropy with a peer: this node now has the peer's writes up to `limit`, and
-    /// other nodes' writes up to `heard`. `suspicions` is the count from before it began.
+    /// other nodes' writes up to `heard`. `repairs_scheduled` is the count from before it began.
     pub(crate) fn caught_up(
         &self,
         number: u64,
         limit: HybridTimestamp,
         heard: &[(u64, HybridTimestamp)],
-        suspicions: u64,
+        repairs_scheduled: u64,
     ) {
         let mut state = self.state.lock();
         for (other, heard) in heard.iter().copied().chain([(number, limit)]) {
             if let Some(peer) = state.peers.get_mut(&other) {
-                peer.hear((HybridTimestamp::ZERO, heard));
+                peer.receive_batch((HybridTimestamp::ZERO, heard));
             }
         }
         if let Some(peer) = state.peers.get_mut(&number) {
-            (peer.has_gap, peer.has_survivor, peer.is_ahead) = (peer.ahead.is_some(), false, false);
-            peer.cleared = peer.cleared.max(suspicions);
+            (peer.has_gap, peer.has_extended_ttl, peer.is_ahead) = (peer.ahead.is_some(), false, false);
+            peer.cleared = peer.cleared.max(repairs_scheduled);
         }
     }
 
@@ -417,7 +418,7 @@ impl Peers {
     }
 
     /// The time up to which every node has every node's writes.
-    pub(crate) fn known_to_all(&self) -> HybridTimestamp {
+    pub(crate) fn global_watermark(&self) -> HybridTimestamp {
         let own = self.knows();
         let state = self.state.lock();
         state.peers.values().map(|peer| peer.knows).min().map_or(own, |others| others.min(own))
@@ -426,7 +427,7 @@ impl Peers {
     /// The peers that lack some local writes.
     pub(crate) fn lagging(&self) -> Vec<u64> {
         let state = self.state.lock();
-        let lagging = state.peers.iter().filter(|(_, peer)| !state.has_news(peer, state.end()));
+        let lagging = state.peers.iter().filter(|(_, peer)| !state.has_confirmed_until(peer, state.end()));
         lagging.map(|(number, _)| *number).collect()
     }
 
@@ -444,7 +445,8 @@ impl Peers {
         within: Option<Duration>,
     ) -> usize {
         let mut answers = self.answers.subscribe();
-        let count = |state: &State| state.peers.values().filter(|peer| state.has_news(peer, end)).count();
+        let count =
+            |state: &State| state.peers.values().filter(|peer| state.has_confirmed_until(peer, end)).count();
         let are_told = |_: &u64| {
             let state = self.state.lock();
             let told = count(&state);

@@ -12,8 +12,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::change::Told;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::{KeyHash, Parts, Place};
-use crate::messages::{Answer, Item, LONG_MESSAGE, Message, append};
+use crate::key_timestamps::{CounterLocation, KeyHash, Parts};
+use crate::messages::{Answer, Item, MESSAGE_TARGET_BYTES, Message, append};
 use crate::table::{Locked, SHARDS, Table};
 
 /// Number of hash buckets for the keys of all tables.
@@ -44,7 +44,7 @@ pub(crate) struct Cursor {
 
 /// A request for the keys of some buckets, and for all tombstones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Asked {
+pub(crate) struct PageRequest {
     #[serde(with = "serde_bytes")]
     buckets: Vec<u8>,
     pub(crate) from: Option<Cursor>,
@@ -67,7 +67,7 @@ impl Digests {
     }
 }
 
-impl Asked {
+impl PageRequest {
     /// Requests all keys from the beginning.
     pub(crate) fn all() -> Self {
         Self { buckets: vec![u8::MAX; BUCKETS / 8], from: None }
@@ -88,7 +88,7 @@ fn digest(table: u32, row: &Row, parts: &Parts, settled: HybridTimestamp) -> u64
     let key = xxh3_64_with_seed(row.key(), u64::from(table));
     let mix = |seed: u64, number: u64| xxh3_64_with_seed(&number.to_le_bytes(), seed);
     // For a counter, hash the shares: nodes may have different timestamps for the write that preceded them.
-    let counted = |seed: u64, place: &Place, value: &[u8]| {
+    let counted = |seed: u64, place: &CounterLocation, value: &[u8]| {
         let shares = parts.shares.get(place).filter(|shares| !shares.is_empty())?;
         let shares = shares.iter().fold(0, |sum, share| sum ^ mix(seed ^ share.node, share.last.bits()));
         Some(shares ^ xxh3_64_with_seed(value, seed))
@@ -103,7 +103,7 @@ fn digest(table: u32, row: &Row, parts: &Parts, settled: HybridTimestamp) -> u64
         Value::Collection(collection) => {
             let element = |name: &[u8], value: &[u8]| {
                 let seed = xxh3_64_with_seed(name, key);
-                let place = || Place::Field(name.into());
+                let place = || CounterLocation::Field(name.into());
                 let counted = if parts.shares.is_empty() { None } else { counted(seed, &place(), value) };
                 counted.unwrap_or_else(|| mix(seed, parts.element(name, true).bits()))
             };
@@ -125,7 +125,7 @@ fn digest(table: u32, row: &Row, parts: &Parts, settled: HybridTimestamp) -> u64
 
 impl EventualReplica {
     pub(crate) fn digests(&self) -> Digests {
-        self.digests_settled(self.peers.known_to_all())
+        self.digests_settled(self.peers.global_watermark())
     }
 
     pub(crate) fn digests_settled(&self, settled: HybridTimestamp) -> Digests {
@@ -147,13 +147,13 @@ impl EventualReplica {
         Digests { start: self.peers.start, limit, heard, buckets, has_gone: self.waits() }
     }
 
-    pub(crate) fn page(&self, asked: &Asked) -> Page {
+    pub(crate) fn page(&self, asked: &PageRequest) -> Page {
         let (items, next) = self.items(asked, Told::All);
         Page { now: self.clock.limit(self.store.now_ms()), items, next }
     }
 
     /// Encodes the selected parts of one page of requested keys, and returns the cursor for the next page.
-    pub(crate) fn items(&self, asked: &Asked, told: Told<'_>) -> (Vec<u8>, Option<Cursor>) {
+    pub(crate) fn items(&self, asked: &PageRequest, told: Told<'_>) -> (Vec<u8>, Option<Cursor>) {
         let tables = self.tables.load_full();
         let mut items = Vec::new();
         let first = asked.from.as_ref().map_or(0, |from| from.table);
@@ -179,7 +179,7 @@ impl EventualReplica {
         &self,
         table: &Table,
         mut cursor: Cursor,
-        asked: &Asked,
+        asked: &PageRequest,
         told: Told<'_>,
         mut items: Vec<u8>,
     ) -> (Vec<u8>, Option<Cursor>) {
@@ -190,7 +190,7 @@ impl EventualReplica {
             while let Ok(Some(page)) = scan.next_page(&self.store, &table.copy, None) {
                 for key in page.rows.iter().map(Row::key).filter(|key| is_asked(key)) {
                     items = self.append_key(table, key, told, items);
-                    if items.len() >= LONG_MESSAGE {
+                    if items.len() >= MESSAGE_TARGET_BYTES {
                         cursor.rows = Some(Bound::Excluded(table.copy.position(key)));
                         return (items, Some(cursor));
                     }
@@ -207,7 +207,7 @@ impl EventualReplica {
             drop(shard);
             for (hash, key) in gone {
                 items = self.append_key(table, &key, told, items);
-                if items.len() >= LONG_MESSAGE {
+                if items.len() >= MESSAGE_TARGET_BYTES {
                     cursor.hash = Some(hash);
                     return (items, Some(cursor));
                 }
@@ -240,7 +240,7 @@ impl EventualReplica {
     /// Starts a repair from `peer`.
     #[must_use]
     pub fn repair_from(&self, peer: u64) -> Repair {
-        Repair { peer, suspicions: self.peers.suspicions(peer), step: Step::Compare }
+        Repair { peer, repairs_scheduled: self.peers.repairs_scheduled(peer), step: Step::Compare }
     }
 
     /// Whether this replica has completed at least one repair from `peer`.
@@ -265,7 +265,7 @@ impl EventualReplica {
 
 enum Step {
     Compare,
-    Get { theirs: Digests, asked: Asked },
+    Get { theirs: Digests, asked: PageRequest },
     Done,
 }
 
@@ -273,7 +273,7 @@ enum Step {
 pub struct Repair {
     peer: u64,
     /// How often anti-entropy with the peer had been scheduled when this repair began.
-    suspicions: u64,
+    repairs_scheduled: u64,
     step: Step,
 }
 
@@ -313,10 +313,10 @@ impl Repair {
                     buckets[bucket / 8] |= 1 << (bucket % 8);
                 }
                 if buckets.iter().all(|byte| *byte == 0) && !theirs.has_gone {
-                    own.peers.caught_up(self.peer, theirs.limit, &theirs.heard, self.suspicions);
+                    own.peers.caught_up(self.peer, theirs.limit, &theirs.heard, self.repairs_scheduled);
                     Step::Done
                 } else {
-                    Step::Get { theirs, asked: Asked { buckets, from: None } }
+                    Step::Get { theirs, asked: PageRequest { buckets, from: None } }
                 }
             }
             (Step::Get { theirs, mut asked }, Ok(Answer::Page(Page { now, items, next }))) => {
@@ -328,12 +328,12 @@ impl Repair {
                 }
                 // Order later local writes after the rows in this page.
                 own.clock.see(now);
-                own.take_in(&items, None);
+                own.merge_items(&items, None);
                 if next.is_some() {
                     asked.from = next;
                     Step::Get { theirs, asked }
                 } else {
-                    own.peers.caught_up(self.peer, theirs.limit, &theirs.heard, self.suspicions);
+                    own.peers.caught_up(self.peer, theirs.limit, &theirs.heard, self.repairs_scheduled);
                     Step::Done
                 }
             }

@@ -166,14 +166,14 @@ impl Cluster {
     }
 
     /// Sends one message, whose reply may be lost. Returns whether there was a message.
-    fn tell(&self, from: usize, to: usize, is_answered: bool) -> bool {
+    fn send_batch(&self, from: usize, to: usize, is_answered: bool) -> bool {
         let (one, other) = (&self.nodes[from].engine, &self.nodes[to].engine);
-        let Some(message) = one.news_for(number(to), true) else { return false };
+        let Some(message) = one.next_message_for(number(to), true) else { return false };
         let answer = other.answer(number(from), &message);
         if is_answered {
             assert_eq!(one.told(number(to), &answer), Told::Taken);
         } else {
-            one.not_told(number(to));
+            one.mark_unanswered(number(to));
         }
         true
     }
@@ -257,7 +257,7 @@ impl Cluster {
             }
             11..15 => {
                 let is_answered = self.random.chance(75);
-                if self.tell(place, other, is_answered) {
+                if self.send_batch(place, other, is_answered) {
                     self.history.push(format!("{place} tells {other}, answered: {is_answered}"));
                 }
             }
@@ -289,7 +289,7 @@ impl Cluster {
             self.nodes.iter().for_each(Node::expire);
             for place in 0..self.nodes.len() {
                 for other in (0..self.nodes.len()).filter(|other| *other != place) {
-                    is_quiet &= !self.tell(place, other, true);
+                    is_quiet &= !self.send_batch(place, other, true);
                 }
                 if let Some(repair) = self.nodes[place].engine.repair() {
                     is_quiet = false;
@@ -329,7 +329,7 @@ impl Cluster {
                 return Some(format!("the digests of {rows:?}"));
             }
         }
-        let left: usize = self.nodes.iter().map(|node| node.engine.remembered()).sum();
+        let left: usize = self.nodes.iter().map(|node| node.engine.tombstone_count()).sum();
         let known = |node: &Node| {
             let tables = node.engine.tables.load_full();
             let shards =

@@ -60,7 +60,7 @@ pub(crate) struct Table {
     /// The timestamp of the last clear.
     cleared: AtomicU64,
     /// Whether any shard may have writes to replicate.
-    has_news: AtomicBool,
+    has_pending_writes: AtomicBool,
     pub(crate) lost: Mutex<LostWrites>,
 }
 
@@ -76,8 +76,8 @@ impl Table {
     pub(crate) fn new(copy: Arc<TableReplica>) -> Self {
         let seed = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
-        let (cleared, has_news) = (AtomicU64::new(0), AtomicBool::new(false));
-        Self { copy, shards, seed, cleared, has_news, lost: Mutex::default() }
+        let (cleared, has_pending_writes) = (AtomicU64::new(0), AtomicBool::new(false));
+        Self { copy, shards, seed, cleared, has_pending_writes, lost: Mutex::default() }
     }
 
     /// The table's cluster-wide number.
@@ -109,36 +109,38 @@ impl Table {
 
     /// Flags the table as having writes to replicate, and returns whether the flag was clear before. Must be
     /// called before the write's timestamp is taken, so that any later collection of writes sees the flag.
-    pub(crate) fn expect_news(&self) -> bool {
-        !self.has_news.load(Ordering::SeqCst) && !self.has_news.swap(true, Ordering::SeqCst)
+    pub(crate) fn flag_pending_writes(&self) -> bool {
+        !self.has_pending_writes.load(Ordering::SeqCst)
+            && !self.has_pending_writes.swap(true, Ordering::SeqCst)
     }
 
-    pub(crate) fn take_news(&self, into: &mut Vec<LocalWrite>) {
-        if self.has_news.swap(false, Ordering::SeqCst) {
+    pub(crate) fn take_pending_writes(&self, into: &mut Vec<LocalWrite>) {
+        if self.has_pending_writes.swap(false, Ordering::SeqCst) {
             // Take the buffers too, so that they do not stay large after a burst of writes.
             self.shards.iter().for_each(|shard| into.extend(take(&mut shard.lock().news)));
         }
     }
 
     /// Purges the tombstones that all nodes have seen.
-    pub(crate) fn forget_gone(&self, known_to_all: HybridTimestamp) {
+    pub(crate) fn purge_tombstones(&self, global_watermark: HybridTimestamp) {
         for shard in &self.shards {
             let Shard { known, gone, .. } = &mut *shard.lock();
             gone.retain(|hash, gone| {
-                gone.timestamp > known_to_all || self.is_needed(known, *hash, gone, known_to_all)
+                gone.timestamp > global_watermark
+                    || self.purge_key_tombstones(known, *hash, gone, global_watermark)
             });
         }
     }
 
-    /// Purges a key's tombstones up to `known_to_all`. Returns whether later ones remain.
-    fn is_needed(
+    /// Purges a key's tombstones up to `global_watermark`. Returns whether later ones remain.
+    fn purge_key_tombstones(
         &self,
         known: &mut KnownKeys,
         hash: KeyHash,
         gone: &mut Tombstone,
-        known_to_all: HybridTimestamp,
+        global_watermark: HybridTimestamp,
     ) -> bool {
-        let row = self.copy.standing(&gone.key);
+        let row = self.copy.get_including_expired(&gone.key);
         let mut left = None;
         let latest = match known.get_mut(&hash) {
             None => return false,
@@ -150,7 +152,7 @@ impl Table {
                 gone.names.retain(|name| {
                     let written = parts.elements.get(name).filter(|_| value_of(row.as_ref(), name).is_none());
                     let Some(timestamp) = written.copied() else { return false };
-                    if timestamp <= known_to_all {
+                    if timestamp <= global_watermark {
                         parts.elements.remove(name);
                         return false;
                     }
@@ -161,7 +163,7 @@ impl Table {
             }
         };
         if row.is_none() {
-            if latest <= known_to_all {
+            if latest <= global_watermark {
                 known.remove(&hash);
                 return false;
             }
@@ -183,7 +185,7 @@ impl<'t> Locked<'t> {
     }
 
     pub(crate) fn row(&self) -> Option<Row> {
-        self.table.copy.standing(self.key)
+        self.table.copy.get_including_expired(self.key)
     }
 
     pub(crate) fn known(&self) -> Option<&KeyTimestamps> {
@@ -218,7 +220,7 @@ impl<'t> Locked<'t> {
     }
 
     /// Queues the local write with this timestamp for replication.
-    pub(crate) fn tell(&mut self, timestamp: HybridTimestamp, names: Names) {
+    pub(crate) fn queue_for_replication(&mut self, timestamp: HybridTimestamp, names: Names) {
         let news = LocalWrite { table: self.table.number(), key: Some(self.key.into()), timestamp, names };
         self.shard.news.push(news);
     }

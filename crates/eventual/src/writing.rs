@@ -10,13 +10,13 @@ use mnemon_store::{Cause, Expiry, Kind, Op, OpError, Outcome, Row, StoreError, T
 use crate::change::value_of;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::{Place, Share};
+use crate::key_timestamps::{CounterLocation, Share};
 use crate::table::Locked;
 
 /// Maximum combined size of a key and its value: half the message limit between nodes.
-pub(crate) const LONGEST_ROW: usize = 32 << 20;
+pub(crate) const MAX_ROW_BYTES: usize = 32 << 20;
 /// Approximate maximum length of a decimal number.
-const LONGEST_NUMBER: usize = 20;
+const MAX_NUMBER_BYTES: usize = 20;
 
 /// What an operation changed.
 enum Written<'o> {
@@ -38,7 +38,7 @@ enum Written<'o> {
 
 /// An addition to a counter.
 struct Count<'o> {
-    place: Place,
+    place: CounterLocation,
     by: i64,
     /// The record that is created if there is none, and its expiry.
     initial: Option<(&'o [u8], Option<u64>)>,
@@ -77,14 +77,14 @@ pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
 }
 
 /// The number of payload bytes in an operation.
-fn brought(op: &Op<'_>) -> usize {
+fn payload_bytes(op: &Op<'_>) -> usize {
     match op {
         Op::Append { tail, .. } => tail.len(),
         Op::Put { body, .. } => body.len(),
         Op::PutCollection { collection, .. } => collection.memory(),
         Op::FieldPut { fields, .. } => fields.iter().map(|(field, value)| field.len() + value.len()).sum(),
         Op::FieldIncrement { field, .. } | Op::FieldIncrementFloat { field, .. } => {
-            field.len() + LONGEST_NUMBER
+            field.len() + MAX_NUMBER_BYTES
         }
         Op::ChangeSet { step: SetStep::Add(members), .. } => members.iter().map(|member| member.len()).sum(),
         // The store rejects invalid steps.
@@ -103,19 +103,19 @@ fn length_after(row: Option<&Row>, op: &Op<'_>, earlier: Option<usize>) -> Resul
         Some(Value::Collection(collection)) => collection.memory(),
     });
     let length = match op {
-        Op::Append { .. } | Op::ChangeSet { .. } => present + brought(op),
+        Op::Append { .. } | Op::ChangeSet { .. } => present + payload_bytes(op),
         Op::Put { .. } if matches!(row.map(Row::value), Some(Value::Collection(Collection::Bag(_)))) => {
-            present + brought(op)
+            present + payload_bytes(op)
         }
         Op::FieldPut { fields, .. } => {
             let replaced: usize = fields.iter().map(|(field, _)| replaced(field)).sum();
-            (present + brought(op)).saturating_sub(replaced)
+            (present + payload_bytes(op)).saturating_sub(replaced)
         }
         Op::FieldIncrement { field, .. } | Op::FieldIncrementFloat { field, .. } if replaced(field) == 0 => {
-            present + brought(op)
+            present + payload_bytes(op)
         }
-        Op::Bits { .. } => present.max(brought(op)),
-        Op::Put { .. } | Op::Delete { .. } => brought(op),
+        Op::Bits { .. } => present.max(payload_bytes(op)),
+        Op::Put { .. } | Op::Delete { .. } => payload_bytes(op),
         _ => present,
     };
     if length > present {
@@ -125,7 +125,7 @@ fn length_after(row: Option<&Row>, op: &Op<'_>, earlier: Option<usize>) -> Resul
 }
 
 fn check_length(bytes: usize) -> Result<(), StoreError> {
-    if bytes > LONGEST_ROW { Err(StoreError::TooLarge { bytes, limit: LONGEST_ROW }) } else { Ok(()) }
+    if bytes > MAX_ROW_BYTES { Err(StoreError::TooLarge { bytes, limit: MAX_ROW_BYTES }) } else { Ok(()) }
 }
 
 /// The state of a key before an operation.
@@ -171,7 +171,7 @@ impl EventualReplica {
         earlier: Option<usize>,
     ) -> Result<Before, StoreError> {
         if replaces(op) && locked.table.copy.spec().kind != Kind::Bag {
-            return Ok(Before { length: brought(op), ..Before::ANYTHING });
+            return Ok(Before { length: payload_bytes(op), ..Before::ANYTHING });
         }
         let row = locked.row();
         let expires_at = locked.known().and_then(|known| known.expires_at(row.as_ref()));
@@ -179,13 +179,13 @@ impl EventualReplica {
             if matches!(op, Op::Delete { .. }) {
                 if let Some(row) = &row {
                     let mut parts = locked.take(Some(row));
-                    parts.lose(Some(row));
+                    parts.mark_expired(Some(row));
                     locked.keep(parts, true);
                 }
                 return Ok(Before { is_there: false, ended_at: Some(at_ms), ..Before::ANYTHING });
             }
             let length = length_after(None, op, earlier)?;
-            self.end_life(locked, at_ms);
+            self.discard_expired(locked, at_ms);
             return Ok(Before { is_there: false, length, ..Before::ANYTHING });
         }
         let length = length_after(row.as_ref(), op, earlier)?;
@@ -198,13 +198,13 @@ impl EventualReplica {
     }
 
     /// Discards everything under a key as of its expiry. All nodes derive the same timestamp.
-    pub(crate) fn end_life(&self, locked: &mut Locked<'_>, at_ms: u64) {
+    pub(crate) fn discard_expired(&self, locked: &mut Locked<'_>, at_ms: u64) {
         let parts = locked.take(None);
         let end = HybridTimestamp::end(parts.expiry, at_ms).max(parts.whole);
         locked.keep_whole(end);
         locked.add_tombstone(end, None);
-        self.expect_news(locked.table);
-        locked.tell(end, None);
+        self.flag_pending_writes(locked.table);
+        locked.queue_for_replication(end, None);
     }
 
     /// Records an operation's effect. `before` is the result of [`EventualReplica::begin`], and `clock` is
@@ -219,7 +219,7 @@ impl EventualReplica {
     ) {
         let Ok(outcome) = outcome else { return };
         if let Some(at_ms) = before.ended_at {
-            return self.note_expired(locked, at_ms);
+            return self.record_expiry(locked, at_ms);
         }
         let Some(mut written) = self.written(locked, op, outcome, clock) else { return };
         if let Op::Put { expiry: Expiry::At(at_ms), .. } = op
@@ -231,7 +231,7 @@ impl EventualReplica {
             drop(self.store.commit_one(&locked.table.copy, time_ms, &delete));
             written = Written::Deleted;
         }
-        self.expect_news(locked.table);
+        self.flag_pending_writes(locked.table);
         let timestamp = self.clock.tick(time_ms);
         if before.has_expiry_left {
             let mut parts = locked.take(None);
@@ -249,13 +249,13 @@ impl EventualReplica {
             Written::Whole { .. } => {
                 let row = locked.row();
                 let mut parts = locked.take(row.as_ref());
-                parts.end_before(timestamp);
+                parts.discard_before(timestamp);
                 locked.keep(parts, row.is_some());
             }
             Written::Elements => {
                 let row = locked.row();
                 let mut parts = locked.take(row.as_ref());
-                parts.end_before(timestamp);
+                parts.discard_before(timestamp);
                 (parts.rest, parts.expiry) = (timestamp, timestamp);
                 locked.keep(parts, row.is_some());
             }
@@ -265,21 +265,23 @@ impl EventualReplica {
                 parts.expiry = timestamp;
                 if row.is_none() {
                     // An expiry in the past deletes the row.
-                    parts.end_before(timestamp);
+                    parts.discard_before(timestamp);
                     parts.expires_at = None;
                     locked.add_tombstone(timestamp, None);
                 }
                 locked.keep(parts, row.is_some());
             }
             Written::Some { names, sets_expiry } => {
-                return self.note_elements(locked, names, timestamp, sets_expiry);
+                return self.record_elements(locked, names, timestamp, sets_expiry);
             }
-            Written::Counted(count) => return self.note_count(locked, count, timestamp, time_ms, before),
+            Written::Counted(count) => {
+                return self.record_increment(locked, count, timestamp, time_ms, before);
+            }
         }
-        locked.tell(timestamp, None);
+        locked.queue_for_replication(timestamp, None);
     }
 
-    fn note_count(
+    fn record_increment(
         &self,
         locked: &mut Locked<'_>,
         Count { place, by, initial }: Count<'_>,
@@ -292,7 +294,7 @@ impl EventualReplica {
         let row = locked.row();
         let mut parts = locked.take(row.as_ref());
         let mut names = None;
-        if let Place::Field(name) = &place {
+        if let CounterLocation::Field(name) = &place {
             names = Some([name.clone()].into());
             if is_new {
                 // The field exists only through increments, so it must not inherit the other elements'
@@ -302,8 +304,8 @@ impl EventualReplica {
         }
         if names.is_none() && parts.has_elements() {
             // Only element tombstones remain, and they would hide the number on other nodes.
-            parts.end_before(timestamp);
-            locked.tell(timestamp, None);
+            parts.discard_before(timestamp);
+            locked.queue_for_replication(timestamp, None);
             timestamp = self.clock.tick(time_ms);
         }
         let (node, start) = (self.node, self.peers.start);
@@ -316,7 +318,7 @@ impl EventualReplica {
             }
         }
         locked.keep(parts, row.is_some());
-        locked.tell(timestamp, names);
+        locked.queue_for_replication(timestamp, names);
     }
 
     fn written<'o>(
@@ -345,15 +347,19 @@ impl EventualReplica {
             (Op::DeleteObject { body, .. }, Outcome::Changed(true)) if is_bag => some(vec![&**body]),
             (Op::DeleteObject { .. }, Outcome::Changed(true)) => Written::Deleted,
             (Op::ExpireAt { .. }, Outcome::Changed(true)) => Written::Expiry,
-            (Op::Increment { by, .. }, _) => counted(Place::Value, *by, None),
+            (Op::Increment { by, .. }, _) => counted(CounterLocation::Value, *by, None),
             (
                 Op::Counter { attribute, by, initial, expires_at, .. }
                 | Op::BoundedCounter { attribute, by, initial, expires_at, .. },
                 _,
-            ) => {
-                counted(Place::Attribute(*attribute), *by, initial.as_deref().map(|body| (body, *expires_at)))
+            ) => counted(
+                CounterLocation::Attribute(*attribute),
+                *by,
+                initial.as_deref().map(|body| (body, *expires_at)),
+            ),
+            (Op::FieldIncrement { field, by, .. }, _) => {
+                counted(CounterLocation::Field((**field).into()), *by, None)
             }
-            (Op::FieldIncrement { field, by, .. }, _) => counted(Place::Field((**field).into()), *by, None),
             (Op::FieldPut { fields, .. }, _) if is_new() => {
                 let row = locked.row();
                 let is_there = |field: &&[u8]| value_of(row.as_ref(), field).is_some();
@@ -383,7 +389,7 @@ impl EventualReplica {
     }
 
     /// Records that a row expired. It expires on every node, so nothing is replicated.
-    fn note_expired(&self, locked: &mut Locked<'_>, at_ms: u64) {
+    fn record_expiry(&self, locked: &mut Locked<'_>, at_ms: u64) {
         if locked.row().is_some() {
             // The key was written again in the meantime.
             return;
@@ -395,7 +401,7 @@ impl EventualReplica {
         locked.add_tombstone(end, None);
     }
 
-    fn note_elements(
+    fn record_elements(
         &self,
         locked: &mut Locked<'_>,
         mut names: Vec<&[u8]>,
@@ -409,7 +415,7 @@ impl EventualReplica {
         if sets_expiry {
             parts.expiry = timestamp;
         }
-        names.iter().for_each(|name| parts.end_field(name, timestamp));
+        names.iter().for_each(|name| parts.discard_field_shares(name, timestamp));
         let are_there = names.iter().all(|name| value_of(row.as_ref(), name).is_some());
         let count = row.as_ref().and_then(Row::as_collection).map_or(0, |collection| collection.len());
         if are_there && count == names.len() {
@@ -427,7 +433,7 @@ impl EventualReplica {
         if row.is_none() {
             locked.add_tombstone(timestamp, None);
         }
-        locked.tell(timestamp, Some(names));
+        locked.queue_for_replication(timestamp, Some(names));
     }
 }
 
@@ -438,12 +444,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_grow_as_long_as_they_can_be_sent() {
-        let half = vec![0; LONGEST_ROW / 2];
+    fn rows_can_grow_only_to_the_replication_limit() {
+        let half = vec![0; MAX_ROW_BYTES / 2];
         let row = Row::bytes(1, None, b"k", &half);
         let append = |length: usize| Op::Append { key: b"k"[..].into(), tail: vec![0; length].into() };
         let length = length_after(Some(&row), &append(half.len()), None).unwrap();
-        assert_eq!(length, LONGEST_ROW);
+        assert_eq!(length, MAX_ROW_BYTES);
         let refused = length_after(Some(&row), &append(1), Some(length)).unwrap_err();
         assert!(matches!(refused, StoreError::TooLarge { .. }), "an operation before has filled it");
         let field = BitField { signed: false, bits: 1, offset: 8 * half.len() as u64 };

@@ -14,11 +14,11 @@ const LIMITS: Limits = Limits { bytes: 1 << 20, terms: 1 << 16 };
 /// # Panics
 /// Panics if a check fails.
 pub fn external_term(bytes: &[u8]) {
-    hold(bytes);
-    hold(&[&[mnemon_etf::VERSION], bytes].concat());
+    check_input(bytes);
+    check_input(&[&[mnemon_etf::VERSION], bytes].concat());
 }
 
-fn hold(bytes: &[u8]) {
+fn check_input(bytes: &[u8]) {
     let Ok((term, rest)) = decode_prefix(bytes, LIMITS) else { return };
     let record = Record::new([&term]).expect("what was read can be stored");
     assert_eq!(RecordRef::parse(record.as_bytes()), Ok(record.as_ref()), "record bytes are checked bytes");

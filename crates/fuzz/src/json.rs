@@ -16,9 +16,9 @@ use crate::test_table;
 /// # Panics
 /// Panics if a check fails.
 pub fn json_record(bytes: &[u8]) {
-    hold_term(bytes);
-    hold_record(bytes, plain());
-    hold_record(bytes, typed());
+    check_term(bytes);
+    check_record(bytes, plain());
+    check_record(bytes, typed());
 }
 
 fn plain() -> Schema {
@@ -36,7 +36,7 @@ fn typed() -> Schema {
     schema.attribute("t", AttributeType::Tuple).build().expect("fixed")
 }
 
-fn hold_term(bytes: &[u8]) {
+fn check_term(bytes: &[u8]) {
     let parsed = json::parse(bytes);
     agree(bytes, parsed.as_ref());
     let Ok(term) = parsed else {
@@ -78,7 +78,7 @@ fn levels(term: &Term) -> usize {
     }
 }
 
-fn hold_record(bytes: &[u8], schema: Schema) {
+fn check_record(bytes: &[u8], schema: Schema) {
     let names = schema.attribute_names();
     let Ok(record) = json::record_from_json(bytes, &names) else { return };
     assert_eq!(record.as_ref().arity(), names.len());
@@ -101,7 +101,7 @@ fn hold_record(bytes: &[u8], schema: Schema) {
 fn write(record: &Record, terms: &[Term], schema: Schema) {
     let typed = schema.attributes().iter().zip(terms).enumerate();
     let fits = typed.clone().all(|(place, (attribute, term))| {
-        belongs(term, attribute.attribute_type()) || (place > 0 && term.is_nil())
+        matches_type(term, attribute.attribute_type()) || (place > 0 && term.is_nil())
     });
     let Some(key) = terms.first() else { return };
     let mut key_bytes = Vec::new();
@@ -124,7 +124,7 @@ fn write(record: &Record, terms: &[Term], schema: Schema) {
 }
 
 /// An independent implementation of the documented rules of [`AttributeType`].
-fn belongs(term: &Term, takes: AttributeType) -> bool {
+fn matches_type(term: &Term, takes: AttributeType) -> bool {
     match (takes, term.view()) {
         (AttributeType::Any, _)
         | (AttributeType::Int | AttributeType::Number, TermRef::Int(_))

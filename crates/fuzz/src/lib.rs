@@ -15,7 +15,8 @@
 //! input, so a failing file always reproduces the failure. `fuzz/` drives them with libFuzzer. This crate's
 //! tests replay the files in `fuzz/corpus/`, which needs no special toolchain.
 
-mod arrival;
+mod chunking;
+mod condition_writer;
 mod dump;
 mod external;
 mod json;
@@ -25,7 +26,6 @@ mod model;
 mod query;
 mod reply;
 mod request;
-mod spelling;
 mod terms;
 mod test_table;
 
@@ -44,7 +44,7 @@ pub struct Target {
     /// The name of the function, of its file in `fuzz/fuzz_targets/` and of its directory in `fuzz/corpus/`.
     pub name: &'static str,
     /// Panics if the property does not hold for the input.
-    pub hold: fn(&[u8]),
+    pub check_input: fn(&[u8]),
 }
 
 /// All fuzz targets.
@@ -54,12 +54,12 @@ pub struct Target {
 /// (target.hold)(br#"[1, 1.0, "one"]"#);
 /// ```
 pub const TARGETS: [Target; 8] = [
-    Target { name: "resp_request", hold: resp_request },
-    Target { name: "resp_reply", hold: resp_reply },
-    Target { name: "json_record", hold: json_record },
-    Target { name: "key_order", hold: key_order },
-    Target { name: "external_term", hold: external_term },
-    Target { name: "redis_value", hold: redis_value },
-    Target { name: "lua_libraries", hold: lua_libraries },
-    Target { name: "match_language", hold: match_language },
+    Target { name: "resp_request", check_input: resp_request },
+    Target { name: "resp_reply", check_input: resp_reply },
+    Target { name: "json_record", check_input: json_record },
+    Target { name: "key_order", check_input: key_order },
+    Target { name: "external_term", check_input: external_term },
+    Target { name: "redis_value", check_input: redis_value },
+    Target { name: "lua_libraries", check_input: lua_libraries },
+    Target { name: "match_language", check_input: match_language },
 ];

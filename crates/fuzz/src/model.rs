@@ -65,18 +65,20 @@ fn holds(condition: &Condition, record: RecordRef<'_>) -> bool {
 }
 
 /// Replaces each atom that compares equal to a string with that string. Map keys are unchanged.
-fn with_texts(term: &Term) -> Term {
+fn atoms_to_strings(term: &Term) -> Term {
     match term {
         Term::Atom(name) if !["nil", "true", "false"].contains(&name.as_str()) => Term::from(name.as_str()),
-        Term::Tuple(elements) => Term::tuple(elements.iter().map(with_texts)),
-        Term::List(elements) => Term::list(elements.iter().map(with_texts)),
-        Term::Map(pairs) => Term::map(pairs.iter().map(|(key, value)| (key.clone(), with_texts(value)))),
+        Term::Tuple(elements) => Term::tuple(elements.iter().map(atoms_to_strings)),
+        Term::List(elements) => Term::list(elements.iter().map(atoms_to_strings)),
+        Term::Map(pairs) => {
+            Term::map(pairs.iter().map(|(key, value)| (key.clone(), atoms_to_strings(value))))
+        }
         other => other.clone(),
     }
 }
 
 fn passes(test: &Test, value: &Term) -> bool {
-    let is_equal = |term: &Term| Term::compare(&with_texts(value), &with_texts(term)).is_eq();
+    let is_equal = |term: &Term| Term::compare(&atoms_to_strings(value), &atoms_to_strings(term)).is_eq();
     match test {
         Test::Eq(term) => is_equal(term),
         Test::Ne(term) => !is_equal(term),
@@ -84,7 +86,7 @@ fn passes(test: &Test, value: &Term) -> bool {
         Test::Le(term) => Term::compare(value, term).is_le(),
         Test::Gt(term) => Term::compare(value, term).is_gt(),
         Test::Ge(term) => Term::compare(value, term).is_ge(),
-        Test::Exact(term) => with_texts(value) == with_texts(term),
+        Test::Exact(term) => atoms_to_strings(value) == atoms_to_strings(term),
         Test::In(terms) => terms.iter().any(is_equal),
         Test::Prefix(prefix) => matches!(value, Term::Binary(bytes) if bytes.starts_with(prefix)),
         Test::Exists(exists) => *exists == (*value != Term::nil()),

@@ -9,8 +9,8 @@ use mnemon_table::schema::{AttributeType, Kind, Schema};
 use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, Term, json};
 
+use crate::condition_writer::write_condition;
 use crate::model::{Model, attribute};
-use crate::spelling::spell;
 use crate::test_table;
 
 const ATTRIBUTES: [&str; 3] = ["k", "a", "n"];
@@ -83,7 +83,7 @@ fn schema(kind: Kind, indexes: &[&str]) -> Schema {
 /// Checks that a condition round-trips through text.
 fn read_back(query: &Query, schema: &Schema) {
     let mut text = Vec::new();
-    spell(query.condition(), schema, &mut text);
+    write_condition(query.condition(), schema, &mut text);
     let again = Query::from_json(&text, schema);
     assert_eq!(again.as_ref(), Ok(query), "{}", text.escape_ascii());
 }
@@ -103,7 +103,7 @@ fn select(query: &Query, schema: Schema, records: &[Record]) {
         for reverse in [false, true] {
             let query = query.clone().limit(limit).reverse(reverse);
             let found = ask(&table, &query);
-            judge(kind, &plan, &query, &found, &expected);
+            check_results(kind, &plan, &query, &found, &expected);
         }
     }
 }
@@ -136,7 +136,7 @@ fn ask(table: &Arc<Table>, query: &Query) -> Vec<Record> {
 }
 
 /// Compares the result with all matching records, which are in key order if the table kind is ordered.
-fn judge(kind: Kind, plan: &Plan, query: &Query, found: &[Record], expected: &[Record]) {
+fn check_results(kind: Kind, plan: &Plan, query: &Query, found: &[Record], expected: &[Record]) {
     let count = expected.len().min(query.max_records().unwrap_or(usize::MAX));
     assert_eq!(found.len(), count, "{query:?} of a {kind:?} by {plan:?} finds {found:?} of {expected:?}");
     for (at, record) in found.iter().enumerate() {

@@ -2,14 +2,14 @@
 
 use mnemon_resp::protocol::{DecodeLimits, Decoder, ProtocolError, Reply, Version, decode, writer};
 
-use crate::arrival::{Arrival, Cuts};
+use crate::chunking::{ChunkSizes, Chunking};
 
 /// Limits low enough for short inputs to reach.
 const NARROW: DecodeLimits =
     DecodeLimits { max_depth: 2, max_bulk_len: 16, max_line_len: 12, max_elements: 4 };
 
 /// The minimum length of a value: its type byte and a line break.
-const LEAST_LEN: usize = 3;
+const MIN_VALUE_LEN: usize = 3;
 
 /// Fuzzes the reply decoder, with both default and very low limits.
 ///
@@ -21,9 +21,13 @@ const LEAST_LEN: usize = 3;
 /// Panics if a check fails.
 pub fn resp_reply(bytes: &[u8]) {
     for limits in [DecodeLimits::default(), NARROW] {
-        let at_once = listen(bytes, limits, Arrival::AtOnce.cuts(bytes));
-        for arrival in Arrival::ALL {
-            assert_eq!(at_once, listen(bytes, limits, arrival.cuts(bytes)), "at once, and {arrival:?}");
+        let at_once = parse_stream(bytes, limits, Chunking::AtOnce.cuts(bytes));
+        for chunking in Chunking::ALL {
+            assert_eq!(
+                at_once,
+                parse_stream(bytes, limits, chunking.cuts(bytes)),
+                "at once, and {chunking:?}"
+            );
         }
         let first = decode(bytes, &limits);
         let expected = at_once.replies.first().map(|(text, len)| (text.clone(), *len));
@@ -36,7 +40,7 @@ pub fn resp_reply(bytes: &[u8]) {
 
 /// The complete result of decoding a stream.
 #[derive(Debug, PartialEq)]
-struct Heard {
+struct ParsedStream {
     /// Each reply in encoded form (so that NaN equals NaN), and its length in the stream.
     replies: Vec<(Vec<u8>, usize)>,
     error: Option<ProtocolError>,
@@ -44,15 +48,15 @@ struct Heard {
     left: Option<usize>,
 }
 
-fn listen(stream: &[u8], limits: DecodeLimits, mut cuts: Cuts) -> Heard {
+fn parse_stream(stream: &[u8], limits: DecodeLimits, mut cuts: ChunkSizes) -> ParsedStream {
     let mut decoder = Decoder::new(limits);
-    let mut heard = Heard { replies: Vec::new(), error: None, left: None };
+    let mut heard = ParsedStream { replies: Vec::new(), error: None, left: None };
     let (mut begin, mut end) = (0, 0);
     loop {
         let unread = &stream[begin..end];
         match decoder.advance(unread) {
             Ok(Some((reply, len))) => {
-                assert!((LEAST_LEN..=unread.len()).contains(&len), "{len} of {} taken", unread.len());
+                assert!((MIN_VALUE_LEN..=unread.len()).contains(&len), "{len} of {} taken", unread.len());
                 check(&reply, len, &limits);
                 heard.replies.push((written(&reply), len));
                 begin += len;
@@ -61,7 +65,7 @@ fn listen(stream: &[u8], limits: DecodeLimits, mut cuts: Cuts) -> Heard {
                 heard.left = Some(end - begin);
                 return heard;
             }
-            Ok(None) => end = end.saturating_add(cuts.next(LEAST_LEN)).min(stream.len()),
+            Ok(None) => end = end.saturating_add(cuts.next(MIN_VALUE_LEN)).min(stream.len()),
             Err(error) => {
                 assert!(!error.to_string().contains(['\r', '\n']), "{error:?} is more than a line");
                 heard.error = Some(error);
@@ -74,7 +78,7 @@ fn listen(stream: &[u8], limits: DecodeLimits, mut cuts: Cuts) -> Heard {
 /// Checks that a reply is within the input's size and the limits, and that it round-trips.
 fn check(reply: &Reply, len: usize, limits: &DecodeLimits) {
     let (values, levels) = size(reply);
-    assert!(values * LEAST_LEN <= len, "{values} values in {len} bytes");
+    assert!(values * MIN_VALUE_LEN <= len, "{values} values in {len} bytes");
     assert!(levels <= limits.max_depth, "{levels} levels");
     for version in [Version::Resp2, Version::Resp3] {
         let mut text = Vec::new();

@@ -2,7 +2,7 @@
 
 use mnemon_resp::protocol::{Args, Limits, Parser, Progress, ProtocolError, writer};
 
-use crate::arrival::{Arrival, Cuts};
+use crate::chunking::{ChunkSizes, Chunking};
 
 /// The parser may hint at a read of up to this many bytes, however short its input; see
 /// [`Progress::Incomplete`].
@@ -29,11 +29,11 @@ const TINY: Limits = Limits { max_bulk_len: 2, max_args: 1, max_inline_len: 1, m
 pub fn resp_request(bytes: &[u8]) {
     let wide = Limits::default();
     for (limits, authenticated) in [(wide, true), (wide, false), (NARROW, true), (TINY, true)] {
-        let hear = |arrival: Arrival| listen(bytes, &limits, authenticated, arrival.cuts(bytes));
-        let at_once = hear(Arrival::AtOnce);
-        for arrival in Arrival::ALL {
-            let heard = hear(arrival);
-            assert_eq!(at_once, heard, "at once, and {arrival:?}, under {limits:?} ({authenticated})");
+        let hear = |chunking: Chunking| parse_stream(bytes, &limits, authenticated, chunking.cuts(bytes));
+        let at_once = hear(Chunking::AtOnce);
+        for chunking in Chunking::ALL {
+            let heard = hear(chunking);
+            assert_eq!(at_once, heard, "at once, and {chunking:?}, under {limits:?} ({authenticated})");
         }
         for command in &at_once.commands {
             read_back(command);
@@ -46,7 +46,7 @@ type Command = Vec<Vec<u8>>;
 
 /// The complete result of parsing a stream.
 #[derive(Debug, PartialEq)]
-struct Heard {
+struct ParsedStream {
     commands: Vec<Command>,
     error: Option<ProtocolError>,
     /// The number of unconsumed bytes. Unknown after an error.
@@ -54,10 +54,10 @@ struct Heard {
 }
 
 /// Parses a stream in the same way as a connection does.
-fn listen(stream: &[u8], limits: &Limits, authenticated: bool, mut cuts: Cuts) -> Heard {
+fn parse_stream(stream: &[u8], limits: &Limits, authenticated: bool, mut cuts: ChunkSizes) -> ParsedStream {
     let mut parser = Parser::new(*limits);
     parser.set_authenticated(authenticated);
-    let mut heard = Heard { commands: Vec::new(), error: None, left: None };
+    let mut heard = ParsedStream { commands: Vec::new(), error: None, left: None };
     let (mut begin, mut end) = (0, 0);
     // The earliest offset at which the current command can end, according to the hints.
     let mut soonest = 0;
@@ -124,6 +124,6 @@ fn check_error(error: ProtocolError) {
 fn read_back(command: &Command) {
     let mut text = Vec::new();
     writer::write_command(&mut text, command);
-    let heard = listen(&text, &Limits::default(), true, Arrival::AtOnce.cuts(&text));
-    assert_eq!(heard, Heard { commands: vec![command.clone()], error: None, left: Some(0) });
+    let heard = parse_stream(&text, &Limits::default(), true, Chunking::AtOnce.cuts(&text));
+    assert_eq!(heard, ParsedStream { commands: vec![command.clone()], error: None, left: Some(0) });
 }

@@ -9,7 +9,7 @@ use mnemon_term::{RecordRef, Term, json};
 /// The maximum number of terms taken from one input.
 const MAX_TERMS: usize = 6;
 /// The maximum nesting depth of a generated term.
-const MAX_DRAWN_DEPTH: usize = 4;
+const MAX_GENERATED_DEPTH: usize = 4;
 
 /// Returns at least one term derived from `bytes`.
 pub(crate) fn terms(bytes: &[u8]) -> Vec<Term> {
@@ -82,7 +82,7 @@ impl Source<'_> {
             5 => Self::float(f64::from(i8::from_le_bytes([self.byte()])) / 4.0),
             6 => Term::try_atom(String::from_utf8_lossy(&self.bytes())).expect("at most 13 characters"),
             7 => Term::from(self.bytes()),
-            _ if depth == MAX_DRAWN_DEPTH => Term::nil(),
+            _ if depth == MAX_GENERATED_DEPTH => Term::nil(),
             8 => Term::tuple((0..count).map(|_| self.term(depth + 1)).collect::<Vec<_>>()),
             9 => Term::list((0..count).map(|_| self.term(depth + 1)).collect::<Vec<_>>()),
             10 => {

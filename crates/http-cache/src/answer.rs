@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use reqwest::header::HeaderMap;
 
-use crate::answer_index::Found;
+use crate::answer_index::CacheEntry;
 use crate::error::FetchError;
 use crate::freshness::{Request, stale_head, time_at};
 use crate::policies::Policies;
@@ -47,7 +47,7 @@ pub struct Answer {
     pub(crate) source: Source,
     pub(crate) age: Duration,
     /// The invalidation count at the time the request was sent to the origin.
-    pub(crate) asked_at: u64,
+    pub(crate) invalidations_at_send: u64,
     pub(crate) failure: Option<Arc<FetchError>>,
 }
 
@@ -56,12 +56,12 @@ pub struct Answer {
 #[derive(Clone, Debug)]
 pub(crate) struct Headers {
     made: OnceLock<Box<HeaderMap>>,
-    kept: Option<Described>,
+    kept: Option<HeaderSource>,
 }
 
 /// The data needed to build the headers of a cached response.
 #[derive(Clone, Debug)]
-struct Described {
+struct HeaderSource {
     policy: Bytes,
     policies: Arc<Policies>,
     /// The headers of the request, if it had any.
@@ -75,7 +75,7 @@ impl From<HeaderMap> for Headers {
     }
 }
 
-impl Described {
+impl HeaderSource {
     fn headers(&self, key: &str) -> Option<HeaderMap> {
         let policy = self.policies.of(key, &self.policy)?;
         let mut request = Request::new(());
@@ -95,7 +95,7 @@ fn address(key: &str) -> &str {
 impl Answer {
     /// Builds the response to a request with the headers `asked` from a cache entry, as of `now_ms`.
     pub(crate) fn kept(
-        found: Found,
+        found: CacheEntry,
         policies: &Arc<Policies>,
         asked: &HeaderMap,
         source: Source,
@@ -104,9 +104,9 @@ impl Answer {
         let age = found.age(now_ms);
         let Kept { url, policy, status, body, .. } = found.kept;
         let asked = (!asked.is_empty()).then(|| Box::new(asked.clone()));
-        let described = Described { policy, policies: Arc::clone(policies), asked, now_ms };
+        let described = HeaderSource { policy, policies: Arc::clone(policies), asked, now_ms };
         let headers = Headers { made: OnceLock::new(), kept: Some(described) };
-        Self { url, status, headers, body, source, age, asked_at: u64::MAX, failure: None }
+        Self { url, status, headers, body, source, age, invalidations_at_send: u64::MAX, failure: None }
     }
 
     /// The final URL after all redirects, without a user name or password.

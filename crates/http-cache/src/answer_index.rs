@@ -7,35 +7,35 @@ use bytes::Bytes;
 use http_cache_semantics::CachePolicy;
 use reqwest::header::HeaderMap;
 
-use crate::drops::Drops;
+use crate::drops::InvalidationLog;
 use crate::error::FetchError;
 use crate::freshness::{Head, Request, to_ms};
 use crate::marks::{Marks, mark_keys};
 use crate::policies::{Policies, lines};
 use crate::store::{AnswerStore, Kept, failed};
-use crate::terms::{Terms, VERSION, tags, unique, varies};
+use crate::terms::{EntryMetadata, VERSION, tags, unique, varies};
 
 /// The stored responses of one cache.
 pub(crate) struct AnswerIndex {
     pub(crate) store: Arc<dyn AnswerStore>,
-    pub(crate) drops: Drops,
+    pub(crate) drops: InvalidationLog,
     pub(crate) marks: Marks,
     pub(crate) policies: Arc<Policies>,
     /// How long a stale response is retained so that it can be revalidated by its `ETag` or date.
-    pub(crate) kept_stale: Duration,
+    pub(crate) stale_retention: Duration,
 }
 
 /// A cache entry with its decoded metadata.
 #[derive(Clone)]
-pub(crate) struct Found {
+pub(crate) struct CacheEntry {
     pub(crate) kept: Kept,
-    pub(crate) terms: Terms,
+    pub(crate) terms: EntryMetadata,
 }
 
-impl Found {
+impl CacheEntry {
     /// Returns `None` if the entry was written in another format version.
     fn new(kept: Kept) -> Option<Self> {
-        let terms: Terms = serde_json::from_slice(lines(&kept.policy)?.0).ok()?;
+        let terms: EntryMetadata = serde_json::from_slice(lines(&kept.policy)?.0).ok()?;
         (terms.version == VERSION).then_some(Self { kept, terms })
     }
 
@@ -46,7 +46,7 @@ impl Found {
 }
 
 /// A response to be stored.
-pub(crate) struct Fresh<'a> {
+pub(crate) struct NewResponse<'a> {
     pub(crate) url: &'a str,
     pub(crate) request: &'a Request,
     pub(crate) head: &'a Head,
@@ -56,11 +56,11 @@ pub(crate) struct Fresh<'a> {
     pub(crate) fresh_for: Duration,
     pub(crate) now: SystemTime,
     /// The invalidation count at the time the request was sent.
-    pub(crate) asked_at: u64,
+    pub(crate) invalidations_at_send: u64,
 }
 
 /// Serialises the metadata and the policy as the two JSON lines that [`lines`] splits.
-fn text(terms: &Terms, policy: Option<&CachePolicy>) -> serde_json::Result<Bytes> {
+fn text(terms: &EntryMetadata, policy: Option<&CachePolicy>) -> serde_json::Result<Bytes> {
     let mut text = serde_json::to_vec(terms)?;
     text.push(b'\n');
     if let Some(policy) = policy {
@@ -76,7 +76,11 @@ pub(crate) fn tag_key(tag: &str) -> String {
 
 impl AnswerIndex {
     /// Looks up the entry for a request with these headers.
-    pub(crate) async fn find(&self, url: &str, headers: &HeaderMap) -> Result<Option<Found>, FetchError> {
+    pub(crate) async fn find(
+        &self,
+        url: &str,
+        headers: &HeaderMap,
+    ) -> Result<Option<CacheEntry>, FetchError> {
         let Some(mut found) = self.read(url).await? else { return Ok(None) };
         if !found.terms.select(headers) {
             let Some(variant) = self.read(&found.terms.variant(url, headers)).await? else { return Ok(None) };
@@ -94,13 +98,13 @@ impl AnswerIndex {
         Ok(Some(found))
     }
 
-    async fn read(&self, key: &str) -> Result<Option<Found>, FetchError> {
-        Ok(self.store.read(key).await?.and_then(Found::new))
+    async fn read(&self, key: &str) -> Result<Option<CacheEntry>, FetchError> {
+        Ok(self.store.read(key).await?.and_then(CacheEntry::new))
     }
 
     /// Stores a response unless it was invalidated after the request was sent. Returns whether it was stored.
-    pub(crate) async fn keep(&self, fresh: Fresh<'_>) -> Result<bool, FetchError> {
-        let Fresh { url, request, head, policy, body, fresh_for, now, asked_at } = fresh;
+    pub(crate) async fn keep(&self, fresh: NewResponse<'_>) -> Result<bool, FetchError> {
+        let NewResponse { url, request, head, policy, body, fresh_for, now, invalidations_at_send } = fresh;
         let varies = varies(&head.headers, request.headers());
         let (mut key, mut family) = (url.to_owned(), String::new());
         if !varies.is_empty() {
@@ -118,14 +122,14 @@ impl AnswerIndex {
         }
         let is_dropped = || {
             let keys: Vec<String> = names.iter().map(|tag| tag_key(tag)).collect();
-            self.drops.have_since(asked_at, keys.iter().map(String::as_str).chain([url]))
+            self.drops.invalidated_since(invalidations_at_send, keys.iter().map(String::as_str).chain([url]))
         };
         if is_dropped() {
             return Ok(false);
         }
-        let kept_for = if policy.is_some() { fresh_for + self.kept_stale } else { fresh_for };
+        let kept_for = if policy.is_some() { fresh_for + self.stale_retention } else { fresh_for };
         let age_ms = policy.as_ref().map_or(0, |policy| to_ms(policy.age(now)));
-        let terms = Terms { version: VERSION, at_ms: now_ms, age_ms, varies, family, tags: marked };
+        let terms = EntryMetadata { version: VERSION, at_ms: now_ms, age_ms, varies, family, tags: marked };
         let kept = Kept {
             url: key,
             policy: text(&terms, policy.as_ref()).map_err(failed)?,

@@ -8,7 +8,7 @@ use reqwest::header::HeaderMap;
 
 use crate::answer_index::AnswerIndex;
 use crate::cache::{HttpCache, Inner};
-use crate::drops::Drops;
+use crate::drops::InvalidationLog;
 use crate::error::FetchError;
 use crate::flights::Flights;
 use crate::freshness::{Grace, Time};
@@ -31,7 +31,7 @@ pub struct Builder {
     limits: Limits,
     grace: Grace,
     failures: Option<Duration>,
-    kept_stale: Duration,
+    stale_retention: Duration,
     hosts: Option<[Vec<String>; 2]>,
     headers: HeaderMap,
     time: Time,
@@ -44,10 +44,10 @@ impl Default for Builder {
             store: StoreKind::default(),
             table: None,
             max_bytes: 256 * MIB,
-            limits: Limits { within, max_body: 16 * MIB as usize, retries: 2, a_host: 16 },
+            limits: Limits { within, max_body: 16 * MIB as usize, retries: 2, max_per_host: 16 },
             grace: Grace::default(),
             failures: None,
-            kept_stale: Duration::from_secs(24 * 3_600),
+            stale_retention: Duration::from_secs(24 * 3_600),
             hosts: None,
             headers: HeaderMap::new(),
             time: Time(Arc::new(SystemClock)),
@@ -89,7 +89,7 @@ impl Builder {
 
     /// Sets the maximum number of concurrent requests per host. The default is 16.
     pub fn requests_a_host(mut self, requests: usize) -> Self {
-        self.limits.a_host = requests.max(1);
+        self.limits.max_per_host = requests.max(1);
         self
     }
 
@@ -182,16 +182,16 @@ impl Builder {
     /// `Store` if the HTTP client cannot start, `BadUrl` for an invalid host, and `BadHeader` for a header
     /// that the cache sets itself.
     pub fn over(self, store: Arc<dyn AnswerStore>) -> Result<HttpCache, FetchError> {
-        let Self { limits, grace, failures, kept_stale, hosts, headers, time, .. } = self;
+        let Self { limits, grace, failures, stale_retention, hosts, headers, time, .. } = self;
         check(&headers)?;
         let hosts = hosts.map(|[public, private]| Hosts::new(&public, &private)).transpose()?;
         let (origins, flights) = (Origins::new(limits, hosts)?, Flights::default());
         let answer_index = AnswerIndex {
             store,
-            drops: Drops::default(),
+            drops: InvalidationLog::default(),
             marks: Marks::default(),
             policies: Arc::default(),
-            kept_stale,
+            stale_retention,
         };
         let name = unique();
         Ok(HttpCache(Arc::new(Inner {

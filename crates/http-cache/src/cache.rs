@@ -9,23 +9,23 @@ use reqwest::header::HeaderMap;
 use tokio::time::Instant;
 
 use crate::answer::{Answer, Source};
-use crate::answer_index::{AnswerIndex, Found, tag_key};
+use crate::answer_index::{AnswerIndex, CacheEntry, tag_key};
 use crate::builder::Builder;
 use crate::error::FetchError;
 use crate::flights::Flights;
 use crate::freshness::{Grace, Time, Usable, is_fresh, stale_head, time_at, usable};
 use crate::origin::{Deadline, Limits, Origins};
-use crate::request::{Asked, leave_host, merged, parse, redacted, store_key};
+use crate::request::{OriginRequest, merged, parse, redacted, store_key, strip_cross_origin_secrets};
 use crate::terms::tags;
 
 /// The maximum number of redirects per request.
 const REDIRECTS_MAX: usize = 10;
 
 /// The result of a cache lookup.
-type Looked = Result<Option<Found>, FetchError>;
+type LookupResult = Result<Option<CacheEntry>, FetchError>;
 
 /// Whether a status indicates success, rather than a failure or a redirect.
-fn is_final(status: u16) -> bool {
+fn is_success_status(status: u16) -> bool {
     (200..300).contains(&status)
 }
 
@@ -93,7 +93,7 @@ impl HttpCache {
         let mut found = None;
         if self.may_be_key(url) {
             match self.0.answer_index.find(url, &headers).await {
-                Ok(Some(hit)) if is_final(hit.kept.status) => {
+                Ok(Some(hit)) if is_success_status(hit.kept.status) => {
                     let now_ms = self.0.time.now_ms();
                     if is_fresh(&hit, &headers, now_ms) {
                         let policies = &self.0.answer_index.policies;
@@ -125,7 +125,7 @@ impl HttpCache {
         url: &str,
         mut headers: HeaderMap,
         until: Deadline,
-        found: Option<Looked>,
+        found: Option<LookupResult>,
     ) -> Result<Answer, FetchError> {
         let mut next = parse(url)?;
         let mut found = found.filter(|_| next.as_str() == url);
@@ -141,10 +141,10 @@ impl HttpCache {
                     let bad = |cause: String| FetchError::BadUrl { url: location.to_owned(), cause };
                     let led = next.join(location).map_err(|cause| bad(cause.to_string()))?;
                     let led = parse(led.as_str())?;
-                    leave_host(&next, &led, &mut headers);
+                    strip_cross_origin_secrets(&next, &led, &mut headers);
                     next = led;
                 }
-                None if is_final(answer.status) => return Ok(answer),
+                None if is_success_status(answer.status) => return Ok(answer),
                 None => return Err(FetchError::Status { url: redacted(&next), status: answer.status }),
             }
         }
@@ -188,9 +188,9 @@ impl HttpCache {
         url: &Url,
         headers: &HeaderMap,
         until: Deadline,
-        found: Looked,
+        found: LookupResult,
     ) -> Result<Answer, FetchError> {
-        let asked = Asked::new(url, headers)?;
+        let asked = OriginRequest::new(url, headers)?;
         let found = found.unwrap_or_else(|cause| {
             tracing::warn!(%cause, "cannot read cached responses; fetching from the origin");
             None
@@ -217,8 +217,8 @@ impl HttpCache {
             stale_head.as_ref().map_or_else(Grace::default, |head| Grace::of(&head.headers, self.0.grace));
         let is_usable = stale_for < grace.while_revalidating.max(grace.if_error);
         let old = is_usable.then(|| Answer::kept(found.clone(), policies, headers, Source::Stale, now_ms));
-        let stands_in = is_usable && stale_for < grace.if_error;
-        let stale = Stale { found, headers: wanted, matches, stands_in };
+        let serves_on_error = is_usable && stale_for < grace.if_error;
+        let stale = Stale { found, headers: wanted, matches, serves_on_error };
         if let Some(old) = &old
             && stale_for < grace.while_revalidating
         {
@@ -227,11 +227,11 @@ impl HttpCache {
             drop(self.0.flights.begin(&key, || async move { this.ask(&asked, Some(stale), until).await }));
             return Ok(old.clone());
         }
-        let Some(mut old) = old.filter(|_| stands_in) else {
+        let Some(mut old) = old.filter(|_| serves_on_error) else {
             return self.load(asked, Some(stale), until).await;
         };
         let failed = match self.load(asked, Some(stale), until).await {
-            Err(failed) if failed.is_of_origin() => failed,
+            Err(failed) if failed.is_origin_failure() => failed,
             Ok(Answer { status, .. }) if status >= 500 => FetchError::Status { url: redacted(url), status },
             loaded => return loaded,
         };
@@ -240,7 +240,12 @@ impl HttpCache {
     }
 
     /// Fetches from the origin. Concurrent identical requests are coalesced into one.
-    async fn load(&self, asked: Asked, stale: Option<Stale>, until: Deadline) -> Result<Answer, FetchError> {
+    async fn load(
+        &self,
+        asked: OriginRequest,
+        stale: Option<Stale>,
+        until: Deadline,
+    ) -> Result<Answer, FetchError> {
         let (drops, mut stale) = (&self.0.answer_index.drops, stale);
         let called_at = drops.count();
         loop {
@@ -251,31 +256,31 @@ impl HttpCache {
             let answer = loaded.unwrap_or_else(|_| Err(late()))?;
             // If this caller joined a request that was already in flight, the response may predate an
             // invalidation.
-            if answer.asked_at >= called_at {
+            if answer.invalidations_at_send >= called_at {
                 return Ok(answer);
             }
             let names: Vec<String> = tags(answer.headers()).iter().map(|tag| tag_key(tag)).collect();
             let names = names.iter().map(String::as_str).chain([asked.store_key.as_str()]);
-            if !drops.have_since(answer.asked_at, names) {
+            if !drops.invalidated_since(answer.invalidations_at_send, names) {
                 return Ok(answer);
             }
         }
     }
 
     /// How long the entry has been stale.
-    pub(crate) fn stale_for(&self, found: &Found) -> Duration {
+    pub(crate) fn stale_for(&self, found: &CacheEntry) -> Duration {
         Duration::from_millis(self.0.time.now_ms().saturating_sub(found.kept.fresh_until_ms))
     }
 }
 
 /// A cache entry that needs revalidation.
 pub(crate) struct Stale {
-    pub(crate) found: Found,
+    pub(crate) found: CacheEntry,
     pub(crate) headers: HeaderMap,
     /// The entry matches the current request.
     pub(crate) matches: bool,
     /// The entry is served if the origin fails.
-    pub(crate) stands_in: bool,
+    pub(crate) serves_on_error: bool,
 }
 
 #[cfg(test)]
@@ -286,12 +291,12 @@ mod tests {
     fn a_request_is_named_by_its_headers() {
         let url = parse("http://a/#part").unwrap();
         let mut headers = HeaderMap::new();
-        let plain = Asked::new(&url, &headers).unwrap();
+        let plain = OriginRequest::new(&url, &headers).unwrap();
         assert_eq!(plain.key, "http://a/");
         headers.insert("accept", "*/*".parse().unwrap());
         headers = merged(&headers, &HeaderMap::new()).unwrap();
-        assert_eq!(Asked::new(&url, &headers).unwrap().key, plain.key, "it is what is sent anyway");
+        assert_eq!(OriginRequest::new(&url, &headers).unwrap().key, plain.key, "it is what is sent anyway");
         headers.insert("accept-language", "de".parse().unwrap());
-        assert_eq!(Asked::new(&url, &headers).unwrap().key, "http://a/\naccept-language: de");
+        assert_eq!(OriginRequest::new(&url, &headers).unwrap().key, "http://a/\naccept-language: de");
     }
 }

@@ -16,16 +16,16 @@ use tokio::time::{sleep, timeout};
 
 use crate::cache::HttpCache;
 use crate::error::FetchError;
-use crate::message::{Named, read};
+use crate::message::{InvalidationTarget, read};
 
 /// The idle time after which the server is pinged.
-const QUIET_FOR: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for connecting and for a ping.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The initial and the maximum reconnection delay. The delay doubles after each attempt.
-const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
+const RECONNECT_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
 /// The batch size for invalidations.
-const AT_ONCE: usize = 256;
+const BATCH_SIZE: usize = 256;
 
 /// A channel whose messages [name the entries to invalidate](HttpCache::forget_named).
 #[derive(Clone)]
@@ -155,10 +155,10 @@ impl HttpCache {
         let (tell, is_connected) = watch::channel(false);
         let cache = self.clone();
         let task = tokio::spawn(async move {
-            let [first, longest] = AGAIN_AFTER;
+            let [first, longest] = RECONNECT_DELAYS;
             let mut wait = first;
             loop {
-                let Err(cause) = cache.hear(&channel, &tell).await;
+                let Err(cause) = cache.process_messages(&channel, &tell).await;
                 if tell.send_replace(false) {
                     wait = first;
                 }
@@ -171,39 +171,39 @@ impl HttpCache {
     }
 
     /// Processes a channel's messages until the connection fails.
-    async fn hear(
+    async fn process_messages(
         &self,
         channel: &Channel,
         tell: &watch::Sender<bool>,
     ) -> Result<std::convert::Infallible, String> {
         let late = |_| "the server is not responding".to_owned();
-        let mut messages = timeout(ANSWER_WITHIN, channel.connect()).await.map_err(late)??;
+        let mut messages = timeout(RESPONSE_TIMEOUT, channel.connect()).await.map_err(late)??;
         self.forget_all().await.map_err(|cause| cause.to_string())?;
         tell.send_replace(true);
         tracing::info!(channel = channel.name, server = channel.shown, "subscribed to invalidations");
         loop {
-            match timeout(QUIET_FOR, messages.next()).await {
+            match timeout(PING_INTERVAL, messages.next()).await {
                 Ok(Some(message)) => {
-                    let mut named: HashSet<Named> = read(&message).into_iter().collect();
+                    let mut named: HashSet<InvalidationTarget> = read(&message).into_iter().collect();
                     // Batch the messages that have already arrived.
-                    while named.len() < AT_ONCE
+                    while named.len() < BATCH_SIZE
                         && let Ok(Some(message)) = timeout(Duration::ZERO, messages.next()).await
                     {
                         named.extend(read(&message));
                     }
-                    self.forget_together(named).await?;
+                    self.invalidate_batch(named).await?;
                 }
                 Ok(None) => return Err("the connection has closed".to_owned()),
-                Err(_) => timeout(ANSWER_WITHIN, messages.ping()).await.map_err(late)??,
+                Err(_) => timeout(RESPONSE_TIMEOUT, messages.ping()).await.map_err(late)??,
             }
         }
     }
 
-    async fn forget_together(&self, named: HashSet<Named>) -> Result<(), String> {
+    async fn invalidate_batch(&self, named: HashSet<InvalidationTarget>) -> Result<(), String> {
         let mut drops = JoinSet::new();
         for named in named {
             let cache = self.clone();
-            drops.spawn(async move { cache.forget_one(&named).await });
+            drops.spawn(async move { cache.invalidate_target(&named).await });
         }
         while let Some(dropped) = drops.join_next().await {
             match dropped.map_err(|stopped| stopped.to_string())? {

@@ -9,7 +9,7 @@ const NAMES_MAX: usize = 10_000;
 
 /// Invalidations, numbered in sequence.
 #[derive(Default)]
-pub(crate) struct Drops(Mutex<Log>);
+pub(crate) struct InvalidationLog(Mutex<Log>);
 
 #[derive(Default)]
 struct Log {
@@ -20,7 +20,7 @@ struct Log {
     names: HashMap<String, u64>,
 }
 
-impl Drops {
+impl InvalidationLog {
     /// The number of invalidations so far.
     pub(crate) fn count(&self) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).count
@@ -43,7 +43,7 @@ impl Drops {
     }
 
     /// Whether any of `names` was invalidated after sequence number `count`.
-    pub(crate) fn have_since<'n>(&self, count: u64, mut names: impl Iterator<Item = &'n str>) -> bool {
+    pub(crate) fn invalidated_since<'n>(&self, count: u64, mut names: impl Iterator<Item = &'n str>) -> bool {
         let log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         log.all > count
             || log.count > count && names.any(|name| log.names.get(name).is_some_and(|last| *last > count))
@@ -55,9 +55,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_drop_counts_for_what_was_asked_for_before_it() {
-        let drops = Drops::default();
-        let have = |count, name| drops.have_since(count, [name].into_iter());
+    fn an_invalidation_applies_to_earlier_requests() {
+        let drops = InvalidationLog::default();
+        let have = |count, name| drops.invalidated_since(count, [name].into_iter());
         drops.add(Some("a"));
         let before = drops.count();
         assert!(have(0, "a") && !have(0, "b") && !have(before, "a"));

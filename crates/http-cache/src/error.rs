@@ -87,7 +87,7 @@ pub enum FetchError {
 
 impl FetchError {
     /// Whether the origin failed, in which case a stale response may be served instead.
-    pub(crate) fn is_of_origin(&self) -> bool {
+    pub(crate) fn is_origin_failure(&self) -> bool {
         match self {
             Self::Status { status, .. } => *status >= 500,
             Self::Unreachable { .. } | Self::Broken { .. } | Self::TimedOut { .. } => true,

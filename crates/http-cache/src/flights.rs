@@ -49,7 +49,7 @@ impl Flights {
         }
         let (tell, outcome) = watch::channel(None);
         flights.insert(url.to_owned(), outcome.clone());
-        let (load, landing) = (load(), Landing { flights: self.clone(), url: url.to_owned() });
+        let (load, landing) = (load(), FlightGuard { flights: self.clone(), url: url.to_owned() });
         tokio::spawn(async move {
             let loaded = load.await;
             // From here on, new callers find the response in the store.
@@ -61,12 +61,12 @@ impl Flights {
 }
 
 /// A guard that unregisters a flight, even if its task panics.
-struct Landing {
+struct FlightGuard {
     flights: Flights,
     url: String,
 }
 
-impl Drop for Landing {
+impl Drop for FlightGuard {
     fn drop(&mut self) {
         self.flights.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.url);
     }

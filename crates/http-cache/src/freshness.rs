@@ -8,7 +8,7 @@ use http_cache_semantics::{AfterResponse, BeforeRequest, CacheOptions, CachePoli
 use mnemon::Clock;
 use reqwest::header::{HeaderMap, HeaderValue};
 
-use crate::answer_index::Found;
+use crate::answer_index::CacheEntry;
 
 /// A request in the form that the cache policy takes.
 pub(crate) type Request = http::Request<()>;
@@ -16,14 +16,14 @@ pub(crate) type Request = http::Request<()>;
 pub(crate) type Head = http::response::Parts;
 
 /// The upper bound on the freshness lifetime that an origin can set.
-pub(crate) const LONGEST_FRESH: Duration = Duration::from_secs(365 * 24 * 3_600);
+pub(crate) const MAX_FRESHNESS: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Fields that describe the stored body, which a 304 does not update (RFC 9111, section 3.2).
 const BODY_FIELDS: [&str; 4] = ["content-encoding", "content-length", "content-range", "transfer-encoding"];
 
 /// The assumed maximum clock skew between nodes. An entry dated further in the future means that a clock was
 /// set back.
-const CLOCKS_DIFFER_MS: u64 = 10_000;
+const MAX_CLOCK_SKEW_MS: u64 = 10_000;
 
 pub(crate) fn to_ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
@@ -81,15 +81,15 @@ impl Grace {
 
 /// Whether an entry can be served without revalidation for a request with these headers. This fast path
 /// avoids decoding the entry's policy, and returns `true` only if the policy would also allow it.
-pub(crate) fn is_fresh(found: &Found, headers: &HeaderMap, now_ms: u64) -> bool {
+pub(crate) fn is_fresh(found: &CacheEntry, headers: &HeaderMap, now_ms: u64) -> bool {
     now_ms < found.kept.fresh_until_ms
-        && !is_of_later(found, now_ms)
+        && !is_dated_in_future(found, now_ms)
         && (headers.is_empty() || !headers.contains_key("cache-control") && !headers.contains_key("pragma"))
 }
 
 /// Whether the entry is dated in the future. Its age is then unknown, so it must be revalidated.
-fn is_of_later(found: &Found, now_ms: u64) -> bool {
-    found.terms.at_ms > now_ms.saturating_add(CLOCKS_DIFFER_MS)
+fn is_dated_in_future(found: &CacheEntry, now_ms: u64) -> bool {
+    found.terms.at_ms > now_ms.saturating_add(MAX_CLOCK_SKEW_MS)
 }
 
 /// Whether an entry can be served as it is or needs revalidation.
@@ -103,8 +103,8 @@ pub(crate) enum Usable {
 }
 
 /// Evaluates an entry's policy for the request that selected it.
-pub(crate) fn usable(policy: &CachePolicy, found: &Found, request: &Request, now_ms: u64) -> Usable {
-    let asked = is_of_later(found, now_ms).then(|| with_cache_control(request, "no-cache"));
+pub(crate) fn usable(policy: &CachePolicy, found: &CacheEntry, request: &Request, now_ms: u64) -> Usable {
+    let asked = is_dated_in_future(found, now_ms).then(|| with_cache_control(request, "no-cache"));
     match policy.before_request(asked.as_ref().unwrap_or(request), time_at(now_ms)) {
         BeforeRequest::Fresh(_) => Usable::Fresh,
         BeforeRequest::Stale { request, matches } => Usable::Stale { headers: request.headers, matches },
@@ -142,7 +142,7 @@ fn with_cache_control(request: &Request, directive: &'static str) -> Request {
 
 /// If a 304 response has neither `ETag` nor `Last-Modified`, copies them from the request's conditional
 /// headers. Many origins omit them.
-pub(crate) fn name_unchanged(head: &mut Head, asked: &HeaderMap) {
+pub(crate) fn add_missing_validators(head: &mut Head, asked: &HeaderMap) {
     let is_named = head.headers.contains_key("etag") || head.headers.contains_key("last-modified");
     if head.status != http::StatusCode::NOT_MODIFIED || is_named {
         return;

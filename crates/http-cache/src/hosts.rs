@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_known_however_it_is_written_and_nothing_else_passes_for_one() {
+    fn hosts_are_normalised_and_invalid_ones_rejected() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
         let hosts = Hosts::new(&names(&["Api.Example.com", "1.1.1.1"]), &names(&["::1", "bücher.example"]));
         let hosts = hosts.unwrap();

@@ -32,7 +32,7 @@ pub enum Strategy {
 }
 
 impl Strategy {
-    fn at_once(self) -> usize {
+    fn max_concurrent(self) -> usize {
         match self {
             Self::OneByOne => 1,
             Self::Together => usize::MAX,
@@ -53,7 +53,7 @@ pub struct Fetched {
 }
 
 /// A request in flight, which yields its index in the list and its result.
-type Asked = Pin<Box<dyn Future<Output = (usize, Fetched)> + Send>>;
+type PendingFetch = Pin<Box<dyn Future<Output = (usize, Fetched)> + Send>>;
 
 /// The results for a list, one per URL. If this is dropped, the requests in flight continue and their
 /// responses are cached.
@@ -64,7 +64,7 @@ pub struct Answers {
     until: Option<Deadline>,
     waiting: VecDeque<(usize, String)>,
     /// Polled inline, because each request to an origin already runs in a separate task.
-    asked: FuturesUnordered<Asked>,
+    asked: FuturesUnordered<PendingFetch>,
     /// Completed results in delivery order. `None` is a pending result that later ones must wait for.
     ready: VecDeque<Option<Fetched>>,
     /// The number of results delivered so far.
@@ -116,7 +116,7 @@ impl Answers {
                 return ready;
             }
             // Buffered results count against the limit, so they cannot pile up behind a slow request.
-            while self.count - self.waiting.len() - self.next < self.strategy.at_once() {
+            while self.count - self.waiting.len() - self.next < self.strategy.max_concurrent() {
                 // Without this, a fully cached list would starve other tasks.
                 consume_budget().await;
                 let Some((place, url)) = self.waiting.pop_front() else { break };
@@ -134,7 +134,7 @@ impl Answers {
         }
     }
 
-    fn ask(&self, place: usize, url: String) -> Asked {
+    fn ask(&self, place: usize, url: String) -> PendingFetch {
         let (cache, until) = (self.cache.clone(), self.until);
         Box::pin(async move {
             let (began, within) = (Instant::now(), cache.0.limits.within);

@@ -7,43 +7,45 @@ use reqwest::StatusCode;
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use crate::answer::{Answer, Source};
-use crate::answer_index::Fresh;
+use crate::answer_index::NewResponse;
 use crate::cache::{HttpCache, Stale};
 use crate::error::FetchError;
-use crate::freshness::{LONGEST_FRESH, is_fresh, name_unchanged, renewed, stale_head, time_at};
+use crate::freshness::{MAX_FRESHNESS, add_missing_validators, is_fresh, renewed, stale_head, time_at};
 use crate::origin::Deadline;
-use crate::request::{Asked, redacted};
+use crate::request::{OriginRequest, redacted};
 use crate::store::{CLAIM_TIME, Claim};
-use crate::terms::varies_by_all;
+use crate::terms::has_vary_wildcard;
 
 /// The timeout for a claim. A store that takes longer is assumed to have lost its quorum.
 const CLAIM_WITHIN: Duration = Duration::from_secs(3);
 /// The initial and the maximum interval for polling whether another cache has stored the response.
-const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(20)];
+const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(20)];
 
 impl HttpCache {
     /// Returns the origin's response, fetched by this cache or by another cache that shares the store.
     pub(crate) async fn ask(
         &self,
-        asked: &Asked,
+        asked: &OriginRequest,
         stale: Option<Stale>,
         until: Deadline,
     ) -> Result<Answer, FetchError> {
-        let [mut pause, longest] = LOOK_EVERY;
+        let [mut pause, longest] = POLL_INTERVALS;
         loop {
             let Some(claim) = self.claim(&asked.key).await else {
-                return Ok(self.ask_origin(asked, stale, until).await?.0);
+                return Ok(self.fetch_from_origin(asked, stale, until).await?.0);
             };
             // Look in the store again, even if it is not shared: another request may have completed since
             // this caller's cache miss.
-            if let Some(answer) = self.answer_of_another(asked, stale.as_ref(), pause > LOOK_EVERY[0]).await {
+            if let Some(answer) =
+                self.find_newer_response(asked, stale.as_ref(), pause > POLL_INTERVALS[0]).await
+            {
                 if claim == Claim::Own {
                     self.release(&asked.key, true).await;
                 }
                 return answer;
             }
             if claim == Claim::Alone {
-                return Ok(self.ask_origin(asked, stale, until).await?.0);
+                return Ok(self.fetch_from_origin(asked, stale, until).await?.0);
             }
             if claim == Claim::Own {
                 break;
@@ -63,7 +65,7 @@ impl HttpCache {
             }
         };
         let answered = tokio::select! {
-            answered = self.ask_origin(asked, stale, until) => answered,
+            answered = self.fetch_from_origin(asked, stale, until) => answered,
             () = prolong => Err(FetchError::Stopped),
         };
         self.release(&asked.key, matches!(answered, Ok((_, true)))).await;
@@ -93,9 +95,9 @@ impl HttpCache {
     }
 
     /// Returns the response that another request has stored since this caller's lookup, if any.
-    async fn answer_of_another(
+    async fn find_newer_response(
         &self,
-        asked: &Asked,
+        asked: &OriginRequest,
         stale: Option<&Stale>,
         has_waited: bool,
     ) -> Option<Result<Answer, FetchError>> {
@@ -121,18 +123,18 @@ impl HttpCache {
 
     /// Fetches from the origin. The flag is `true` if other waiting caches can read the response from the
     /// store.
-    async fn ask_origin(
+    async fn fetch_from_origin(
         &self,
-        asked: &Asked,
+        asked: &OriginRequest,
         stale: Option<Stale>,
         until: Deadline,
     ) -> Result<(Answer, bool), FetchError> {
-        let Asked { url, store_key, request, .. } = asked;
-        let asked_at = self.0.answer_index.drops.count();
+        let OriginRequest { url, store_key, request, .. } = asked;
+        let invalidations_at_send = self.0.answer_index.drops.count();
         let headers = stale.as_ref().map_or(request.headers(), |stale| &stale.headers);
         let (mut head, mut body) = self.0.origins.get(url, headers, until).await?;
-        name_unchanged(&mut head, headers);
-        let stands_in = stale.as_ref().is_some_and(|stale| stale.stands_in);
+        add_missing_validators(&mut head, headers);
+        let serves_on_error = stale.as_ref().is_some_and(|stale| stale.serves_on_error);
         let old = stale.filter(|stale| stale.matches);
         let kept = old.as_ref().map(|old| &old.found.kept);
         let policy = kept.and_then(|kept| self.0.answer_index.policies.of(&kept.url, &kept.policy));
@@ -159,26 +161,34 @@ impl HttpCache {
         let age = policy.age(now);
         let is_for_others = stale_head(&policy, request, now).is_some();
         // `Vary: *` forbids reuse, but the policy misses the `*` if the header also lists other names.
-        let fits_others = !varies_by_all(&head.headers);
+        let fits_others = !has_vary_wildcard(&head.headers);
         let fresh_for =
-            if fits_others { policy.time_to_live(now).min(LONGEST_FRESH) } else { Duration::ZERO };
+            if fits_others { policy.time_to_live(now).min(MAX_FRESHNESS) } else { Duration::ZERO };
         let terms = if is_good {
             policy.is_storable().then_some((Some(policy), fresh_for))
         } else {
-            self.0.failures.filter(|_| !stands_in).map(|time| (None, time))
+            self.0.failures.filter(|_| !serves_on_error).map(|time| (None, time))
         };
         let mut is_kept = false;
         if let Some((policy, fresh_for)) = terms {
             let body = if is_good { body.clone() } else { bytes::Bytes::new() };
-            let fresh =
-                Fresh { url: store_key, request, head: &head, policy, body, fresh_for, now, asked_at };
+            let fresh = NewResponse {
+                url: store_key,
+                request,
+                head: &head,
+                policy,
+                body,
+                fresh_for,
+                now,
+                invalidations_at_send,
+            };
             is_kept = self.0.answer_index.keep(fresh).await.unwrap_or_else(|cause| {
                 tracing::warn!(url = redacted(url), %cause, "cannot store a response");
                 false
             });
         }
         let (url, status, headers) = (redacted(url), head.status.as_u16(), head.headers.into());
-        let answer = Answer { url, status, headers, body, source, age, asked_at, failure: None };
+        let answer = Answer { url, status, headers, body, source, age, invalidations_at_send, failure: None };
         Ok((answer, is_kept && is_for_others))
     }
 }

@@ -59,7 +59,7 @@ impl Marks {
             return Ok((key, mark));
         }
         let is_claimed = timeout(CLAIM_TIME, claim(store, &key)).await.unwrap_or(false);
-        let mark = read_or_make(store, &key, now_ms).await;
+        let mark = read_or_create(store, &key, now_ms).await;
         if is_claimed {
             // Ignore a failed release, because the claim expires anyway.
             drop(timeout(CLAIM_TIME, store.release(&key, true)).await);
@@ -84,7 +84,7 @@ async fn read(store: &dyn AnswerStore, key: &str, now_ms: u64) -> Result<Option<
     Ok(kept.map(|kept| String::from_utf8_lossy(&kept.body).into_owned()))
 }
 
-async fn read_or_make(store: &dyn AnswerStore, key: &str, now_ms: u64) -> Result<String, FetchError> {
+async fn read_or_create(store: &dyn AnswerStore, key: &str, now_ms: u64) -> Result<String, FetchError> {
     if let Some(mark) = read(store, key, now_ms).await? {
         return Ok(mark);
     }

@@ -6,7 +6,7 @@ use crate::terms::split;
 
 /// The target of an invalidation.
 #[derive(Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Named {
+pub(crate) enum InvalidationTarget {
     Everything,
     Address(String),
     Tag(String),
@@ -14,18 +14,24 @@ pub(crate) enum Named {
 
 /// Parses a message. URLs and tags are separated by whitespace, and tags also by commas. A message without
 /// any name reports an unspecified change and invalidates everything.
-pub(crate) fn read(message: &str) -> Vec<Named> {
+pub(crate) fn read(message: &str) -> Vec<InvalidationTarget> {
     let mut named = Vec::new();
     for word in message.split_whitespace() {
         if word.starts_with("http://") || word.starts_with("https://") {
-            named.push(Named::Address(word.to_owned()));
+            named.push(InvalidationTarget::Address(word.to_owned()));
         } else {
-            let tag = |tag: &str| if tag == "*" { Named::Everything } else { Named::Tag(tag.to_owned()) };
+            let tag = |tag: &str| {
+                if tag == "*" {
+                    InvalidationTarget::Everything
+                } else {
+                    InvalidationTarget::Tag(tag.to_owned())
+                }
+            };
             named.extend(split(word).map(tag));
         }
     }
     if named.is_empty() {
-        named.push(Named::Everything);
+        named.push(InvalidationTarget::Everything);
     }
     named
 }
@@ -40,7 +46,7 @@ impl HttpCache {
     pub async fn forget_named(&self, message: &str) -> Result<(), FetchError> {
         let mut bad = None;
         for named in read(message) {
-            match self.forget_one(&named).await {
+            match self.invalidate_target(&named).await {
                 Err(cause @ FetchError::BadUrl { .. }) => bad = Some(cause),
                 done => done?,
             }
@@ -48,11 +54,11 @@ impl HttpCache {
         bad.map_or(Ok(()), Err)
     }
 
-    pub(crate) async fn forget_one(&self, named: &Named) -> Result<(), FetchError> {
+    pub(crate) async fn invalidate_target(&self, named: &InvalidationTarget) -> Result<(), FetchError> {
         match named {
-            Named::Everything => self.forget_all().await,
-            Named::Address(url) => self.forget(url).await,
-            Named::Tag(tag) => self.forget_tag(tag).await,
+            InvalidationTarget::Everything => self.forget_all().await,
+            InvalidationTarget::Address(url) => self.forget(url).await,
+            InvalidationTarget::Tag(tag) => self.forget_tag(tag).await,
         }
     }
 }
@@ -63,14 +69,14 @@ mod tests {
 
     #[test]
     fn a_message_names_addresses_and_tags_or_everything() {
-        let tag = |name: &str| Named::Tag(name.to_owned());
-        let address = Named::Address("https://a.example/x,y?z=1".to_owned());
+        let tag = |name: &str| InvalidationTarget::Tag(name.to_owned());
+        let address = InvalidationTarget::Address("https://a.example/x,y?z=1".to_owned());
         assert_eq!(
             read(" https://a.example/x,y?z=1\nproduct-17, news,de "),
             [address, tag("product-17"), tag("news"), tag("de")]
         );
         for all in ["", " \n", "*", ","] {
-            assert_eq!(read(all), [Named::Everything], "{all:?}");
+            assert_eq!(read(all), [InvalidationTarget::Everything], "{all:?}");
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct Limits {
     pub(crate) within: Duration,
     pub(crate) max_body: usize,
     pub(crate) retries: u32,
-    pub(crate) a_host: usize,
+    pub(crate) max_per_host: usize,
 }
 
 /// The deadline of a request, and the timeout from which it was computed.
@@ -83,7 +83,7 @@ impl Origins {
         until: Deadline,
     ) -> Result<(Head, Bytes), FetchError> {
         let late = || FetchError::TimedOut { url: redacted(url), within: until.within };
-        let turn = self.turns_of(url);
+        let turn = self.host_semaphore(url);
         let _turn = timeout_at(until.at, turn.acquire()).await.map_err(|_| late())?;
         let mut wait = RETRY_AFTER;
         for left in (0..=self.limits.retries).rev() {
@@ -106,7 +106,7 @@ impl Origins {
     async fn ask(&self, url: &Url, headers: &HeaderMap) -> Result<(Head, Bytes), FetchError> {
         let broken = |cause: reqwest::Error| {
             let (url, is_connect) = (redacted(url), cause.is_connect());
-            let first = first_cause(&cause);
+            let first = root_cause(&cause);
             let (cause, is_forbidden) = (first.to_string(), first.is::<Private>());
             if is_forbidden {
                 FetchError::Forbidden { url, cause }
@@ -135,14 +135,14 @@ impl Origins {
     }
 
     /// Returns the semaphore that limits concurrent requests to the URL's host.
-    fn turns_of(&self, url: &Url) -> Arc<Semaphore> {
+    fn host_semaphore(&self, url: &Url) -> Arc<Semaphore> {
         let host =
             format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(0));
         let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
         if hosts.len() >= HOSTS_MAX {
             hosts.retain(|_, turns| Arc::strong_count(turns) > 1);
         }
-        hosts.entry(host).or_insert_with(|| Arc::new(Semaphore::new(self.limits.a_host))).clone()
+        hosts.entry(host).or_insert_with(|| Arc::new(Semaphore::new(self.limits.max_per_host))).clone()
     }
 }
 
@@ -156,7 +156,7 @@ fn bound_age(headers: &mut HeaderMap) {
 }
 
 /// Returns the root cause of an error. The outer error says only that the request failed.
-fn first_cause<'e>(error: &'e (dyn std::error::Error + 'static)) -> &'e (dyn std::error::Error + 'static) {
+fn root_cause<'e>(error: &'e (dyn std::error::Error + 'static)) -> &'e (dyn std::error::Error + 'static) {
     let mut last = error;
     while let Some(cause) = last.source() {
         last = cause;

@@ -11,7 +11,7 @@ use crate::terms::named;
 
 /// Headers reserved for the cache or the connection. `Range` and conditional headers would produce partial or
 /// empty responses.
-const NOT_THE_CALLERS: [&str; 15] = [
+const RESERVED_HEADERS: [&str; 15] = [
     "accept-encoding",
     "connection",
     "content-length",
@@ -34,7 +34,7 @@ const SECRETS: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
 
 /// A request.
 #[derive(Clone)]
-pub(crate) struct Asked {
+pub(crate) struct OriginRequest {
     /// May contain credentials. Use [`redacted`] in messages.
     pub(crate) url: Url,
     /// The [`store_key`] of the URL.
@@ -46,7 +46,7 @@ pub(crate) struct Asked {
 
 /// Returns a header value in the form used in keys. Secrets are replaced by a digest, because keys are
 /// visible to other nodes and to any reader of the requests table.
-pub(crate) fn distinguishing(name: &str, value: &HeaderValue) -> String {
+pub(crate) fn key_value(name: &str, value: &HeaderValue) -> String {
     if SECRETS.contains(&name) {
         return digest(value.as_bytes());
     }
@@ -74,7 +74,7 @@ pub(crate) fn store_key(url: &Url) -> String {
     format!("{}#{}", redacted(url), digest(url.as_str().as_bytes()))
 }
 
-impl Asked {
+impl OriginRequest {
     pub(crate) fn new(url: &Url, headers: &HeaderMap) -> Result<Self, FetchError> {
         let bad = |cause: http::Error| FetchError::BadUrl { url: redacted(url), cause: cause.to_string() };
         let mut request = http::Request::get(redacted(url)).body(()).map_err(bad)?;
@@ -86,7 +86,7 @@ impl Asked {
             let mut said: Vec<(&str, String)> = request
                 .headers()
                 .iter()
-                .map(|(name, value)| (name.as_str(), distinguishing(name.as_str(), value)))
+                .map(|(name, value)| (name.as_str(), key_value(name.as_str(), value)))
                 .collect();
             said.sort();
             named(&store_key, said.into_iter())
@@ -115,14 +115,14 @@ pub(crate) fn parse(url: &str) -> Result<Url, FetchError> {
 }
 
 /// Whether a header is reserved for the cache or the connection.
-pub(crate) fn is_of_cache(header: &str) -> bool {
-    NOT_THE_CALLERS.contains(&header)
+pub(crate) fn is_reserved_header(header: &str) -> bool {
+    RESERVED_HEADERS.contains(&header)
 }
 
 /// # Errors
 /// `BadHeader` for a reserved header.
 pub(crate) fn check(headers: &HeaderMap) -> Result<(), FetchError> {
-    match headers.keys().find(|name| is_of_cache(name.as_str())) {
+    match headers.keys().find(|name| is_reserved_header(name.as_str())) {
         Some(name) => Err(FetchError::BadHeader { name: name.to_string() }),
         None => Ok(()),
     }
@@ -148,7 +148,7 @@ pub(crate) fn merged(of_all: &HeaderMap, own: &HeaderMap) -> Result<HeaderMap, F
 }
 
 /// Removes credentials from the headers on a redirect to a different origin.
-pub(crate) fn leave_host(from: &Url, to: &Url, headers: &mut HeaderMap) {
+pub(crate) fn strip_cross_origin_secrets(from: &Url, to: &Url, headers: &mut HeaderMap) {
     if from.origin() != to.origin() {
         SECRETS.iter().for_each(|name| drop(headers.remove(*name)));
     }
@@ -159,10 +159,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_tells_requests_apart_shows_no_secret() {
+    fn request_keys_contain_no_secrets() {
         let key = |secret: &str| {
             let headers = HeaderMap::from_iter([(reqwest::header::AUTHORIZATION, secret.parse().unwrap())]);
-            Asked::new(&"http://host/a".parse().unwrap(), &headers).unwrap().key
+            OriginRequest::new(&"http://host/a".parse().unwrap(), &headers).unwrap().key
         };
         assert!(!key("Bearer s3cret").contains("s3cret"));
         assert_ne!(key("Bearer s3cret"), key("Bearer other"));

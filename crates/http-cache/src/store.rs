@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::FetchError;
 pub(crate) use process::ProcessStore;
 pub(crate) use shared::SharedStore;
-pub(crate) use table::{open_table, placed};
+pub(crate) use table::{open_table, with_placement};
 
 /// Where responses are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stores_read_as_they_are_written_and_others_are_told_which_there_are() {
+    fn store_kinds_round_trip_and_errors_list_the_valid_ones() {
         for kind in StoreKind::ALL {
             assert_eq!(kind.to_string().parse(), Ok(kind));
         }

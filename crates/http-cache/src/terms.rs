@@ -5,16 +5,16 @@ use std::hash::{BuildHasher, RandomState};
 use reqwest::header::HeaderMap;
 use serde::{Deserialize, Serialize};
 
-use crate::request::{distinguishing, is_of_cache};
+use crate::request::{is_reserved_header, key_value};
 
-/// The current [`Terms::version`]. Entries without a version were stored with headers that were not normalised, so their freshness,
+/// The current [`EntryMetadata::version`]. Entries without a version were stored with headers that were not normalised, so their freshness,
 /// variants and tags may be wrong.
 pub(crate) const VERSION: u8 = 1;
 
 /// The metadata of an entry, stored as JSON in the first line of [`Kept::policy`](crate::Kept::policy). A
 /// cache hit needs to decode only this line. Most responses have only the first two fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Terms {
+pub(crate) struct EntryMetadata {
     /// Entries of any other version than [`VERSION`] are treated as missing.
     #[serde(default)]
     pub(crate) version: u8,
@@ -42,7 +42,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-impl Terms {
+impl EntryMetadata {
     /// Whether the response matches a request with these headers.
     pub(crate) fn select(&self, headers: &HeaderMap) -> bool {
         self.varies.iter().all(|(name, value)| value_of(headers, name) == *value)
@@ -67,7 +67,7 @@ pub(crate) fn named<'n>(url: &str, headers: impl Iterator<Item = (&'n str, Strin
 }
 
 fn value_of(headers: &HeaderMap, name: &str) -> String {
-    let values = headers.get_all(name).iter().map(|value| distinguishing(name, value));
+    let values = headers.get_all(name).iter().map(|value| key_value(name, value));
     values.collect::<Vec<_>>().join(", ")
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn varies(answer: &HeaderMap, asked: &HeaderMap) -> Vec<(String, Stri
     let names = lines.flat_map(|line| line.split(',')).map(|name| name.trim().to_ascii_lowercase());
     // `Vary: *` matches no other request, which the policy handles. Headers set by the cache, such as
     // `Accept-Encoding`, are the same in all requests.
-    let is_of_caller = |name: &String| !name.is_empty() && name != "*" && !is_of_cache(name);
+    let is_of_caller = |name: &String| !name.is_empty() && name != "*" && !is_reserved_header(name);
     let mut names: Vec<String> = names.filter(is_of_caller).collect();
     names.sort();
     names.dedup();
@@ -90,7 +90,7 @@ pub(crate) fn varies(answer: &HeaderMap, asked: &HeaderMap) -> Vec<(String, Stri
 
 /// Whether `Vary` contains `*`, either among other names or on a separate line. Such a response matches no
 /// other request.
-pub(crate) fn varies_by_all(answer: &HeaderMap) -> bool {
+pub(crate) fn has_vary_wildcard(answer: &HeaderMap) -> bool {
     let lines = answer.get_all("vary").iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).any(|name| name.trim() == "*")
 }
@@ -122,13 +122,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_counts_wherever_it_stands() {
+    fn a_vary_wildcard_is_found_in_any_position() {
         let vary = |lines: &[&'static str]| {
             let mut answer = HeaderMap::new();
             for &line in lines {
                 answer.append("vary", HeaderValue::from_static(line));
             }
-            varies_by_all(&answer)
+            has_vary_wildcard(&answer)
         };
         assert!(vary(&["*"]) && vary(&["accept-encoding", "*"]) && vary(&["accept-language, *"]));
         assert!(!vary(&[]) && !vary(&["accept-language"]));

@@ -6,7 +6,7 @@
 //! └── door                 accepts
 //! ```
 //!
-//! The state needed for a restart lives in [`Plan`] and outlives the processes. The listeners stay open, so
+//! The state needed for a restart lives in [`AcceptorState`] and outlives the processes. The listeners stay open, so
 //! new connections wait in the backlog. Existing connections survive a failure of the acceptor.
 
 use std::net::SocketAddr;
@@ -36,12 +36,12 @@ const RESTARTS: u32 = 20;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The state from which the processes are started and restarted.
-pub(crate) struct Plan {
+pub(crate) struct AcceptorState {
     pub(crate) listeners: Mutex<Option<Listeners>>,
     pub(crate) connection_server: ConnectionServer,
     pub(crate) stats: Arc<HttpStats>,
     /// One permit per connection.
-    pub(crate) places: Arc<Semaphore>,
+    pub(crate) connection_permits: Arc<Semaphore>,
     /// The total number of permits.
     pub(crate) max_connections: u32,
     /// Signals the connections to close.
@@ -54,10 +54,10 @@ pub(crate) struct Plan {
 pub(crate) struct Listeners {
     pub(crate) first: BoundListener,
     /// A second listener, if TLS is served on a separate port.
-    pub(crate) beside: Option<BoundListener>,
+    pub(crate) tls_listener: Option<BoundListener>,
 }
 
-impl Plan {
+impl AcceptorState {
     /// The supervision tree.
     pub(crate) fn spec(self: &Arc<Self>) -> SupervisorSpec {
         let plan = self.clone();
@@ -73,8 +73,8 @@ impl Plan {
     fn open(&self) -> std::io::Result<Option<(TcpListener, Option<TcpListener>)>> {
         let guard = self.listeners.lock();
         let Some(listeners) = guard.as_ref() else { return Ok(None) };
-        let beside = listeners.beside.as_ref().map(BoundListener::register).transpose()?;
-        Ok(Some((listeners.first.register()?, beside)))
+        let tls_listener = listeners.tls_listener.as_ref().map(BoundListener::register).transpose()?;
+        Ok(Some((listeners.first.register()?, tls_listener)))
     }
 
     fn reject(&self, mut stream: TcpStream, secure: bool) {
@@ -89,8 +89,8 @@ impl Plan {
 
     /// Starts the connection's process.
     async fn admit(&self, system: &System, stream: TcpStream, peer: SocketAddr, secure: bool) {
-        let secure = secure && self.connection_server.hands.is_some();
-        let Ok(place) = self.places.clone().try_acquire_owned() else {
+        let secure = secure && self.connection_server.tls_acceptor.is_some();
+        let Ok(place) = self.connection_permits.clone().try_acquire_owned() else {
             self.reject(stream, secure);
             return;
         };
@@ -110,13 +110,13 @@ impl Plan {
 }
 
 /// A connection and its permit, waiting to be handed to the connection's process.
-type Given = Arc<Mutex<Option<(TcpStream, OwnedSemaphorePermit)>>>;
+type PendingConnection = Arc<Mutex<Option<(TcpStream, OwnedSemaphorePermit)>>>;
 
 /// The child specification of the connection with this number.
 fn client(
     number: u64,
     connection_server: ConnectionServer,
-    given: Given,
+    given: PendingConnection,
     peer: SocketAddr,
     secure: bool,
 ) -> ChildSpec {
@@ -137,15 +137,15 @@ fn client(
 
 /// Accepts connections until the supervisor stops this process. Then waits for the responses in flight, for
 /// at most the response timeout.
-async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
+async fn accept(plan: Arc<AcceptorState>, mut me: Context) -> ExitReason {
     me.trap_exit(true);
     plan.stop.send_replace(false);
-    let (first, beside) = match plan.open() {
+    let (first, tls_listener) = match plan.open() {
         Ok(Some(listeners)) => listeners,
         Ok(None) => return ExitReason::Shutdown,
         Err(cause) => return ExitReason::error(format!("cannot poll the HTTP listener: {cause}")),
     };
-    let is_only = beside.is_none();
+    let is_only = tls_listener.is_none();
     loop {
         let (accepted, may_be_secure) = tokio::select! {
             biased;
@@ -154,7 +154,7 @@ async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
                 _ => continue,
             },
             accepted = first.accept() => (accepted, is_only),
-            accepted = accept_at(beside.as_ref()) => (accepted, true),
+            accepted = accept_at(tls_listener.as_ref()) => (accepted, true),
         };
         match accepted {
             Ok((stream, peer)) => plan.admit(me.system(), stream, peer, may_be_secure).await,
@@ -164,11 +164,11 @@ async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
             }
         }
     }
-    drop((first, beside));
+    drop((first, tls_listener));
     plan.stop.send_replace(true);
     // All permits are free once all connections have closed. The supervisor kills any that remain after the
     // timeout.
-    let all = plan.places.acquire_many(plan.max_connections);
+    let all = plan.connection_permits.acquire_many(plan.max_connections);
     drop(tokio::time::timeout(plan.connection_server.answer_within, all).await);
     ExitReason::Shutdown
 }

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 
 use crate::api::{AuditEntry, BODY_BYTES_MAX, Failure};
 use crate::audit::{AuditedAction, Pending};
-use crate::console::{self, Via};
+use crate::console::{self, ConnectionOrigin};
 use crate::guard::{self, Refused};
 use crate::monitored_node::MonitoredNode;
 use crate::role::Role;
@@ -68,7 +68,7 @@ impl Caller {
     /// # Errors
     /// 403.
     pub(crate) fn check_read(&self, node: &dyn MonitoredNode, table: &str) -> Result<(), Refused> {
-        if node.may_read(&self.user, table) { Ok(()) } else { Err(self.lacks("read", table)) }
+        if node.may_read(&self.user, table) { Ok(()) } else { Err(self.permission_error("read", table)) }
     }
 
     /// Checks that the user may write the records of a table.
@@ -76,10 +76,10 @@ impl Caller {
     /// # Errors
     /// 403.
     pub(crate) fn check_write(&self, node: &dyn MonitoredNode, table: &str) -> Result<(), Refused> {
-        if node.may_write(&self.user, table) { Ok(()) } else { Err(self.lacks("write", table)) }
+        if node.may_write(&self.user, table) { Ok(()) } else { Err(self.permission_error("write", table)) }
     }
 
-    fn lacks(&self, what: &str, table: &str) -> Refused {
+    fn permission_error(&self, what: &str, table: &str) -> Refused {
         let user = &self.user;
         forbidden(format!("user {user} may not {what} the table {table:?}; permissions are set with --user"))
     }
@@ -91,7 +91,7 @@ pub(crate) fn forbidden(message: String) -> Refused {
 
 /// The access rule of a path.
 #[derive(Clone)]
-pub(crate) struct Gate {
+pub(crate) struct AccessRule {
     pub(crate) shared: Shared,
     /// The minimum role.
     pub(crate) role: Role,
@@ -102,8 +102,8 @@ pub(crate) struct Gate {
 
 /// Middleware that authorises a request and audits changes. The body of an unauthorised request is not read.
 pub(crate) async fn admit(
-    State(gate): State<Gate>,
-    Extension(via): Extension<Via>,
+    State(gate): State<AccessRule>,
+    Extension(via): Extension<ConnectionOrigin>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -117,14 +117,14 @@ pub(crate) async fn admit(
             // Omit the challenge so that the browser does not show its password prompt over the console's
             // login form. The browser opens the live stream itself, so that request lacks the console's
             // header and is recognised by its path.
-            if console::is_asking(request.headers()) || gate.path == "/api/v1/live" {
+            if console::is_console_request(request.headers()) || gate.path == "/api/v1/live" {
                 response.headers_mut().remove(WWW_AUTHENTICATE);
             }
             return response;
         }
     };
     let is_change = *request.method() == Method::POST;
-    let audited = AuditedAction::new(audited_on(gate.audited, gate.path, request.uri().path()));
+    let audited = AuditedAction::new(audit_action_text(gate.audited, gate.path, request.uri().path()));
     let entry = AuditEntry {
         time_ms: shared.node.catalog().now_ms(),
         user: caller.user.clone(),
@@ -137,13 +137,13 @@ pub(crate) async fn admit(
         return take(State(shared), request, next).await;
     }
     let pending = Pending::new(shared.audit.clone(), entry, audited);
-    let (response, result) = result_of(take(State(shared.clone()), request, next).await).await;
+    let (response, result) = audit_result(take(State(shared.clone()), request, next).await).await;
     pending.end(result, shared.node.backups()).await;
     response
 }
 
 /// The audit description of a request, including the name from its path.
-fn audited_on(audited: &str, path: &str, asked: &str) -> String {
+fn audit_action_text(audited: &str, path: &str, asked: &str) -> String {
     let mut parts = path.split('/').zip(asked.split('/'));
     match parts.find(|(part, _)| part.starts_with('{')) {
         Some((_, name)) if !audited.is_empty() => format!("{audited} {}", decoded(name).unwrap_or_default()),
@@ -152,7 +152,7 @@ fn audited_on(audited: &str, path: &str, asked: &str) -> String {
 }
 
 /// Extracts the audit result from a response. Error bodies are short enough to buffer.
-async fn result_of(response: Response) -> (Response, String) {
+async fn audit_result(response: Response) -> (Response, String) {
     if response.status().as_u16() < 400 {
         return (response, "ok".to_owned());
     }
@@ -189,7 +189,12 @@ pub(crate) async fn take(State(shared): State<Shared>, request: Request, next: N
 /// - 401 if a password is set and the request does not have the right one.
 /// - 403 for a user without a role, a cross-origin request, or a remote console while no password is set.
 /// - 429 after too many wrong passwords.
-fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> Result<Caller, Refused> {
+fn identify(
+    shared: &Shared,
+    via: ConnectionOrigin,
+    method: &Method,
+    headers: &HeaderMap,
+) -> Result<Caller, Refused> {
     let node = &*shared.node;
     let is_change = *method == Method::POST;
     if is_change {
@@ -197,7 +202,7 @@ fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> 
     }
     if !node.is_protected() {
         guard::check_host(&shared.hosts, headers)?;
-        if console::is_asking(headers) {
+        if console::is_console_request(headers) {
             via.check_console(false)?;
         }
         return Caller::of(node, DEFAULT.to_owned());
@@ -223,7 +228,12 @@ fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> 
 ///
 /// # Errors
 /// 401, or 429 after too many wrong passwords.
-pub(crate) fn check_password(shared: &Shared, via: Via, user: &str, password: &str) -> Result<(), Refused> {
+pub(crate) fn check_password(
+    shared: &Shared,
+    via: ConnectionOrigin,
+    user: &str,
+    password: &str,
+) -> Result<(), Refused> {
     match shared.throttle.check(user, via.from, || shared.node.admits(user, password)) {
         Some(true) => Ok(()),
         Some(false) => Err(no_auth("wrong user name or password")),
@@ -248,9 +258,9 @@ mod tests {
     #[test]
     fn an_audited_action_has_the_name_in_its_path() {
         let path = "/api/v1/backups/{name}/verify";
-        assert_eq!(audited_on("verify", path, "/api/v1/backups/a%20b/verify"), "verify a b");
-        assert_eq!(audited_on("verify", path, "/api/v1/backups/%ff/verify"), "verify ");
-        assert_eq!(audited_on("leave", "/api/v1/leave", "/api/v1/leave"), "leave");
-        assert_eq!(audited_on("", "/api/v1/tables/{name}", "/api/v1/tables/t"), "");
+        assert_eq!(audit_action_text("verify", path, "/api/v1/backups/a%20b/verify"), "verify a b");
+        assert_eq!(audit_action_text("verify", path, "/api/v1/backups/%ff/verify"), "verify ");
+        assert_eq!(audit_action_text("leave", "/api/v1/leave", "/api/v1/leave"), "leave");
+        assert_eq!(audit_action_text("", "/api/v1/tables/{name}", "/api/v1/tables/t"), "");
     }
 }

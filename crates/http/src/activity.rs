@@ -24,7 +24,7 @@ impl LastActivity {
         }
     }
 
-    fn note_written(&self, polled: &Poll<io::Result<usize>>) {
+    fn record_written(&self, polled: &Poll<io::Result<usize>>) {
         if let Poll::Ready(Ok(bytes)) = polled {
             self.note(*bytes);
         }
@@ -64,7 +64,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.last.note_written(&polled);
+        self.last.record_written(&polled);
         polled
     }
 
@@ -74,7 +74,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
-        self.last.note_written(&polled);
+        self.last.record_written(&polled);
         polled
     }
 

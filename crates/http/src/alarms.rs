@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 use crate::api::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, Severity};
 use crate::draft;
-use crate::journal::{Journal, line_of};
+use crate::journal::{Journal, to_json_line};
 use crate::monitored_node::MonitoredNode;
 use conditions::{conditions, hold_ms};
 pub use limits::{AlarmLimit, AlarmLimits};
@@ -33,16 +33,16 @@ pub(crate) use routes::{acknowledge, clear, current, history, list};
 /// The file in the data directory.
 const FILE: &str = "alarms.jsonl";
 /// The maximum number of retained alarms, including other nodes' alarms.
-const KEPT: usize = 1_000;
+const RETAINED_MAX: usize = 1_000;
 /// The number of lines at which the file is compacted.
-const FILE_MAX: usize = 2 * KEPT;
+const FILE_MAX: usize = 2 * RETAINED_MAX;
 /// How long a condition must be gone for its alarm to be cleared.
-const GONE_MS: u64 = 2_000;
+const CLEAR_DELAY_MS: u64 = 2_000;
 /// How long after startup a node keeps the alarms of its previous run active, unless it knows that they have
 /// ended. Some conditions take time to be detected again.
 const SETTLE_MS: u64 = 20_000;
 /// How long a newly started node may need to detect that another node is missing.
-const WHOLE_MS: u64 = 4_000;
+const FAILURE_DETECTION_MS: u64 = 4_000;
 
 /// The alarms known to a node.
 #[derive(Default)]
@@ -57,18 +57,18 @@ pub struct AlarmLog {
 #[derive(Default)]
 struct State {
     /// Ordered by the time they were raised.
-    records: Vec<Known>,
+    records: Vec<StoredAlarm>,
     /// Conditions that hold now or held very recently.
-    seen: HashMap<Key, Seen>,
+    seen: HashMap<Key, ObservedCondition>,
     /// The monotonic time of the first evaluation.
     began_ms: Option<u64>,
     /// The time since which this node has been able to reach all members of its cluster.
-    whole_since_ms: Option<u64>,
+    all_reachable_since_ms: Option<u64>,
     /// The number of record changes made by this node.
     changes: u64,
 }
 
-struct Known {
+struct StoredAlarm {
     record: AlarmRecord,
     /// The sequence number of this node's last change to the record. 0 if another node made the change, in
     /// which case that node distributes it.
@@ -76,7 +76,7 @@ struct Known {
 }
 
 /// An observed condition, with monotonic timestamps.
-struct Seen {
+struct ObservedCondition {
     first_ms: u64,
     last_ms: u64,
     /// The severity it was raised with, or `None` if it has not been raised yet.
@@ -146,7 +146,7 @@ impl AlarmLog {
     #[must_use]
     pub fn changes(&self, since: Option<u64>) -> (u64, Vec<AlarmRecord>) {
         let state = self.state.lock();
-        let is_new = |known: &&Known| since.is_none_or(|since| known.changed > since);
+        let is_new = |known: &&StoredAlarm| since.is_none_or(|since| known.changed > since);
         (state.changes, state.records.iter().filter(is_new).map(|known| known.record.clone()).collect())
     }
 
@@ -155,7 +155,7 @@ impl AlarmLog {
         self.change(|state| {
             let taken = records.into_iter().filter_map(|mut record| {
                 record.shorten();
-                let line = line_of(&record);
+                let line = to_json_line(&record);
                 state.take(record).then_some(line)
             });
             taken.collect()
@@ -185,7 +185,7 @@ impl AlarmLog {
     fn act(&self, action: &AlarmAction, change: impl Fn(&mut AlarmRecord)) -> bool {
         let mut is_any = false;
         self.change(|state| {
-            let lines = state.change_open(|record| {
+            let lines = state.update_active(|record| {
                 let is_meant = record.name == action.name && record.subject == action.subject;
                 if is_meant {
                     change(record);
@@ -203,7 +203,7 @@ impl AlarmLog {
         let mut file = self.file.lock();
         let lines = work(&mut self.state.lock());
         if let Some(journal) = file.as_mut().filter(|_| !lines.is_empty()) {
-            let all = || self.state.lock().records.iter().map(|known| line_of(&known.record)).collect();
+            let all = || self.state.lock().records.iter().map(|known| to_json_line(&known.record)).collect();
             journal.add(&lines, all);
         }
     }
@@ -216,17 +216,17 @@ impl State {
         let known = self.records.iter_mut().find(|known| known.record.is_same(&record));
         match known {
             Some(known) if !record.wins_over(&known.record) => return false,
-            Some(known) => *known = Known { record, changed: 0 },
-            None => self.insert(Known { record, changed: 0 }),
+            Some(known) => *known = StoredAlarm { record, changed: 0 },
+            None => self.insert(StoredAlarm { record, changed: 0 }),
         }
         true
     }
 
-    fn insert(&mut self, new: Known) {
+    fn insert(&mut self, new: StoredAlarm) {
         // The order is the same on all nodes, regardless of arrival order.
         let at = self.records.partition_point(|known| known.record.order() <= new.record.order());
         self.records.insert(at, new);
-        if self.records.len() > KEPT {
+        if self.records.len() > RETAINED_MAX {
             let first = |is_less: fn(&AlarmRecord) -> bool| {
                 self.records.iter().position(|known| is_less(&known.record))
             };
@@ -237,7 +237,7 @@ impl State {
     }
 
     /// Applies `change` to the active records and returns the lines of the records that it modified.
-    fn change_open(&mut self, mut change: impl FnMut(&mut AlarmRecord) -> bool) -> Vec<String> {
+    fn update_active(&mut self, mut change: impl FnMut(&mut AlarmRecord) -> bool) -> Vec<String> {
         let mut lines = Vec::new();
         for known in self.records.iter_mut().filter(|known| known.record.cleared_ms.is_none()) {
             if change(&mut known.record) {
@@ -245,7 +245,7 @@ impl State {
                 known.changed = self.changes;
                 known.record.revision += 1;
                 known.record.shorten();
-                lines.push(line_of(&known.record));
+                lines.push(to_json_line(&known.record));
             }
         }
         lines
@@ -264,8 +264,8 @@ impl State {
         let mut lines = Vec::new();
         for alarm in conditions {
             let key = Key::of(alarm);
-            let open = self.open_severity(node, &key);
-            let seen = self.seen.entry(key).or_insert(Seen {
+            let open = self.active_severity(node, &key);
+            let seen = self.seen.entry(key).or_insert(ObservedCondition {
                 first_ms: clock_ms,
                 last_ms: clock_ms,
                 // The alarm stayed active across a restart of the node.
@@ -280,14 +280,15 @@ impl State {
             seen.raised = Some(alarm.severity);
             lines.extend(self.raise(node, alarm, now_ms));
         }
-        let gone = self.seen.extract_if(|_, seen| clock_ms.saturating_sub(seen.last_ms) >= GONE_MS);
+        let gone = self.seen.extract_if(|_, seen| clock_ms.saturating_sub(seen.last_ms) >= CLEAR_DELAY_MS);
         let gone: Vec<Key> = gone.map(|(key, _)| key).collect();
         let is_settled = clock_ms.saturating_sub(began_ms) >= SETTLE_MS;
-        self.whole_since_ms = is_whole.then(|| self.whole_since_ms.unwrap_or(clock_ms));
-        let is_whole =
-            self.whole_since_ms.is_some_and(|since_ms| clock_ms.saturating_sub(since_ms) >= WHOLE_MS);
+        self.all_reachable_since_ms = is_whole.then(|| self.all_reachable_since_ms.unwrap_or(clock_ms));
+        let is_whole = self
+            .all_reachable_since_ms
+            .is_some_and(|since_ms| clock_ms.saturating_sub(since_ms) >= FAILURE_DETECTION_MS);
         let seen = std::mem::take(&mut self.seen);
-        lines.extend(self.change_open(|record| {
+        lines.extend(self.update_active(|record| {
             let key = record.key();
             let is_of_nodes = ["node_down", "network_split", "cluster"].contains(&record.name.as_str());
             let is_known = is_settled || gone.contains(&key) || is_whole && is_of_nodes;
@@ -302,7 +303,7 @@ impl State {
     }
 
     /// The severity of `node`'s active record for this alarm, if there is one.
-    fn open_severity(&self, node: &str, key: &Key) -> Option<Severity> {
+    fn active_severity(&self, node: &str, key: &Key) -> Option<Severity> {
         let is_it = |record: &AlarmRecord| record.cleared_ms.is_none() && record.node == node;
         let mut records = self.records.iter().map(|known| &known.record);
         records.find(|record| is_it(record) && record.key() == *key).map(|record| record.severity)
@@ -311,7 +312,7 @@ impl State {
     /// Raises an alarm, or escalates the active one to the new severity.
     fn raise(&mut self, node: &str, alarm: &Alarm, now_ms: u64) -> Vec<String> {
         let key = Key::of(alarm);
-        let worse = self.change_open(|record| {
+        let worse = self.update_active(|record| {
             let is_it = record.node == node && record.key() == key;
             if is_it {
                 (record.severity, record.text) = (alarm.severity, alarm.text.clone());
@@ -324,8 +325,8 @@ impl State {
         self.changes += 1;
         let mut record = AlarmRecord::new(node, alarm, now_ms);
         record.shorten();
-        let line = line_of(&record);
-        self.insert(Known { record, changed: self.changes });
+        let line = to_json_line(&record);
+        self.insert(StoredAlarm { record, changed: self.changes });
         vec![line]
     }
 
@@ -342,7 +343,7 @@ impl State {
             let key = Key::of(alarm);
             let is_raised = self.seen.get(&key).is_some_and(|seen| seen.raised.is_some());
             if is_raised {
-                self.open_severity(own, &key).is_some()
+                self.active_severity(own, &key).is_some()
             } else {
                 hold_ms(&alarm.name).is_none_or(|hold_ms| hold_ms <= 10_000)
             }

@@ -21,21 +21,21 @@ use tokio::time::Instant;
 
 use crate::api::{self, AuditEntry};
 use crate::draft;
-use crate::journal::{Journal, line_of};
-use crate::route::{Shared, aside, json};
-use crate::show::limit_of;
+use crate::journal::{Journal, to_json_line};
+use crate::route::{Shared, json, run_blocking};
+use crate::show::parse_limit;
 use copies::Copies;
 pub(crate) use copies::receive;
 
 /// The number of retained entries.
-const KEPT: usize = 1_000;
+const RETAINED_MAX: usize = 1_000;
 /// The number of lines at which the file is compacted to the retained entries.
-const FILE_MAX: usize = 2 * KEPT;
+const FILE_MAX: usize = 2 * RETAINED_MAX;
 /// The maximum number of characters in a text field.
 const TEXT_MAX: usize = 256;
 /// The timeout of each wait for a job to end. A wait holds a reference to `Backups`, so this limits how long
 /// that outlives a stopped node.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The latest changes made over HTTP, on this node and on the others of its cluster.
 #[derive(Default)]
@@ -69,11 +69,11 @@ impl AuditLog {
         for entry in text.lines().filter_map(|line| serde_json::from_str::<AuditEntry>(line).ok()) {
             // Each repetition appends the entry again, so replace the earlier line.
             recent.pop_back_if(|last| {
-                last.time_ms == entry.time_ms && last.is_like(&entry) && entry.repeats > 0
+                last.time_ms == entry.time_ms && last.is_same_action(&entry) && entry.repeats > 0
             });
             recent.push_back(entry);
         }
-        recent.drain(..recent.len().saturating_sub(KEPT));
+        recent.drain(..recent.len().saturating_sub(RETAINED_MAX));
         Self { recent: Mutex::new(recent), file: Mutex::new(Some(journal)), copies, ..Self::default() }
     }
 
@@ -92,15 +92,15 @@ impl AuditLog {
                 let (repeats, last_ms) = (last.repeats + 1, entry.time_ms);
                 entry = AuditEntry { repeats, last_ms, ..last };
             }
-            let line = line_of(&entry);
+            let line = to_json_line(&entry);
             recent.push_back(entry);
             self.written.fetch_add(1, Relaxed);
-            let surplus = recent.len().saturating_sub(KEPT);
+            let surplus = recent.len().saturating_sub(RETAINED_MAX);
             recent.drain(..surplus);
             line
         };
         if let Some(journal) = &mut *file {
-            journal.add(&[line], || self.recent.lock().iter().map(line_of).collect());
+            journal.add(&[line], || self.recent.lock().iter().map(to_json_line).collect());
         }
     }
 
@@ -121,7 +121,7 @@ impl AuditLog {
     fn latest(&self, own: &str, count: usize) -> Vec<AuditEntry> {
         let (_, mut entries) = self.written_since(own, None);
         entries.sort_by_key(|entry| entry.time_ms);
-        entries.split_off(entries.len().saturating_sub(count.min(KEPT)))
+        entries.split_off(entries.len().saturating_sub(count.min(RETAINED_MAX)))
     }
 
     /// Adds an entry without blocking the runtime.
@@ -136,7 +136,7 @@ impl AuditLog {
     async fn follow(self: Arc<Self>, backups: Weak<Backups>, id: u64, entry: AuditEntry) {
         let began = Instant::now();
         while let Some(backups) = backups.upgrade() {
-            let Some(job) = backups.job_ended(id, LOOK_EVERY).await else { return };
+            let Some(job) = backups.job_ended(id, POLL_INTERVAL).await else { return };
             if job.state != JobState::Running {
                 let result = job.error.unwrap_or_else(|| "ok".to_owned());
                 let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -162,7 +162,7 @@ impl AuditedAction {
     }
 
     /// Records that the request started this background job, so that the job's result is logged too.
-    pub(crate) fn is_job(&self, job: &Job) {
+    pub(crate) fn set_job(&self, job: &Job) {
         *self.0.lock() = (job.what.clone(), Some(job.id));
     }
 }
@@ -209,9 +209,9 @@ impl Drop for Pending {
 
 /// `GET /api/v1/audit?limit=N`
 pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
-    match limit_of(&query.unwrap_or_default()) {
+    match parse_limit(&query.unwrap_or_default()) {
         Ok(limit) => {
-            aside(shared.node, move |node| {
+            run_blocking(shared.node, move |node| {
                 json(StatusCode::OK, &api::Audit { entries: shared.audit.latest(node.name(), limit) })
             })
             .await
@@ -245,15 +245,15 @@ mod tests {
         for number in 0..FILE_MAX + 10 {
             audit.note(entry(number));
         }
-        let latest = audit.latest("", KEPT);
-        assert_eq!((latest.len(), latest.last()), (KEPT, Some(&entry(FILE_MAX + 9))));
-        assert_eq!(read(&path).unwrap().lines().count(), KEPT + 9);
-        assert_eq!(AuditLog::open(Some(path.clone())).latest("", KEPT), latest);
-        assert_eq!(AuditLog::open(Some(path)).latest("", 2), latest[KEPT - 2..]);
+        let latest = audit.latest("", RETAINED_MAX);
+        assert_eq!((latest.len(), latest.last()), (RETAINED_MAX, Some(&entry(FILE_MAX + 9))));
+        assert_eq!(read(&path).unwrap().lines().count(), RETAINED_MAX + 9);
+        assert_eq!(AuditLog::open(Some(path.clone())).latest("", RETAINED_MAX), latest);
+        assert_eq!(AuditLog::open(Some(path)).latest("", 2), latest[RETAINED_MAX - 2..]);
     }
 
     #[test]
-    fn what_is_done_again_and_again_takes_one_entry() {
+    fn repeated_actions_share_one_entry() {
         let path = place("again");
         let audit = AuditLog::open(Some(path.clone()));
         let at = |time_ms| AuditEntry { time_ms, ..entry(1) };
@@ -261,22 +261,22 @@ mod tests {
             audit.note(at(time_ms));
         }
         audit.note(AuditEntry { user: "otto".to_owned(), ..at(160_001) });
-        let all = audit.latest("", KEPT);
+        let all = audit.latest("", RETAINED_MAX);
         let times: Vec<_> = all.iter().map(|entry| (entry.time_ms, entry.repeats, entry.last_ms)).collect();
         assert_eq!(times, [(1_000, 3, 100_000), (160_000, 0, 0), (160_001, 0, 0)]);
-        assert_eq!(AuditLog::open(Some(path)).latest("", KEPT), all);
+        assert_eq!(AuditLog::open(Some(path)).latest("", RETAINED_MAX), all);
     }
 
     #[test]
-    fn an_entry_that_was_cut_off_takes_no_other_with_it() {
+    fn a_truncated_entry_does_not_corrupt_others() {
         let path = place("cut");
-        fs::write(&path, line_of(&entry(1)) + "nonsense\n" + &line_of(&entry(2))[..20]).unwrap();
+        fs::write(&path, to_json_line(&entry(1)) + "nonsense\n" + &to_json_line(&entry(2))[..20]).unwrap();
         AuditLog::open(Some(path.clone())).note(entry(3));
-        assert_eq!(AuditLog::open(Some(path)).latest("", KEPT), [entry(1), entry(3)]);
+        assert_eq!(AuditLog::open(Some(path)).latest("", RETAINED_MAX), [entry(1), entry(3)]);
     }
 
     #[test]
-    fn long_texts_are_cut_and_what_cannot_be_written_is_written_later() {
+    fn long_texts_are_truncated_and_failed_writes_are_retried() {
         let path = place("later");
         fs::remove_dir_all(path.parent().unwrap()).unwrap();
         let audit = AuditLog::open(Some(path.clone()));
@@ -284,19 +284,19 @@ mod tests {
         assert_eq!(audit.latest("", 1)[0].what.chars().count(), TEXT_MAX + 1);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         audit.note(entry(2));
-        assert_eq!(AuditLog::open(Some(path)).latest("", KEPT), audit.latest("", KEPT));
+        assert_eq!(AuditLog::open(Some(path)).latest("", RETAINED_MAX), audit.latest("", RETAINED_MAX));
     }
 
     #[test]
-    fn a_change_whose_client_has_gone_has_its_entry_and_what_changes_nothing_has_none() {
+    fn cancelled_changes_are_logged_and_reads_are_not() {
         let audit = Arc::new(AuditLog::default());
         let audited = AuditedAction::default();
         drop(Pending::new(audit.clone(), entry(1), audited.clone()));
-        assert_eq!(audit.latest("", KEPT), []);
+        assert_eq!(audit.latest("", RETAINED_MAX), []);
         let pending = Pending::new(audit.clone(), entry(1), audited.clone());
         audited.is("SET db0".to_owned());
         drop(pending);
-        let [noted] = &audit.latest("", KEPT)[..] else { panic!("one entry is expected") };
+        let [noted] = &audit.latest("", RETAINED_MAX)[..] else { panic!("one entry is expected") };
         assert_eq!((noted.what.as_str(), noted.result.as_str()), ("SET db0", "unknown"));
     }
 }

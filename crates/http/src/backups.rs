@@ -27,14 +27,14 @@ use crate::access::Caller;
 use crate::api::{self, Failure};
 use crate::audit::AuditedAction;
 use crate::route::{Shared, json};
-use crate::stream::{Piece, Stream};
+use crate::stream::{BodyChunk, Stream};
 
 /// The chunk size. At most `CHUNKS` chunks are buffered for a slow reader.
 const CHUNK: usize = 64 << 10;
 const CHUNKS: usize = 16;
 /// How long an export may hold its snapshot. A long limit is safe, because a stalled reader is disconnected
 /// much earlier and the store limits the memory that snapshots retain.
-const MOMENT_TTL_MS: u64 = 24 * 3_600_000;
+const SNAPSHOT_TTL_MS: u64 = 24 * 3_600_000;
 
 /// `GET /api/v1/backups`
 pub(crate) async fn list(State(shared): State<Shared>) -> Response {
@@ -138,7 +138,7 @@ pub(crate) async fn export_table(
         Err(cause) => return refusal(&cause),
     };
     let catalog = shared.node.catalog().clone();
-    let moment = catalog.moment(MOMENT_TTL_MS).await;
+    let moment = catalog.moment(SNAPSHOT_TTL_MS).await;
     let Some(place) = moment.tables().iter().position(|still| still.schema.name() == name) else {
         return refusal(&catalog.absence(&name).into());
     };
@@ -211,7 +211,7 @@ fn start(shared: &Shared, audited: &AuditedAction, task: Task) -> Response {
     let Some(backups) = shared.node.backups() else { return refusal(&BackupError::NoDirectory) };
     match backups.start(task) {
         Ok(job) => {
-            audited.is_job(&job);
+            audited.set_job(&job);
             json(StatusCode::ACCEPTED, &job)
         }
         Err(cause) => refusal(&cause),
@@ -258,7 +258,7 @@ fn fail(status: StatusCode, error: &str, message: String) -> Response {
 
 /// Buffers bytes and sends them in chunks. Blocks while the reader is slow.
 struct Chunks {
-    send: mpsc::Sender<Piece>,
+    send: mpsc::Sender<BodyChunk>,
     chunk: Vec<u8>,
 }
 

@@ -34,12 +34,12 @@ pub(crate) async fn splits(State(shared): State<Shared>) -> Response {
 /// `POST /api/v1/leave`
 pub(crate) async fn leave(State(shared): State<Shared>) -> Response {
     let name = shared.node.name().to_owned();
-    answer(shared.node.let_go(None).await, name)
+    answer(shared.node.remove_member(None).await, name)
 }
 
 /// `POST /api/v1/nodes/NAME/forget`
 pub(crate) async fn forget(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
-    answer(shared.node.let_go(Some(name.clone())).await, name)
+    answer(shared.node.remove_member(Some(name.clone())).await, name)
 }
 
 /// `GET /api/v1/placement`

@@ -15,10 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Caller;
 use crate::api::{self, ClusterTableSummary, TableSummary};
-use crate::journal::line_of;
+use crate::journal::to_json_line;
 use crate::monitored_node::MonitoredNode;
 use crate::peers;
-use crate::route::{Shared, aside, json, no_table};
+use crate::route::{Shared, json, no_table, run_blocking};
 use crate::show::{self, Page};
 
 /// A node's report on its copy of a table or partition.
@@ -32,7 +32,7 @@ struct CopyReport {
 }
 
 /// Returns the names of a table's partitions, or just the table's name if it is not partitioned.
-fn parts_of(catalog: &Catalog, name: &str) -> Vec<String> {
+fn partition_names(catalog: &Catalog, name: &str) -> Vec<String> {
     show::partitions(catalog, name).map_or_else(|| vec![name.to_owned()], |of| of.names().to_vec())
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
             .extend(of.names().iter().filter_map(|name| Some((name.clone(), catalog.partition_here(name)?))));
     }
     if !wanted.is_empty() {
-        let parts = BTreeSet::from_iter(parts_of(catalog, wanted));
+        let parts = BTreeSet::from_iter(partition_names(catalog, wanted));
         tables.retain(|name, _| parts.contains(name));
     }
     let reports = tables.iter().map(|(name, table)| {
@@ -58,7 +58,7 @@ pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
             details: (name == wanted).then(|| show::details(catalog, table)),
         }
     });
-    line_of(&reports.collect::<Vec<_>>())
+    to_json_line(&reports.collect::<Vec<_>>())
 }
 
 /// The reports of all nodes that responded.
@@ -105,7 +105,7 @@ impl Reports {
     /// Builds the summary of a replicated or partitioned table. Row and byte counts are the totals over its
     /// partitions, using one replica of each.
     pub(crate) fn sum(&self, catalog: &Catalog, name: &str) -> ClusterTableSummary {
-        let parts = parts_of(catalog, name);
+        let parts = partition_names(catalog, name);
         let mut sum = TableSummary { name: name.to_owned(), ..TableSummary::default() };
         for CopyReport { summary, .. } in parts.iter().filter_map(|part| self.best(part)) {
             sum.kind.clone_from(&summary.kind);
@@ -182,7 +182,8 @@ impl Reports {
         };
         let sum = self.sum(catalog, name);
         (table.summary, table.is_partial) = (sum.summary, !sum.is_complete);
-        let placement = parts_of(catalog, name).into_iter().map(|part| self.replica_set(part)).collect();
+        let placement =
+            partition_names(catalog, name).into_iter().map(|part| self.replica_set(part)).collect();
         Some(api::ClusterTable { table, placement })
     }
 }
@@ -198,7 +199,7 @@ pub(crate) async fn list(
         Err(refused) => return refused.into_response(),
     };
     let reports = Reports::gather(&shared.node, "").await;
-    aside(shared.node, move |node| {
+    run_blocking(shared.node, move |node| {
         let mut tables = reports.list(node, &caller);
         tables.retain(|table| page.after.as_ref().is_none_or(|after| table.summary.name > *after));
         let (all, last) = (tables.len(), tables.get(page.limit - 1).map(|table| table.summary.name.clone()));
@@ -218,7 +219,7 @@ pub(crate) async fn one(
         return refused.into_response();
     }
     let reports = Reports::gather(&shared.node, &name).await;
-    aside(shared.node, move |node| {
+    run_blocking(shared.node, move |node| {
         let Some(mut found) = reports.table(node, &name) else { return no_table(&name) };
         found.table.writable = show::is_writable(node, &caller, &name);
         json(StatusCode::OK, &found)

@@ -14,23 +14,23 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::activity::ActiveStream;
-use crate::console::Via;
+use crate::console::ConnectionOrigin;
 
 /// The first byte of a TLS handshake. No HTTP method starts with it.
 const HANDSHAKE: u8 = 0x16;
 
 /// The maximum number of bytes drained from a plaintext client.
-const HEARD_MAX: u64 = 64 << 10;
+const DRAIN_BYTES_MAX: u64 = 64 << 10;
 
 /// The response to a plaintext request on an HTTPS-only port.
-const SPEAK_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\
+const HTTPS_REQUIRED_RESPONSE: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\
 content-length: 88\r\n\r\n{\"error\": \"TLSREQUIRED\", \"message\": \"this port accepts only HTTPS; use an https:// URL\"}";
 
 /// The configuration for serving a connection.
 #[derive(Clone)]
 pub(crate) struct ConnectionServer {
     /// The TLS acceptor, if TLS is enabled.
-    pub(crate) hands: Option<Arc<mnemon_tls::Acceptor>>,
+    pub(crate) tls_acceptor: Option<Arc<mnemon_tls::Acceptor>>,
     pub(crate) router: Router,
     pub(crate) head_within: Duration,
     pub(crate) max_head_bytes: usize,
@@ -48,16 +48,17 @@ impl ConnectionServer {
 
     /// Serves a connection until it closes.
     pub(crate) async fn serve(mut self, mut stream: TcpStream, peer: SocketAddr, secure: bool) {
-        let is_secure = secure && self.hands.is_some();
-        self.router = self.router.layer(Extension(Via { is_secure, from: peer.ip().to_canonical() }));
-        let Some(hands) = self.hands.clone().filter(|_| secure) else {
+        let is_secure = secure && self.tls_acceptor.is_some();
+        self.router =
+            self.router.layer(Extension(ConnectionOrigin { is_secure, from: peer.ip().to_canonical() }));
+        let Some(tls_acceptor) = self.tls_acceptor.clone().filter(|_| secure) else {
             if !self.answer(&mut stream).await {
                 reset(&stream);
             }
             return;
         };
         let opened = tokio::select! {
-            opened = open(&hands, stream, peer, self.head_within) => opened,
+            opened = open(&tls_acceptor, stream, peer, self.head_within) => opened,
             () = self.stopped() => None,
         };
         if let Some(mut stream) = opened
@@ -80,7 +81,7 @@ impl ConnectionServer {
         let mut look_at = last_activity.at() + connection_within;
         loop {
             tokio::select! {
-                ended = connection.as_mut() => return is_whole(&ended),
+                ended = connection.as_mut() => return is_response_complete(&ended),
                 () = self.stopped() => break,
                 () = tokio::time::sleep_until(look_at) => {
                     // Accept no further requests. The current response is sent in full, however slowly it is
@@ -94,13 +95,13 @@ impl ConnectionServer {
             }
         }
         connection.as_mut().graceful_shutdown();
-        tokio::time::timeout(answer_within, connection).await.is_ok_and(|ended| is_whole(&ended))
+        tokio::time::timeout(answer_within, connection).await.is_ok_and(|ended| is_response_complete(&ended))
     }
 }
 
 /// Returns `false` if the server aborted the last response. Other connection errors need no handling, because
 /// the client sees them.
-fn is_whole(ended: &hyper::Result<()>) -> bool {
+fn is_response_complete(ended: &hyper::Result<()>) -> bool {
     // hyper classifies a failed response body as a user error.
     !ended.as_ref().is_err_and(hyper::Error::is_user)
 }
@@ -114,7 +115,7 @@ fn reset(stream: &TcpStream) {
 
 /// Performs the TLS handshake. A plaintext client receives an error that asks for HTTPS.
 async fn open(
-    hands: &mnemon_tls::Acceptor,
+    tls_acceptor: &mnemon_tls::Acceptor,
     mut stream: TcpStream,
     peer: SocketAddr,
     within: Duration,
@@ -124,18 +125,18 @@ async fn open(
         tokio::time::timeout(within, socket.peek(&mut first)).await.ok()?.ok()?;
     }
     if first == [HANDSHAKE] {
-        return hands.shake_hands(stream, &peer.to_string()).await;
+        return tls_acceptor.handshake(stream, &peer.to_string()).await;
     }
-    drop(tokio::time::timeout(within, explain(&mut stream)).await);
+    drop(tokio::time::timeout(within, reject_plaintext(&mut stream)).await);
     None
 }
 
 /// Sends the HTTPS-required response and drains the request. Closing with unread data would make the client
 /// discard the response.
-async fn explain(stream: &mut TcpStream) -> std::io::Result<()> {
-    stream.write_all(SPEAK_TLS).await?;
+async fn reject_plaintext(stream: &mut TcpStream) -> std::io::Result<()> {
+    stream.write_all(HTTPS_REQUIRED_RESPONSE).await?;
     stream.shutdown().await?;
-    let mut rest = stream.take(HEARD_MAX);
+    let mut rest = stream.take(DRAIN_BYTES_MAX);
     tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map(drop)
 }
 
@@ -172,7 +173,7 @@ mod tests {
     async fn asked() -> tokio::io::DuplexStream {
         let (stop, stopped) = watch::channel(false);
         let mut connection_server = ConnectionServer {
-            hands: None,
+            tls_acceptor: None,
             router: Router::new().route("/", get(async || Body::new(Long(PIECES)))),
             head_within: Duration::from_secs(30),
             max_head_bytes: 16 << 10,
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_takes_nothing_of_a_body_is_cut_off_and_sees_that_it_is_not_whole() {
+    async fn a_stalled_reader_is_disconnected_and_sees_a_truncated_body() {
         let mut client = asked().await;
         let mut piece = vec![0; ROOM];
         tokio::time::sleep_until(Instant::now() + 9 * MINUTE).await;
@@ -217,7 +218,7 @@ mod tests {
 
     #[test]
     fn the_announced_length_is_that_of_the_body() {
-        let text = std::str::from_utf8(SPEAK_TLS).unwrap();
+        let text = std::str::from_utf8(HTTPS_REQUIRED_RESPONSE).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         assert!(head.ends_with(&format!("content-length: {}", body.len())), "{}", body.len());
         let failure: crate::api::Failure = serde_json::from_str(body).unwrap();

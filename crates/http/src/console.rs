@@ -31,13 +31,13 @@ pub const CONSOLE_POLICY: &str = "default-src 'none'; script-src 'self'; style-s
 
 /// How a request arrived.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Via {
+pub(crate) struct ConnectionOrigin {
     pub(crate) is_secure: bool,
     /// The client's address.
     pub(crate) from: IpAddr,
 }
 
-impl Via {
+impl ConnectionOrigin {
     /// Checks that the console may be used. Without a password, only loopback clients are allowed, whatever
     /// address the node listens on.
     ///
@@ -103,7 +103,10 @@ pub fn console_file(path: &str) -> Option<(&'static str, &'static str)> {
 }
 
 /// `GET /`
-pub(crate) async fn index(State(shared): State<Shared>, Extension(via): Extension<Via>) -> Response {
+pub(crate) async fn index(
+    State(shared): State<Shared>,
+    Extension(via): Extension<ConnectionOrigin>,
+) -> Response {
     if let Err(refused) = via.check_console(shared.node.is_protected()) {
         return refused.into_response();
     }
@@ -113,7 +116,7 @@ pub(crate) async fn index(State(shared): State<Shared>, Extension(via): Extensio
 /// `GET /console/FILE`
 pub(crate) async fn file(
     State(shared): State<Shared>,
-    Extension(via): Extension<Via>,
+    Extension(via): Extension<ConnectionOrigin>,
     Path(name): Path<String>,
 ) -> Response {
     if let Err(refused) = via.check_console(shared.node.is_protected()) {
@@ -127,14 +130,14 @@ pub(crate) async fn file(
 
 /// Whether the request is from the console, which shows its own login form. Other pages get the browser's
 /// password prompt.
-pub(crate) fn is_asking(headers: &HeaderMap) -> bool {
+pub(crate) fn is_console_request(headers: &HeaderMap) -> bool {
     headers.contains_key("x-mnemon-console")
 }
 
 /// `POST /api/v1/login`
 pub(crate) async fn login(
     State(shared): State<Shared>,
-    Extension(via): Extension<Via>,
+    Extension(via): Extension<ConnectionOrigin>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
@@ -191,7 +194,7 @@ pub(crate) async fn session(
 /// `POST /api/v1/command`. Mutating commands require the admin role.
 pub(crate) async fn command(
     State(shared): State<Shared>,
-    Extension(via): Extension<Via>,
+    Extension(via): Extension<ConnectionOrigin>,
     Extension(caller): Extension<Caller>,
     Extension(audited): Extension<AuditedAction>,
     body: Bytes,
@@ -221,7 +224,7 @@ mod tests {
 
     #[test]
     fn without_a_password_the_console_is_for_this_machine() {
-        let from = |address: &str| Via { is_secure: false, from: address.parse().unwrap() };
+        let from = |address: &str| ConnectionOrigin { is_secure: false, from: address.parse().unwrap() };
         for local in ["127.0.0.1", "127.8.0.1", "::1", "::ffff:127.0.0.1"] {
             assert_eq!(from(local).check_console(false), Ok(()), "{local}");
         }

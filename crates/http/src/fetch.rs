@@ -50,14 +50,15 @@ pub struct NotFetched {
 
 /// The response headers that are forwarded to the client. They only describe the body. Other headers would
 /// let the origin set cookies or redirect browsers on this node's behalf.
-const PASSED_ON: [HeaderName; 5] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED, AGE];
+const FORWARDED_RESPONSE_HEADERS: [HeaderName; 5] =
+    [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED, AGE];
 
 /// The request headers forwarded to the origin, for content negotiation.
-const ASKED_WITH: [HeaderName; 2] = [ACCEPT, ACCEPT_LANGUAGE];
+const FORWARDED_REQUEST_HEADERS: [HeaderName; 2] = [ACCEPT, ACCEPT_LANGUAGE];
 
 /// Security headers added to every fetched response. They stop third-party content from running in a browser
 /// that is logged in to this node, and from being used by a cross-origin page.
-const OWN: [(HeaderName, &str); 6] = [
+const SECURITY_HEADERS: [(HeaderName, &str); 6] = [
     (CACHE_CONTROL, "no-store"),
     (CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox"),
     (X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -89,26 +90,27 @@ pub(crate) async fn fetch(
     // An `&` suggests an unescaped URL with its own query parameters.
     let url = query.strip_prefix("url=").filter(|url| !url.contains('&')).and_then(decoded);
     let Some(url) = url else { return BAD_QUERY.into_response() };
-    let asked_with =
-        ASKED_WITH.into_iter().filter_map(|name| headers.remove(&name).map(|value| (name, value)));
+    let asked_with = FORWARDED_REQUEST_HEADERS
+        .into_iter()
+        .filter_map(|name| headers.remove(&name).map(|value| (name, value)));
     match fetcher.fetch(url, asked_with.collect()).await {
-        Ok(fetched) => passed_on(fetched),
+        Ok(fetched) => forward_response(fetched),
         Err(NotFetched { status, failure }) => {
             json(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), &failure)
         }
     }
 }
 
-fn passed_on(Fetched { headers, cache_status, body }: Fetched) -> Response {
+fn forward_response(Fetched { headers, cache_status, body }: Fetched) -> Response {
     let mut response = body.into_response();
     let own = response.headers_mut();
     own.remove(CONTENT_TYPE);
-    for name in PASSED_ON {
+    for name in FORWARDED_RESPONSE_HEADERS {
         if let Some(value) = headers.get(&name) {
             own.insert(name, value.clone());
         }
     }
-    for (name, value) in OWN {
+    for (name, value) in SECURITY_HEADERS {
         own.insert(name, HeaderValue::from_static(value));
     }
     own.insert(HeaderName::from_static("cache-status"), HeaderValue::from_static(cache_status));

@@ -81,7 +81,7 @@ fn is_json(kind: &HeaderValue) -> bool {
 /// 403.
 pub(crate) fn check_host(hosts: &[String], headers: &HeaderMap) -> Result<(), Refused> {
     let host = headers.get(HOST).and_then(|host| host.to_str().ok());
-    if host.is_none_or(|host| is_address(host) || is_among(hosts, host)) {
+    if host.is_none_or(|host| is_address(host) || is_allowed_host(hosts, host)) {
         return Ok(());
     }
     let message = "without a password, the Host header must be an IP address, localhost or a name given with --http-host";
@@ -109,17 +109,17 @@ pub(crate) fn has_origin(headers: &HeaderMap) -> bool {
 
 /// Whether `host`, a `Host` header, names an IP address or this machine.
 fn is_address(host: &str) -> bool {
-    let name = name_of(host);
+    let name = strip_port(host);
     name.eq_ignore_ascii_case("localhost") || name.parse::<std::net::IpAddr>().is_ok()
 }
 
 /// Whether `host`, a `Host` header, has one of these names.
-fn is_among(hosts: &[String], host: &str) -> bool {
-    hosts.iter().any(|known| known.eq_ignore_ascii_case(name_of(host)))
+fn is_allowed_host(hosts: &[String], host: &str) -> bool {
+    hosts.iter().any(|known| known.eq_ignore_ascii_case(strip_port(host)))
 }
 
 /// A `Host` header without its port.
-fn name_of(host: &str) -> &str {
+fn strip_port(host: &str) -> &str {
     match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or(rest),
         None => host.rsplit_once(':').map_or(host, |(name, _)| name),
@@ -156,13 +156,13 @@ mod tests {
     }
 
     #[test]
-    fn a_known_name_passes_in_any_case_and_with_any_port_and_nothing_like_it() {
+    fn allowed_hosts_match_exactly_ignoring_case_and_port() {
         let hosts = ["shop1.internal".to_owned()];
         for host in ["shop1.internal", "shop1.internal:7072", "Shop1.Internal:80"] {
-            assert!(is_among(&hosts, host), "{host}");
+            assert!(is_allowed_host(&hosts, host), "{host}");
         }
         for host in ["internal", "evil.shop1.internal", "shop1.internal.evil.example", "shop1", "", ":7072"] {
-            assert!(!is_among(&hosts, host), "{host}");
+            assert!(!is_allowed_host(&hosts, host), "{host}");
         }
     }
 

@@ -28,8 +28,8 @@ impl Probe {
 
 /// The result of a probe.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Finding {
-    pub(crate) is_well: bool,
+pub(crate) struct ProbeResult {
+    pub(crate) is_healthy: bool,
     pub(crate) text: String,
 }
 
@@ -42,12 +42,12 @@ pub(crate) struct Finding {
 ///   the node's clock and the progress of running table changes.
 /// - `exclude=NAME` ignores the check `NAME`.
 /// - `require=NAME` makes a failure of the check `NAME` fail the probe even if its severity is `Notice`.
-pub(crate) fn judge(
+pub(crate) fn evaluate_checks(
     probe: Probe,
     checks: &[Check],
     (clock, changes): (&ClockStatus, &[Change]),
     query: &str,
-) -> Finding {
+) -> ProbeResult {
     let words: Vec<&str> = query.split('&').collect();
     let is_verbose = words.iter().any(|word| match word.split_once('=') {
         None => *word == "verbose",
@@ -56,7 +56,7 @@ pub(crate) fn judge(
     let named = |what: &str| words.iter().filter_map(|word| word.strip_prefix(what)).collect::<Vec<&str>>();
     let (excluded, required) = (named("exclude="), named("require="));
     let mut text = String::new();
-    let (mut is_well, mut is_told) = (true, is_verbose);
+    let (mut is_healthy, mut is_told) = (true, is_verbose);
     for check in checks.iter().filter(|check| check.weight == Weight::Vital || probe != Probe::Live) {
         let line = match &check.failure {
             _ if excluded.contains(&check.name) => format!("[+]{} excluded: ok\n", check.name),
@@ -64,15 +64,15 @@ pub(crate) fn judge(
             Some(cause) => {
                 let cause = cause.replace(['\r', '\n'], " ");
                 let is_notice = check.weight == Weight::Notice && !required.contains(&check.name);
-                is_well &= is_notice;
+                is_healthy &= is_notice;
                 is_told |= is_notice;
                 format!("[{}]{} failed: {cause}\n", if is_notice { '!' } else { '-' }, check.name)
             }
         };
         text.push_str(&line);
     }
-    if is_well && !is_told {
-        return Finding { is_well, text: "ok".to_owned() };
+    if is_healthy && !is_told {
+        return ProbeResult { is_healthy, text: "ok".to_owned() };
     }
     if let Some((by_ms, age_ms)) = clock.last_step.filter(|_| is_verbose && probe != Probe::Live) {
         let (by_s, age_s) = (by_ms as f64 / 1e3, age_ms / 1_000);
@@ -83,16 +83,16 @@ pub(crate) fn judge(
         text.push_str(&line.replace(['\r', '\n'], " "));
         text.push('\n');
     }
-    text.push_str(&format!("{} check {}\n", probe.path(), if is_well { "passed" } else { "failed" }));
-    Finding { is_well, text }
+    text.push_str(&format!("{} check {}\n", probe.path(), if is_healthy { "passed" } else { "failed" }));
+    ProbeResult { is_healthy, text }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn judge(probe: Probe, checks: &[Check], query: &str) -> Finding {
-        super::judge(probe, checks, (&ClockStatus::default(), &[]), query)
+    fn evaluate_checks(probe: Probe, checks: &[Check], query: &str) -> ProbeResult {
+        super::evaluate_checks(probe, checks, (&ClockStatus::default(), &[]), query)
     }
 
     fn check(name: &'static str, failure: Option<&str>, weight: Weight) -> Check {
@@ -100,37 +100,40 @@ mod tests {
     }
 
     #[test]
-    fn a_notice_is_told_and_leaves_the_node_ready() {
+    fn a_failed_notice_is_reported_and_leaves_the_node_ready() {
         let damage = "orders (table-1.checkpoint)";
         let checks =
             [check("ping", None, Weight::Vital), check("damaged-tables", Some(damage), Weight::Notice)];
         for probe in [Probe::Ready, Probe::Health] {
-            let found = judge(probe, &checks, "");
+            let found = evaluate_checks(probe, &checks, "");
             let path = probe.path();
             let text = format!(
                 "[+]ping ok\n[!]damaged-tables failed: orders (table-1.checkpoint)\n{path} check passed\n"
             );
-            assert_eq!(found, Finding { is_well: true, text });
+            assert_eq!(found, ProbeResult { is_healthy: true, text });
         }
-        assert_eq!(judge(Probe::Live, &checks, "").text, "ok");
-        let text = judge(Probe::Ready, &checks, "exclude=damaged-tables").text;
+        assert_eq!(evaluate_checks(Probe::Live, &checks, "").text, "ok");
+        let text = evaluate_checks(Probe::Ready, &checks, "exclude=damaged-tables").text;
         assert_eq!(text, "ok");
-        let strict = judge(Probe::Ready, &checks, "require=damaged-tables");
-        assert!(!strict.is_well && strict.text.contains("[-]damaged-tables failed: orders"), "{strict:?}");
+        let strict = evaluate_checks(Probe::Ready, &checks, "require=damaged-tables");
+        assert!(!strict.is_healthy && strict.text.contains("[-]damaged-tables failed: orders"), "{strict:?}");
     }
 
     #[test]
     fn a_failure_is_told_by_name_and_cause_and_only_vital_ones_concern_livez() {
         let checks =
             [check("ping", None, Weight::Vital), check("resp", Some("not\nlistening"), Weight::Ready)];
-        let ready = judge(Probe::Ready, &checks, "");
+        let ready = evaluate_checks(Probe::Ready, &checks, "");
         assert_eq!(ready.text, "[+]ping ok\n[-]resp failed: not listening\nreadyz check failed\n");
-        assert!(!ready.is_well);
-        assert_eq!(judge(Probe::Live, &checks, ""), Finding { is_well: true, text: "ok".into() });
-        assert_eq!(judge(Probe::Live, &checks, "verbose").text, "[+]ping ok\nlivez check passed\n");
-        assert_eq!(judge(Probe::Live, &checks, "verbose=false").text, "ok");
-        let excluded = judge(Probe::Health, &checks, "exclude=resp&verbose=1");
+        assert!(!ready.is_healthy);
+        assert_eq!(
+            evaluate_checks(Probe::Live, &checks, ""),
+            ProbeResult { is_healthy: true, text: "ok".into() }
+        );
+        assert_eq!(evaluate_checks(Probe::Live, &checks, "verbose").text, "[+]ping ok\nlivez check passed\n");
+        assert_eq!(evaluate_checks(Probe::Live, &checks, "verbose=false").text, "ok");
+        let excluded = evaluate_checks(Probe::Health, &checks, "exclude=resp&verbose=1");
         assert_eq!(excluded.text, "[+]ping ok\n[+]resp excluded: ok\nhealthz check passed\n");
-        assert!(excluded.is_well);
+        assert!(excluded.is_healthy);
     }
 }

@@ -24,24 +24,24 @@ use crate::api::{Failure, MetricsHistory, MetricsSeries, SeriesName, SeriesValue
 use crate::monitored_node::MonitoredNode;
 use file::Saved;
 pub(crate) use machine::Machine;
-use question::Question;
+use question::HistoryQuery;
 pub(crate) use routes::{history, names};
 use sample::{Removed, Sample};
 use series::{BYTES, COUNT, NODE_SERIES};
-use tables::{OF_EACH, Slots, TABLES_MAX};
+use tables::{SERIES_PER_TABLE, Slots, TABLES_MAX};
 use tiers::{Row, Tiers};
 
 /// The number of values per row: the node's series, plus the series of each table slot.
-const WIDTH: usize = NODE_SERIES + (TABLES_MAX + 1) * OF_EACH;
+const WIDTH: usize = NODE_SERIES + (TABLES_MAX + 1) * SERIES_PER_TABLE;
 
 /// The maximum memory for the values: 1,140 rows of 156 values at 4 bytes each, plus the overhead per row.
 pub const HISTORY_BYTES_MAX: usize = tiers::ROWS_MAX * (WIDTH * 4 + size_of::<Row>());
 
 /// The shortest interval between two samples from which a rate is computed.
-const RATE_OVER_MS: u64 = 1_000;
+const MIN_RATE_INTERVAL_MS: u64 = 1_000;
 
 /// The per-table series: name prefix, unit and description.
-const OF_TABLE: [(&str, &str, &str); OF_EACH] = [
+const TABLE_SERIES: [(&str, &str, &str); SERIES_PER_TABLE] = [
     ("table_bytes:", BYTES, "Memory used by the table's rows."),
     ("table_rows:", COUNT, "Rows in the table, including expired rows not yet deleted."),
 ];
@@ -100,7 +100,7 @@ impl History {
                 return;
             }
             let Some(ended_ms) = state.tiers.next_minute(now_ms) else { return };
-            let is_longer = state.note_minute(node, ended_ms);
+            let is_longer = state.record_minute(node, ended_ms);
             if is_longer {
                 state.free_slots();
             }
@@ -113,8 +113,8 @@ impl History {
     pub fn close(&self, node: &dyn MonitoredNode) {
         let saved = {
             let mut state = self.state.lock();
-            if state.minute.as_ref().is_some_and(|minute| minute.is_older(node, RATE_OVER_MS)) {
-                state.note_minute(node, node.catalog().now_ms());
+            if state.minute.as_ref().is_some_and(|minute| minute.is_older(node, MIN_RATE_INTERVAL_MS)) {
+                state.record_minute(node, node.catalog().now_ms());
             }
             self.directory.is_some().then(|| state.saved())
         };
@@ -151,15 +151,15 @@ impl History {
         let now_ms = node.catalog().now_ms();
         let mut state = self.state.lock();
         if question == "series" {
-            state.look(node, now_ms);
+            state.sample_live(node, now_ms);
             let series = state.columns().into_iter().map(|column| column.name).collect();
             return Ok(text(&MetricsSeries { node: node.name().to_owned(), series }));
         }
-        let question = Question::read(question.strip_prefix("history?").unwrap_or_default(), now_ms)?;
+        let question = HistoryQuery::read(question.strip_prefix("history?").unwrap_or_default(), now_ms)?;
         if question.to_ms >= now_ms {
-            state.look(node, now_ms);
+            state.sample_live(node, now_ms);
         }
-        state.tell(node.name(), &question, now_ms).map(|history| text(&history))
+        state.query_history(node.name(), &question, now_ms).map(|history| text(&history))
     }
 }
 
@@ -177,7 +177,7 @@ impl Sample {
 impl State {
     /// Takes the first sample after startup, and inserts a gap after any earlier history.
     fn begin(&mut self, node: &dyn MonitoredNode, now_ms: u64) {
-        if self.tiers.lasting().iter().any(|tier| tier.rows().len() > 0) {
+        if self.tiers.persisted().iter().any(|tier| tier.rows().len() > 0) {
             let nothing = Row { time_ms: now_ms, values: vec![f32::NAN; WIDTH].into() };
             self.push_minute(nothing);
         }
@@ -186,7 +186,7 @@ impl State {
         self.minute = Some(sample);
     }
 
-    fn note_minute(&mut self, node: &dyn MonitoredNode, time_ms: u64) -> bool {
+    fn record_minute(&mut self, node: &dyn MonitoredNode, time_ms: u64) -> bool {
         let (sample, values) = self.read(node, self.minute.clone().as_deref());
         self.latest = Some(sample.clone());
         self.minute = Some(sample);
@@ -194,13 +194,14 @@ impl State {
     }
 
     fn push_minute(&mut self, row: Row) -> bool {
-        self.tiers.push_minute(row, &|at| series::all().nth(at).is_some_and(series::Series::is_highest_kept))
+        self.tiers
+            .push_minute(row, &|at| series::all().nth(at).is_some_and(series::Series::downsamples_by_max))
     }
 
     /// Takes an extra sample at the 5-second resolution if one is due. Called when a client queries the
     /// history.
-    fn look(&mut self, node: &dyn MonitoredNode, now_ms: u64) {
-        if self.latest.as_ref().is_some_and(|latest| !latest.is_older(node, RATE_OVER_MS)) {
+    fn sample_live(&mut self, node: &dyn MonitoredNode, now_ms: u64) {
+        if self.latest.as_ref().is_some_and(|latest| !latest.is_older(node, MIN_RATE_INTERVAL_MS)) {
             return;
         }
         if self.tiers.is_live_due(now_ms) {
@@ -233,7 +234,7 @@ impl State {
             of_node.map(|(at, of)| column(at, of.name.to_owned(), of.group, of.unit, of.help)).collect();
         for (slot, name) in self.slots.names().enumerate() {
             let Some(name) = name else { continue };
-            let slots = tables::range(NODE_SERIES, slot).zip(OF_TABLE);
+            let slots = tables::range(NODE_SERIES, slot).zip(TABLE_SERIES);
             columns.extend(
                 slots.map(|(at, (kind, unit, help))| {
                     column(at, format!("{kind}{name}"), "Tables", unit, help)
@@ -243,7 +244,12 @@ impl State {
         columns
     }
 
-    fn tell(&self, node: &str, question: &Question, now_ms: u64) -> Result<MetricsHistory, Failure> {
+    fn query_history(
+        &self,
+        node: &str,
+        question: &HistoryQuery,
+        now_ms: u64,
+    ) -> Result<MetricsHistory, Failure> {
         let columns = self.columns();
         let points = self.tiers.points(question.from_ms, question.to_ms, now_ms);
         let values = |name: &String| {
@@ -274,7 +280,7 @@ impl State {
             let value = |column: &Column| row.values.get(column.at).copied().unwrap_or(f32::NAN);
             (row.time_ms, columns.iter().map(value).collect())
         };
-        let tiers = self.tiers.lasting().iter();
+        let tiers = self.tiers.persisted().iter();
         let tiers = tiers.map(|tier| (tier.step_ms, tier.rows().map(row).collect())).collect();
         Saved { names: columns.into_iter().map(|column| column.name.name).collect(), tiers }
     }
@@ -284,7 +290,7 @@ impl State {
         let slots = &mut self.slots;
         let mut slot_of = |name: &String| {
             series::all().position(|series| series.name == name).or_else(|| {
-                let (offset, table) = OF_TABLE
+                let (offset, table) = TABLE_SERIES
                     .iter()
                     .enumerate()
                     .find_map(|(offset, (kind, ..))| Some((offset, name.strip_prefix(kind)?)))?;
@@ -293,7 +299,7 @@ impl State {
         };
         let at: Vec<Option<usize>> = saved.names.iter().map(&mut slot_of).collect();
         for (step_ms, rows) in saved.tiers {
-            let Some(tier) = self.tiers.lasting_of(step_ms) else { continue };
+            let Some(tier) = self.tiers.persisted_with_step(step_ms) else { continue };
             for (time_ms, saved) in rows {
                 let mut values = vec![f32::NAN; WIDTH];
                 for (at, value) in at.iter().zip(saved) {

@@ -26,7 +26,7 @@ pub(crate) struct Journal {
     /// The file mode, as in `draft`.
     mode: u32,
     /// The file lacks entries, or ends with a partial one.
-    is_behind: bool,
+    needs_rewrite: bool,
 }
 
 impl Journal {
@@ -51,19 +51,19 @@ impl Journal {
         {
             tracing::warn!(file = %path.display(), %cause, "{what} may be accessible to other users of the machine");
         }
-        let is_behind = !text.is_empty() && !text.ends_with('\n');
-        Some((Self { path, what, lines: text.lines().count(), lines_max, mode, is_behind }, text))
+        let needs_rewrite = !text.is_empty() && !text.ends_with('\n');
+        Some((Self { path, what, lines: text.lines().count(), lines_max, mode, needs_rewrite }, text))
     }
 
     /// Appends lines. `all` returns the full contents in case the file is rewritten.
     pub(crate) fn add(&mut self, lines: &[String], all: impl FnOnce() -> Vec<String>) {
-        let written = if self.is_behind || self.lines >= self.lines_max {
+        let written = if self.needs_rewrite || self.lines >= self.lines_max {
             self.replace(&all())
         } else {
             self.append(lines)
         };
         if let Err(cause) = written
-            && !std::mem::replace(&mut self.is_behind, true)
+            && !std::mem::replace(&mut self.needs_rewrite, true)
         {
             let what = self.what;
             tracing::error!(file = %self.path.display(), %cause, "cannot write {what}; retrying at the next change");
@@ -80,7 +80,7 @@ impl Journal {
     /// Replaces the file's contents with these lines.
     fn replace(&mut self, lines: &[String]) -> io::Result<()> {
         draft::replace(&self.path, lines.concat().as_bytes(), self.mode)?;
-        (self.lines, self.is_behind) = (lines.len(), false);
+        (self.lines, self.needs_rewrite) = (lines.len(), false);
         Ok(())
     }
 }
@@ -97,7 +97,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Serialises an entry as one line.
-pub(crate) fn line_of(entry: &impl serde::Serialize) -> String {
+pub(crate) fn to_json_line(entry: &impl serde::Serialize) -> String {
     // Serialising strings and numbers cannot fail.
     serde_json::to_string(entry).unwrap_or_default() + "\n"
 }

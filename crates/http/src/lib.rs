@@ -82,7 +82,7 @@ pub use logs::LogBuffer;
 pub use metrics::TABLE_LABELS_MAX;
 pub use mnemon_tls::{TlsError, TlsSettings};
 pub use monitored_node::{
-    Bucket, Check, CheckpointStatistics, ClusterAnswer, Counts, DiscStatistics, Latency, LettingGo, Load,
+    Bucket, Check, CheckpointStatistics, ClusterFuture, Counts, DiscStatistics, Latency, Load, MemberRemoval,
     MonitoredNode, Weight, no_cluster,
 };
 pub use paths::{Route, routes};

@@ -17,28 +17,28 @@ use hyper_util::service::TowerToHyperService;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::console::Via;
+use crate::console::ConnectionOrigin;
 use crate::guard::Refused;
-use crate::paths::{Answers, entries, router};
+use crate::paths::{ResponseType, entries, router};
 use crate::route::Shared;
 use crate::show::decoded;
-use crate::stream::{Piece, Stream};
+use crate::stream::{BodyChunk, Stream};
 
 /// The interval for polling the responses.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The keepalive interval. Proxies close idle connections.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The maximum number of paths per subscriber.
 const PATHS_MAX: usize = 16;
 /// The maximum size of a response.
 const BYTES_MAX: usize = 4 << 20;
 /// The number of events buffered for a slow reader.
-const WAITING: usize = 4;
+const EVENT_BUFFER: usize = 4;
 
 /// `GET /api/v1/live?path=PATH&path=PATH`, with paths relative to `/api/v1/`.
 pub(crate) async fn follow(
     State(shared): State<Shared>,
-    Extension(via): Extension<Via>,
+    Extension(via): Extension<ConnectionOrigin>,
     headers: HeaderMap,
     RawQuery(query): RawQuery,
 ) -> Response {
@@ -49,8 +49,8 @@ pub(crate) async fn follow(
         return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
             .into_response();
     };
-    let (send, receive) = mpsc::channel(WAITING);
-    let follower = Follower { shared, via, headers: Arc::new(headers), send };
+    let (send, receive) = mpsc::channel(EVENT_BUFFER);
+    let follower = Subscriber { shared, via, headers: Arc::new(headers), send };
     tokio::spawn(follower.run(paths));
     let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")];
     (headers, Body::new(Stream::of(receive))).into_response()
@@ -64,28 +64,28 @@ fn read(query: &str) -> Option<Vec<String>> {
     let is_shown = |path: &String| {
         let path = format!("/api/v1/{}", path.split('?').next().unwrap_or_default());
         all.iter().any(|entry| {
-            let is_json = matches!(entry.answers, Answers::Json(_));
-            is_json && entry.route.method == "GET" && is_at(entry.route.path, &path)
+            let is_json = matches!(entry.answers, ResponseType::Json(_));
+            is_json && entry.route.method == "GET" && matches_pattern(entry.route.path, &path)
         })
     };
     ((1..=PATHS_MAX).contains(&paths.len()) && paths.iter().all(is_shown)).then_some(paths)
 }
 
 /// Whether a path matches a pattern, in which a segment in braces matches any name.
-fn is_at(pattern: &str, path: &str) -> bool {
+fn matches_pattern(pattern: &str, path: &str) -> bool {
     pattern.split('/').count() == path.split('/').count()
         && pattern.split('/').zip(path.split('/')).all(|(part, name)| part.starts_with('{') || part == name)
 }
 
 /// A subscriber to some paths.
-struct Follower {
+struct Subscriber {
     shared: Shared,
-    via: Via,
+    via: ConnectionOrigin,
     headers: Arc<HeaderMap>,
-    send: mpsc::Sender<Piece>,
+    send: mpsc::Sender<BodyChunk>,
 }
 
-impl Follower {
+impl Subscriber {
     /// Sends each response initially and whenever it changes, until the client disconnects or the server
     /// stops.
     async fn run(self, paths: Vec<String>) {
@@ -108,7 +108,7 @@ impl Follower {
                     break;
                 }
             }
-            if events.is_empty() && sent_at.elapsed() >= SILENCE_MAX {
+            if events.is_empty() && sent_at.elapsed() >= KEEPALIVE_INTERVAL {
                 events.push_str(":\n\n");
             }
             if !events.is_empty() {
@@ -126,7 +126,7 @@ impl Follower {
                 () = self.send.closed() => return,
                 // This fails if the server was dropped.
                 _ = stopped.wait_for(|stopped| *stopped) => break,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
         // The send fails only if the client has disconnected.
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_shown_as_json_is_followed() {
+    fn only_json_endpoints_can_be_streamed() {
         let paths =
             read("path=status&path=tables%2Fa%2520b&path=tree%3Flimit%3D5%26node%3Dn2").expect("paths");
         assert_eq!(paths, ["status", "tables/a%20b", "tree?limit=5&node=n2"]);

@@ -49,30 +49,30 @@ impl HttpStats {
 /// All metrics as text. O(tables × shards).
 pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
     let mut text = Exposition::default();
-    about_node(node, &mut text);
-    about_checks(&node.checks(), &mut text);
-    about_alarms(node, &mut text);
-    about_commits(node, &mut text);
-    about_tables(&node.catalog().tables_here(), &mut text);
-    about_damage(node.catalog(), &mut text);
+    write_node_metrics(node, &mut text);
+    write_check_metrics(&node.checks(), &mut text);
+    write_alarm_metrics(node, &mut text);
+    write_commit_metrics(node, &mut text);
+    write_table_metrics(&node.catalog().tables_here(), &mut text);
+    write_damage_metrics(node.catalog(), &mut text);
     let help = "Running or queued table changes: index builds, transforms, and moves between RAM and disk.";
     text.single("mnemon_table_changes", Kind::Gauge, help, node.catalog().changes().len());
     if let Some(facts) = node.disc() {
-        data_directory::about_disc(&facts, &mut text);
+        data_directory::write_disc_metrics(&facts, &mut text);
     }
     if let Some(counts) = node.counts() {
-        about_resp(&counts, &mut text);
-        about_latency(&counts.latencies, &mut text);
+        write_resp_metrics(&counts, &mut text);
+        write_latency_metrics(&counts.latencies, &mut text);
     }
     if let Some(backups) = node.backups() {
-        about_backups(backups, &mut text);
+        write_backup_metrics(backups, &mut text);
     }
-    about_http(http, &mut text);
-    about_process(&mut text);
+    write_http_metrics(http, &mut text);
+    write_process_metrics(&mut text);
     text.into_text()
 }
 
-fn about_node(node: &dyn MonitoredNode, text: &mut Exposition) {
+fn write_node_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
     let labels = [("node", node.name()), ("version", node.version())];
     text.metric("mnemon_build_info", Kind::Gauge, "Always 1; the labels name the node and its version.")
         .sample("", &labels, 1);
@@ -85,7 +85,7 @@ fn about_node(node: &dyn MonitoredNode, text: &mut Exposition) {
     text.single("mnemon_clock_steps_total", Kind::Counter, help, clock.steps);
 }
 
-fn about_checks(checks: &[Check], text: &mut Exposition) {
+fn write_check_metrics(checks: &[Check], text: &mut Exposition) {
     let mut metric =
         text.metric("mnemon_check_ok", Kind::Gauge, "1 if the /readyz check passes, otherwise 0.");
     for check in checks {
@@ -94,7 +94,7 @@ fn about_checks(checks: &[Check], text: &mut Exposition) {
 }
 
 /// Reports only this node's alarms. Other nodes export their own.
-fn about_alarms(node: &dyn MonitoredNode, text: &mut Exposition) {
+fn write_alarm_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
     let alarms = node.alarm_log().map(|log| log.current(node)).unwrap_or_default();
     let help = "Active alarms of this node: 1 is a warning, 2 is critical.";
     let mut metric = text.metric("mnemon_alarm", Kind::Gauge, help);
@@ -104,7 +104,7 @@ fn about_alarms(node: &dyn MonitoredNode, text: &mut Exposition) {
     }
 }
 
-fn about_commits(node: &dyn MonitoredNode, text: &mut Exposition) {
+fn write_commit_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
     let catalog = node.catalog();
     text.single(
         "mnemon_commits_total",
@@ -143,7 +143,7 @@ const PER_TABLE: [PerTable; 6] = [
     ),
 ];
 
-fn about_tables(tables: &[Arc<Table>], text: &mut Exposition) {
+fn write_table_metrics(tables: &[Arc<Table>], text: &mut Exposition) {
     let help = "Tables, including numbered databases in use.";
     text.single("mnemon_tables", Kind::Gauge, help, tables.len());
     let mut oldest_first: Vec<&Arc<Table>> = tables.iter().collect();
@@ -164,7 +164,7 @@ fn about_tables(tables: &[Arc<Table>], text: &mut Exposition) {
 }
 
 /// Writes one sample per damaged table, up to the label limit. A healthy node has none.
-fn about_damage(catalog: &Catalog, text: &mut Exposition) {
+fn write_damage_metrics(catalog: &Catalog, text: &mut Exposition) {
     let damaged = catalog.damaged();
     let help = "Tables that are unavailable because of a damaged file.";
     text.single("mnemon_tables_damaged", Kind::Gauge, help, damaged.len());
@@ -175,7 +175,7 @@ fn about_damage(catalog: &Catalog, text: &mut Exposition) {
     }
 }
 
-fn about_resp(counts: &Counts, text: &mut Exposition) {
+fn write_resp_metrics(counts: &Counts, text: &mut Exposition) {
     let commands = counts.commands;
     text.single(
         "mnemon_resp_commands_total",
@@ -200,7 +200,7 @@ fn about_resp(counts: &Counts, text: &mut Exposition) {
     }
 }
 
-fn about_latency(latencies: &[Latency], text: &mut Exposition) {
+fn write_latency_metrics(latencies: &[Latency], text: &mut Exposition) {
     let help =
         "Command latency, excluding the network. Fast commands are sampled 1 in 64 and weighted accordingly.";
     let mut metric = text.metric("mnemon_resp_command_duration_seconds", Kind::Histogram, help);
@@ -218,7 +218,7 @@ fn about_latency(latencies: &[Latency], text: &mut Exposition) {
     }
 }
 
-fn about_backups(backups: &Backups, text: &mut Exposition) {
+fn write_backup_metrics(backups: &Backups, text: &mut Exposition) {
     let statistics = backups.statistics();
     if let Some(newest_ms) = statistics.newest_ms {
         let help = "Time of the newest known backup, in seconds since the Unix epoch.";
@@ -247,7 +247,7 @@ fn about_backups(backups: &Backups, text: &mut Exposition) {
     text.single("mnemon_restores_total", Kind::Counter, help, statistics.restored);
 }
 
-fn about_http(stats: &HttpStats, text: &mut Exposition) {
+fn write_http_metrics(stats: &HttpStats, text: &mut Exposition) {
     let mut answers =
         text.metric("mnemon_http_requests_total", Kind::Counter, "HTTP requests by response status.");
     for (code, counter) in [("2xx", &stats.ok), ("4xx", &stats.refused), ("5xx", &stats.failed)] {
@@ -258,7 +258,7 @@ fn about_http(stats: &HttpStats, text: &mut Exposition) {
     text.single("mnemon_http_rejected_total", Kind::Counter, help, rejected);
 }
 
-fn about_process(text: &mut Exposition) {
+fn write_process_metrics(text: &mut Exposition) {
     if let Some(seconds) = process::cpu_seconds() {
         text.single("process_cpu_seconds_total", Kind::Counter, "CPU time of the process.", seconds);
     }

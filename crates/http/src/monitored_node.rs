@@ -104,10 +104,10 @@ pub struct Bucket {
 }
 
 /// The pending removal of a member from the cluster.
-pub type LettingGo = ClusterAnswer<()>;
+pub type MemberRemoval = ClusterFuture<()>;
 
 /// The pending result of a cluster operation.
-pub type ClusterAnswer<T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send>>;
+pub type ClusterFuture<T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send>>;
 
 /// The error for a cluster operation on a node that is not in a cluster.
 #[must_use]
@@ -172,7 +172,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
 
     /// Sends a query to another node of the cluster, which handles it with
     /// [`peers::answer`](crate::peers::answer).
-    fn ask_node(&self, _node: String, _question: String) -> ClusterAnswer<String> {
+    fn ask_node(&self, _node: String, _question: String) -> ClusterFuture<String> {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
@@ -218,7 +218,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
     }
 
     /// Removes a member from the cluster: this node (`None`), or a named node that is permanently lost.
-    fn let_go(&self, _name: Option<String>) -> LettingGo {
+    fn remove_member(&self, _name: Option<String>) -> MemberRemoval {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
@@ -228,12 +228,12 @@ pub trait MonitoredNode: Send + Sync + 'static {
     }
 
     /// Reports which data would survive if the cluster continued with only this node.
-    fn recovery(&self) -> ClusterAnswer<Recovery> {
+    fn recovery(&self) -> ClusterFuture<Recovery> {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
     /// Makes this node the cluster's only member. The argument must be this node's name.
-    fn recover(&self, _keep: String) -> ClusterAnswer<()> {
+    fn recover(&self, _keep: String) -> ClusterFuture<()> {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
@@ -248,7 +248,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
         _caller: &Caller,
         _database: usize,
         _words: Vec<String>,
-    ) -> ClusterAnswer<serde_json::Value> {
+    ) -> ClusterFuture<serde_json::Value> {
         let message = "this node does not serve Redis clients, so it cannot run commands".to_owned();
         Box::pin(async { Err(Failure { error: "UNSUPPORTED".to_owned(), message }) })
     }

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use crate::access::Caller;
 use crate::api::{ActionState, AuditEntry, Failure, NewCopy};
 use crate::backups::{bad_body, parsed};
-use crate::console::Via;
+use crate::console::ConnectionOrigin;
 use crate::monitored_node::MonitoredNode;
 use crate::peers;
 use crate::route::{Shared, json};
@@ -26,7 +26,7 @@ const REMOVAL_WITHIN: Duration = Duration::from_secs(1);
 /// `POST /api/v1/tables/NAME/copies`
 pub(crate) async fn copy(
     State(shared): State<Shared>,
-    Extension(via): Extension<Via>,
+    Extension(via): Extension<ConnectionOrigin>,
     Extension(caller): Extension<Caller>,
     Path(table): Path<String>,
     body: Bytes,
@@ -50,7 +50,7 @@ pub(crate) async fn copy(
 /// `POST /api/v1/nodes/NAME/drain`
 pub(crate) async fn drain(
     State(shared): State<Shared>,
-    Extension(via): Extension<Via>,
+    Extension(via): Extension<ConnectionOrigin>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Response {
@@ -74,7 +74,10 @@ pub(crate) async fn drain(
 
 /// Handles `leave?`. The node continues to leave even if the link to the requesting node closes.
 pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>) -> Result<String, Failure> {
-    tokio::spawn(node.let_go(None)).await.unwrap_or_else(|_| Err(interrupted())).map(|()| "{}".to_owned())
+    tokio::spawn(node.remove_member(None))
+        .await
+        .unwrap_or_else(|_| Err(interrupted()))
+        .map(|()| "{}".to_owned())
 }
 
 fn interrupted() -> Failure {
@@ -86,7 +89,7 @@ fn interrupted() -> Failure {
 /// Runs an action. Responds with 202 if it does not finish in time.
 async fn run(
     shared: Shared,
-    via: Via,
+    via: ConnectionOrigin,
     caller: Caller,
     what: String,
     work: impl Future<Output = Result<(), Failure>> + Send + 'static,

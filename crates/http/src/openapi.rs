@@ -8,7 +8,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use crate::api::Failure;
-use crate::paths::{Answers, Entry, entries};
+use crate::paths::{Entry, ResponseType, entries};
 use crate::route::{Shared, json as respond};
 
 /// `GET /api/v1/openapi.json`
@@ -52,9 +52,9 @@ fn operation(entry: &Entry, schemas: &mut SchemaGenerator) -> Value {
         .map(|(name, means)| json!({ "name": name, "in": "query", "description": means, "schema": text }));
     let parameters: Vec<Value> = in_path.chain(in_query).collect();
     let content = match entry.answers {
-        Answers::Text(kind @ "application/json") => json!({ kind: { "schema": { "type": "object" } } }),
-        Answers::Text(kind) => json!({ kind: { "schema": text } }),
-        Answers::Json(schema) => json!({ "application/json": { "schema": schema(schemas) } }),
+        ResponseType::Text(kind @ "application/json") => json!({ kind: { "schema": { "type": "object" } } }),
+        ResponseType::Text(kind) => json!({ kind: { "schema": text } }),
+        ResponseType::Json(schema) => json!({ "application/json": { "schema": schema(schemas) } }),
     };
     let failure = json!({ "application/json": { "schema": schemas.subschema_for::<Failure>() } });
     let mut operation = json!({
@@ -65,7 +65,7 @@ fn operation(entry: &Entry, schemas: &mut SchemaGenerator) -> Value {
             "default": { "description": "The error and a suggested remedy.", "content": failure },
         },
     });
-    if let Some(schema) = entry.takes {
+    if let Some(schema) = entry.request_body {
         let schema = schema(schemas);
         operation["requestBody"] = json!({ "content": { "application/json": { "schema": schema } } });
     }

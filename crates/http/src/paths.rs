@@ -13,7 +13,7 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use crate::access::{self, Gate};
+use crate::access::{self, AccessRule};
 use crate::api::BODY_BYTES_MAX;
 use crate::guard;
 use crate::role::Role;
@@ -55,15 +55,15 @@ pub(crate) struct Entry {
     /// The query parameters and their descriptions.
     pub(crate) query: &'static [(&'static str, &'static str)],
     /// The type of the request body.
-    pub(crate) takes: Option<SchemaOf>,
-    pub(crate) answers: Answers,
+    pub(crate) request_body: Option<SchemaOf>,
+    pub(crate) answers: ResponseType,
 }
 
 /// A function that generates the JSON schema of an API type.
 pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
 /// The type of a route's response.
-pub(crate) enum Answers {
+pub(crate) enum ResponseType {
     /// Text with this media type.
     Text(&'static str),
     Json(SchemaOf),
@@ -76,19 +76,19 @@ impl Entry {
         role: Option<Role>,
         serve: MethodRouter<Shared>,
     ) -> Self {
-        let answers = Answers::Text("text/plain");
+        let answers = ResponseType::Text("text/plain");
         Self {
             route: Route { method, path, role },
             audited: "",
             serve,
             summary: "",
             query: &[],
-            takes: None,
+            request_body: None,
             answers,
         }
     }
 
-    fn says(mut self, summary: &'static str) -> Self {
+    fn with_summary(mut self, summary: &'static str) -> Self {
         self.summary = summary;
         self
     }
@@ -98,18 +98,18 @@ impl Entry {
         self
     }
 
-    fn takes<T: JsonSchema>(mut self) -> Self {
-        self.takes = Some(|schemas| schemas.subschema_for::<T>());
+    fn request_body<T: JsonSchema>(mut self) -> Self {
+        self.request_body = Some(|schemas| schemas.subschema_for::<T>());
         self
     }
 
     fn answers<T: JsonSchema>(mut self) -> Self {
-        self.answers = Answers::Json(|schemas| schemas.subschema_for::<T>());
+        self.answers = ResponseType::Json(|schemas| schemas.subschema_for::<T>());
         self
     }
 
     fn answers_text(mut self, kind: &'static str) -> Self {
-        self.answers = Answers::Text(kind);
+        self.answers = ResponseType::Text(kind);
         self
     }
 }
@@ -139,7 +139,7 @@ pub(crate) fn router(shared: Shared) -> Router {
     let served = entries().into_iter().fold(Router::new(), |router, Entry { route, audited, serve, .. }| {
         let serve = match route.role {
             Some(role) => {
-                let gate = Gate { shared: shared.clone(), role, path: route.path, audited };
+                let gate = AccessRule { shared: shared.clone(), role, path: route.path, audited };
                 serve.route_layer(from_fn_with_state(gate, access::admit))
             }
             None if route.method == "POST" => {
@@ -153,6 +153,6 @@ pub(crate) fn router(shared: Shared) -> Router {
         .fallback(|| async { route::unknown_path() })
         .method_not_allowed_fallback(|| async { guard::BAD_METHOD.into_response() })
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(from_fn_with_state(shared.clone(), route::bound))
+        .layer(from_fn_with_state(shared.clone(), route::validate_request))
         .with_state(shared)
 }

@@ -116,7 +116,7 @@ pub(crate) fn respond(answer: Result<String, Failure>) -> Response {
 }
 
 /// One node's reply or error.
-pub(crate) struct Asked {
+pub(crate) struct NodeReply {
     pub(crate) node: String,
     /// The querying node's clock when the reply arrived.
     pub(crate) now_ms: u64,
@@ -134,7 +134,7 @@ pub(crate) async fn ask_all(
     node: &Arc<dyn MonitoredNode>,
     names: Vec<String>,
     question: impl Fn(&str) -> String,
-) -> Vec<Asked> {
+) -> Vec<NodeReply> {
     let mut asked = JoinSet::new();
     for name in names {
         let (node, question) = (node.clone(), question(&name));
@@ -149,7 +149,7 @@ pub(crate) async fn ask_all(
                 Ok(Err(failure)) => Err(failure.message),
                 Err(_) => Err(format!("the node did not reply within {} s", ANSWER_WITHIN.as_secs())),
             };
-            Asked { node: name, now_ms: node.catalog().now_ms(), answer }
+            NodeReply { node: name, now_ms: node.catalog().now_ms(), answer }
         });
     }
     let mut all = asked.join_all().await;
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_node_is_no_part_of_what_it_is_asked() {
+    fn the_node_parameter_is_removed_from_the_query() {
         assert_eq!(take_node("a=1&node=n%202&b"), Ok((Some("n 2".to_owned()), "a=1&b".to_owned())));
         assert_eq!(take_node("a=1"), Ok((None, "a=1".to_owned())));
         assert!(take_node("node=%").is_err());

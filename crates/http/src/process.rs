@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn linux_tells_all_of_it() {
+    fn all_statistics_are_available_on_linux() {
         assert!(cpu_seconds().is_some_and(|seconds| seconds >= 0.0));
         let (open, most) = (open_files().unwrap(), max_files().unwrap());
         assert!(open >= 3 && open as u64 <= most, "{open} of {most}");

@@ -20,17 +20,17 @@ use crate::monitored_node::MonitoredNode;
 use crate::peers;
 use crate::role::Role;
 use crate::route::Shared;
-use crate::show::limit_of;
+use crate::show::parse_limit;
 
 /// The timeout for a process to report its state.
 const STATE_WITHIN: Duration = Duration::from_secs(1);
 /// The maximum number of bytes of a state that are shown.
 const STATE_BYTES_MAX: usize = 16 << 10;
 /// The maximum number of related processes that are listed.
-const NAMED: usize = 100;
+const LISTED_MAX: usize = 100;
 /// The timeout for a process to exit and be replaced.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// `GET /api/v1/tree`. `limit` applies to the children of each process.
 pub(crate) async fn tree(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
@@ -92,11 +92,11 @@ fn text(answer: &impl serde::Serialize) -> String {
 
 /// Handles `tree?limit=N`. O(processes × log processes).
 pub(crate) fn answer_tree(node: &dyn MonitoredNode, query: &str) -> Result<String, Failure> {
-    let limit = limit_of(query)?;
+    let limit = parse_limit(query)?;
     let trees = node.processes();
     let count = trees.iter().map(size).sum();
     Ok(text(&api::Tree {
-        processes: trees.into_iter().map(|tree| shown_tree(tree, limit)).collect(),
+        processes: trees.into_iter().map(|tree| to_api_tree(tree, limit)).collect(),
         count,
         global_names: node.global_names(),
         groups: node.process_groups(),
@@ -114,7 +114,7 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
         "memory" => |of| of.memory as u64,
         _ => return Err(failure("BADQUERY", "sort= must be busy, mailbox, handled or memory".to_owned())),
     };
-    let limit = limit_of(&rest.join("&"))?;
+    let limit = parse_limit(&rest.join("&"))?;
     let system = system(node)?;
     let mut all: Vec<ProcessInfo> =
         system.processes().into_iter().filter_map(|pid| system.info(pid)).collect();
@@ -132,7 +132,7 @@ pub(crate) async fn answer_one(
 ) -> Result<String, Failure> {
     let system = system(node)?;
     let info = find(system, pid)?;
-    let named = |pids: &[Pid]| pids.iter().take(NAMED).map(|pid| name(system, *pid)).collect();
+    let named = |pids: &[Pid]| pids.iter().take(LISTED_MAX).map(|pid| name(system, *pid)).collect();
     let has_state = !matches!(info.kind, ProcessKind::Process | ProcessKind::Task);
     let state = if with_state && has_state {
         sys::get_state(system, info.pid, STATE_WITHIN).await.ok()
@@ -181,7 +181,7 @@ pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<St
         let all = system.processes().into_iter().rev();
         successor = all.filter_map(|pid| system.info(pid)).find(is_successor).map(|of| of.pid.to_string());
         if successor.is_none() {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     Ok(text(&EndedProcess { process, successor }))
@@ -209,9 +209,9 @@ fn size(tree: &ProcessTree) -> u64 {
 
 /// Converts a process tree to its API type, with at most `limit` children per process. The recursion depth is
 /// bounded as in [`size`].
-fn shown_tree(tree: ProcessTree, limit: usize) -> api::Process {
+fn to_api_tree(tree: ProcessTree, limit: usize) -> api::Process {
     let hidden = tree.children.len().saturating_sub(limit) as u64;
-    let children = tree.children.into_iter().take(limit).map(|child| shown_tree(child, limit)).collect();
+    let children = tree.children.into_iter().take(limit).map(|child| to_api_tree(child, limit)).collect();
     api::Process { children, hidden, ..shown(tree.process) }
 }
 

@@ -14,13 +14,13 @@ use crate::api::{Failure, Group, Node, NodeToRestart, RestartNode, RollingRestar
 use crate::backups::{bad_body, parsed};
 use crate::guard::Refused;
 use crate::monitored_node::MonitoredNode;
-use crate::peers::{self, Asked};
+use crate::peers::{self, NodeReply};
 use crate::route::{Shared, json};
 
 /// The tolerated replication lag in entries. Some lag is normal under load.
 const LAG_MAX: u64 = 10_000;
 /// The maximum number of table names listed in a warning about an unsafe restart.
-const NAMED: usize = 8;
+const LISTED_MAX: usize = 8;
 
 /// `GET /api/v1/rolling-restart?since=TIME`
 pub(crate) async fn guide(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
@@ -99,7 +99,7 @@ fn members(node: &dyn MonitoredNode) -> Vec<Node> {
     vec![Node { name: node.name().to_owned(), state: "up".to_owned(), is_this: true, ..Node::default() }]
 }
 
-fn describe(member: Node, asked: Option<&Asked>, passed_ms: u64) -> NodeToRestart {
+fn describe(member: Node, asked: Option<&NodeReply>, passed_ms: u64) -> NodeToRestart {
     let answer = asked.map_or_else(|| Err("it was not queried".to_owned()), |asked| asked.answer.clone());
     let status =
         answer.and_then(|text| serde_json::from_str::<Status>(&text).map_err(|cause| cause.to_string()));
@@ -153,9 +153,9 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
         groups.iter().filter(|group| group.up.iter().any(|up| up == name) && group.spare().unwrap_or(0) == 0);
     let tables: Vec<&str> = only.flat_map(|group| &group.tables).map(String::as_str).collect();
     if !tables.is_empty() {
-        let more = tables.len().saturating_sub(NAMED);
+        let more = tables.len().saturating_sub(LISTED_MAX);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let named = tables[..tables.len().min(NAMED)].join(", ");
+        let named = tables[..tables.len().min(LISTED_MAX)].join(", ");
         risks.push(format!(
             "without {name}, too few copies of {named}{more} are up: these tables are unavailable until \
              it rejoins"
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_is_that_of_whoever_starts_the_node() {
+    fn the_restart_command_matches_how_the_node_was_started() {
         for (start, restart) in [
             ("systemctl start mnemon.service", "systemctl restart mnemon.service"),
             ("kubectl describe pod mnemon-1", "kubectl delete pod mnemon-1"),

@@ -18,7 +18,7 @@ use crate::api::Failure;
 use crate::audit::AuditLog;
 use crate::cluster_tables::Reports;
 use crate::guard::{self, Refused};
-use crate::health::{Probe, judge};
+use crate::health::{Probe, evaluate_checks};
 use crate::metrics::{HttpStats, expose};
 use crate::monitored_node::MonitoredNode;
 use crate::sessions::Sessions;
@@ -42,7 +42,7 @@ pub(crate) struct Shared {
 }
 
 /// Middleware that checks every request's method and size, and counts the response.
-pub(crate) async fn bound(State(shared): State<Shared>, request: Request, next: Next) -> Response {
+pub(crate) async fn validate_request(State(shared): State<Shared>, request: Request, next: Next) -> Response {
     let response = match guard::check_shape(&request) {
         Err(refused) => refused.into_response(),
         Ok(()) => next.run(request).await,
@@ -55,19 +55,21 @@ pub(crate) async fn probe(probe: Probe, State(shared): State<Shared>, RawQuery(q
     let changes = changes::shown(shared.node.catalog());
     let clock = shared.node.catalog().clock_status();
     let query = query.unwrap_or_default();
-    let finding = judge(probe, &shared.node.checks(), (&clock, &changes), &query);
-    let status = if finding.is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let finding = evaluate_checks(probe, &shared.node.checks(), (&clock, &changes), &query);
+    let status = if finding.is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     plain(status, "text/plain; charset=utf-8", finding.text)
 }
 
 pub(crate) async fn metrics(State(shared): State<Shared>) -> Response {
     let stats = shared.stats.clone();
-    aside(shared.node, move |node| plain(StatusCode::OK, exposition::CONTENT_TYPE, expose(node, &stats)))
-        .await
+    run_blocking(shared.node, move |node| {
+        plain(StatusCode::OK, exposition::CONTENT_TYPE, expose(node, &stats))
+    })
+    .await
 }
 
 pub(crate) async fn status(State(shared): State<Shared>) -> Response {
-    aside(shared.node, |node| json(StatusCode::OK, &show::status(node))).await
+    run_blocking(shared.node, |node| json(StatusCode::OK, &show::status(node))).await
 }
 
 pub(crate) async fn tables(
@@ -76,7 +78,7 @@ pub(crate) async fn tables(
     RawQuery(query): RawQuery,
 ) -> Response {
     let query = query.unwrap_or_default();
-    aside(shared.node, move |node| match show::tables(node, &caller, &query) {
+    run_blocking(shared.node, move |node| match show::tables(node, &caller, &query) {
         Ok(tables) => json(StatusCode::OK, &tables),
         Err(refused) => refused.into_response(),
     })
@@ -93,7 +95,7 @@ pub(crate) async fn table(
     }
     let is_partitioned = show::partitions(shared.node.catalog(), &name).is_some();
     let reports = if is_partitioned { Some(Reports::gather(&shared.node, &name).await) } else { None };
-    aside(shared.node, move |node| match show::table(node, &caller, &name) {
+    run_blocking(shared.node, move |node| match show::table(node, &caller, &name) {
         Some(mut table) => {
             if let Some(reports) = reports {
                 let sum = reports.sum(node.catalog(), &name);
@@ -120,7 +122,7 @@ pub(crate) fn no_table(name: &str) -> Response {
 
 pub(crate) async fn clients(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
     let query = query.unwrap_or_default();
-    aside(shared.node, move |node| match show::clients(node, &query) {
+    run_blocking(shared.node, move |node| match show::clients(node, &query) {
         Ok(clients) => json(StatusCode::OK, &clients),
         Err(refused) => refused.into_response(),
     })
@@ -129,7 +131,7 @@ pub(crate) async fn clients(State(shared): State<Shared>, RawQuery(query): RawQu
 
 /// Runs work that may take milliseconds, such as a sum over all tables, on a blocking thread so that it does
 /// not delay the embedding application's tasks.
-pub(crate) async fn aside(
+pub(crate) async fn run_blocking(
     node: Arc<dyn MonitoredNode>,
     work: impl FnOnce(&dyn MonitoredNode) -> Response + Send + 'static,
 ) -> Response {

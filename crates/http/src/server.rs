@@ -12,7 +12,7 @@ use mnemon_tls::TlsSettings;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use crate::acceptor::{Listeners, Plan};
+use crate::acceptor::{AcceptorState, Listeners};
 use crate::audit::AuditLog;
 use crate::connection::ConnectionServer;
 use crate::error::HttpError;
@@ -69,9 +69,9 @@ impl Default for HttpConfig {
 pub struct HttpServer {
     addr: SocketAddr,
     tls_addr: Option<SocketAddr>,
-    plan: Arc<Plan>,
+    plan: Arc<AcceptorState>,
     /// The processes of a standalone server.
-    alone: Option<(System, Supervisor)>,
+    standalone: Option<(System, Supervisor)>,
 }
 
 impl HttpServer {
@@ -83,7 +83,7 @@ impl HttpServer {
         let mut server = Self::listen(config, node)?;
         let system = System::new()?;
         let top = SupervisorSpec::new(Strategy::OneForOne).child(server.child()).start(&system).await?;
-        server.alone = Some((system, top));
+        server.standalone = Some((system, top));
         Ok(server)
     }
 
@@ -92,14 +92,14 @@ impl HttpServer {
     /// # Errors
     /// `Bind` or `Tls`.
     pub fn listen(config: HttpConfig, node: Arc<dyn MonitoredNode>) -> Result<Self, HttpError> {
-        let hands = match &config.tls {
+        let tls_acceptor = match &config.tls {
             None => None,
             Some(tls) => Some(Arc::new(mnemon_tls::Acceptor::new(tls.clone(), &[b"http/1.1"])?)),
         };
         let (first, addr) = listen(config.addr)?;
-        let beside = config.tls.as_ref().and_then(|tls| tls.addr).map(listen).transpose()?;
-        let tls_addr = hands.as_ref().map(|_| beside.as_ref().map_or(addr, |(_, addr)| *addr));
-        let beside = beside.map(|(listener, _)| listener);
+        let tls_listener = config.tls.as_ref().and_then(|tls| tls.addr).map(listen).transpose()?;
+        let tls_addr = tls_acceptor.as_ref().map(|_| tls_listener.as_ref().map_or(addr, |(_, addr)| *addr));
+        let tls_listener = tls_listener.map(|(listener, _)| listener);
         let stats = Arc::new(HttpStats::default());
         let (answer_within, body_within) = (config.answer_within, config.head_within);
         let hosts = config.hosts.into();
@@ -117,7 +117,7 @@ impl HttpServer {
             stopped,
         };
         let connection_server = ConnectionServer {
-            hands,
+            tls_acceptor,
             router: router(shared),
             head_within: config.head_within,
             // hyper does not accept a smaller buffer.
@@ -129,18 +129,18 @@ impl HttpServer {
         };
         let max_connections = u32::try_from(config.max_connections.max(1)).unwrap_or(u32::MAX);
         let max_connections = max_connections.min(u32::try_from(Semaphore::MAX_PERMITS).unwrap_or(u32::MAX));
-        let places = Arc::new(Semaphore::new(max_connections as usize));
-        let listeners = Mutex::new(Some(Listeners { first, beside }));
-        let plan = Arc::new(Plan {
+        let connection_permits = Arc::new(Semaphore::new(max_connections as usize));
+        let listeners = Mutex::new(Some(Listeners { first, tls_listener }));
+        let plan = Arc::new(AcceptorState {
             listeners,
             connection_server,
             stats,
-            places,
+            connection_permits,
             max_connections,
             stop,
             connections: AtomicU64::new(0),
         });
-        Ok(Self { addr, tls_addr, plan, alone: None })
+        Ok(Self { addr, tls_addr, plan, standalone: None })
     }
 
     /// The child specification for running the server under a supervisor. A system can have only one such
@@ -166,7 +166,7 @@ impl HttpServer {
     /// server runs in the caller's supervision tree, its supervisor must stop it first.
     pub async fn shutdown(mut self) {
         drop(self.plan.listeners.lock().take());
-        if let Some((_, top)) = self.alone.take() {
+        if let Some((_, top)) = self.standalone.take() {
             let within = self.plan.connection_server.answer_within + Duration::from_secs(2);
             if let Err(cause) = top.stop(within).await {
                 tracing::warn!(%cause, "the HTTP server did not stop in time");
@@ -178,7 +178,7 @@ impl HttpServer {
 impl Drop for HttpServer {
     fn drop(&mut self) {
         drop(self.plan.listeners.lock().take());
-        if let Some((system, top)) = &self.alone {
+        if let Some((system, top)) = &self.standalone {
             system.exit(top.pid(), ExitReason::Kill);
         }
     }

@@ -15,7 +15,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::time::Instant;
 
 /// How long a session lasts.
-const LASTS: Duration = Duration::from_secs(24 * 3_600);
+const SESSION_LIFETIME: Duration = Duration::from_secs(24 * 3_600);
 /// The maximum number of sessions per user. A further login evicts the user's oldest session.
 const SESSIONS_MAX: usize = 100;
 const TOKEN_BYTES: usize = 32;
@@ -61,9 +61,9 @@ impl Sessions {
         {
             sessions.remove(&oldest);
         }
-        sessions.insert(token.clone(), Session { until: now + LASTS, user, password });
+        sessions.insert(token.clone(), Session { until: now + SESSION_LIFETIME, user, password });
         let secure = if is_secure { "; Secure" } else { "" };
-        let (name, age) = (cookie_name(node), LASTS.as_secs());
+        let (name, age) = (cookie_name(node), SESSION_LIFETIME.as_secs());
         Some(format!("{name}={token}; Path=/; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"))
     }
 
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(sessions.user("n2", &sent, fits), None, "it is another node's");
         let has_changed = |_: &str, password: &str| password == "second";
         assert_eq!(sessions.user("n1@shop", &sent, has_changed), None, "its password has changed");
-        tokio::time::advance(LASTS).await;
+        tokio::time::advance(SESSION_LIFETIME).await;
         assert_eq!(sessions.user("n1@shop", &sent, fits), None);
         let again = sessions.begin("n1@shop", ada(), true).unwrap();
         assert!(again.ends_with("; Secure"));
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_with_many_sessions_ends_its_own_alone() {
+    fn the_session_limit_evicts_only_the_same_users_sessions() {
         let sessions = Sessions::default();
         let begin = |user: &str| {
             let cookie = sessions.begin("n1", (user.to_owned(), "first".to_owned()), false).unwrap();

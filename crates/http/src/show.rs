@@ -220,7 +220,7 @@ impl Page {
 ///
 /// # Errors
 /// 400.
-pub(crate) fn limit_of(query: &str) -> Result<usize, Refused> {
+pub(crate) fn parse_limit(query: &str) -> Result<usize, Refused> {
     match Page::read(query)? {
         Page { after: None, limit } => Ok(limit),
         Page { .. } => Err(BAD_PAGE),

@@ -8,17 +8,17 @@ use axum::body::Bytes;
 use tokio::sync::mpsc;
 
 /// A chunk of the body. `Ok(None)` marks the end of the body.
-pub(crate) type Piece = io::Result<Option<Bytes>>;
+pub(crate) type BodyChunk = io::Result<Option<Bytes>>;
 
 /// A response body fed from a channel. If the channel closes without an end marker, the body fails and the
 /// client sees that it is incomplete.
 pub(crate) struct Stream {
-    pieces: mpsc::Receiver<Piece>,
+    pieces: mpsc::Receiver<BodyChunk>,
     ended: bool,
 }
 
 impl Stream {
-    pub(crate) fn of(pieces: mpsc::Receiver<Piece>) -> Self {
+    pub(crate) fn of(pieces: mpsc::Receiver<BodyChunk>) -> Self {
         Self { pieces, ended: false }
     }
 }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stream_whose_maker_fails_ends_with_an_error() {
+    async fn a_stream_fails_if_its_producer_stops() {
         for (end, is_whole) in
             [(Some(Ok(None)), true), (Some(Err(io::Error::other("damage"))), false), (None, false)]
         {

@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The number of failures after which throttling starts.
-const FREE: u32 = 5;
+const UNTHROTTLED_FAILURES: u32 = 5;
 /// The first wait; each further wrong password doubles it.
 const WAIT: Duration = Duration::from_secs(1);
 /// The longest wait. It is short because an address may be shared: behind a proxy, all clients have the
 /// proxy's address.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(4);
 /// The failure count resets after this long without a failure.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(15 * 60);
+const RESET_AFTER: Duration = Duration::from_secs(15 * 60);
 /// The maximum number of tracked pairs of user and address. Beyond it, the pair whose last failure is oldest
 /// is evicted.
 const PAIRS_MAX: usize = 10_000;
@@ -33,7 +33,7 @@ struct Failures {
 
 impl Failures {
     fn wait(self) -> Duration {
-        match self.count.checked_sub(FREE) {
+        match self.count.checked_sub(UNTHROTTLED_FAILURES) {
             None => Duration::ZERO,
             Some(further) => WAIT.saturating_mul(1 << further.min(16)).min(WAIT_MAX),
         }
@@ -61,15 +61,15 @@ impl Throttle {
         // of concurrent checks is bounded by the number of threads.
         let is_right = is_right();
         if !is_right {
-            self.note(pair, now);
+            self.record_failure(pair, now);
         }
         Some(is_right)
     }
 
-    fn note(&self, pair: u64, now: Instant) {
+    fn record_failure(&self, pair: u64, now: Instant) {
         let mut all = self.failures.lock();
         if all.len() >= PAIRS_MAX && !all.contains_key(&pair) {
-            all.retain(|_, failures| now < failures.last + FORGOTTEN_AFTER);
+            all.retain(|_, failures| now < failures.last + RESET_AFTER);
             if all.len() >= PAIRS_MAX
                 && let Some(oldest) =
                     all.iter().min_by_key(|(_, failures)| failures.last).map(|(pair, _)| *pair)
@@ -78,7 +78,7 @@ impl Throttle {
             }
         }
         let failures = all.entry(pair).or_insert(Failures { count: 0, last: now });
-        if now >= failures.last + FORGOTTEN_AFTER {
+        if now >= failures.last + RESET_AFTER {
             failures.count = 0;
         }
         *failures = Failures { count: failures.count.saturating_add(1), last: now };
@@ -102,9 +102,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_guesses_waits_and_nobody_else_does() {
+    async fn only_the_guessing_client_is_throttled() {
         let throttle = Throttle::default();
-        for _ in 0..FREE {
+        for _ in 0..UNTHROTTLED_FAILURES {
             assert_eq!(throttle.check("ada", address(1), || false), Some(false));
         }
         assert_eq!(throttle.check("ada", address(1), || panic!("it is not looked at")), None);
@@ -117,20 +117,20 @@ mod tests {
             assert_eq!(throttle.check("ada", address(1), || true), None);
             tokio::time::advance(WAIT_MAX).await;
         }
-        tokio::time::advance(FORGOTTEN_AFTER).await;
-        for _ in 0..FREE {
+        tokio::time::advance(RESET_AFTER).await;
+        for _ in 0..UNTHROTTLED_FAILURES {
             assert_eq!(throttle.check("ada", address(1), || false), Some(false), "all is forgotten");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_remembered_is_bounded_and_the_latest_stays() {
+    async fn tracked_failures_are_bounded_and_the_latest_are_retained() {
         let throttle = Throttle::default();
         for number in 0..PAIRS_MAX + 10 {
             throttle.check(&number.to_string(), address(1), || false);
             tokio::time::advance(Duration::from_millis(1)).await;
         }
-        for _ in 0..FREE {
+        for _ in 0..UNTHROTTLED_FAILURES {
             throttle.check("ada", address(1), || false);
         }
         assert_eq!(throttle.failures.lock().len(), PAIRS_MAX);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_with_many_addresses_is_one() {
+    fn addresses_in_one_ipv6_prefix_count_as_one_client() {
         let one = |text: &str| network(text.parse().unwrap());
         assert_eq!(one("2001:db8::1"), one("2001:db8::ffff:2"));
         assert_ne!(one("2001:db8::1"), one("2001:db8:0:1::1"));

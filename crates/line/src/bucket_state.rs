@@ -32,7 +32,7 @@ impl BucketState {
             return Err(Full);
         }
         if !self.subscribers.is_empty() {
-            self.tell(&Change::Set { key: key.clone(), value: value.clone() });
+            self.notify_subscribers(&Change::Set { key: key.clone(), value: value.clone() });
         }
         self.rows.insert(key, value);
         Ok(())
@@ -44,7 +44,7 @@ impl BucketState {
 
     pub(crate) fn delete(&mut self, key: &[u8]) {
         if let Some((key, _)) = self.rows.remove_entry(key) {
-            self.tell(&Change::Deleted { key });
+            self.notify_subscribers(&Change::Deleted { key });
         }
     }
 
@@ -57,7 +57,7 @@ impl BucketState {
     }
 
     /// Sends a change to all subscribers. A closed or slow subscriber is removed, which ends its feed.
-    fn tell(&mut self, change: &Change) {
+    fn notify_subscribers(&mut self, change: &Change) {
         self.subscribers.retain(|subscriber| subscriber.try_send(change.clone()).is_ok());
     }
 }
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_too_slow_hears_what_waited_and_then_the_end() {
+    async fn a_slow_subscriber_gets_queued_changes_and_then_its_feed_ends() {
         let mut bucket_state = BucketState::new(10);
         let mut feed = bucket_state.subscribe(2);
         for value in ["1", "2", "3"] {

@@ -141,7 +141,7 @@ impl Buckets {
     }
 
     /// Publishes an event. While the manager is restarting, it has no listeners and the event is dropped.
-    pub(crate) fn tell(&self, event: BucketEvent) {
+    pub(crate) fn publish_event(&self, event: BucketEvent) {
         if let Err(cause) = self.events().and_then(|events| events.notify(event)) {
             tracing::warn!(%cause, "a bucket event was dropped");
         }

@@ -4,7 +4,7 @@
 //! upper case.
 
 /// The number of words in the longest command.
-const MOST_WORDS: usize = 4;
+const MAX_WORDS: usize = 4;
 
 /// A client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum Command<'a> {
 impl<'a> Command<'a> {
     /// Parses a line without its terminator. Returns `None` for an unknown verb or the wrong number of words.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Self> {
-        let mut words = [&line[..0]; MOST_WORDS];
+        let mut words = [&line[..0]; MAX_WORDS];
         let mut count = 0;
         for word in line.split(|byte| is_space(*byte)).filter(|word| !word.is_empty()) {
             *words.get_mut(count)? = word;
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_what_stands_between_white_space() {
+    fn words_are_separated_by_white_space() {
         assert_eq!(Command::parse(b" \tCREATE  b\t"), Some(Command::Create { bucket: b"b" }));
         let put = Command::Put { bucket: b"b", key: b"\xff\xa0", value: b"\0" };
         assert_eq!(Command::parse(b"PUT b \xff\xa0 \0"), Some(put));
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn verbs_have_their_case_and_their_words() {
+    fn verbs_are_case_sensitive_and_have_a_fixed_arity() {
         for line in [
             "",
             " ",

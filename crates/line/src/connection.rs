@@ -18,21 +18,21 @@ use crate::framing::Lines;
 use crate::server::Limits;
 
 /// Replies are flushed when this many bytes are buffered, or when no complete line is left to process.
-const SEND_AT: usize = 32 << 10;
+const FLUSH_THRESHOLD_BYTES: usize = 32 << 10;
 
 /// The connection's next step after a command.
 #[derive(PartialEq, Eq)]
-enum After {
-    GoOn,
+enum NextStep {
+    Continue,
     Close,
 }
 
 /// An event that occurs while waiting for the next line.
-enum Turn {
+enum ConnectionEvent {
     /// Bytes arrived, or the client closed the connection.
     Read(usize),
     /// A change of a bucket, or the end of its feed.
-    Told(Option<Change>),
+    FeedUpdate(Option<Change>),
 }
 
 /// A client's connection.
@@ -58,14 +58,14 @@ impl Connection {
     pub(crate) async fn serve(mut self) -> ExitReason {
         loop {
             let after = self.answer().await;
-            if !self.send().await || after == After::Close {
+            if !self.send().await || after == NextStep::Close {
                 return ExitReason::Normal;
             }
             match self.next().await {
-                Ok(Turn::Read(0)) | Err(_) => return ExitReason::Normal,
-                Ok(Turn::Read(_)) => {}
-                Ok(Turn::Told(Some(change))) => change.write(&mut self.out),
-                Ok(Turn::Told(None)) => {
+                Ok(ConnectionEvent::Read(0)) | Err(_) => return ExitReason::Normal,
+                Ok(ConnectionEvent::Read(_)) => {}
+                Ok(ConnectionEvent::FeedUpdate(Some(change))) => change.write(&mut self.out),
+                Ok(ConnectionEvent::FeedUpdate(None)) => {
                     // The bucket is gone or the queue overflowed. The client must learn that it may have
                     // missed changes.
                     self.out.extend_from_slice(b"ERROR\r\n");
@@ -77,16 +77,16 @@ impl Connection {
     }
 
     /// Answers the lines that have arrived.
-    async fn answer(&mut self) -> After {
+    async fn answer(&mut self) -> NextStep {
         loop {
-            if self.out.len() >= SEND_AT && !self.send().await {
-                return After::Close;
+            if self.out.len() >= FLUSH_THRESHOLD_BYTES && !self.send().await {
+                return NextStep::Close;
             }
             let Ok(line) = self.lines.next() else {
                 self.out.extend_from_slice(b"ERROR\r\n");
-                return After::Close;
+                return NextStep::Close;
             };
-            let Some(line) = line else { return After::GoOn };
+            let Some(line) = line else { return NextStep::Continue };
             let Some(command) = Command::parse(line) else {
                 self.out.extend_from_slice(b"UNKNOWN COMMAND\r\n");
                 continue;
@@ -104,7 +104,7 @@ impl Connection {
                 Err(BucketError::Failed(cause)) => {
                     tracing::warn!(cause, "a line protocol command failed; disconnecting the client");
                     self.out.extend_from_slice(b"ERROR\r\n");
-                    return After::Close;
+                    return NextStep::Close;
                 }
             }
         }
@@ -115,14 +115,14 @@ impl Connection {
         if self.out.is_empty() {
             return true;
         }
-        let sent = write_whole(&mut self.stream, &self.out, self.limits.write_within).await;
+        let sent = write_all_with_timeout(&mut self.stream, &self.out, self.limits.write_within).await;
         self.out.clear();
-        self.out.shrink_to(SEND_AT * 2);
+        self.out.shrink_to(FLUSH_THRESHOLD_BYTES * 2);
         sent
     }
 
     /// Waits for more input or for a change in a subscribed bucket.
-    async fn next(&mut self) -> std::io::Result<Turn> {
+    async fn next(&mut self) -> std::io::Result<ConnectionEvent> {
         let Self { stream, lines, feeds, turn, .. } = self;
         *turn = turn.wrapping_add(1);
         let first = *turn;
@@ -138,14 +138,18 @@ impl Connection {
             Poll::Pending
         });
         tokio::select! {
-            read = stream.read_buf(lines.room()) => read.map(Turn::Read),
-            change = told => Ok(Turn::Told(change)),
+            read = stream.read_buf(lines.input_buffer()) => read.map(ConnectionEvent::Read),
+            change = told => Ok(ConnectionEvent::FeedUpdate(change)),
         }
     }
 }
 
 /// Writes all of `bytes`. Returns `false` if the write fails or makes no progress for `within`.
-async fn write_whole(to: &mut (impl AsyncWrite + Unpin), mut bytes: &[u8], within: Duration) -> bool {
+async fn write_all_with_timeout(
+    to: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+    within: Duration,
+) -> bool {
     while !bytes.is_empty() {
         match tokio::time::timeout(within, to.write(bytes)).await {
             Ok(Ok(count @ 1..)) => bytes = bytes.get(count..).unwrap_or_default(),
@@ -208,7 +212,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_long_reply_is_written_for_as_long_as_the_client_takes_some_of_it() {
         let (mut client, mut stream) = tokio::io::duplex(100);
-        let writing = tokio::spawn(async move { write_whole(&mut stream, &[b'x'; 1_000], WITHIN).await });
+        let writing =
+            tokio::spawn(async move { write_all_with_timeout(&mut stream, &[b'x'; 1_000], WITHIN).await });
         let mut piece = [0; 100];
         for _ in 0..10 {
             tokio::time::sleep_until(Instant::now() + WITHIN - Duration::from_secs(1)).await;
@@ -218,8 +223,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_is_given_up() {
+    async fn a_client_that_stops_reading_times_out() {
         let (_client, mut stream) = tokio::io::duplex(100);
-        assert!(!write_whole(&mut stream, &[b'x'; 1_000], WITHIN).await);
+        assert!(!write_all_with_timeout(&mut stream, &[b'x'; 1_000], WITHIN).await);
     }
 }

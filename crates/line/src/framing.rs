@@ -28,7 +28,7 @@ impl Lines {
     }
 
     /// Returns the buffer to append incoming bytes to.
-    pub(crate) fn room(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn input_buffer(&mut self) -> &mut Vec<u8> {
         if self.start > 0 {
             self.bytes.drain(..self.start);
             self.searched -= self.start;
@@ -75,9 +75,9 @@ mod tests {
     #[test]
     fn lines_end_with_lf_or_crlf() {
         let mut lines = Lines::new(8);
-        lines.room().extend_from_slice(b"a\r\n\nb\rc\nrest");
+        lines.input_buffer().extend_from_slice(b"a\r\n\nb\rc\nrest");
         assert_eq!(all(&mut lines), [&b"a"[..], b"", b"b\rc"]);
-        lines.room().extend_from_slice(b"!\r\n");
+        lines.input_buffer().extend_from_slice(b"!\r\n");
         assert_eq!(all(&mut lines), [&b"rest!"[..]]);
     }
 
@@ -85,9 +85,9 @@ mod tests {
     fn a_line_of_the_limit_is_taken_and_one_byte_more_is_not() {
         for end in ["\n", "\r\n"] {
             let mut lines = Lines::new(4);
-            lines.room().extend_from_slice(format!("1234{end}").as_bytes());
+            lines.input_buffer().extend_from_slice(format!("1234{end}").as_bytes());
             assert_eq!(lines.next(), Ok(Some(&b"1234"[..])));
-            lines.room().extend_from_slice(format!("12345{end}").as_bytes());
+            lines.input_buffer().extend_from_slice(format!("12345{end}").as_bytes());
             assert_eq!(lines.next(), Err(TooLong));
         }
     }
@@ -95,9 +95,9 @@ mod tests {
     #[test]
     fn a_line_without_an_end_is_refused_when_it_is_too_long() {
         let mut lines = Lines::new(4);
-        lines.room().extend_from_slice(b"12345");
+        lines.input_buffer().extend_from_slice(b"12345");
         assert_eq!(lines.next(), Ok(None), "a CR may be its last byte");
-        lines.room().push(b'6');
+        lines.input_buffer().push(b'6');
         assert_eq!(lines.next(), Err(TooLong));
     }
 
@@ -111,7 +111,7 @@ mod tests {
             let (mut buffer, mut found, mut rest) = (Lines::new(9), Vec::new(), text.as_bytes());
             for piece in pieces.into_iter().chain([usize::MAX]) {
                 let (now, later) = rest.split_at(piece.min(rest.len()));
-                buffer.room().extend_from_slice(now);
+                buffer.input_buffer().extend_from_slice(now);
                 found.extend(all(&mut buffer));
                 rest = later;
             }

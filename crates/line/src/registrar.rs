@@ -23,7 +23,7 @@ use crate::server::Backing;
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
 /// A notification to the registrar.
-pub(crate) enum Word {
+pub(crate) enum Notification {
     /// Tables were created or dropped.
     Tables,
     /// A bucket has started under this name, possibly after the registrar timed out waiting for it.
@@ -39,7 +39,7 @@ impl GenServer for Registrar {
     type Args = Buckets;
     type Call = Bytes;
     type Reply = Result<(), CreateError>;
-    type Cast = Word;
+    type Cast = Notification;
     type Continue = ();
 
     async fn init(buckets: Buckets, ctx: &mut Context) -> Init<Self> {
@@ -52,7 +52,7 @@ impl GenServer for Registrar {
             registrar.forget(pid);
         }
         if let Backing::Table(catalog) = registrar.buckets.0.backing.clone() {
-            registrar.compare(&catalog);
+            registrar.announce_table_changes(&catalog);
             if let Err(cause) = watch_tables(&catalog, ctx) {
                 return Init::Stop(cause.into());
             }
@@ -60,16 +60,16 @@ impl GenServer for Registrar {
         Init::Ready(registrar)
     }
 
-    async fn handle_cast(&mut self, word: Word, ctx: &mut Context) -> Next<Self> {
+    async fn handle_cast(&mut self, word: Notification, ctx: &mut Context) -> Next<Self> {
         match (word, &self.buckets.0.backing) {
-            (Word::Tables, Backing::Table(catalog)) => self.compare(catalog),
-            (Word::Started(name), _) => {
+            (Notification::Tables, Backing::Table(catalog)) => self.announce_table_changes(catalog),
+            (Notification::Started(name), _) => {
                 let unknown = |pid: &Pid| !self.buckets.0.announced.lock().contains_key(pid);
                 if let Some(pid) = self.buckets.pid(&name).filter(unknown) {
                     self.watch(pid, name, ctx);
                 }
             }
-            (Word::Tables, Backing::Process) => {}
+            (Notification::Tables, Backing::Process) => {}
         }
         Next::Wait
     }
@@ -85,7 +85,7 @@ impl GenServer for Registrar {
         }
         CallOutcome::reply(match self.buckets.0.backing.clone() {
             Backing::Process => self.start(name, &ctx.me()).await,
-            Backing::Table(catalog) => self.make_table(&catalog, name).await,
+            Backing::Table(catalog) => self.create_bucket_table(&catalog, name).await,
         })
     }
 
@@ -114,7 +114,7 @@ impl Registrar {
             let (name, registrar) = (key.clone(), registrar.clone());
             let first = move || {
                 // If the registrar has exited, its replacement finds the bucket during `init`.
-                drop(registrar.cast(Word::Started(name)));
+                drop(registrar.cast(Notification::Started(name)));
                 BucketState::new(max_keys)
             };
             Agent::begin(first).via(&registry, key.clone(), ())
@@ -130,7 +130,7 @@ impl Registrar {
         Ok(())
     }
 
-    async fn make_table(&self, catalog: &Catalog, name: Bytes) -> Result<(), CreateError> {
+    async fn create_bucket_table(&self, catalog: &Catalog, name: Bytes) -> Result<(), CreateError> {
         let refused = |cause: String| CreateError::Table(cause);
         let max = self.buckets.0.max_buckets;
         if tables(catalog).count() >= max {
@@ -143,14 +143,14 @@ impl Registrar {
         let schema = self.buckets.0.partitions.into_iter().fold(schema, SchemaBuilder::partitioned);
         let schema = schema.build().map_err(|cause| refused(cause.to_string()))?;
         match catalog.create_anywhere(schema).await {
-            Ok(_) | Err(TableError::TableExists(_)) => self.compare(catalog),
+            Ok(_) | Err(TableError::TableExists(_)) => self.announce_table_changes(catalog),
             Err(cause) => return Err(refused(cause.to_string())),
         }
         Ok(())
     }
 
     /// Announces the tables created or dropped since the last call, by any client. O(tables).
-    fn compare(&self, catalog: &Catalog) {
+    fn announce_table_changes(&self, catalog: &Catalog) {
         let bucket = |table: Arc<Table>| {
             let name = table.name().strip_prefix(TABLE_PREFIX).map(|name| name.as_bytes().into());
             // Use the ID that stays the same when the table's rows move.
@@ -161,12 +161,12 @@ impl Registrar {
         for (name, id) in &before {
             // A table that was dropped and recreated is a different bucket.
             if now.get(name) != Some(id) {
-                self.buckets.tell(BucketEvent::Exit(name.clone()));
+                self.buckets.publish_event(BucketEvent::Exit(name.clone()));
             }
         }
         for (name, id) in now {
             if before.get(&name) != Some(&id) {
-                self.buckets.tell(BucketEvent::Create(name));
+                self.buckets.publish_event(BucketEvent::Create(name));
             }
         }
     }
@@ -175,7 +175,7 @@ impl Registrar {
     fn watch(&self, pid: Pid, name: Bytes, me: &Me) {
         me.monitor(pid);
         if self.buckets.0.announced.lock().insert(pid, name.clone()).is_none() {
-            self.buckets.tell(BucketEvent::Create(name));
+            self.buckets.publish_event(BucketEvent::Create(name));
         }
     }
 
@@ -183,7 +183,7 @@ impl Registrar {
     fn forget(&self, pid: Pid) {
         let gone = self.buckets.0.announced.lock().remove(&pid);
         if let Some(name) = gone {
-            self.buckets.tell(BucketEvent::Exit(name));
+            self.buckets.publish_event(BucketEvent::Exit(name));
         }
     }
 }
@@ -206,7 +206,7 @@ fn watch_tables(catalog: &Catalog, me: &Context) -> mnemon_otp::Result<()> {
     let body = move |_| async move {
         // The loop ends when the catalog is dropped.
         while changes.changed().await.is_ok() {
-            registrar.cast_within(Word::Tables, START_WITHIN).await?;
+            registrar.cast_within(Notification::Tables, START_WITHIN).await?;
         }
         Ok::<(), Error>(())
     };

@@ -104,7 +104,7 @@ impl Codec {
         // Check the shape after reading the record: a new shape is published before any record is written
         // with it.
         if Some(table.shape()) != self.shape {
-            return value_of_other_shape(table, version, record);
+            return decode_with_old_schema(table, version, record);
         }
         read_as(record, self.order.as_deref()).map_err(|error| unreadable(table, version, record, &error))
     }
@@ -135,13 +135,13 @@ impl Codec {
     /// Decodes the results of a query.
     ///
     /// # Errors
-    /// Same as [`Readable::end`].
+    /// Same as [`DecodeErrors::end`].
     pub(crate) fn values<T: DeserializeOwned>(
         &self,
         table: &Table,
         objects: &[Object],
     ) -> Result<Vec<T>, TableError> {
-        let mut readable = Readable::default();
+        let mut readable = DecodeErrors::default();
         let value = |object: &Object| readable.take(self.value(table, object.version(), object.record()));
         let values = objects.iter().filter_map(value).collect();
         readable.end(table)?;
@@ -173,12 +173,12 @@ impl Codec {
 
 /// Tracks decoding errors in a multi-record read, so that one unreadable record does not hide the others.
 #[derive(Default)]
-pub(crate) struct Readable {
+pub(crate) struct DecodeErrors {
     any: bool,
     error: Option<TableError>,
 }
 
-impl Readable {
+impl DecodeErrors {
     #[inline]
     pub(crate) fn take<T>(&mut self, value: Result<T, TableError>) -> Option<T> {
         match value {
@@ -215,7 +215,7 @@ fn bad_record(table: &Table, cause: &mnemon_term::Error) -> TableError {
 
 /// Decodes a record using the schema it was written with.
 #[cold]
-fn value_of_other_shape<T: DeserializeOwned>(
+fn decode_with_old_schema<T: DeserializeOwned>(
     table: &Table,
     version: u64,
     record: RecordRef<'_>,

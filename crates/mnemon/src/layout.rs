@@ -12,18 +12,18 @@ use mnemon_table::schema::{FieldOrder, FieldType, RecordType, Schema, recode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::shape::{Shape, field_at, field_named, field_places, shape_of};
+use crate::shape::{Shape, field_at, field_indexes, field_named, shape_of};
 
 /// The reason a table's records cannot be read as a type.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Misfit {
+pub(crate) enum LayoutMismatch {
     /// The type has all of the table's attributes, plus these new fields.
     NewFields(Vec<&'static str>),
     /// Any other mismatch, with a description.
     Other(String),
 }
 
-impl Misfit {
+impl LayoutMismatch {
     /// Converts the mismatch to the error returned when opening the table.
     pub(crate) fn into_error(self, table: &str) -> Error {
         let cause = match self {
@@ -51,12 +51,14 @@ pub(crate) fn fits<T: DeserializeOwned>(schema: &Schema) -> Result<(), Error> {
 /// order.
 ///
 /// # Errors
-/// [`Misfit`].
-pub(crate) fn order_of<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Arc<FieldOrder>>, Misfit> {
+/// [`LayoutMismatch`].
+pub(crate) fn order_of<T: DeserializeOwned>(
+    schema: &Schema,
+) -> Result<Option<Arc<FieldOrder>>, LayoutMismatch> {
     let names = schema.field_names();
     let shape = shape_of::<T>();
     let Shape::Struct(listed) = shape else {
-        return shape.fits(&names).map(|()| None).map_err(Misfit::Other);
+        return shape.fits(&names).map(|()| None).map_err(LayoutMismatch::Other);
     };
     if listed == names {
         return Ok(None);
@@ -64,18 +66,18 @@ pub(crate) fn order_of<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Ar
     let is_reordered = listed.len() == names.len() && listed.iter().all(|name| names.contains(name));
     // serde lists aliases as if they were fields. If the names are just the attributes in another order,
     // there are no aliases and the type need not be probed.
-    let places = if is_reordered { (0..listed.len()).collect() } else { field_places::<T>(listed) };
-    in_places(&names, listed, &places, schema.knows_fields())
+    let places = if is_reordered { (0..listed.len()).collect() } else { field_indexes::<T>(listed) };
+    match_fields(&names, listed, &places, schema.knows_fields())
 }
 
 /// Matches the table's attribute `names` to the field names and aliases in `listed`. `places` holds the field
 /// index of each listed name. `are_fields` is true if `names` came from a Rust type's fields.
-fn in_places(
+fn match_fields(
     names: &[&str],
     listed: &[&'static str],
     places: &[usize],
     are_fields: bool,
-) -> Result<Option<Arc<FieldOrder>>, Misfit> {
+) -> Result<Option<Arc<FieldOrder>>, LayoutMismatch> {
     let fields = places.last().map_or(0, |last| last + 1);
     let place_of = |name: &str| listed.iter().position(|known| *known == name).map(|at| places[at]);
     let found: Vec<Option<usize>> = names.iter().map(|name| place_of(name)).collect();
@@ -92,16 +94,16 @@ fn in_places(
         .collect();
     let places: Vec<usize> = found.into_iter().flatten().collect();
     match (unknown.is_empty(), new.is_empty()) {
-        (true, true) if places.len() != fields => {
-            Err(Misfit::Other("two of the table's attributes are aliases of the same field".to_owned()))
-        }
+        (true, true) if places.len() != fields => Err(LayoutMismatch::Other(
+            "two of the table's attributes are aliases of the same field".to_owned(),
+        )),
         (true, true) if places.is_sorted() => Ok(None),
         (true, true) => {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
             Ok(Some(Arc::new(FieldOrder { names, places })))
         }
-        (true, false) => Err(Misfit::NewFields(new)),
-        (false, _) => Err(Misfit::Other(format!(
+        (true, false) => Err(LayoutMismatch::NewFields(new)),
+        (false, _) => Err(LayoutMismatch::Other(format!(
             "the table has the attributes {} and the type has the fields {}: the type lacks {}. Rewrite \
              the records with `transform_table`; a renamed field can keep its old name with \
              `#[serde(alias = \"…\")]`",
@@ -121,7 +123,7 @@ pub(crate) fn with_fields<T: DeserializeOwned>(schema: Schema) -> Result<Schema,
         names
     } else {
         // The attributes are named differently from the fields. Any one alias of each field is enough.
-        let places = field_places::<T>(listed);
+        let places = field_indexes::<T>(listed);
         let first = |place| places.iter().position(|known| *known == place).map(|at| listed[at]);
         (0..names.len()).filter_map(first).collect()
     };
@@ -148,7 +150,7 @@ where
     let fields = match (shape_of::<T>(), &order) {
         (Shape::Struct(_), Some(order)) => order.names.iter().map(|name| field_named::<T>(name)).collect(),
         (Shape::Struct(listed), None) => {
-            let places = field_places::<T>(listed);
+            let places = field_indexes::<T>(listed);
             let named = |place| places.iter().position(|known| *known == place).map(|at| listed[at]);
             (0..schema.arity()).filter_map(named).map(|name| field_named::<T>(name)).collect()
         }
@@ -166,7 +168,7 @@ mod tests {
 
     use super::*;
 
-    fn order<T: DeserializeOwned>(names: &[&str]) -> Result<Option<Vec<usize>>, Misfit> {
+    fn order<T: DeserializeOwned>(names: &[&str]) -> Result<Option<Vec<usize>>, LayoutMismatch> {
         let schema = Schema::builder("t");
         let schema = names.iter().fold(schema, |schema, name| schema.attribute(*name, AttributeType::Any));
         order_of::<T>(&schema.build().unwrap()).map(|order| order.map(|order| order.places.clone()))
@@ -184,25 +186,27 @@ mod tests {
         assert_eq!(order::<Payment>(&["id", "from", "to"]), Ok(None));
         assert_eq!(order::<Payment>(&["to", "id", "from"]), Ok(Some(vec![2, 0, 1])));
         assert_eq!(order::<Payment>(&["key", "sender", "receiver"]), Ok(None));
-        assert_eq!(order::<Payment>(&["id", "from"]), Err(Misfit::NewFields(vec!["to"])));
+        assert_eq!(order::<Payment>(&["id", "from"]), Err(LayoutMismatch::NewFields(vec!["to"])));
         for names in [&["id", "to", "cents"][..], &["id", "from", "to", "cents"], &["key", "val"]] {
             let misfit = order::<Payment>(names);
             assert!(
-                matches!(&misfit, Err(Misfit::Other(cause)) if cause.contains("id, from, to")),
+                matches!(&misfit, Err(LayoutMismatch::Other(cause)) if cause.contains("id, from, to")),
                 "{misfit:?}"
             );
         }
     }
 
     #[test]
-    fn a_field_may_be_called_otherwise_only_where_nobody_has_said_how() {
+    fn names_may_differ_only_if_the_schema_has_no_field_names() {
         let names = ["id", "from", "cents"];
         assert_eq!(order::<Payment>(&names), Ok(None));
         let schema = names
             .iter()
             .fold(Schema::builder("t"), |schema, name| schema.attribute(*name, AttributeType::Any));
         let schema = schema.fields(names).build().unwrap();
-        assert!(matches!(order_of::<Payment>(&schema), Err(Misfit::Other(cause)) if cause.contains("cents")));
+        assert!(
+            matches!(order_of::<Payment>(&schema), Err(LayoutMismatch::Other(cause)) if cause.contains("cents"))
+        );
         let schema = with_fields::<Payment>(schema).unwrap();
         assert_eq!(schema.field_names(), ["id", "from", "to"]);
         assert_eq!(order_of::<Payment>(&schema), Ok(None));
@@ -220,13 +224,13 @@ mod tests {
         }
         assert_eq!(order::<Renamed>(&["id", "from", "to"]), Ok(None));
         assert_eq!(order::<Renamed>(&["id", "receiver", "from"]), Ok(Some(vec![0, 2, 1])));
-        assert_eq!(order::<Renamed>(&["id", "from"]), Err(Misfit::NewFields(vec!["receiver"])));
+        assert_eq!(order::<Renamed>(&["id", "from"]), Err(LayoutMismatch::NewFields(vec!["receiver"])));
     }
 
     #[test]
-    fn tuples_lie_as_they_are_and_lists_take_anything() {
+    fn tuples_match_by_position_and_lists_match_any_schema() {
         assert_eq!(order::<(u8, u8)>(&["key", "val"]), Ok(None));
-        assert!(matches!(order::<(u8, u8)>(&["key"]), Err(Misfit::Other(_))));
+        assert!(matches!(order::<(u8, u8)>(&["key"]), Err(LayoutMismatch::Other(_))));
         assert_eq!(order::<Vec<Term>>(&["a", "b", "c"]), Ok(None));
     }
 }

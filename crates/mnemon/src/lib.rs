@@ -168,13 +168,13 @@
 mod budget;
 pub mod cluster;
 mod codec;
+mod decode_sample;
 mod layout;
 mod node;
 mod range;
 mod shape;
 mod table;
 mod transaction;
-mod trial;
 
 /// Configuration for connections from Erlang and Elixir nodes. See [`NodeBuilder::erlang`].
 #[cfg(feature = "erlang")]

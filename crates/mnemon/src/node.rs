@@ -21,10 +21,10 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 
 use crate::budget;
+use crate::decode_sample::DecodeSample;
 use crate::layout::{fits, with_fields};
 use crate::table::{Table, TableBuilder, create};
 use crate::transaction::Transaction;
-use crate::trial::Trial;
 use servers::Addresses;
 
 /// A Mnemon instance running inside this program. Cheap to clone; all clones refer to the same node.
@@ -215,7 +215,7 @@ impl Node {
             return Err(Error::Unsupported { table: name.to_owned(), cause });
         }
         if table.schema().knows_fields() {
-            Trial::of::<T>(&table).check(name)?;
+            DecodeSample::of::<T>(&table).check(name)?;
         }
         Table::of(table)
     }

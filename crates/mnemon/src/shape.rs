@@ -6,7 +6,7 @@
 mod fields;
 mod sample;
 
-pub(crate) use fields::{at as field_at, named as field_named, places as field_places};
+pub(crate) use fields::{at as field_at, named as field_named, places as field_indexes};
 
 use std::fmt;
 
@@ -33,7 +33,7 @@ pub(crate) enum Shape {
 /// Returns the shape of `T`.
 pub(crate) fn shape_of<'de, T: Deserialize<'de>>() -> Shape {
     match T::deserialize(Probe { left: WRAPPERS_MAX }) {
-        Err(Asked(shape)) => shape,
+        Err(ReportedShape(shape)) => shape,
         // The type deserialized without reading any input.
         Ok(_) => Shape::Open,
     }
@@ -70,25 +70,25 @@ struct Probe {
 
 /// The error used to return the shape from `deserialize`.
 #[derive(Debug)]
-struct Asked(Shape);
+struct ReportedShape(Shape);
 
-impl fmt::Display for Asked {
+impl fmt::Display for ReportedShape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.0)
     }
 }
 
-impl std::error::Error for Asked {}
+impl std::error::Error for ReportedShape {}
 
-impl de::Error for Asked {
+impl de::Error for ReportedShape {
     fn custom<M: fmt::Display>(_: M) -> Self {
         Self(Shape::Open)
     }
 }
 
 impl Probe {
-    fn deeper(self) -> Result<Self, Asked> {
-        let left = self.left.checked_sub(1).ok_or(Asked(Shape::Open))?;
+    fn deeper(self) -> Result<Self, ReportedShape> {
+        let left = self.left.checked_sub(1).ok_or(ReportedShape(Shape::Open))?;
         Ok(Self { left })
     }
 }
@@ -96,14 +96,14 @@ impl Probe {
 /// Implements deserializer methods that report `Shape::Other`.
 macro_rules! other {
     ($($method:ident => $what:literal)*) => {
-        $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
-            Err(Asked(Shape::Other($what)))
+        $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, ReportedShape> {
+            Err(ReportedShape(Shape::Other($what)))
         })*
     };
 }
 
 impl<'de> Deserializer<'de> for Probe {
-    type Error = Asked;
+    type Error = ReportedShape;
 
     forward_to_deserialize_any! { seq identifier ignored_any }
 
@@ -130,12 +130,16 @@ impl<'de> Deserializer<'de> for Probe {
         deserialize_map => "a map, or a struct with `flatten`"
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {
-        Err(Asked(Shape::Open))
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, ReportedShape> {
+        Err(ReportedShape(Shape::Open))
     }
 
-    fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &'static str, _: V) -> Result<V::Value, Asked> {
-        Err(Asked(Shape::Other("a unit struct")))
+    fn deserialize_unit_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: V,
+    ) -> Result<V::Value, ReportedShape> {
+        Err(ReportedShape(Shape::Other("a unit struct")))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -143,11 +147,11 @@ impl<'de> Deserializer<'de> for Probe {
         _: &'static str,
         _: &'static [&'static str],
         _: V,
-    ) -> Result<V::Value, Asked> {
-        Err(Asked(Shape::Other("an enum")))
+    ) -> Result<V::Value, ReportedShape> {
+        Err(ReportedShape(Shape::Other("an enum")))
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Asked> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ReportedShape> {
         visitor.visit_some(self.deeper()?)
     }
 
@@ -155,7 +159,7 @@ impl<'de> Deserializer<'de> for Probe {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
+    ) -> Result<V::Value, ReportedShape> {
         visitor.visit_newtype_struct(self.deeper()?)
     }
 
@@ -164,15 +168,15 @@ impl<'de> Deserializer<'de> for Probe {
         _: &'static str,
         fields: &'static [&'static str],
         _: V,
-    ) -> Result<V::Value, Asked> {
-        Err(Asked(match fields.len() {
+    ) -> Result<V::Value, ReportedShape> {
+        Err(ReportedShape(match fields.len() {
             0 => Shape::Other("a struct without fields"),
             _ => Shape::Struct(fields),
         }))
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, _: V) -> Result<V::Value, Asked> {
-        Err(Asked(match len {
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, _: V) -> Result<V::Value, ReportedShape> {
+        Err(ReportedShape(match len {
             1..=MAX_ARITY => Shape::Tuple(len),
             _ => Shape::Other("a tuple that is empty or has too many elements for a record"),
         }))
@@ -183,7 +187,7 @@ impl<'de> Deserializer<'de> for Probe {
         _: &'static str,
         len: usize,
         visitor: V,
-    ) -> Result<V::Value, Asked> {
+    ) -> Result<V::Value, ReportedShape> {
         self.deserialize_tuple(len, visitor)
     }
 }
@@ -198,7 +202,7 @@ mod tests {
 
     #[test]
     #[allow(dead_code, reason = "the fields are never read, only asked for")]
-    fn types_tell_their_shape_without_a_value() {
+    fn shapes_are_detected_without_a_value() {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
         struct User {
@@ -253,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_that_wraps_itself_is_given_up() {
+    fn probing_a_recursive_type_terminates() {
         #[derive(Deserialize)]
         #[allow(dead_code, reason = "it cannot be made")]
         struct Endless(Box<Endless>);

@@ -7,7 +7,7 @@ use mnemon_table::query::{Pattern, Query};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, Readable};
+use crate::codec::{self, DecodeErrors};
 use crate::range::IntoKeyRange;
 use crate::table::{Table, key, place_of};
 
@@ -234,7 +234,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let mut readable = Readable::default();
+        let mut readable = DecodeErrors::default();
         let fold = self.0.fold_objects(table.untyped(), start, |sum, object| {
             match readable.take(table.value(object.version(), object.record())) {
                 Some(value) => step(sum, value),

@@ -65,7 +65,7 @@ impl<R: Read> Backup<R> {
             has_pending_item: false,
             number: 0,
         };
-        backup.read_heading()?;
+        backup.read_header()?;
         while backup.read()? && backup.read_table()? {}
         let by_name = backup.tables.iter().enumerate().map(|(place, table)| (table.name.clone(), place));
         backup.by_name = by_name.collect();
@@ -132,7 +132,7 @@ impl<R: Read> Backup<R> {
     }
 
     /// Reads and checks the first item, which has the form `{log_header, backup_log, Version, …}`.
-    fn read_heading(&mut self) -> Result<()> {
+    fn read_header(&mut self) -> Result<()> {
         let no_backup = |what: &str| MnesiaError::NotBackup(what.to_owned());
         if !self.read()? {
             return Err(no_backup("it is an empty Erlang disk_log"));

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn records_come_and_go() {
+    fn writes_and_deletions_are_decoded() {
         let mut events = events();
         let users = Term::atom("users");
         let record = || Record::new([&Term::from(1), &Term::from(2)]).unwrap();
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cleared_table_is_no_dropped_or_changed_one() {
+    fn clear_drop_and_redefinition_are_distinguished() {
         let mut events = events();
         let schema = |rest: &[Term]| [&[Term::atom("schema"), Term::atom("users")], rest].concat();
         let same = message("write", schema(&[definition(&["id", "name"])]));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_record_tells_its_key() {
+    fn an_unsupported_record_reports_its_key() {
         let pid = b"Xw\x03a@b\0\0\0\x01\0\0\0\0\0\0\0\x07";
         let message =
             [b"h\x02w\x12mnesia_table_eventh\x03w\x05writeh\x03w\x05usersa\x01", &pid[..], b"a\x00"].concat();

@@ -19,8 +19,8 @@ const ITEM: [u8; 4] = *b"bWLA";
 const OLD_ITEM: [u8; 4] = [12, 33, 44, 55];
 /// Items of at least this length carry a checksum of their length. The checksum is not verified, because a
 /// wrong length is detected anyway: the next item does not start with the expected marker bytes.
-const SUMMED_BYTES: u32 = 65_528;
-const SUM_BYTES: u64 = 16;
+const CHECKSUM_MIN_BYTES: u32 = 65_528;
+const CHECKSUM_BYTES: u64 = 16;
 
 /// The maximum number of bytes read of an item. A longer record is reported but not imported.
 pub(crate) const ITEM_BYTES_MAX: u64 = 64 << 20;
@@ -66,7 +66,7 @@ impl<R: Read> Log<R> {
         };
         let length = u32::from_be_bytes(*length);
         let sum = match *mark {
-            ITEM if length >= SUMMED_BYTES => SUM_BYTES,
+            ITEM if length >= CHECKSUM_MIN_BYTES => CHECKSUM_BYTES,
             ITEM | OLD_ITEM => 0,
             _ => {
                 return Err(MnesiaError::Damaged {
@@ -107,8 +107,8 @@ mod tests {
             let length = u32::try_from(item.len()).unwrap();
             bytes.extend_from_slice(&length.to_be_bytes());
             bytes.extend_from_slice(&ITEM);
-            if length >= SUMMED_BYTES {
-                bytes.extend_from_slice(&[7; SUM_BYTES as usize]);
+            if length >= CHECKSUM_MIN_BYTES {
+                bytes.extend_from_slice(&[7; CHECKSUM_BYTES as usize]);
             }
             bytes.extend_from_slice(item);
         }
@@ -128,29 +128,29 @@ mod tests {
 
     #[test]
     fn items_are_read_whatever_their_length() {
-        let lengths = [0, 1, SUMMED_BYTES as usize - 1, SUMMED_BYTES as usize, 200_000];
+        let lengths = [0, 1, CHECKSUM_MIN_BYTES as usize - 1, CHECKSUM_MIN_BYTES as usize, 200_000];
         let items = lengths.map(|length| vec![9; length]);
         let items: Vec<&[u8]> = items.iter().map(Vec::as_slice).collect();
         assert_eq!(read(&log(&items)).unwrap(), items);
     }
 
     #[test]
-    fn old_marks_are_known() {
+    fn old_item_markers_are_accepted() {
         let mut bytes = log(&[b"one"]);
         bytes[12..16].copy_from_slice(&OLD_ITEM);
         assert_eq!(read(&bytes).unwrap(), [b"one"]);
     }
 
     #[test]
-    fn item_beyond_the_limit_is_passed_over() {
+    fn the_rest_of_an_oversized_item_is_skipped() {
         let long = vec![1; ITEM_BYTES_MAX as usize + 10];
         let items = read(&log(&[&long, b"next"])).unwrap();
         assert_eq!((items[0].len() as u64, items[1].as_slice()), (ITEM_BYTES_MAX, &b"next"[..]));
     }
 
     #[test]
-    fn log_that_is_cut_anywhere_within_an_item_is_told() {
-        let long = vec![1; SUMMED_BYTES as usize];
+    fn truncation_inside_an_item_is_reported() {
+        let long = vec![1; CHECKSUM_MIN_BYTES as usize];
         let whole = log(&[b"first", &long]);
         let second = 8 + 8 + 5;
         for end in (9..second).chain([second + 3, second + 8, second + 12, second + 24, whole.len() - 1]) {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_closed_log_is_refused() {
+    fn open_foreign_and_damaged_logs_are_rejected() {
         let mut open = log(&[]);
         open[4..].copy_from_slice(&OPENED);
         assert!(matches!(read(&open), Err(MnesiaError::NotClosed)));

@@ -13,7 +13,7 @@ use crate::config::NodeBuilder;
 use crate::error::NodeError;
 use crate::node_monitor::NodeMonitor;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl NodeBuilder {
     /// Sets the threshold of an alarm. Default: see `docs/alarms.md` in the repository.
@@ -43,7 +43,7 @@ pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     // A weak reference, so that the process does not keep a dropped node alive.
     let monitor = Arc::downgrade(monitor);
     let work = move |_| {
-        let (looking, telling) = (look(monitor.clone()), tell(monitor.clone()));
+        let (looking, telling) = (look(monitor.clone()), share_periodically(monitor.clone()));
         async move {
             tokio::join!(looking, telling);
         }
@@ -52,7 +52,7 @@ pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
 }
 
 async fn look(monitor: Weak<NodeMonitor>) {
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
@@ -66,9 +66,9 @@ async fn look(monitor: Weak<NodeMonitor>) {
 
 /// Sends this node's alarms to the other nodes. Runs separately from `look`, so that a slow peer does not
 /// delay the alarm checks.
-async fn tell(monitor: Weak<NodeMonitor>) {
+async fn share_periodically(monitor: Weak<NodeMonitor>) {
     let mut heard = HashMap::new();
-    let mut ticks = tokio::time::interval(LOOK_EVERY);
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;

@@ -5,7 +5,7 @@ use mnemon_resp::protocol::Reply;
 use serde_json::{Map, Number, Value};
 
 /// The largest integer that every JSON parser represents exactly. Larger integers are sent as strings.
-const EXACT: i64 = 1 << 53;
+const MAX_SAFE_INTEGER: i64 = 1 << 53;
 
 /// Converts a reply to JSON, or an error reply to a `Failure`.
 pub(crate) fn answer_json(reply: Reply) -> Result<Value, Failure> {
@@ -34,7 +34,7 @@ fn value(reply: Reply) -> Value {
         Reply::Error(text) => {
             Value::Object(Map::from_iter([("error".to_owned(), Value::String(text.into_owned()))]))
         }
-        Reply::Int(number) if number.unsigned_abs() > EXACT.unsigned_abs() => {
+        Reply::Int(number) if number.unsigned_abs() > MAX_SAFE_INTEGER.unsigned_abs() => {
             Value::String(number.to_string())
         }
         Reply::Int(number) => Value::Number(number.into()),
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_keep_what_json_cannot_say() {
+    fn values_without_a_json_type_are_encoded_losslessly() {
         let reply = Reply::Array(vec![
             Reply::Int(7),
             Reply::Int(i64::MAX),

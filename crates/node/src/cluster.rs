@@ -68,38 +68,38 @@ use names::ClusterNames;
 use peers::{Absence, Peers};
 use placer::ClusterTables;
 use processes::ProcessNetwork;
-use splits::{Moment, Splits};
+use splits::{ClockSample, Splits};
 pub(crate) use status::ClusterStatus;
 
 /// How long a stopping node waits for a leadership transfer.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(1);
 
 /// How often member reachability is updated.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-async fn look(
+async fn check_reachability(
     peers: Weak<Peers>,
     copies: Arc<Copies>,
     member: watch::Receiver<Option<Arc<RaftReplica>>>,
     splits: Arc<Splits>,
 ) {
     while let Some(peers) = peers.upgrade() {
-        peers.look(peers.partners(&copies.all()));
+        peers.check_reachability(peers.partners(&copies.all()));
         if let Some(member) = &*member.borrow() {
             let (absent, status) = (peers.absent(), member.status().borrow().clone());
             let is_silent = |number| absent.get(&number).is_some_and(Absence::is_silent);
             let silent = status.members.iter().filter(|member| is_silent(member.number));
             let silent = silent.map(|member| member.name.clone()).collect();
-            peers.tell_of_nodes(&status.members);
+            peers.publish_node_states(&status.members);
             let is_stopped = |name: &str| {
                 let member = status.members.iter().find(|member| member.name == name);
                 member.and_then(|member| absent.get(&member.number)).is_some_and(Absence::is_stopped)
             };
-            splits.withdraw(is_stopped, &Moment::at(member));
-            splits.note(silent, &Moment::at(member));
+            splits.withdraw(is_stopped, &ClockSample::at(member));
+            splits.note(silent, &ClockSample::at(member));
         }
         drop(peers);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -124,7 +124,7 @@ async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Op
 /// Cleans up after interrupted moves and dropped tables until the node stops.
 async fn clean_up(catalog: Arc<Catalog>) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         catalog.clean_up().await;
     }
 }
@@ -152,7 +152,7 @@ async fn hand_over(copy: &GroupCopy) {
 ///
 /// # Errors
 /// `Cluster`; `Data` when the directory cannot be read.
-fn check_alone(path: &Path) -> Result<(), NodeError> {
+fn check_standalone(path: &Path) -> Result<(), NodeError> {
     if !volume::current().exists(path) {
         return Ok(());
     }
@@ -204,9 +204,9 @@ pub(crate) struct Cluster {
 
 fn timing(settings: &ClusterSettings, snapshot_bytes: u64) -> Timing {
     let usual = Timing::default();
-    let patience = settings.quorum_wait.unwrap_or(usual.patience);
+    let request_timeout = settings.quorum_wait.unwrap_or(usual.request_timeout);
     let busy_poll = settings.busy_poll.unwrap_or(usual.busy_poll);
-    Timing { snapshot_bytes, patience, busy_poll, ..usual }
+    Timing { snapshot_bytes, request_timeout, busy_poll, ..usual }
 }
 
 impl Cluster {
@@ -224,7 +224,7 @@ impl Cluster {
         let catalog = disc.catalog();
         let path = data.join(DIRECTORY);
         let Some(listen) = settings.address else {
-            check_alone(&path)?;
+            check_standalone(&path)?;
             catalog.groups_are_here();
             return Ok(None);
         };
@@ -280,7 +280,12 @@ impl Cluster {
         let splits = Arc::new(Splits::default());
         let mut tasks = vec![
             tokio::spawn(enter(entering)),
-            tokio::spawn(look(Arc::downgrade(&peers), copies.clone(), member.clone(), splits.clone())),
+            tokio::spawn(check_reachability(
+                Arc::downgrade(&peers),
+                copies.clone(),
+                member.clone(),
+                splits.clone(),
+            )),
             tokio::spawn(notice_removal(Arc::downgrade(&peers), member.clone(), tell.clone())),
             tokio::spawn(keep_groups(controller.clone(), member.clone())),
         ];
@@ -352,15 +357,20 @@ impl Cluster {
 
     /// Waits until this node is removed from the cluster and returns an explanation. May never complete.
     pub(crate) fn removed(&self) -> impl Future<Output = String> + Send + use<> {
-        self.state_is(|state| if let State::Removed(cause) = state { Some(cause.clone()) } else { None })
+        self.wait_for_state(
+            |state| if let State::Removed(cause) = state { Some(cause.clone()) } else { None },
+        )
     }
 
     /// Waits until the node has left the cluster. May never complete.
     pub(crate) fn left(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.state_is(|state| (*state == State::Left).then_some(()))
+        self.wait_for_state(|state| (*state == State::Left).then_some(()))
     }
 
-    fn state_is<T: Send>(&self, is_so: fn(&State) -> Option<T>) -> impl Future<Output = T> + Send + use<T> {
+    fn wait_for_state<T: Send>(
+        &self,
+        is_so: fn(&State) -> Option<T>,
+    ) -> impl Future<Output = T> + Send + use<T> {
         let mut state = self.status.state.clone();
         async move {
             let _ = state.wait_for(|state| is_so(state).is_some()).await.map(drop);
@@ -376,7 +386,7 @@ impl Cluster {
     /// Moves data that would be lost with this node to other nodes, and transfers its leaderships.
     pub(crate) async fn hand_over(&self) {
         if *self.status.state.borrow() == State::In {
-            self.status.controller.hand_on_only_copies().await;
+            self.status.controller.move_single_copy_partitions().await;
             self.status.controller.announce_stop().await;
         }
         for copy in self.status.copies.all() {

@@ -20,15 +20,15 @@ use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use crate::error::NodeError;
-use crate::loading::Loads;
+use crate::loading::LoadHandle;
 pub(crate) use rows::DIRECTORY as ROWS_DIRECTORY;
 use rows::RowsWork;
 use statistics::History;
 
 /// How often the log size is checked.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// On a full disk, a checkpoint is attempted after this many checks even if nothing was deleted.
-const LOOKS_A_TRY: u64 = 10;
+const CHECKS_PER_RETRY: u64 = 10;
 /// Disk space reserved so that a checkpoint can run, and free space, when the disk is full.
 const RESERVE_BYTES: u64 = 4 << 20;
 /// Random bytes of a node's UUID.
@@ -69,7 +69,7 @@ pub(crate) struct Disc {
     rows: RowsWork,
     /// Taken when loading starts.
     loading: Mutex<Option<Loading>>,
-    loads: OnceLock<Loads>,
+    loads: OnceLock<LoadHandle>,
     path: PathBuf,
     /// Number of log entries replayed at startup.
     replayed: u64,
@@ -91,7 +91,7 @@ impl From<TableError> for Failure {
 
 impl From<StoreError> for Failure {
     fn from(cause: StoreError) -> Self {
-        Self(NodeError::of_store(cause))
+        Self(NodeError::from_store_error(cause))
     }
 }
 
@@ -117,7 +117,7 @@ impl Disc {
         let mut opened = None;
         let config = StoreConfig::new(clock);
         let catalog = Catalog::recovered(config, default, |store| {
-            store.set_rows(trees, bytes.changes());
+            store.set_row_trees(trees, bytes.changes());
             let monotonic_clock = Box::new(SystemMonotonicClock::new());
             let (tables, log, loading) =
                 store.begin_recovery(&directory, LogConfig::default(), monotonic_clock)?;
@@ -137,7 +137,7 @@ impl Disc {
         }
         tracing::info!(entries = found.entries, bytes = found.bytes, in_order = found.closed, "log read");
         catalog.local_store().set_log(log.clone());
-        tell_emptied(&catalog);
+        log_emptied_tables(&catalog);
         catalog.make_databases().map_err(|cause| Failure::from(cause).0)?;
         directory.keep_reserve(RESERVE_BYTES);
         let rows = RowsWork::of(&catalog);
@@ -165,7 +165,7 @@ impl Disc {
         let mut loading = self.loading.lock();
         if let Some(loading) = loading.take() {
             // Cannot fail: only the caller that took `loading` sets it.
-            let _ = self.loads.set(Loads::begin(loading, self.catalog.clone()));
+            let _ = self.loads.set(LoadHandle::begin(loading, self.catalog.clone()));
         }
     }
 
@@ -198,7 +198,7 @@ impl Disc {
     }
 
     fn is_loaded(&self) -> bool {
-        self.loads.get().is_some_and(Loads::is_complete)
+        self.loads.get().is_some_and(LoadHandle::is_complete)
     }
 
     pub(crate) fn catalog(&self) -> &Arc<Catalog> {
@@ -224,13 +224,13 @@ impl Disc {
     /// Writes a checkpoint whenever the log reaches its threshold. On a full disk, also tries periodically
     /// and after deletions, because a checkpoint may free space. Never returns.
     pub(crate) async fn checkpoints(self: Arc<Self>) {
-        let mut ticks = tokio::time::interval(LOOK_EVERY);
+        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The deletion counter at the previous check, if the disk was full then.
         let mut deleted_before = None;
         for look in 1_u64.. {
             ticks.tick().await;
-            if look.is_multiple_of(LOOKS_A_TRY) {
+            if look.is_multiple_of(CHECKS_PER_RETRY) {
                 // Force another attempt: the previous checkpoint may have failed only because the log was
                 // reserving a segment at that moment.
                 deleted_before = None;
@@ -273,7 +273,7 @@ impl Disc {
                 // Log retained for a damaged table does not count towards the next checkpoint.
                 let held = if report.holds_log { self.log.status().bytes } else { 0 };
                 self.held_bytes.store(held, Ordering::Relaxed);
-                self.note_checkpoint(began_us, Some(report));
+                self.record_checkpoint(began_us, Some(report));
                 tracing::info!(
                     tables = report.tables,
                     rows = report.rows,
@@ -284,7 +284,7 @@ impl Disc {
             // A table rewrite ends with its own checkpoint.
             Err(StoreError::WriteLocked(_)) => {}
             Err(cause) => {
-                self.note_checkpoint(began_us, None);
+                self.record_checkpoint(began_us, None);
                 tracing::error!(%cause, "no checkpoint could be written; the log keeps growing");
             }
         }
@@ -300,14 +300,14 @@ impl Disc {
             self.checkpoint();
         }
         drop(worker_run);
-        self.let_go();
+        self.release_directory();
     }
 
     /// Closes the log and releases the directory lock.
-    fn let_go(&self) {
+    fn release_directory(&self) {
         let Some(workers) = lock_blocking(&self.workers).take() else { return };
         // A stopped process may have left a flush or compaction running on a thread.
-        self.catalog.local_store().end_rows_work();
+        self.catalog.local_store().stop_flushes_and_compactions();
         if let Err(cause) = workers.close() {
             tracing::error!(%cause, "the write-ahead log was not closed cleanly");
         }
@@ -318,7 +318,7 @@ impl Disc {
 impl Drop for Disc {
     fn drop(&mut self) {
         // Table handles may outlive the node and keep the log open.
-        self.let_go();
+        self.release_directory();
     }
 }
 
@@ -339,7 +339,7 @@ impl StorageController for Disc {
 }
 
 /// Logs the RAM tables, whose rows were lost when the previous process exited.
-fn tell_emptied(catalog: &Catalog) {
+fn log_emptied_tables(catalog: &Catalog) {
     let tables = catalog.tables();
     let in_ram = tables.iter().filter(|table| table.schema().storage() == Storage::Ram);
     let (databases, own): (Vec<_>, Vec<_>) = in_ram.partition(|table| table.is_database());

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn erlang_nodes_may_do_what_their_user_may() {
+    fn erlang_nodes_have_the_permissions_of_their_user() {
         let users: Vec<UserSpec> = vec!["ada:pw:rw:users:r:orders*".parse().unwrap()];
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         let settings = Settings { password: Some("s3cret".to_owned()), users, ..Settings::default() };

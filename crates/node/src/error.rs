@@ -53,7 +53,7 @@ pub enum NodeError {
 
 impl NodeError {
     /// Converts a store error that occurred while the node was not running.
-    pub(crate) fn of_store(error: StoreError) -> Self {
+    pub(crate) fn from_store_error(error: StoreError) -> Self {
         match error {
             // This variant's own message describes a running node, in which reads continue.
             StoreError::Disc(cause) => Self::Data(cause),

@@ -14,26 +14,26 @@ use tokio::sync::watch;
 use crate::error::NodeError;
 
 /// How often loading progress is logged.
-const TELL_EVERY: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The load duration in microseconds or the error. `None` while loading.
 type Ended = Option<Result<u64, String>>;
 
 /// A handle to the background load of a node's tables.
-pub(crate) struct Loads {
+pub(crate) struct LoadHandle {
     ended: watch::Receiver<Ended>,
     stopper: StopLoading,
 }
 
-impl Loads {
+impl LoadHandle {
     /// Starts loading on separate threads. Must be called inside a tokio runtime.
     pub(crate) fn begin(loading: Loading, catalog: Arc<Catalog>) -> Self {
         let (end, ended) = watch::channel(None);
         let stopper = loading.stopper();
-        tell_while(ended.clone(), catalog.clone());
+        log_progress(ended.clone(), catalog.clone());
         mnemon_platform::spawn_blocking(move || {
             let monotonic_clock = SystemMonotonicClock::new();
-            let outcome = caught(&catalog, || load(loading, &catalog, &monotonic_clock))
+            let outcome = catch_loader_panic(&catalog, || load(loading, &catalog, &monotonic_clock))
                 .map(|()| monotonic_clock.now_us());
             // All receivers may be gone.
             drop(end.send(Some(outcome)));
@@ -65,14 +65,14 @@ impl Loads {
         self.ended.borrow().as_ref()?.as_ref().ok().copied()
     }
 
-    /// Requests the load to stop. Use [`Loads::ended`] to wait for it.
+    /// Requests the load to stop. Use [`LoadHandle::ended`] to wait for it.
     pub(crate) fn stop(&self) {
         self.stopper.stop();
     }
 }
 
 /// Converts a panic in `work` to a load failure: unfinished tables stay closed and waiters receive the error.
-fn caught(catalog: &Catalog, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+fn catch_loader_panic(catalog: &Catalog, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     // Unwind safe: unfinished tables are never opened, so their partial state is not visible.
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|_| {
         let cause = catalog.end_loading("the table loader has panicked; see the log".to_owned());
@@ -109,9 +109,9 @@ fn load(loading: Loading, catalog: &Catalog, monotonic_clock: &SystemMonotonicCl
 }
 
 /// Logs the progress until loading finishes.
-fn tell_while(mut ended: watch::Receiver<Ended>, catalog: Arc<Catalog>) {
+fn log_progress(mut ended: watch::Receiver<Ended>, catalog: Arc<Catalog>) {
     tokio::spawn(async move {
-        while tokio::time::timeout(TELL_EVERY, ended.wait_for(Option::is_some)).await.is_err() {
+        while tokio::time::timeout(PROGRESS_INTERVAL, ended.wait_for(Option::is_some)).await.is_err() {
             for loading in catalog.loading() {
                 let (done, total) = (loading.progress.done, loading.progress.total);
                 tracing::info!(
@@ -133,11 +133,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loading_that_panics_is_a_failure_that_everybody_hears_of() {
+    fn a_loader_panic_is_reported_as_a_load_failure() {
         let catalog = Catalog::local(Box::new(SystemClock));
-        assert_eq!(caught(&catalog, || Ok(())), Ok(()));
+        assert_eq!(catch_loader_panic(&catalog, || Ok(())), Ok(()));
         assert_eq!(catalog.load_failure(), None);
-        let failed = caught(&catalog, || panic!("a test's panic")).expect_err("it has panicked");
+        let failed = catch_loader_panic(&catalog, || panic!("a test's panic")).expect_err("it has panicked");
         assert_eq!(catalog.load_failure(), Some(failed.as_str()));
     }
 }

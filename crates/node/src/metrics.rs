@@ -26,7 +26,7 @@ pub(crate) async fn open(directory: Option<PathBuf>) -> Result<Arc<History>, Nod
 pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     if let Some(cluster) = &monitor.cluster {
         let node: Weak<dyn MonitoredNode> = Arc::downgrade(monitor) as Weak<dyn MonitoredNode>;
-        cluster.connect_questions(node);
+        cluster.enable_remote_queries(node);
     }
     // A weak reference, so that the process does not keep a dropped node alive.
     let monitor = Arc::downgrade(monitor);

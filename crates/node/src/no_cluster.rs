@@ -121,7 +121,7 @@ impl ClusterStatus {
         match *self {}
     }
 
-    pub(crate) fn connect_questions(&self, _node: Weak<dyn MonitoredNode>) {
+    pub(crate) fn enable_remote_queries(&self, _node: Weak<dyn MonitoredNode>) {
         match *self {}
     }
 

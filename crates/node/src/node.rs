@@ -88,7 +88,7 @@ impl Node {
                 None => None,
             };
             let system = System::new()?;
-            let processes = processes_of(&name, &system, cluster.as_mut());
+            let processes = create_processes(&name, &system, cluster.as_mut());
             let base = Base {
                 name,
                 data,
@@ -223,15 +223,15 @@ impl Node {
 
     async fn stop_parts(mut self) {
         self.drain();
-        self.tree.stop_others().await;
+        self.tree.stop_application_processes().await;
         self.base.processes.free_names().await;
         if let Some(cluster) = &self.cluster {
             cluster.hand_over().await;
         }
-        self.tree.unguard();
-        self.servers.end_clients(&self.tree).await;
+        self.tree.disable_root_restart();
+        self.servers.stop_clients(&self.tree).await;
         self.backups.shutdown().await;
-        self.servers.end_metrics(&self.tree).await;
+        self.servers.stop_metrics(&self.tree).await;
         self.tree.stop_part("tables").await;
         self.tree.stop_part("disc").await;
         if let Some(cluster) = self.cluster.take() {
@@ -272,7 +272,7 @@ async fn open(
     Ok(disc)
 }
 
-fn processes_of(name: &str, system: &System, cluster: Option<&mut Cluster>) -> Processes {
+fn create_processes(name: &str, system: &System, cluster: Option<&mut Cluster>) -> Processes {
     match cluster {
         Some(cluster) => cluster.connect_processes(name, system),
         None => Processes::new(name, system),

@@ -9,8 +9,8 @@ use mnemon_backup::Backups;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_http::api::{Alarm, Client, CutOff, Failure, GlobalName, Group, ProcessGroup, Recovery, Split};
 use mnemon_http::{
-    AlarmLog, AuditLog, Bucket, Caller, Check, ClusterAnswer, Counts, DiscStatistics, Fetcher, History,
-    HttpConfig, HttpServer, Latency, LettingGo, Load, LogBuffer, MonitoredNode, Role, RoleSpec, Weight,
+    AlarmLog, AuditLog, Bucket, Caller, Check, ClusterFuture, Counts, DiscStatistics, Fetcher, History,
+    HttpConfig, HttpServer, Latency, Load, LogBuffer, MemberRemoval, MonitoredNode, Role, RoleSpec, Weight,
     no_cluster,
 };
 use mnemon_otp::{ProcessTree, System};
@@ -286,7 +286,7 @@ impl MonitoredNode for NodeMonitor {
         self.logs.as_ref()
     }
 
-    fn ask_node(&self, node: String, question: String) -> ClusterAnswer<String> {
+    fn ask_node(&self, node: String, question: String) -> ClusterFuture<String> {
         let cluster = self.cluster.clone();
         Box::pin(async move { cluster.ok_or_else(no_cluster)?.ask_node(&node, question).await })
     }
@@ -344,7 +344,7 @@ impl MonitoredNode for NodeMonitor {
         self.cluster.as_ref().ok_or_else(no_cluster)?.cut_off(cut)
     }
 
-    fn let_go(&self, name: Option<String>) -> LettingGo {
+    fn remove_member(&self, name: Option<String>) -> MemberRemoval {
         let Some(cluster) = self.cluster.clone() else {
             return Box::pin(std::future::ready(Err(no_cluster())));
         };
@@ -360,12 +360,12 @@ impl MonitoredNode for NodeMonitor {
         self.cluster.as_ref().map(ClusterStatus::placement).unwrap_or_default()
     }
 
-    fn recovery(&self) -> ClusterAnswer<Recovery> {
+    fn recovery(&self) -> ClusterFuture<Recovery> {
         let cluster = self.cluster.clone();
         Box::pin(async move { cluster.ok_or_else(no_cluster)?.recovery().await })
     }
 
-    fn recover(&self, keep: String) -> ClusterAnswer<()> {
+    fn recover(&self, keep: String) -> ClusterFuture<()> {
         let cluster = self.cluster.clone();
         Box::pin(async move { cluster.ok_or_else(no_cluster)?.recover(&keep).await })
     }
@@ -391,7 +391,7 @@ impl MonitoredNode for NodeMonitor {
         caller: &Caller,
         database: usize,
         words: Vec<String>,
-    ) -> ClusterAnswer<serde_json::Value> {
+    ) -> ClusterFuture<serde_json::Value> {
         let (host, Caller { user, role }) = (self.clients.host().cloned(), caller.clone());
         Box::pin(async move {
             match host {

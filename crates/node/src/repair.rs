@@ -85,16 +85,16 @@ pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
     let disc: Arc<dyn Disc> = Arc::new(FsDisc::open(path).map_err(data)?);
     let draft = path.join(DRAFT);
     if !dry_run {
-        exchange::go_on(path, &draft)?;
+        exchange::resume_interrupted(path, &draft)?;
     }
     let directory_report = DirectoryReport::of(&*disc).map_err(data)?;
     let salvage = Salvage::of(disc.clone()).map_err(data)?;
     let store = Store::new(StoreConfig::new(Box::new(SystemClock)));
     let rows = path.join(ROWS_DIRECTORY);
-    let trees = Arc::new(LsmTrees::new(&rows, ROWS_CACHE_BYTES).keeping_all());
+    let trees = Arc::new(LsmTrees::new(&rows, ROWS_CACHE_BYTES).without_cleanup());
     // A dry run must never flush.
-    store.set_rows(trees, if dry_run { usize::MAX } else { ROWS_PENDING_BYTES });
-    let salvaged = store.salvage(&salvage).map_err(NodeError::of_store)?;
+    store.set_row_trees(trees, if dry_run { usize::MAX } else { ROWS_PENDING_BYTES });
+    let salvaged = store.salvage(&salvage).map_err(NodeError::from_store_error)?;
     let mut report = report(directory_report, &salvaged);
     if dry_run || report.is_intact() {
         return Ok(report);
@@ -171,7 +171,7 @@ fn write(draft: &Path, salvage: &Salvage, store: Store) -> Result<(), NodeError>
         .map_err(data)?;
     let (log, workers, _) = opened.start().map_err(data)?;
     store.set_log(log.clone());
-    let written = store.checkpoint(&mut directory).map_err(NodeError::of_store);
+    let written = store.checkpoint(&mut directory).map_err(NodeError::from_store_error);
     log.sync(SYNC_WITHIN).map_err(data)?;
     workers.close().map_err(data)?;
     written.map(drop)

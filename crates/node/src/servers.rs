@@ -145,7 +145,7 @@ impl Servers {
     }
 
     /// Stops accepting clients and closes their connections.
-    pub(crate) async fn end_clients(&self, tree: &Tree) {
+    pub(crate) async fn stop_clients(&self, tree: &Tree) {
         tree.stop_part("resp").await;
         #[cfg(feature = "resp")]
         self.clients.shutdown().await;
@@ -154,7 +154,7 @@ impl Servers {
     }
 
     /// Records the final metrics and stops the metrics and alarm processes.
-    pub(crate) async fn end_metrics(&self, tree: &Tree) {
+    pub(crate) async fn stop_metrics(&self, tree: &Tree) {
         #[cfg(feature = "http")]
         metrics::stop(tree, &self.monitor).await;
         tree.stop_part("alarms").await;

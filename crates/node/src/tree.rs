@@ -44,9 +44,9 @@ use tokio::time::Instant;
 /// independent, so several may fail at once while the node as a whole is healthy.
 pub(crate) const RESTARTS: u32 = 20;
 pub(crate) const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
-/// Maximum number of root restarts within [`ROOTS_WITHIN`].
-const ROOTS: usize = 3;
-const ROOTS_WITHIN: Duration = Duration::from_secs(60);
+/// Maximum number of root restarts within [`ROOT_RESTART_WINDOW`].
+const MAX_ROOT_RESTARTS: usize = 3;
+const ROOT_RESTART_WINDOW: Duration = Duration::from_secs(60);
 /// How long a part may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
@@ -87,12 +87,12 @@ impl Tree {
     }
 
     /// Disables restarts of the root.
-    pub(crate) fn unguard(&self) {
+    pub(crate) fn disable_root_restart(&self) {
         self.guardian.abort();
     }
 
     /// Stops the embedding program's processes, while the node services that they use are still running.
-    pub(crate) async fn stop_others(&self) {
+    pub(crate) async fn stop_application_processes(&self) {
         let (system, root) = (&self.system, self.root.lock().pid());
         let tops = system.tree().into_iter().map(|tree| tree.process.pid);
         let others: Vec<Pid> = tops.filter(|pid| *pid != root).collect();
@@ -111,7 +111,7 @@ impl Tree {
 
     /// Stops all remaining processes.
     pub(crate) async fn stop(&self) {
-        self.unguard();
+        self.disable_root_restart();
         let left = self.system.shutdown(STOP_WITHIN).await;
         if left > 0 {
             tracing::warn!(left, "killed the processes that did not stop in time during shutdown");
@@ -139,7 +139,7 @@ impl Tree {
 
 impl Drop for Tree {
     fn drop(&mut self) {
-        self.unguard();
+        self.disable_root_restart();
         self.system.exit(self.root.lock().pid(), ExitReason::Kill);
     }
 }
@@ -156,9 +156,12 @@ async fn guard(
         let pid = root.lock().pid();
         let reason = system.watch(pid).await;
         let now = Instant::now();
-        starts.retain(|start| now.duration_since(*start) < ROOTS_WITHIN);
-        let cause = if starts.len() >= ROOTS {
-            format!("the root supervisor exited {} times in a minute, most recently with {reason}", ROOTS + 1)
+        starts.retain(|start| now.duration_since(*start) < ROOT_RESTART_WINDOW);
+        let cause = if starts.len() >= MAX_ROOT_RESTARTS {
+            format!(
+                "the root supervisor exited {} times in a minute, most recently with {reason}",
+                MAX_ROOT_RESTARTS + 1
+            )
         } else {
             tracing::error!(%reason, "the root supervisor exited; restarting it");
             starts.push(now);

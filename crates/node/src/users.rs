@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_is_told_by_its_setting() {
+    fn errors_name_the_conflicting_setting() {
         let refused = |password, users: &[&str], roles: &[&str]| {
             let users: Vec<UserSpec> = users.iter().map(|user| user.parse().unwrap()).collect();
             let roles: Vec<RoleSpec> = roles.iter().map(|role| role.parse().unwrap()).collect();

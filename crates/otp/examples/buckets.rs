@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_bucket_that_crashes_is_forgotten_told_of_and_made_again() {
+    async fn a_crashed_bucket_is_unregistered_reported_and_can_be_recreated() {
         let system = System::new().expect("a runtime");
         let buckets = Buckets::start(&system).await.expect("room for processes");
         let mut events = buckets.events.stream(10).await.expect("room for a stream");

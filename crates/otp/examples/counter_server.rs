@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_ends_with_a_reason_when_it_cannot_go_on() {
+    async fn both_counters_exit_with_a_reason_on_failure() {
         let system = System::new().unwrap();
         let by_hand = raw(&system).unwrap();
         let server = ServerRef::<Counter>::start(&system, 1).await.unwrap();

@@ -44,15 +44,15 @@ impl<T> fmt::Debug for Agent<T> {
     }
 }
 
-type First<T> = Box<dyn FnOnce() -> T + Send>;
-type Work<T> = Box<dyn FnOnce(&mut T) -> Payload + Send>;
+type InitFn<T> = Box<dyn FnOnce() -> T + Send>;
+type AgentCall<T> = Box<dyn FnOnce(&mut T) -> Payload + Send>;
 type AgentCast<T> = Box<dyn FnOnce(&mut T) + Send>;
 
 impl<T: Send + 'static> Agent<T> {
     /// Returns a builder for an agent, to set a name, a registry key or a mailbox capacity. `first` runs in
     /// the agent's process and creates the initial state. Pass the started server to [`of`](Self::of).
     pub fn begin(first: impl FnOnce() -> T + Send + 'static) -> Start<AgentServer<T>> {
-        let first: First<T> = Box::new(first);
+        let first: InitFn<T> = Box::new(first);
         Start::new(first).role(Role::of::<T>(ProcessKind::Agent))
     }
 
@@ -120,7 +120,7 @@ impl<T: Send + 'static> Agent<T> {
         work: impl FnOnce(&mut T) -> R + Send + 'static,
         limit: Duration,
     ) -> Result<R> {
-        let work: Work<T> = Box::new(|state| Payload::new(work(state)));
+        let work: AgentCall<T> = Box::new(|state| Payload::new(work(state)));
         let answer = self.0.call_within(work, limit).await?;
         answer.downcast().map_err(|_| Error::NotSupported(self.pid()))
     }
@@ -148,19 +148,19 @@ pub struct AgentServer<T> {
 }
 
 impl<T: Send + 'static> GenServer for AgentServer<T> {
-    type Args = First<T>;
-    type Call = Work<T>;
+    type Args = InitFn<T>;
+    type Call = AgentCall<T>;
     type Reply = Payload;
     type Cast = AgentCast<T>;
     type Continue = ();
 
-    async fn init(first: First<T>, _: &mut Context) -> Init<Self> {
+    async fn init(first: InitFn<T>, _: &mut Context) -> Init<Self> {
         Init::Ready(Self { state: first() })
     }
 
     async fn handle_call(
         &mut self,
-        work: Work<T>,
+        work: AgentCall<T>,
         _: &ReplyTo<Payload>,
         _: &mut Context,
     ) -> CallOutcome<Self> {

@@ -111,7 +111,7 @@ impl Applications {
         self.0.pid()
     }
 
-    async fn order(&self, order: Order) -> Result<Vec<String>> {
+    async fn order(&self, order: ControllerRequest) -> Result<Vec<String>> {
         // Wait indefinitely, because an application may take any time to start or stop.
         self.0.call_within(order, Duration::MAX).await?
     }
@@ -121,7 +121,7 @@ impl Applications {
     /// # Errors
     /// [`Error::ApplicationAlreadyStarted`] if an application of this name is running.
     pub async fn load(&self, spec: ApplicationSpec) -> Result<()> {
-        self.order(Order::Load(spec)).await.map(drop)
+        self.order(ControllerRequest::Load(spec)).await.map(drop)
     }
 
     /// Starts an application. Its dependencies must already be running.
@@ -131,7 +131,7 @@ impl Applications {
     /// [`Error::ApplicationNotStarted`] with the name of the missing dependency, or the error from the start
     /// function.
     pub async fn start_application(&self, name: &str, start: StartType) -> Result<()> {
-        self.order(Order::Start(name.to_owned(), start)).await.map(drop)
+        self.order(ControllerRequest::Start(name.to_owned(), start)).await.map(drop)
     }
 
     /// Starts an application after any of its dependencies that are not running, and returns the names of the
@@ -141,7 +141,7 @@ impl Applications {
     /// # Errors
     /// [`Error::ApplicationNotLoaded`], [`Error::ApplicationCycle`], or the error from a start function.
     pub async fn ensure_all_started(&self, name: &str) -> Result<Vec<String>> {
-        self.order(Order::Ensure(name.to_owned())).await
+        self.order(ControllerRequest::Ensure(name.to_owned())).await
     }
 
     /// Stops an application. Applications that depend on it keep running.
@@ -149,7 +149,7 @@ impl Applications {
     /// # Errors
     /// [`Error::ApplicationNotStarted`].
     pub async fn stop_application(&self, name: &str) -> Result<()> {
-        self.order(Order::Stop(name.to_owned())).await.map(drop)
+        self.order(ControllerRequest::Stop(name.to_owned())).await.map(drop)
     }
 
     /// Returns the running applications in start order.
@@ -157,7 +157,7 @@ impl Applications {
     /// # Errors
     /// Fails if the controller has exited.
     pub async fn which_applications(&self) -> Result<Vec<String>> {
-        self.order(Order::Which).await
+        self.order(ControllerRequest::Which).await
     }
 
     /// Stops all applications in reverse start order, then the controller.
@@ -169,7 +169,7 @@ impl Applications {
     }
 }
 
-enum Order {
+enum ControllerRequest {
     Load(ApplicationSpec),
     Start(String, StartType),
     Ensure(String),
@@ -177,7 +177,7 @@ enum Order {
     Which,
 }
 
-struct Running {
+struct RunningApplication {
     spec: ApplicationSpec,
     pid: Pid,
     start: StartType,
@@ -185,12 +185,12 @@ struct Running {
 
 struct Controller {
     loaded: Vec<ApplicationSpec>,
-    running: Vec<Running>,
+    running: Vec<RunningApplication>,
 }
 
 impl GenServer for Controller {
     type Args = ();
-    type Call = Order;
+    type Call = ControllerRequest;
     type Reply = Result<Vec<String>>;
     type Cast = ();
     type Continue = ();
@@ -202,16 +202,18 @@ impl GenServer for Controller {
 
     async fn handle_call(
         &mut self,
-        order: Order,
+        order: ControllerRequest,
         _: &ReplyTo<Self::Reply>,
         ctx: &mut Context,
     ) -> CallOutcome<Self> {
         CallOutcome::reply(match order {
-            Order::Which => Ok(self.running.iter().map(|running| running.spec.name.clone()).collect()),
-            Order::Load(spec) => self.load(spec),
-            Order::Start(name, start) => self.start(&name, start, ctx).await.map(|()| Vec::new()),
-            Order::Ensure(name) => self.ensure(name, ctx).await,
-            Order::Stop(name) => match self.place(&name) {
+            ControllerRequest::Which => {
+                Ok(self.running.iter().map(|running| running.spec.name.clone()).collect())
+            }
+            ControllerRequest::Load(spec) => self.load(spec),
+            ControllerRequest::Start(name, start) => self.start(&name, start, ctx).await.map(|()| Vec::new()),
+            ControllerRequest::Ensure(name) => self.ensure(name, ctx).await,
+            ControllerRequest::Stop(name) => match self.place(&name) {
                 Some(at) => {
                     let running = self.running.remove(at);
                     stop(running, ctx).await;
@@ -227,7 +229,7 @@ impl GenServer for Controller {
         let Some(at) = self.running.iter().position(|running| running.pid == from) else { return Next::Wait };
         let ended = self.running.remove(at);
         tracing::error!(application = ended.spec.name, %reason, "an application exited");
-        ended.spec.tell_stopped();
+        ended.spec.run_stopped_callback();
         match ended.start {
             StartType::Temporary => Next::Wait,
             StartType::Transient if reason == ExitReason::Normal => Next::Wait,
@@ -248,7 +250,7 @@ impl GenServer for Controller {
 }
 
 impl ApplicationSpec {
-    fn tell_stopped(&self) {
+    fn run_stopped_callback(&self) {
         if let Some(stopped) = &self.stopped
             && crate::panics::catch(|| stopped()).is_err()
         {
@@ -260,9 +262,9 @@ impl ApplicationSpec {
     }
 }
 
-async fn stop(running: Running, ctx: &mut Context) {
+async fn stop(running: RunningApplication, ctx: &mut Context) {
     stop_child(ctx, running.pid, running.spec.top.shutdown).await;
-    running.spec.tell_stopped();
+    running.spec.run_stopped_callback();
 }
 
 impl Controller {
@@ -293,7 +295,7 @@ impl Controller {
             return Err(Error::ApplicationNotStarted(missing.clone()));
         }
         let pid = spec.top.launch(me.clone()).await?.ok_or(Error::Ignored)?;
-        self.running.push(Running { spec, pid, start });
+        self.running.push(RunningApplication { spec, pid, start });
         Ok(())
     }
 

@@ -170,7 +170,7 @@ impl Drop for Context {
     /// Returns unreceived messages to the queue. They are dropped after the process has exited, so callers
     /// with pending requests observe the exit.
     fn drop(&mut self) {
-        self.me.process.give_back(&mut self.local);
+        self.me.process.requeue(&mut self.local);
     }
 }
 

@@ -3,7 +3,7 @@
 //! This module defines the callbacks, which follow OTP's. [`serving`] is the loop that invokes them,
 //! [`starting`] starts a server, and [`server_ref`] is the client handle.
 
-mod caught;
+mod catch_panic;
 mod server_ref;
 mod serving;
 mod starting;
@@ -17,7 +17,7 @@ use crate::message::Message;
 use crate::reason::ExitReason;
 use crate::slot::{Guard, ReplySender};
 
-pub(crate) use caught::Caught;
+pub(crate) use catch_panic::CatchPanic;
 pub use server_ref::{CALL_LIMIT, ServerRef};
 pub use starting::Start;
 

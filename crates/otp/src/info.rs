@@ -13,7 +13,7 @@ use crate::message::Envelope;
 use crate::pid::Pid;
 use crate::process::{Observer, Process};
 use crate::reason::ExitReason;
-use crate::running::TURNS_A_TIMED_ONE;
+use crate::running::POLL_SAMPLE_INTERVAL;
 use crate::sync::Ordering;
 use crate::system::System;
 
@@ -212,7 +212,7 @@ fn describe(process: &Arc<Process>, now: Instant) -> ProcessInfo {
         monitored_by: monitored_by.collect(),
         trap_exit: state.traps_exits(),
         memory,
-        busy_us: process.timed_ns.load(Ordering::Relaxed).saturating_mul(TURNS_A_TIMED_ONE.into()) / 1_000,
+        busy_us: process.timed_ns.load(Ordering::Relaxed).saturating_mul(POLL_SAMPLE_INTERVAL.into()) / 1_000,
         uptime_ms: u64::try_from(now.saturating_duration_since(process.started).as_millis())
             .unwrap_or(u64::MAX),
         last_exit: rare.and_then(|rare| rare.last_exit.clone()),

@@ -93,7 +93,7 @@ impl Kernel {
         } else if watcher.lock().exit.is_some() {
             // The watcher exited concurrently, and may have cleaned up its monitors before this one was
             // added.
-            self.forget_monitor(reference, target);
+            self.remove_monitor_entry(reference, target);
         }
         reference
     }
@@ -104,11 +104,11 @@ impl Kernel {
         let Some(target) = watcher.lock().monitoring.remove(reference) else {
             return false;
         };
-        self.forget_monitor(reference, target);
+        self.remove_monitor_entry(reference, target);
         true
     }
 
-    fn forget_monitor(&self, reference: Ref, target: Pid) {
+    fn remove_monitor_entry(&self, reference: Ref, target: Pid) {
         if let Some(target) = self.table.get(target) {
             target.lock().monitored_by.remove(reference);
         }
@@ -161,7 +161,7 @@ impl Kernel {
         if !process.set_exit(&mut state, reason) {
             return Vec::new();
         }
-        self.table.note_end();
+        self.table.record_exit();
         let links = state.links.take();
         let observers = state.monitored_by.take();
         let monitoring = state.monitoring.take();
@@ -172,11 +172,11 @@ impl Kernel {
 
         let (hooks, room) = rare.unwrap_or_default();
         for hook in hooks {
-            hook.process_ended(process.pid);
+            hook.on_process_exit(process.pid);
         }
         self.table.remove(process.pid);
         for (reference, target) in monitoring {
-            self.forget_monitor(reference, target);
+            self.remove_monitor_entry(reference, target);
         }
         for (linked, ()) in links {
             if let Some(linked) = self.table.get(linked) {

@@ -48,7 +48,7 @@ impl ProcessKind {
 impl ProcessKind {
     /// Whether this crate implements the process's message handling, so that user code cannot handle a
     /// shutdown signal for it.
-    pub(crate) fn is_own(self) -> bool {
+    pub(crate) fn is_builtin(self) -> bool {
         match self {
             Self::Supervisor | Self::DynamicSupervisor | Self::EventManager | Self::ApplicationController => {
                 true
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_closure_is_called_as_the_function_it_stands_in() {
+    fn a_closure_is_named_after_its_enclosing_function() {
         assert_eq!(module_of("line::door::child::{{closure}}::{{closure}}"), "line::door::child");
         assert_eq!(module_of("line::shelf::Shelf"), "line::shelf::Shelf");
     }

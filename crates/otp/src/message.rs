@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_in_a_mailbox_takes_four_words() {
+    fn a_mailbox_slot_takes_four_words() {
         assert!(size_of::<Envelope>() <= 32, "{}", size_of::<Envelope>());
     }
 

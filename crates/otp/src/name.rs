@@ -22,13 +22,13 @@ pub(crate) trait Claim: Send + Sync {
     fn release(&self, pid: Pid);
 }
 
-struct KeyOf<K, V> {
+struct RegistryClaim<K, V> {
     registry: Registry<K, V>,
     key: K,
     value: V,
 }
 
-impl<K: Key, V: Clone + Send + Sync + 'static> Claim for KeyOf<K, V> {
+impl<K: Key, V: Clone + Send + Sync + 'static> Claim for RegistryClaim<K, V> {
     fn claim(&self, process: &Arc<Process>) -> Result<()> {
         self.registry.add(process, self.key.clone(), self.value.clone())
     }
@@ -44,7 +44,7 @@ impl Name {
         key: K,
         value: V,
     ) -> Self {
-        Self::Via(Box::new(KeyOf { registry: registry.clone(), key, value }))
+        Self::Via(Box::new(RegistryClaim { registry: registry.clone(), key, value }))
     }
 
     /// Registers the name for `me`.

@@ -13,7 +13,7 @@ use std::sync::{Arc, Once};
 use crate::reason::{ExitReason, PanicReport};
 
 thread_local! {
-    static INSIDE: Cell<bool> = const { Cell::new(false) };
+    static IN_PROCESS: Cell<bool> = const { Cell::new(false) };
     static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -27,8 +27,8 @@ pub(crate) fn install_hook() {
     ONCE.call_once(|| {
         let previous = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
-            if INSIDE.try_with(Cell::get).unwrap_or(false) {
-                note(info);
+            if IN_PROCESS.try_with(Cell::get).unwrap_or(false) {
+                record_location(info);
             } else {
                 previous(info);
             }
@@ -36,7 +36,7 @@ pub(crate) fn install_hook() {
     });
 }
 
-fn note(info: &PanicHookInfo<'_>) {
+fn record_location(info: &PanicHookInfo<'_>) {
     let text = info.location().map(ToString::to_string);
     // Thread-locals are unavailable during thread teardown. Only the location is lost.
     let _: Result<(), _> = LOCATION.try_with(|location| {
@@ -48,9 +48,9 @@ fn note(info: &PanicHookInfo<'_>) {
 
 /// Runs the process code `work` and returns a panic in it as an exit reason.
 pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, ExitReason> {
-    let outer = INSIDE.replace(true);
+    let outer = IN_PROCESS.replace(true);
     let outcome = panic::catch_unwind(AssertUnwindSafe(work));
-    INSIDE.set(outer);
+    IN_PROCESS.set(outer);
     outcome.map_err(|payload| {
         let location = LOCATION.take();
         ExitReason::Panic(Arc::new(PanicReport { message: message(&*payload), location }))
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_panic_tells_its_message_and_place() {
+    fn a_panic_reports_its_message_and_location() {
         install_hook();
         let Err(ExitReason::Panic(report)) = catch(|| panic!("no {}", 7)) else { panic!("a panic expected") };
         assert_eq!(report.message, "no 7");
@@ -87,11 +87,11 @@ mod tests {
         install_hook();
         let outcome = catch(|| {
             assert!(catch(|| panic!("inner")).is_err());
-            assert!(INSIDE.get());
+            assert!(IN_PROCESS.get());
             panic!("outer")
         });
         let Err(ExitReason::Panic(report)) = outcome else { panic!("a panic expected") };
         assert_eq!(report.message, "outer");
-        assert!(!INSIDE.get());
+        assert!(!IN_PROCESS.get());
     }
 }

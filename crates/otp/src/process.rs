@@ -20,10 +20,10 @@ use crate::small_map::SmallMap;
 use crate::sync::{AtomicBool, AtomicU64, Mutex, MutexGuard, Ordering};
 
 /// A queue of up to this length is read one message at a time. A longer queue is taken in one batch.
-const ONE_BY_ONE: usize = 4;
+const BATCH_THRESHOLD: usize = 4;
 
 /// An empty buffer with a larger capacity than this is freed.
-const KEPT_BUFFER: usize = 64;
+const MAX_IDLE_CAPACITY: usize = 64;
 
 /// The recipient of a one-time exit notification.
 pub(crate) enum Observer {
@@ -36,12 +36,12 @@ pub(crate) enum Observer {
 /// A registry that must remove a process's names when the process exits.
 pub(crate) trait ExitHook: Send + Sync {
     /// Called when `pid` exits, before links and monitors are notified and with no lock held.
-    fn process_ended(&self, pid: Pid);
+    fn on_process_exit(&self, pid: Pid);
 }
 
 /// Fields that few processes use. They are boxed to keep `State` small.
 #[derive(Default)]
-pub(crate) struct Rare {
+pub(crate) struct ColdFields {
     pub(crate) hooks: Vec<Arc<dyn ExitHook>>,
     /// Senders waiting for mailbox space.
     pub(crate) room: Vec<Waker>,
@@ -61,18 +61,18 @@ pub(crate) struct State {
     /// The task's waker, used when the process must exit.
     task: Option<Waker>,
     trap_exit: bool,
-    doom: Option<ExitReason>,
+    pending_exit: Option<ExitReason>,
     pub(crate) exit: Option<ExitReason>,
     pub(crate) links: SmallMap<Pid, ()>,
     pub(crate) monitored_by: SmallMap<Ref, Observer>,
     pub(crate) monitoring: SmallMap<Ref, Pid>,
     /// The process's child ID in its supervisor.
     pub(crate) child: Option<Arc<str>>,
-    pub(crate) rare: Option<Box<Rare>>,
+    pub(crate) rare: Option<Box<ColdFields>>,
 }
 
 impl State {
-    pub(crate) fn rare(&mut self) -> &mut Rare {
+    pub(crate) fn rare(&mut self) -> &mut ColdFields {
         self.rare.get_or_insert_default()
     }
 
@@ -122,12 +122,12 @@ pub(crate) struct Process {
     pub(crate) capacity: u32,
     /// The size of the task's future in bytes, set at spawn.
     pub(crate) task_bytes: crate::sync::AtomicU32,
-    /// Whether the process has been ordered to exit (`doom` is set). Readable without the lock.
-    doomed: AtomicBool,
+    /// Whether the process has been ordered to exit (`pending_exit` is set). Readable without the lock.
+    exit_pending: AtomicBool,
     /// Whether `exit` is set. Readable without the lock.
     ended: AtomicBool,
     /// Whether a sender is waiting for mailbox space.
-    room_wanted: AtomicBool,
+    has_waiting_senders: AtomicBool,
     /// Total user messages received. Only the process itself writes this field and `handled`.
     received: AtomicU64,
     /// Total messages received, of all kinds.
@@ -146,9 +146,9 @@ impl Process {
             started: Instant::now(),
             capacity: capacity.max(1),
             task_bytes: crate::sync::AtomicU32::new(0),
-            doomed: AtomicBool::new(false),
+            exit_pending: AtomicBool::new(false),
             ended: AtomicBool::new(false),
-            room_wanted: AtomicBool::new(false),
+            has_waiting_senders: AtomicBool::new(false),
             received: AtomicU64::new(0),
             handled: AtomicU64::new(0),
             timed_ns: AtomicU64::new(0),
@@ -159,7 +159,7 @@ impl Process {
                 receiver: None,
                 task: None,
                 trap_exit: false,
-                doom: None,
+                pending_exit: None,
                 exit: None,
                 links: SmallMap::new(),
                 monitored_by: SmallMap::new(),
@@ -233,8 +233,8 @@ impl Process {
         if !rare.room.iter().any(|known| known.will_wake(cx.waker())) {
             rare.room.push(cx.waker().clone());
         }
-        self.room_wanted.store(true, Ordering::SeqCst);
-        // Check again: the receiver may have freed space and read `room_wanted` before it was set.
+        self.has_waiting_senders.store(true, Ordering::SeqCst);
+        // Check again: the receiver may have freed space and read `has_waiting_senders` before it was set.
         if !self.is_full(&state) {
             let waker = cx.waker().clone();
             drop(state);
@@ -264,7 +264,7 @@ impl Process {
             return Poll::Ready(envelope);
         }
         let mut state = self.lock();
-        if state.queue.len() > ONE_BY_ONE {
+        if state.queue.len() > BATCH_THRESHOLD {
             std::mem::swap(local, &mut state.queue);
         }
         let next = local.pop_front().or_else(|| state.queue.pop_front());
@@ -278,7 +278,7 @@ impl Process {
     }
 
     /// Moves the messages in `local` back to the front of the queue, unless the process has exited.
-    pub(crate) fn give_back(&self, local: &mut VecDeque<Envelope>) {
+    pub(crate) fn requeue(&self, local: &mut VecDeque<Envelope>) {
         if local.is_empty() {
             return;
         }
@@ -305,13 +305,13 @@ impl Process {
         if !state.receiver.as_ref().is_some_and(|known| known.will_wake(cx.waker())) {
             state.receiver = Some(cx.waker().clone());
         }
-        if state.queue.capacity() > KEPT_BUFFER {
+        if state.queue.capacity() > MAX_IDLE_CAPACITY {
             state.queue = VecDeque::new();
         }
-        if local.is_empty() && local.capacity() > KEPT_BUFFER {
+        if local.is_empty() && local.capacity() > MAX_IDLE_CAPACITY {
             *local = VecDeque::new();
         }
-        let room = self.take_room(&mut state);
+        let room = self.take_waiting_senders(&mut state);
         drop(state);
         room.into_iter().for_each(Waker::wake);
     }
@@ -325,22 +325,22 @@ impl Process {
         }
         let received = self.received.load(Ordering::Relaxed) + 1;
         self.received.store(received, Ordering::SeqCst);
-        if self.room_wanted.load(Ordering::SeqCst) {
+        if self.has_waiting_senders.load(Ordering::SeqCst) {
             let mut state = self.lock();
             let held = state.sent.saturating_sub(received);
             if held <= u64::from(self.capacity / 2) {
-                let room = self.take_room(&mut state);
+                let room = self.take_waiting_senders(&mut state);
                 drop(state);
                 room.into_iter().for_each(Waker::wake);
             }
         }
     }
 
-    fn take_room(&self, state: &mut State) -> Vec<Waker> {
-        if !self.room_wanted.load(Ordering::SeqCst) {
+    fn take_waiting_senders(&self, state: &mut State) -> Vec<Waker> {
+        if !self.has_waiting_senders.load(Ordering::SeqCst) {
             return Vec::new();
         }
-        self.room_wanted.store(false, Ordering::SeqCst);
+        self.has_waiting_senders.store(false, Ordering::SeqCst);
         state.rare.as_mut().map(|rare| std::mem::take(&mut rare.room)).unwrap_or_default()
     }
 
@@ -354,13 +354,13 @@ impl Process {
     }
 
     /// Whether the process must exit. Cheap, because it is checked before each poll.
-    pub(crate) fn is_doomed(&self) -> bool {
-        self.doomed.load(Ordering::Acquire)
+    pub(crate) fn is_exit_pending(&self) -> bool {
+        self.exit_pending.load(Ordering::Acquire)
     }
 
     /// The reason that the process must exit with.
-    pub(crate) fn doom(&self) -> Option<ExitReason> {
-        self.lock().doom.clone()
+    pub(crate) fn pending_exit(&self) -> Option<ExitReason> {
+        self.lock().pending_exit.clone()
     }
 
     /// Handles an incoming exit signal.
@@ -370,22 +370,22 @@ impl Process {
             return;
         }
         let waker = if origin == Origin::Request && *reason == ExitReason::Kill {
-            self.condemn(&mut state, ExitReason::Killed)
+            self.mark_for_exit(&mut state, ExitReason::Killed)
         } else if state.trap_exit {
             state.put(Envelope::Message(Message::Exit { from, reason: reason.clone() }))
         } else if *reason == ExitReason::Normal && from != self.pid {
             None
         } else {
-            self.condemn(&mut state, reason.clone())
+            self.mark_for_exit(&mut state, reason.clone())
         };
         drop(state);
         wake(waker);
     }
 
     /// Marks the process for exit. The first reason wins, because signals take effect in arrival order.
-    fn condemn(&self, state: &mut State, reason: ExitReason) -> Option<Waker> {
-        state.doom.get_or_insert(reason);
-        self.doomed.store(true, Ordering::Release);
+    fn mark_for_exit(&self, state: &mut State, reason: ExitReason) -> Option<Waker> {
+        state.pending_exit.get_or_insert(reason);
+        self.exit_pending.store(true, Ordering::Release);
         state.task.clone()
     }
 

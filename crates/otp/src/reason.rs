@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn only_orderly_ends_are_orderly() {
+    fn only_normal_and_shutdown_reasons_are_orderly() {
         assert!(ExitReason::Normal.is_orderly() && ExitReason::shutdown("x").is_orderly());
         assert!(!ExitReason::Killed.is_orderly() && !ExitReason::Timeout.is_orderly());
     }

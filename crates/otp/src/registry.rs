@@ -147,11 +147,11 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         {
             let mut keys = self.0.keys_of(process.pid).lock();
             keys.entry(process.pid).or_default().push(key.clone());
-            self.0.tell(&RegistryEvent::Registered(key, process.pid));
+            self.0.notify_listeners(&RegistryEvent::Registered(key, process.pid));
         }
         let hook: Arc<dyn ExitHook> = self.0.clone();
         if !self.0.kernel.add_hook(process, &hook) {
-            self.0.process_ended(process.pid);
+            self.0.on_process_exit(process.pid);
             return Err(Error::NoProcess);
         }
         Ok(())
@@ -184,7 +184,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
             keys.remove(&pid);
         }
         let gone = self.0.remove_one(&key, pid);
-        self.0.tell(&RegistryEvent::Unregistered(key, pid));
+        self.0.notify_listeners(&RegistryEvent::Unregistered(key, pid));
         drop(keys);
         dispose(gone.into_iter().collect());
         true
@@ -290,7 +290,7 @@ impl<K: Key, V> Inner<K, V> {
         gone
     }
 
-    fn tell(&self, event: &RegistryEvent<K>) {
+    fn notify_listeners(&self, event: &RegistryEvent<K>) {
         for listener in self.listeners.read().iter() {
             if let Some(process) = self.kernel.table.get(*listener) {
                 // A listener with a full mailbox misses the event, as documented on `listen`.
@@ -301,12 +301,12 @@ impl<K: Key, V> Inner<K, V> {
 }
 
 impl<K: Key, V: Send + Sync + 'static> ExitHook for Inner<K, V> {
-    fn process_ended(&self, pid: Pid) {
+    fn on_process_exit(&self, pid: Pid) {
         let mut all = self.keys_of(pid).lock();
         let mut gone = Vec::new();
         for key in all.remove(&pid).unwrap_or_default() {
             gone.extend(self.remove_one(&key, pid));
-            self.tell(&RegistryEvent::Unregistered(key, pid));
+            self.notify_listeners(&RegistryEvent::Unregistered(key, pid));
         }
         drop(all);
         dispose(gone);

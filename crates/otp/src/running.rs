@@ -14,7 +14,7 @@ use crate::reason::{ExitReason, IntoExit};
 use crate::sync::Ordering;
 
 /// One poll in this many is timed, because two clock reads cost as much as a short poll.
-pub(crate) const TURNS_A_TIMED_ONE: u8 = 8;
+pub(crate) const POLL_SAMPLE_INTERVAL: u8 = 8;
 
 pin_project! {
     /// A running process body. If it is dropped early, as on runtime shutdown, the process exits as killed
@@ -32,7 +32,7 @@ pin_project! {
             let mut this = this.project();
             if this.body.is_some() {
                 drop(catch(|| this.body.set(None)));
-                let reason = this.me.process().doom().unwrap_or(ExitReason::Killed);
+                let reason = this.me.process().pending_exit().unwrap_or(ExitReason::Killed);
                 finish(this.me, &reason);
             }
         }
@@ -58,10 +58,10 @@ where
             *this.started = true;
             this.me.process().set_task(cx.waker());
         }
-        let doomed = || this.me.process().is_doomed();
+        let exit_pending = || this.me.process().is_exit_pending();
         let mut end = None;
-        if !doomed() {
-            *this.turn = (*this.turn + 1) % TURNS_A_TIMED_ONE;
+        if !exit_pending() {
+            *this.turn = (*this.turn + 1) % POLL_SAMPLE_INTERVAL;
             let began = (*this.turn == 0).then(Instant::now);
             let polled = catch(|| this.body.as_mut().as_pin_mut().map(|body| body.poll(cx)));
             if let Some(began) = began {
@@ -69,14 +69,14 @@ where
                 this.me.process().timed_ns.fetch_add(took_ns, Ordering::Relaxed);
             }
             match polled {
-                Ok(Some(Poll::Pending)) if !doomed() => return Poll::Pending,
+                Ok(Some(Poll::Pending)) if !exit_pending() => return Poll::Pending,
                 Ok(Some(Poll::Pending)) => {}
                 Ok(Some(Poll::Ready(output))) => end = Some(output.into_exit()),
                 Ok(None) => return Poll::Ready(()),
                 Err(panic) => end = Some(panic),
             }
         }
-        let reason = end.or_else(|| this.me.process().doom()).unwrap_or(ExitReason::Killed);
+        let reason = end.or_else(|| this.me.process().pending_exit()).unwrap_or(ExitReason::Killed);
         // Drop the state before sending notifications. A panic in its destructor does not change the exit
         // reason.
         drop(catch(|| this.body.set(None)));

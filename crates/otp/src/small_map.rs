@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 
 /// The size up to which a linear search is cheaper than hashing.
-const FEW: usize = 12;
+const MAX_LINEAR_LEN: usize = 12;
 
 /// A map with small keys. When empty, it takes three words and does not allocate.
 pub(crate) enum SmallMap<K, V> {
@@ -37,7 +37,7 @@ impl<K: Copy + Eq + Hash, V> SmallMap<K, V> {
                 if let Some((_, old)) = list.iter_mut().find(|(known, _)| *known == key) {
                     return Some(std::mem::replace(old, value));
                 }
-                if list.len() < FEW {
+                if list.len() < MAX_LINEAR_LEN {
                     // Most processes have one or two entries, so start with a capacity of one.
                     list.reserve_exact(if list.is_empty() { 1 } else { list.len() });
                     list.push((key, value));
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_map_is_the_same_on_both_sides_of_the_limit() {
+    fn the_map_behaves_the_same_as_vector_and_as_hash_map() {
         let mut map = SmallMap::new();
         for key in 0..100_u64 {
             assert_eq!(map.insert(key, key * 2), None);

@@ -25,7 +25,7 @@ use crate::system::System;
 
 pub use child::{ChildInfo, ChildKind, ChildSpec, ChildState, Counts, Restart, Shutdown};
 pub use dynamic::{DynamicSpec, DynamicSupervisor};
-use fixed::{Answer, Fixed, Order};
+use fixed::{StaticSupervisor, SupervisorReply, SupervisorRequest};
 pub use intensity::Intensity;
 pub use rules::Strategy;
 pub(crate) use stopping::stop as stop_child;
@@ -105,14 +105,14 @@ impl SupervisorSpec {
         self.checked()?.start_link(me).await.map(Supervisor)
     }
 
-    fn checked(self) -> Result<Start<Fixed>> {
+    fn checked(self) -> Result<Start<StaticSupervisor>> {
         for (at, child) in self.children.iter().enumerate() {
             if self.children.iter().take(at).any(|earlier| earlier.id == child.id) {
                 return Err(Error::ChildPresent(child.id.to_string()));
             }
         }
         let name = self.name.clone();
-        let start = Start::<Fixed>::new(self).role(ROLE);
+        let start = Start::<StaticSupervisor>::new(self).role(ROLE);
         Ok(match name {
             Some(name) => start.named(Name::Local(name)),
             None => start,
@@ -125,7 +125,7 @@ impl SupervisorSpec {
 /// As in OTP, a supervisor handles one request at a time, and requests wait for as long as children take to
 /// start and stop.
 #[derive(Clone, Debug)]
-pub struct Supervisor(ServerRef<Fixed>);
+pub struct Supervisor(ServerRef<StaticSupervisor>);
 
 impl Supervisor {
     /// Returns a handle to the supervisor `pid`. Does not check that the process is a supervisor.
@@ -142,7 +142,7 @@ impl Supervisor {
         self.0.pid()
     }
 
-    async fn order(&self, order: Order) -> Result<Answer> {
+    async fn order(&self, order: SupervisorRequest) -> Result<SupervisorReply> {
         self.0.call_within(order, Duration::MAX).await?
     }
 
@@ -153,7 +153,7 @@ impl Supervisor {
     /// [`Error::ChildRunning`] or [`Error::ChildPresent`] if the ID is in use, or the error from the child's
     /// start function.
     pub async fn start_child(&self, child: ChildSpec) -> Result<Option<Pid>> {
-        self.order(Order::Start(child)).await.map(Answer::pid)
+        self.order(SupervisorRequest::Start(child)).await.map(SupervisorReply::pid)
     }
 
     /// Stops a child. Its specification is kept unless the child is temporary.
@@ -161,7 +161,7 @@ impl Supervisor {
     /// # Errors
     /// [`Error::ChildNotFound`].
     pub async fn terminate_child(&self, id: &str) -> Result<()> {
-        self.order(Order::Terminate(id.into())).await.map(drop)
+        self.order(SupervisorRequest::Terminate(id.into())).await.map(drop)
     }
 
     /// Restarts a child that was stopped, or that exited and was not restarted automatically.
@@ -169,7 +169,7 @@ impl Supervisor {
     /// # Errors
     /// [`Error::ChildNotFound`], [`Error::ChildRunning`], or the error from the child's start function.
     pub async fn restart_child(&self, id: &str) -> Result<Option<Pid>> {
-        self.order(Order::Restart(id.into())).await.map(Answer::pid)
+        self.order(SupervisorRequest::Restart(id.into())).await.map(SupervisorReply::pid)
     }
 
     /// Removes the specification of a stopped child.
@@ -177,7 +177,7 @@ impl Supervisor {
     /// # Errors
     /// [`Error::ChildNotFound`], [`Error::ChildRunning`].
     pub async fn delete_child(&self, id: &str) -> Result<()> {
-        self.order(Order::Delete(id.into())).await.map(drop)
+        self.order(SupervisorRequest::Delete(id.into())).await.map(drop)
     }
 
     /// Returns the children in start order.
@@ -185,7 +185,7 @@ impl Supervisor {
     /// # Errors
     /// Fails if the supervisor has exited.
     pub async fn which_children(&self) -> Result<Vec<ChildInfo>> {
-        self.order(Order::Which).await.map(Answer::children)
+        self.order(SupervisorRequest::Which).await.map(SupervisorReply::children)
     }
 
     /// Counts the children.
@@ -209,4 +209,4 @@ impl Supervisor {
 const ROLE: Role = Role::new(ProcessKind::Supervisor, "otp::Supervisor");
 
 /// The timeout for read-only requests to a dynamic supervisor.
-const QUESTION_LIMIT: Duration = CALL_LIMIT;
+const QUERY_TIMEOUT: Duration = CALL_LIMIT;

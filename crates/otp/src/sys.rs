@@ -109,7 +109,9 @@ pub(crate) async fn ask<T>(
         Err(_) => Err(Error::Timeout(limit)),
         Ok(Some(answer)) => Ok(answer),
         // The request was dropped: either the process is exiting or it does not handle system requests.
-        Ok(None) if process.is_doomed() || kernel.table.get(process.pid).is_none() => Err(Error::NoProcess),
+        Ok(None) if process.is_exit_pending() || kernel.table.get(process.pid).is_none() => {
+            Err(Error::NoProcess)
+        }
         Ok(None) => Err(Error::NotSupported(process.pid)),
     }
 }
@@ -142,14 +144,14 @@ impl SysState {
         self.suspended
     }
 
-    pub(crate) fn note_in(&mut self, message: &Message) {
+    pub(crate) fn record_message(&mut self, message: &Message) {
         self.statistics.messages_in += 1;
         if let Some(trace) = &mut self.trace {
             trace.note(format!("in {message:?}"));
         }
     }
 
-    pub(crate) fn note_reply(&mut self) {
+    pub(crate) fn record_reply(&mut self) {
         self.statistics.replies += 1;
         if let Some(trace) = &mut self.trace {
             trace.note("out reply".to_owned());

@@ -25,7 +25,7 @@ use crate::running::{self, Running};
 use crate::slot::ReplyReceiver;
 use crate::spawning::SpawnOptions;
 use crate::sync::Ordering;
-use crate::timer::{TimerRef, Timers, moment_after};
+use crate::timer::{TimerRef, Timers, deadline_after};
 
 /// Limits of a system.
 ///
@@ -233,7 +233,7 @@ impl System {
     /// [`ExitReason::NoProcess`] if `pid` has already exited.
     #[must_use]
     pub fn watch(&self, pid: Pid) -> ExitWatch {
-        ExitWatch(self.find(pid).ok().map(|process| Watching::new(self, process)))
+        ExitWatch(self.find(pid).ok().map(|process| ExitWatcher::new(self, process)))
     }
 
     /// Registers `pid` as `name` in this system.
@@ -298,7 +298,7 @@ impl System {
     /// stop their children in order. Any process still alive after `limit` is killed. Returns the number
     /// killed.
     pub async fn shutdown(&self, limit: Duration) -> usize {
-        let deadline = moment_after(limit);
+        let deadline = deadline_after(limit);
         for process in self.0.kernel.table.all() {
             if process.parent.is_none_or(|parent| !self.is_alive(parent)) {
                 self.exit(process.pid, ExitReason::Shutdown);
@@ -313,7 +313,7 @@ impl System {
         for pid in &left {
             self.exit(*pid, ExitReason::Kill);
         }
-        let deadline = moment_after(limit);
+        let deadline = deadline_after(limit);
         for pid in &left {
             // A body that never yields keeps its thread and cannot be stopped from here.
             drop(tokio::time::timeout_at(deadline, self.watch(*pid)).await);
@@ -351,15 +351,15 @@ fn full(process: &Process) -> Error {
 }
 
 /// A future that resolves when a process exits. Returned by [`System::watch`].
-pub struct ExitWatch(Option<Watching>);
+pub struct ExitWatch(Option<ExitWatcher>);
 
-pub(crate) struct Watching {
+pub(crate) struct ExitWatcher {
     process: Arc<Process>,
     entry: Option<Ref>,
     receiver: ReplyReceiver<ExitReason>,
 }
 
-impl Watching {
+impl ExitWatcher {
     pub(crate) fn new(system: &System, process: Arc<Process>) -> Self {
         Self::over(system.kernel(), process)
     }
@@ -370,7 +370,7 @@ impl Watching {
     }
 }
 
-impl Drop for Watching {
+impl Drop for ExitWatcher {
     fn drop(&mut self) {
         if let Some(entry) = self.entry {
             let gone = self.process.lock().monitored_by.remove(entry);
@@ -379,7 +379,7 @@ impl Drop for Watching {
     }
 }
 
-impl Future for Watching {
+impl Future for ExitWatcher {
     type Output = ExitReason;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<ExitReason> {

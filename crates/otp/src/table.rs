@@ -12,14 +12,14 @@ use crate::sync::{AtomicU32, Ordering, RwLock};
 /// The number of shards. Must be a power of two.
 pub(crate) const SHARDS: u32 = 16;
 
-struct Place {
+struct ProcessSlot {
     generation: u32,
     process: Option<Arc<Process>>,
 }
 
 #[derive(Default)]
 struct Shard {
-    places: Vec<Place>,
+    places: Vec<ProcessSlot>,
     free: Vec<u32>,
 }
 
@@ -55,7 +55,7 @@ impl Table {
         let at = match shard.free.pop() {
             Some(at) => at,
             None => {
-                shard.places.push(Place { generation: 1, process: None });
+                shard.places.push(ProcessSlot { generation: 1, process: None });
                 u32::try_from(shard.places.len() - 1).ok()?
             }
         };
@@ -73,7 +73,7 @@ impl Table {
     }
 
     /// Decrements the live count. Called when a process exits, before any notification is sent.
-    pub(crate) fn note_end(&self) {
+    pub(crate) fn record_exit(&self) {
         self.live.fetch_sub(1, Ordering::Relaxed);
     }
 

@@ -17,8 +17,8 @@ use crate::process::Process;
 use crate::reason::ExitReason;
 use crate::slot::{ReplyReceiver, slot};
 use crate::spawning::SpawnOptions;
-use crate::system::{System, Watching};
-use crate::timer::moment_after;
+use crate::system::{ExitWatcher, System};
+use crate::timer::deadline_after;
 
 pub use stream::{StreamOptions, TaskStream};
 
@@ -44,7 +44,7 @@ pub struct Task<T> {
     /// The process linked to the task.
     owner: Option<Me>,
     receiver: ReplyReceiver<T>,
-    ending: Option<Box<Watching>>,
+    ending: Option<Box<ExitWatcher>>,
 }
 
 /// The task's kind and module in process listings.
@@ -75,7 +75,7 @@ impl<T: Send + 'static> Task<T> {
     /// [`Error::TooManyProcesses`].
     pub fn isolated(me: &Me, work: impl Future<Output = T> + Send + 'static) -> Result<Self> {
         let (guard, receiver) = slot();
-        let owner = Watching::new(me.system(), me.process().clone());
+        let owner = ExitWatcher::new(me.system(), me.process().clone());
         let options = SpawnOptions::new().role(role(&work));
         let body = async move {
             tokio::select! {
@@ -114,7 +114,7 @@ impl<T: Send + 'static> Task<T> {
                 return Poll::Ready(Ok(value));
             }
             // The task is exiting without a value. Wait for its exit reason.
-            self.ending = Some(Box::new(Watching::new(&self.system, self.process.clone())));
+            self.ending = Some(Box::new(ExitWatcher::new(&self.system, self.process.clone())));
         }
         match &mut self.ending {
             Some(ending) => Pin::new(&mut **ending).poll(cx).map(|reason| Err(Error::Exit(reason))),
@@ -181,7 +181,7 @@ impl<T: Send + 'static> Task<T> {
 /// Waits for the values of all `tasks` with one shared deadline, `limit` from now, like OTP's `yield_many`. A
 /// task that is not done by then yields `None` and keeps running; wait for it again or shut it down.
 pub async fn yield_many<T: Send + 'static>(tasks: &mut [Task<T>], limit: Duration) -> Vec<Option<Result<T>>> {
-    let deadline = moment_after(limit);
+    let deadline = deadline_after(limit);
     let mut values = Vec::with_capacity(tasks.len());
     for task in tasks {
         // The tasks run concurrently, so waiting for them in sequence takes only as long as the slowest.

@@ -21,7 +21,7 @@ mod slot {
     }
 
     #[test]
-    fn a_dropped_guard_says_that_none_will_come_even_if_clones_live() {
+    fn dropping_the_guard_abandons_the_reply_despite_live_senders() {
         let (guard, mut receiver) = slot::<u8>();
         let other = guard.sender().unwrap().clone();
         drop(guard);
@@ -49,10 +49,10 @@ mod table {
     }
 
     #[test]
-    fn a_pid_never_means_the_next_process_at_its_place() {
+    fn a_stale_pid_does_not_match_a_reused_slot() {
         let table = Table::new(100);
         let old = table.insert(process).unwrap().pid;
-        table.note_end();
+        table.record_exit();
         table.remove(old);
         let all: Vec<Pid> = (0..SHARDS * 2).map(|_| table.insert(process).unwrap().pid).collect();
         assert!(all.iter().any(|pid| pid.index() == old.index()));
@@ -68,7 +68,7 @@ mod table {
         let first = table.insert(process).unwrap().pid;
         assert!(table.insert(process).is_some());
         assert!(table.insert(process).is_none());
-        table.note_end();
+        table.record_exit();
         table.remove(first);
         assert!(table.insert(process).is_some());
         assert_eq!(table.all().len(), 2);

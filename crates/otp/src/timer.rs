@@ -36,7 +36,7 @@ impl TimerRef {
 
 /// Returns the instant `delay` from now. On overflow, returns an instant thirty years away, which is
 /// effectively never.
-pub(crate) fn moment_after(delay: Duration) -> Instant {
+pub(crate) fn deadline_after(delay: Duration) -> Instant {
     let now = Instant::now();
     now.checked_add(delay).unwrap_or_else(|| now + Duration::from_secs(30 * 365 * 86_400))
 }
@@ -50,13 +50,13 @@ struct State {
 pub(crate) struct Timers {
     state: Mutex<State>,
     /// Notified when the earliest timer changes.
-    sooner: Notify,
+    earliest_changed: Notify,
     limit: usize,
 }
 
 impl Timers {
     pub(crate) fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { state: Mutex::default(), sooner: Notify::new(), limit })
+        Arc::new(Self { state: Mutex::default(), earliest_changed: Notify::new(), limit })
     }
 
     /// Delivers `payload` to `process` after `delay`. O(log n) in the number of pending timers.
@@ -70,9 +70,9 @@ impl Timers {
     ) -> Result<TimerRef> {
         let (timer, wanted) = self.add(reference, process, delay, payload)?;
         match wanted {
-            Wanted::Start => drop(handle.spawn(run(self.clone()))),
-            Wanted::Sooner => self.sooner.notify_one(),
-            Wanted::Nothing => {}
+            TimerAction::Start => drop(handle.spawn(run(self.clone()))),
+            TimerAction::Reschedule => self.earliest_changed.notify_one(),
+            TimerAction::Nothing => {}
         }
         Ok(timer)
     }
@@ -84,8 +84,8 @@ impl Timers {
         process: Arc<Process>,
         delay: Duration,
         payload: Payload,
-    ) -> Result<(TimerRef, Wanted)> {
-        let timer = TimerRef { at: moment_after(delay), reference };
+    ) -> Result<(TimerRef, TimerAction)> {
+        let timer = TimerRef { at: deadline_after(delay), reference };
         let mut state = self.state.lock();
         if state.due.len() >= self.limit {
             return Err(Error::TooManyTimers(self.limit));
@@ -93,11 +93,11 @@ impl Timers {
         let is_first = state.due.first_key_value().is_none_or(|(first, _)| timer < *first);
         state.due.insert(timer, (process, payload));
         let wanted = if !std::mem::replace(&mut state.running, true) {
-            Wanted::Start
+            TimerAction::Start
         } else if is_first {
-            Wanted::Sooner
+            TimerAction::Reschedule
         } else {
-            Wanted::Nothing
+            TimerAction::Nothing
         };
         Ok((timer, wanted))
     }
@@ -137,11 +137,11 @@ impl Timers {
 
 /// The action that the timer task needs after a timer is added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum TimerAction {
     /// The task is not running and must be spawned.
     Start,
     /// The task must wake earlier.
-    Sooner,
+    Reschedule,
     Nothing,
 }
 
@@ -161,7 +161,7 @@ async fn run(timers: Arc<Timers>) {
             Step::Wait(at) => {
                 tokio::select! {
                     () = tokio::time::sleep_until(at) => {}
-                    () = timers.sooner.notified() => {}
+                    () = timers.earliest_changed.notified() => {}
                 }
             }
         }

@@ -12,6 +12,6 @@ pub(crate) fn of(bytes: &[u8]) -> u64 {
 }
 
 /// Returns an incremental checksum.
-pub(crate) fn growing() -> Digest<'static, u64, Tables> {
+pub(crate) fn incremental() -> Digest<'static, u64, Tables> {
     CRC.digest()
 }

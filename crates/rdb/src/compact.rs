@@ -104,12 +104,12 @@ fn next_of_listpack(all: &[u8]) -> Next<'_> {
         _ => Element::Int(int(own)),
     };
     // Each element is followed by its length, for backward traversal.
-    let back = backwards(head + length);
+    let back = backlen_size(head + length);
     Ok((element, part(behind, back)?.1))
 }
 
 /// Returns the size of the length field (backlen) that follows a listpack element.
-pub(crate) fn backwards(length: usize) -> usize {
+pub(crate) fn backlen_size(length: usize) -> usize {
     match length {
         0..128 => 1,
         // These limits match Redis's, which are one lower than the encoding would allow.

@@ -5,7 +5,7 @@ use crate::input::Input;
 use crate::kind::Kind;
 
 /// Skips a value.
-pub(crate) fn pass(input: &mut impl Input, kind: Kind) -> Result<()> {
+pub(crate) fn skip_value(input: &mut impl Input, kind: Kind) -> Result<()> {
     match kind {
         Kind::String
         | Kind::HashZipmap
@@ -15,104 +15,104 @@ pub(crate) fn pass(input: &mut impl Input, kind: Kind) -> Result<()> {
         | Kind::HashZiplist
         | Kind::HashListpack
         | Kind::SortedSetListpack
-        | Kind::SetListpack => input.pass_string(),
-        Kind::List | Kind::Set | Kind::ListZiplists => pass_all(input, |input| input.pass_string()),
-        Kind::Hash => pass_all(input, |input| {
-            input.pass_string()?;
-            input.pass_string()
+        | Kind::SetListpack => input.skip_string(),
+        Kind::List | Kind::Set | Kind::ListZiplists => skip_elements(input, |input| input.skip_string()),
+        Kind::Hash => skip_elements(input, |input| {
+            input.skip_string()?;
+            input.skip_string()
         }),
-        Kind::SortedSetText => pass_all(input, |input| {
-            input.pass_string()?;
-            pass_score_text(input)
+        Kind::SortedSetText => skip_elements(input, |input| {
+            input.skip_string()?;
+            skip_score_text(input)
         }),
-        Kind::SortedSet => pass_all(input, |input| {
-            input.pass_string()?;
+        Kind::SortedSet => skip_elements(input, |input| {
+            input.skip_string()?;
             input.take_bytes(8).map(drop)
         }),
-        Kind::ListPacks => pass_all(input, |input| {
+        Kind::ListPacks => skip_elements(input, |input| {
             input.number()?;
-            input.pass_string()
+            input.skip_string()
         }),
         Kind::HashExpiring(has_first) => {
             if has_first {
                 input.take_bytes(8)?;
             }
-            pass_all(input, |input| {
+            skip_elements(input, |input| {
                 input.number()?;
-                input.pass_string()?;
-                input.pass_string()
+                input.skip_string()?;
+                input.skip_string()
             })
         }
-        Kind::HashExpiringValkey => pass_all(input, |input| {
-            input.pass_string()?;
-            input.pass_string()?;
+        Kind::HashExpiringValkey => skip_elements(input, |input| {
+            input.skip_string()?;
+            input.skip_string()?;
             input.take_bytes(8).map(drop)
         }),
         Kind::HashListpackExpiring(has_first) => {
             if has_first {
                 input.take_bytes(8)?;
             }
-            input.pass_string()
+            input.skip_string()
         }
-        Kind::Stream(version) => pass_stream(input, version),
+        Kind::Stream(version) => skip_stream(input, version),
         Kind::Module => {
             input.number()?;
-            pass_module(input)
+            skip_module(input)
         }
     }
 }
 
 /// Skips a count and that many elements.
-fn pass_all<I: Input>(input: &mut I, each: impl Fn(&mut I) -> Result<()>) -> Result<()> {
+fn skip_elements<I: Input>(input: &mut I, each: impl Fn(&mut I) -> Result<()>) -> Result<()> {
     for _ in 0..input.number()? {
         each(input)?;
     }
     Ok(())
 }
 
-fn pass_score_text(input: &mut impl Input) -> Result<()> {
+fn skip_score_text(input: &mut impl Input) -> Result<()> {
     let length = input.byte()?;
     // 253 to 255 encode NaN and the infinities.
     if length < 253 { input.take_bytes(length.into()).map(drop) } else { Ok(()) }
 }
 
-fn pass_stream(input: &mut impl Input, version: u8) -> Result<()> {
-    pass_all(input, |input| {
-        input.pass_string()?;
-        input.pass_string()
+fn skip_stream(input: &mut impl Input, version: u8) -> Result<()> {
+    skip_elements(input, |input| {
+        input.skip_string()?;
+        input.skip_string()
     })?;
     // The length and the last ID. Version 2 adds the first ID, the highest deleted ID, and the number of
     // entries ever added.
     for _ in 0..if version >= 2 { 8 } else { 3 } {
         input.number()?;
     }
-    pass_all(input, |input| {
-        input.pass_string()?;
+    skip_elements(input, |input| {
+        input.skip_string()?;
         for _ in 0..if version >= 2 { 3 } else { 2 } {
             input.number()?;
         }
-        pass_all(input, |input| {
+        skip_elements(input, |input| {
             input.take_bytes(24)?;
             input.number().map(drop)
         })?;
-        pass_all(input, |input| {
-            input.pass_string()?;
+        skip_elements(input, |input| {
+            input.skip_string()?;
             input.take_bytes(if version >= 3 { 16 } else { 8 })?;
-            pass_all(input, |input| input.take_bytes(16).map(drop))
+            skip_elements(input, |input| input.take_bytes(16).map(drop))
         })
     })?;
-    if version >= 4 { pass_producers(input) } else { Ok(()) }
+    if version >= 4 { skip_producers(input) } else { Ok(()) }
 }
 
 /// Skips a stream's deduplication state: how long and how many message IDs it remembers, and the IDs for each
 /// producer.
-pub(crate) fn pass_producers(input: &mut impl Input) -> Result<()> {
+pub(crate) fn skip_producers(input: &mut impl Input) -> Result<()> {
     input.number()?;
     input.number()?;
-    pass_all(input, |input| {
-        input.pass_string()?;
-        pass_all(input, |input| {
-            input.pass_string()?;
+    skip_elements(input, |input| {
+        input.skip_string()?;
+        skip_elements(input, |input| {
+            input.skip_string()?;
             input.number()?;
             input.number().map(drop)
         })
@@ -122,14 +122,14 @@ pub(crate) fn pass_producers(input: &mut impl Input) -> Result<()> {
 }
 
 /// Skips the module data that follows a module ID.
-pub(crate) fn pass_module(input: &mut impl Input) -> Result<()> {
+pub(crate) fn skip_module(input: &mut impl Input) -> Result<()> {
     loop {
         match input.number()? {
             0 => return Ok(()),
             1 | 2 => input.number().map(drop)?,
             3 => input.take_bytes(4).map(drop)?,
             4 => input.take_bytes(8).map(drop)?,
-            5 => input.pass_string()?,
+            5 => input.skip_string()?,
             _ => return Err(RdbError::Damaged("a module value has an unknown encoding")),
         }
     }

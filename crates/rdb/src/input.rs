@@ -11,7 +11,7 @@ pub(crate) trait Input {
     fn take_bytes(&mut self, count: u64) -> Result<&[u8]>;
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        self.take_bytes(N as u64)?.try_into().map_err(|_| ENDS)
+        self.take_bytes(N as u64)?.try_into().map_err(|_| TRUNCATED)
     }
 
     fn byte(&mut self) -> Result<u8> {
@@ -49,7 +49,7 @@ pub(crate) trait Input {
             Length::Encoded(2) => i32::from_le_bytes(self.array()?),
             Length::Encoded(3) => {
                 let (packed, length) = (self.number()?, self.number()?);
-                return unpacked(self.take_bytes(packed)?, length).map(Cow::Owned);
+                return decompress_lzf(self.take_bytes(packed)?, length).map(Cow::Owned);
             }
             Length::Encoded(_) => return Err(RdbError::Damaged("a string has an unknown encoding")),
         };
@@ -57,7 +57,7 @@ pub(crate) trait Input {
     }
 
     /// Skips a string without decoding it.
-    fn pass_string(&mut self) -> Result<()> {
+    fn skip_string(&mut self) -> Result<()> {
         let length = match self.length()? {
             Length::Plain(length) => length,
             Length::Encoded(width @ 0..=2) => 1 << width,
@@ -72,7 +72,7 @@ pub(crate) trait Input {
     }
 }
 
-const ENDS: RdbError = RdbError::Damaged("the input ends unexpectedly");
+const TRUNCATED: RdbError = RdbError::Damaged("the input ends unexpectedly");
 
 /// The prefix of a string or list.
 pub(crate) enum Length {
@@ -83,24 +83,24 @@ pub(crate) enum Length {
 
 impl Input for &[u8] {
     fn take_bytes(&mut self, count: u64) -> Result<&[u8]> {
-        let count = usize::try_from(count).map_err(|_| ENDS)?;
-        let (taken, rest) = self.split_at_checked(count).ok_or(ENDS)?;
+        let count = usize::try_from(count).map_err(|_| TRUNCATED)?;
+        let (taken, rest) = self.split_at_checked(count).ok_or(TRUNCATED)?;
         *self = rest;
         Ok(taken)
     }
 }
 
 /// A reader that keeps all bytes read until they are cleared.
-pub(crate) struct Kept<R> {
+pub(crate) struct RecordingReader<R> {
     pub(crate) from: R,
     pub(crate) bytes: Vec<u8>,
 }
 
-impl<R: Read> Input for Kept<R> {
+impl<R: Read> Input for RecordingReader<R> {
     fn take_bytes(&mut self, count: u64) -> Result<&[u8]> {
         let start = self.bytes.len();
         let read = self.from.by_ref().take(count).read_to_end(&mut self.bytes)?;
-        if read as u64 == count { Ok(self.bytes.get(start..).unwrap_or_default()) } else { Err(ENDS) }
+        if read as u64 == count { Ok(self.bytes.get(start..).unwrap_or_default()) } else { Err(TRUNCATED) }
     }
 }
 
@@ -110,7 +110,7 @@ const STRING_MAX: usize = 512 << 20;
 const RATIO_MAX: usize = 88;
 
 /// Decompresses LZF, which consists of literal runs and back-references.
-fn unpacked(mut packed: &[u8], length: u64) -> Result<Vec<u8>> {
+fn decompress_lzf(mut packed: &[u8], length: u64) -> Result<Vec<u8>> {
     const WRONG: RdbError = RdbError::Damaged("a compressed string has the wrong length");
     let length = usize::try_from(length).map_err(|_| WRONG)?;
     if length > packed.len().saturating_mul(RATIO_MAX).min(STRING_MAX) {
@@ -149,19 +149,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn references_may_reach_into_what_they_write() {
+    fn back_references_may_overlap_their_output() {
         // "ab", then ten bytes copied from a distance of two.
         let packed = [1, b'a', b'b', 7 << 5, 1, 1];
-        assert_eq!(unpacked(&packed, 12).unwrap(), b"abababababab");
-        assert!(unpacked(&packed, 11).is_err() && unpacked(&packed, 13).is_err());
-        assert!(unpacked(&[1 << 5, 0], 3).is_err(), "there is nothing before");
+        assert_eq!(decompress_lzf(&packed, 12).unwrap(), b"abababababab");
+        assert!(decompress_lzf(&packed, 11).is_err() && decompress_lzf(&packed, 13).is_err());
+        assert!(decompress_lzf(&[1 << 5, 0], 3).is_err(), "there is nothing before");
     }
 
     #[test]
-    fn no_length_allocates_what_is_not_there() {
+    fn a_huge_declared_length_does_not_allocate() {
         let huge = [0x81, 0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1];
         assert!((&huge[..]).string().is_err());
-        let mut kept = Kept { from: &huge[..], bytes: Vec::new() };
+        let mut kept = RecordingReader { from: &huge[..], bytes: Vec::new() };
         assert!(kept.string().is_err() && kept.bytes.capacity() < 1_000);
         let packed = [0xc3, 1, 0x81, 0, 0, 0, 255, 255, 255, 255, 255, 0];
         assert!((&packed[..]).string().is_err());

@@ -1,6 +1,6 @@
 //! Encodes lengths, strings and listpacks.
 
-use crate::compact::backwards;
+use crate::compact::backlen_size;
 
 /// Appends a length.
 pub(crate) fn put_number(out: &mut Vec<u8>, number: u64) {
@@ -75,7 +75,7 @@ impl Listpack {
     /// set on all bytes but the first.
     fn end(&mut self, start: usize) {
         let length = self.bytes.len() - start;
-        let count = backwards(length);
+        let count = backlen_size(length);
         for place in (0..count).rev() {
             let bits = (length >> (7 * place)) as u8 & 0x7f;
             self.bytes.push(if place + 1 == count { bits } else { bits | 0x80 });

@@ -3,8 +3,8 @@
 use std::io::Read;
 
 use crate::error::{RdbError, Result};
-use crate::extent::{pass, pass_module};
-use crate::input::{Input as _, Kept};
+use crate::extent::{skip_module, skip_value};
+use crate::input::{Input as _, RecordingReader};
 use crate::kind::Kind;
 use crate::{checksum, is_known, writing};
 
@@ -37,8 +37,8 @@ mod opcode {
     pub(super) const MODULE: u8 = 247;
     pub(super) const IDLE: u8 = 248;
     pub(super) const FREQUENCY: u8 = 249;
-    pub(super) const FACT: u8 = 250;
-    pub(super) const SIZES: u8 = 251;
+    pub(super) const AUX: u8 = 250;
+    pub(super) const RESIZE_DB: u8 = 251;
     pub(super) const EXPIRY_MS: u8 = 252;
     pub(super) const EXPIRY_SECONDS: u8 = 253;
     pub(super) const DATABASE: u8 = 254;
@@ -50,19 +50,19 @@ const HEAD: u64 = 9;
 
 /// A streaming reader for an RDB file, which holds one value in memory at a time.
 pub struct Snapshot<R> {
-    input: Kept<Summed<R>>,
+    input: RecordingReader<ChecksumReader<R>>,
     version: u16,
     has_ended: bool,
 }
 
 /// A reader that counts and checksums the bytes read.
-struct Summed<R> {
+struct ChecksumReader<R> {
     from: R,
     sum: crc::Digest<'static, u64, crc::Table<16>>,
     bytes: u64,
 }
 
-impl<R: Read> Read for Summed<R> {
+impl<R: Read> Read for ChecksumReader<R> {
     fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
         let count = self.from.read(into)?;
         self.sum.update(into.get(..count).unwrap_or_default());
@@ -77,7 +77,10 @@ impl<R: Read> Snapshot<R> {
     /// # Errors
     /// `NotRdb`, `Version` if the format is too new, `Io`.
     pub fn open(from: R) -> Result<Self> {
-        let mut input = Kept { from: Summed { from, sum: checksum::growing(), bytes: 0 }, bytes: Vec::new() };
+        let mut input = RecordingReader {
+            from: ChecksumReader { from, sum: checksum::incremental(), bytes: 0 },
+            bytes: Vec::new(),
+        };
         let head = match input.take_bytes(HEAD) {
             Ok(head) => head,
             Err(RdbError::Io(cause)) => return Err(cause.into()),
@@ -115,7 +118,7 @@ impl<R: Read> Snapshot<R> {
             let input = &mut self.input;
             match input.byte()? {
                 opcode::DATABASE => return Ok(Some(Item::Database(input.number()?))),
-                opcode::SIZES => {
+                opcode::RESIZE_DB => {
                     input.number()?;
                     input.number()?;
                 }
@@ -125,7 +128,7 @@ impl<R: Read> Snapshot<R> {
                 }
                 opcode::IDLE => input.number().map(drop)?,
                 opcode::FREQUENCY => input.byte().map(drop)?,
-                opcode::FACT => {
+                opcode::AUX => {
                     let is_database = &*input.string()? == b"repl-stream-db";
                     let value = input.string()?;
                     let value = std::str::from_utf8(&value).ok().and_then(|text| text.parse().ok());
@@ -139,14 +142,14 @@ impl<R: Read> Snapshot<R> {
                     }
                 }
                 opcode::FUNCTIONS => {
-                    input.pass_string()?;
+                    input.skip_string()?;
                     return Ok(Some(Item::Functions));
                 }
                 opcode::MODULE => {
                     for _ in 0..3 {
                         input.number()?;
                     }
-                    pass_module(input)?;
+                    skip_module(input)?;
                     return Ok(Some(Item::Module));
                 }
                 opcode::END => self.end()?,
@@ -161,7 +164,7 @@ impl<R: Read> Snapshot<R> {
         let key = self.input.string()?.into_owned();
         self.input.bytes.clear();
         self.input.bytes.push(kind);
-        pass(&mut self.input, wanted)?;
+        skip_value(&mut self.input, wanted)?;
         let payload = writing::finish(std::mem::take(&mut self.input.bytes), self.version);
         Ok(Item::Key { key, expires_at_ms, payload })
     }

@@ -8,7 +8,7 @@ use mnemon_store::collection::{Group, Pending, Stream, StreamEntry, StreamId, St
 
 use crate::compact::{Elements, listpack};
 use crate::error::{RdbError, Result};
-use crate::extent::pass_producers;
+use crate::extent::skip_producers;
 use crate::input::Input;
 use crate::packing::{Listpack, put_number, put_string};
 
@@ -24,8 +24,8 @@ const PACK_BYTES: usize = 4_096;
 /// but copied into each entry, so a small listpack can expand greatly.
 const STREAM_BYTES_MAX: usize = 1 << 30;
 
-const CUT_OFF: RdbError = RdbError::Damaged("a stream entry is truncated");
-const NO_ORDER: RdbError = RdbError::Damaged("the entries of a stream are not in order");
+const TRUNCATED_ENTRY: RdbError = RdbError::Damaged("a stream entry is truncated");
+const OUT_OF_ORDER: RdbError = RdbError::Damaged("the entries of a stream are not in order");
 
 fn id(input: &mut &[u8]) -> Result<StreamId> {
     Ok(StreamId { ms: input.number()?, sequence: input.number()? })
@@ -33,7 +33,7 @@ fn id(input: &mut &[u8]) -> Result<StreamId> {
 
 /// Decodes a 16-byte ID.
 fn raw_id(bytes: &[u8]) -> Result<StreamId> {
-    let both = u128::from_be_bytes(bytes.try_into().map_err(|_| CUT_OFF)?);
+    let both = u128::from_be_bytes(bytes.try_into().map_err(|_| TRUNCATED_ENTRY)?);
     Ok(StreamId { ms: (both >> 64) as u64, sequence: both as u64 })
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn read(input: &mut &[u8], version: u8) -> Result<Stream> {
         facts.added = input.number()?;
     }
     if facts.last < stream.facts().last {
-        return Err(NO_ORDER);
+        return Err(OUT_OF_ORDER);
     }
     stream.set_metadata(facts);
     for _ in 0..input.number()? {
@@ -68,13 +68,13 @@ pub(crate) fn read(input: &mut &[u8], version: u8) -> Result<Stream> {
     }
     if version >= 4 {
         // Skip the producers' deduplication state, which is short-lived and not used by Mnemon.
-        pass_producers(input)?;
+        skip_producers(input)?;
     }
     Ok(stream)
 }
 
 fn read_pack(first: StreamId, mut pack: Elements<'_>, stream: &mut Stream, bytes: &mut usize) -> Result<()> {
-    let mut next = || pack.next().ok_or(CUT_OFF)?;
+    let mut next = || pack.next().ok_or(TRUNCATED_ENTRY)?;
     let entries = next()?.number()?.saturating_add(next()?.number()?);
     let mut fields = Vec::new();
     for _ in 0..next()?.number()? {
@@ -106,7 +106,7 @@ fn read_pack(first: StreamId, mut pack: Elements<'_>, stream: &mut Stream, bytes
                 return Err(RdbError::Unsupported("streams of more than 1 GiB"));
             }
             if !stream.push(id, &parts) {
-                return Err(NO_ORDER);
+                return Err(OUT_OF_ORDER);
             }
         }
     }

@@ -11,8 +11,8 @@ use crate::{Value, checksum, is_known, stream};
 
 /// Valkey's marker for a field that does not expire.
 const NO_EXPIRY: i64 = -1;
-const TWICE: RdbError = RdbError::Damaged("a set, sorted set or hash has a duplicate element");
-const NO_SCORE: RdbError = RdbError::Damaged("a sorted set score is not a number");
+const DUPLICATE_ELEMENT: RdbError = RdbError::Damaged("a set, sorted set or hash has a duplicate element");
+const INVALID_SCORE: RdbError = RdbError::Damaged("a sorted set score is not a number");
 const FIELD_EXPIRY: RdbError = RdbError::Unsupported("hash fields with individual expiry times");
 
 /// Decodes a `DUMP` payload: a type, the value, the version and a checksum.
@@ -41,23 +41,23 @@ fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {
         Kind::Set => {
             let mut set = Set::default();
             for _ in 0..input.number()? {
-                fresh(set.insert(&input.string()?))?;
+                reject_duplicate(set.insert(&input.string()?))?;
             }
-            whole(set)
+            non_empty(set)
         }
         Kind::SetIntset => {
             let mut set = Set::default();
             for member in intset(&input.string()?)? {
-                fresh(set.insert(member.to_string().as_bytes()))?;
+                reject_duplicate(set.insert(member.to_string().as_bytes()))?;
             }
-            whole(set)
+            non_empty(set)
         }
         Kind::SetListpack => {
             let mut set = Set::default();
             for member in listpack(&input.string()?) {
-                fresh(set.insert(&member?.bytes()))?;
+                reject_duplicate(set.insert(&member?.bytes()))?;
             }
-            whole(set)
+            non_empty(set)
         }
         Kind::SortedSetText | Kind::SortedSet => {
             let mut set = SortedSet::default();
@@ -68,9 +68,9 @@ fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {
                 } else {
                     score_text(input)?
                 };
-                score_in(&mut set, &member, score)?;
+                insert_scored(&mut set, &member, score)?;
             }
-            whole(set)
+            non_empty(set)
         }
         Kind::SortedSetZiplist => sorted_set_of(ziplist(&input.string()?)),
         Kind::SortedSetListpack => sorted_set_of(listpack(&input.string()?)),
@@ -86,9 +86,9 @@ fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {
         Kind::HashZipmap => {
             let mut hash = Hash::default();
             for (field, value) in zipmap(&input.string()?)? {
-                fresh(hash.insert(field, value))?;
+                reject_duplicate(hash.insert(field, value))?;
             }
-            whole(hash)
+            non_empty(hash)
         }
         Kind::Stream(version) => stream::read(input, version).map(CollectionType::into_collection),
         Kind::Module => Err(RdbError::Unsupported("module values")),
@@ -112,16 +112,16 @@ fn list(kind: Kind, input: &mut &[u8]) -> Result<Collection> {
             _ => list.push(End::Last, &input.string()?),
         }
     }
-    whole(list)
+    non_empty(list)
 }
 
-fn whole(collection: impl CollectionType) -> Result<Collection> {
+fn non_empty(collection: impl CollectionType) -> Result<Collection> {
     let collection = collection.into_collection();
     if collection.is_empty() { Err(RdbError::Damaged("a collection is empty")) } else { Ok(collection) }
 }
 
-fn fresh(is_new: bool) -> Result<()> {
-    if is_new { Ok(()) } else { Err(TWICE) }
+fn reject_duplicate(is_new: bool) -> Result<()> {
+    if is_new { Ok(()) } else { Err(DUPLICATE_ELEMENT) }
 }
 
 fn append(list: &mut List, elements: Elements<'_>) -> Result<()> {
@@ -131,23 +131,23 @@ fn append(list: &mut List, elements: Elements<'_>) -> Result<()> {
     Ok(())
 }
 
-fn score_in(set: &mut SortedSet, member: &[u8], score: f64) -> Result<()> {
+fn insert_scored(set: &mut SortedSet, member: &[u8], score: f64) -> Result<()> {
     if score.is_nan() {
-        return Err(NO_SCORE);
+        return Err(INVALID_SCORE);
     }
-    fresh(set.insert(member, score).is_none())
+    reject_duplicate(set.insert(member, score).is_none())
 }
 
-fn score_of(text: &[u8]) -> Result<f64> {
-    std::str::from_utf8(text).ok().and_then(|text| text.trim().parse().ok()).ok_or(NO_SCORE)
+fn parse_score(text: &[u8]) -> Result<f64> {
+    std::str::from_utf8(text).ok().and_then(|text| text.trim().parse().ok()).ok_or(INVALID_SCORE)
 }
 
 fn score_text(input: &mut &[u8]) -> Result<f64> {
     match input.byte()? {
-        253 => Err(NO_SCORE),
+        253 => Err(INVALID_SCORE),
         254 => Ok(f64::INFINITY),
         255 => Ok(f64::NEG_INFINITY),
-        length => score_of(input.take_bytes(length.into())?),
+        length => parse_score(input.take_bytes(length.into())?),
     }
 }
 
@@ -163,27 +163,28 @@ fn each_pair<'a>(mut elements: Elements<'a>, mut each: impl FnMut(&[u8], &[u8]) 
 
 fn sorted_set_of(elements: Elements<'_>) -> Result<Collection> {
     let mut set = SortedSet::default();
-    each_pair(elements, |member, score| score_in(&mut set, member, score_of(score)?))?;
-    whole(set)
+    each_pair(elements, |member, score| insert_scored(&mut set, member, parse_score(score)?))?;
+    non_empty(set)
 }
 
 fn hash_of(elements: Elements<'_>) -> Result<Collection> {
     let mut hash = Hash::default();
-    each_pair(elements, |field, value| fresh(hash.insert(field, value)))?;
-    whole(hash)
+    each_pair(elements, |field, value| reject_duplicate(hash.insert(field, value)))?;
+    non_empty(hash)
 }
 
 fn hash_of_expiring(mut elements: Elements<'_>) -> Result<Collection> {
-    const CUT_OFF: RdbError = RdbError::Damaged("a hash field has no value or no expiry time");
+    const TRUNCATED_ENTRY: RdbError = RdbError::Damaged("a hash field has no value or no expiry time");
     let mut hash = Hash::default();
     while let Some(field) = elements.next() {
-        let (value, expiry) = (elements.next().ok_or(CUT_OFF)??, elements.next().ok_or(CUT_OFF)??);
+        let (value, expiry) =
+            (elements.next().ok_or(TRUNCATED_ENTRY)??, elements.next().ok_or(TRUNCATED_ENTRY)??);
         if expiry.number()? != 0 {
             return Err(FIELD_EXPIRY);
         }
-        fresh(hash.insert(&field?.bytes(), &value.bytes()))?;
+        reject_duplicate(hash.insert(&field?.bytes(), &value.bytes()))?;
     }
-    whole(hash)
+    non_empty(hash)
 }
 
 fn hash_by_fields(input: &mut &[u8], kind: Kind) -> Result<Collection> {
@@ -196,10 +197,10 @@ fn hash_by_fields(input: &mut &[u8], kind: Kind) -> Result<Collection> {
             return Err(FIELD_EXPIRY);
         }
         let field = input.string()?.into_owned();
-        fresh(hash.insert(&field, &input.string()?))?;
+        reject_duplicate(hash.insert(&field, &input.string()?))?;
         if kind == Kind::HashExpiringValkey && i64::from_le_bytes(input.array()?) != NO_EXPIRY {
             return Err(FIELD_EXPIRY);
         }
     }
-    whole(hash)
+    non_empty(hash)
 }

@@ -6,9 +6,9 @@ use crate::packing::{put_number, put_string};
 use crate::{Value, checksum, stream};
 
 /// The format version to write, which is the oldest that supports the type.
-const PLAIN: u16 = 6;
-const WITH_SCORES: u16 = 8;
-const WITH_STREAMS: u16 = 10;
+const BASE_VERSION: u16 = 6;
+const SORTED_SET_VERSION: u16 = 8;
+const STREAM_VERSION: u16 = 10;
 
 /// Writes a value as `DUMP` does.
 #[must_use]
@@ -25,7 +25,7 @@ pub fn dump_string(string: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(string.len() + 20);
     out.push(0);
     put_string(&mut out, string);
-    finish(out, PLAIN)
+    finish(out, BASE_VERSION)
 }
 
 /// Writes a collection as `DUMP` does. Redis has no bags, so a bag is written as a list.
@@ -40,12 +40,12 @@ pub fn dump_collection(collection: &Collection) -> Vec<u8> {
         Collection::List(list) => {
             head(1);
             list.iter().for_each(|element| put_string(&mut out, element));
-            PLAIN
+            BASE_VERSION
         }
         Collection::Set(set) => {
             head(2);
             set.iter().for_each(|member| put_string(&mut out, member));
-            PLAIN
+            BASE_VERSION
         }
         Collection::Hash(hash) => {
             head(4);
@@ -53,7 +53,7 @@ pub fn dump_collection(collection: &Collection) -> Vec<u8> {
                 put_string(&mut out, element.field());
                 put_string(&mut out, element.value());
             }
-            PLAIN
+            BASE_VERSION
         }
         Collection::SortedSet(set) => {
             head(5);
@@ -61,17 +61,17 @@ pub fn dump_collection(collection: &Collection) -> Vec<u8> {
                 put_string(&mut out, member);
                 out.extend(score.to_le_bytes());
             }
-            WITH_SCORES
+            SORTED_SET_VERSION
         }
         Collection::Stream(entries) => {
             out.push(19);
             stream::write(entries, &mut out);
-            WITH_STREAMS
+            STREAM_VERSION
         }
         Collection::Bag(bag) => {
             head(1);
             bag.iter().for_each(|object| put_string(&mut out, object));
-            PLAIN
+            BASE_VERSION
         }
         _ => return Vec::new(),
     };

@@ -63,7 +63,7 @@ fn streams() -> impl Strategy<Value = Stream> {
         }
         for number in 0..groups {
             let mut group = Group { last: id, ..Group::default() };
-            let consumer = group.hear(&[b'c', number as u8], number);
+            let consumer = group.touch_consumer(&[b'c', number as u8], number);
             for entry in stream.range(StreamId::MIN..=StreamId::MAX).step_by(3) {
                 let pending = Pending { consumer: consumer.clone(), given_ms: number, count: 1 };
                 group.pending.insert(entry.id(), pending);
@@ -83,14 +83,14 @@ fn payload(mut value: Vec<u8>) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn what_is_dumped_is_restored(value in values()) {
+    fn dump_and_restore_round_trip(value in values()) {
         let restored = restore(&dump(&value)).unwrap();
         // The field order of a hash depends on its history, so accept a dump of the same length as equal.
         prop_assert!(restored == value || dump(&restored).len() == dump(&value).len());
     }
 
     #[test]
-    fn changed_values_with_a_right_checksum_do_no_harm(
+    fn corrupted_values_with_a_valid_checksum_are_handled_safely(
         value in values(),
         changes in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {

@@ -10,9 +10,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::engine::Links;
 
 /// Timeout of one catch-up request, after which it is repeated.
-const ASK_FOR: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before asking a member again.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until `wanted` of these members (`None`: all reachable ones) have applied the entries committed so
 /// far. Returns how many have.
@@ -30,10 +30,10 @@ pub(crate) async fn copied(
         asked.spawn(async move {
             // Without `wanted`, skip unreachable members, which would use up the whole timeout.
             while wanted.is_some() || links.unreachable_ms(member).is_none() {
-                if links.has_caught_up(member, ASK_FOR).await {
+                if links.has_caught_up(member, CATCH_UP_TIMEOUT).await {
                     return true;
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             false
         });

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_go_on_when_the_leaders_time_jumps_and_goes_back() {
+    fn deadlines_ignore_jumps_of_the_leaders_time() {
         const HOUR_MS: u64 = 3_600_000;
         let clock = Arc::new(GroupClock::new(|| HOUR_MS));
         let store = Store::new(StoreConfig::new(Box::new(clock.clone())));
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_begins_with_the_time_of_the_first_leader_it_hears() {
+    fn a_replica_adopts_the_time_of_its_first_leader() {
         const HOUR_MS: u64 = 3_600_000;
         let store = Store::new(StoreConfig::new(Box::new(GroupClock::new(|| 5 * HOUR_MS))));
         assert!(store.now_ms() >= 5 * HOUR_MS);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn it_follows_the_leader_and_not_the_delays_on_the_way() {
+    fn the_clock_follows_the_leader_and_ignores_network_delay() {
         let monotonic_clock = Arc::new(ManualMonotonicClock::default());
         let clock = GroupClock::with(Box::new(monotonic_clock.clone()), Box::new(|| 9_000));
         clock.follow(50_000);

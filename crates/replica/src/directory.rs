@@ -23,7 +23,7 @@ use crate::wire::{HardStateRecord, Voters};
 const FORMAT: u16 = 1;
 /// The initial index and term of a group. Starting above zero forces later members to load a snapshot,
 /// without which they would never learn the initial membership.
-pub(crate) const BEGINNING: u64 = 5;
+pub(crate) const INITIAL_INDEX: u64 = 5;
 
 /// A replica's state at one log index, excluding the rows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -155,16 +155,16 @@ impl GroupDirectory {
         members: &[Member],
         store: &Store,
     ) -> Result<(), GroupError> {
-        let machine = StateMachine::knowing(group, members);
+        let machine = StateMachine::with_members(group, members);
         let numbers: Vec<u64> = members.iter().map(|member| member.number).collect();
         self.begin(SnapshotMeta {
             format: FORMAT,
             cluster,
             own,
-            index: BEGINNING,
-            term: BEGINNING,
+            index: INITIAL_INDEX,
+            term: INITIAL_INDEX,
             voters: Voters::first(&numbers),
-            hard: HardStateRecord { term: BEGINNING, vote: 0, commit: BEGINNING },
+            hard: HardStateRecord { term: INITIAL_INDEX, vote: 0, commit: INITIAL_INDEX },
             age: 0,
             machine,
             tables: store.group_snapshot()?.tables().to_vec(),
@@ -192,7 +192,7 @@ impl GroupDirectory {
             hard: HardStateRecord::default(),
             age: 0,
             // The real group number arrives with the snapshot.
-            machine: StateMachine::knowing(0, members),
+            machine: StateMachine::with_members(0, members),
             tables: store.group_snapshot()?.tables().to_vec(),
         })
     }
@@ -215,12 +215,12 @@ impl GroupDirectory {
 }
 
 /// A snapshot whose rows are written, but which takes effect only when it is published.
-pub(crate) struct Unpublished {
+pub(crate) struct UnpublishedSnapshot {
     pub(crate) snapshot: SnapshotMeta,
     pub(crate) checkpoints: Vec<CheckpointRef>,
 }
 
-impl Unpublished {
+impl UnpublishedSnapshot {
     /// Makes this the current snapshot, with the log starting at `log_from`.
     pub(crate) fn publish(&self, directory: &mut DataDirectory, log_from: u64) -> Result<(), GroupError> {
         Ok(directory.publish(log_from, self.checkpoints.clone(), self.snapshot.to_bytes()?)?)
@@ -256,8 +256,8 @@ mod tests {
             format: FORMAT,
             cluster: 1,
             own: 1,
-            index: BEGINNING,
-            term: BEGINNING,
+            index: INITIAL_INDEX,
+            term: INITIAL_INDEX,
             voters: Voters::first(&[1]),
             hard: HardStateRecord::default(),
             age: 0,

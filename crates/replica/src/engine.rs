@@ -33,22 +33,22 @@ use mnemon_store::{Clock, SchemaWatcher};
 use raft::eraftpb::Message;
 
 use crate::clock::GroupClock;
-use crate::directory::{SnapshotMeta, Unpublished};
+use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::entry::{Proposal, Proposer};
 use crate::error::GroupError;
-use crate::journal::{Behind, Journal};
-use crate::lease::Leasing;
-use crate::member::{Member, Work, asks_for_vote, is_snapshot, is_word_of_leader};
+use crate::journal::{Journal, ResumePosition};
+use crate::lease::LeaseKeeper;
+use crate::member::{Member, Work, is_leader_message, is_snapshot, is_vote_request};
 use crate::members::{self, MemberChange};
 use crate::reads::Reads;
 use crate::shared::Shared;
-use crate::snapshots::{Arrived, Done, Job, Sending};
+use crate::snapshots::{Done, Job, ReceivedSnapshot, SendSnapshotJob};
 use crate::state_machine::StateMachine;
 use crate::timing::Timing;
 use crate::wire::{Frame, encode_message};
 use announcing::Announcement;
 pub(crate) use driver::Driver;
-use driver::{Runner, is_short};
+use driver::{Runner, fits_in_task};
 use fencing::Fence;
 use installing::Installing;
 use leader_time::LeaderTime;
@@ -89,13 +89,13 @@ pub trait Links: Send + Sync + 'static {
 pub(crate) enum Input {
     Frame(Frame),
     /// There are new proposals or reads, or a disk operation has completed.
-    Look,
+    CheckForWork,
     /// The task of a RAM group has deferred work to the thread.
     Resume,
     Change(MemberChange),
     HandOver(u64),
     /// An operator forces this member to become the only voter.
-    Alone,
+    ForceSingleVoter,
     /// These members were excluded from voting.
     Excluded(BTreeSet<u64>),
     Fence,
@@ -103,8 +103,8 @@ pub(crate) enum Input {
     StartGeneration(members::Member, u64),
     Lost(u64),
     /// The connection to a member has closed, or has been silent for the given number of milliseconds.
-    Parted(u64, u64),
-    Arrived(Box<Arrived>),
+    Disconnected(u64, u64),
+    ReceivedSnapshot(Box<ReceivedSnapshot>),
     Done(Done),
     End,
 }
@@ -115,7 +115,7 @@ pub(crate) struct Wakeup(pub(crate) Sender<Input>);
 impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
         // Ignore the error if the engine has stopped.
-        let _ = self.0.send(Input::Look);
+        let _ = self.0.send(Input::CheckForWork);
     }
 }
 
@@ -136,14 +136,14 @@ pub(crate) struct Engine {
     /// Writes and syncs the log on the engine's thread, which would have to wait for the sync anyway. `None`
     /// if the log's own thread does it.
     pub(crate) committer: Option<Committer>,
-    around: EngineContext,
+    context: EngineContext,
     /// The metadata of this replica's current snapshot.
     base: SnapshotMeta,
     sent: Sent,
     /// Proposals queued for the next entry while this member is the leader.
     waiting: Vec<Proposal>,
     reads: Reads,
-    leasing: Leasing,
+    leasing: LeaseKeeper,
     leader_time: LeaderTime,
     /// A forced recovery has changed the voters, and no applied entry records that yet.
     is_recovery_unlogged: bool,
@@ -195,25 +195,25 @@ struct Sent {
 /// Progress of writing a local snapshot.
 enum SnapshotState {
     None,
-    Writing(Behind),
-    Written(Behind, Box<Unpublished>),
+    Writing(ResumePosition),
+    Written(ResumePosition, Box<UnpublishedSnapshot>),
 }
 
 impl Engine {
-    pub(crate) fn new(member: Member, journal: Journal, base: SnapshotMeta, around: EngineContext) -> Self {
+    pub(crate) fn new(member: Member, journal: Journal, base: SnapshotMeta, context: EngineContext) -> Self {
         let proposer = Proposer { member: base.own, start: 0 };
-        let election_ms = around.timing.election_ms();
+        let election_ms = context.timing.election_ms();
         Self {
             member,
             machine: base.machine.clone(),
             journal,
             committer: None,
-            around,
+            context,
             base,
             sent: Sent::default(),
             waiting: Vec::new(),
             reads: Reads::new(proposer),
-            leasing: Leasing::new(election_ms),
+            leasing: LeaseKeeper::new(election_ms),
             leader_time: LeaderTime::Unknown,
             is_recovery_unlogged: false,
             timed_term: 0,
@@ -240,7 +240,7 @@ impl Engine {
     }
 
     fn now_ms(&self) -> u64 {
-        self.around.shared.store.monotonic_ms()
+        self.context.shared.store.monotonic_ms()
     }
 
     pub(crate) fn take(&mut self, input: Input) -> Result<(), GroupError> {
@@ -248,49 +248,49 @@ impl Engine {
             installing.defer(input);
             return Ok(());
         }
-        if !matches!(input, Input::Frame(_) | Input::Parted(..) | Input::Resume) {
-            self.stir();
+        if !matches!(input, Input::Frame(_) | Input::Disconnected(..) | Input::Resume) {
+            self.record_activity();
         }
         match input {
-            Input::Frame(frame) => self.take_frame(frame),
-            Input::Look | Input::Resume | Input::End => {}
+            Input::Frame(frame) => self.handle_frame(frame),
+            Input::CheckForWork | Input::Resume | Input::End => {}
             Input::Change(change) => self.change_members(change)?,
             Input::HandOver(to) => self.hand_over(to),
-            Input::Alone => self.stand_alone()?,
-            Input::Excluded(members) => self.go_on_without(&members)?,
+            Input::ForceSingleVoter => self.force_leadership()?,
+            Input::Excluded(members) => self.continue_without(&members)?,
             Input::Fence => self.close_fence(),
             Input::StartGeneration(own, last_member) => self.start_generation(own, last_member)?,
             Input::Lost(member) => self.member.lost(member),
-            Input::Parted(member, silent_ms) => self.parted(member, silent_ms)?,
-            Input::Arrived(arrived) => self.take_snapshot(*arrived)?,
+            Input::Disconnected(member, silent_ms) => self.parted(member, silent_ms)?,
+            Input::ReceivedSnapshot(arrived) => self.handle_snapshot(*arrived)?,
             Input::Done(done) => self.done(done),
         }
         Ok(())
     }
 
     fn hand_over(&mut self, to: u64) {
-        self.leasing.hand_over(&self.around.shared.lease, self.member.leader().0);
+        self.leasing.hand_over(&self.context.shared.lease, self.member.leader().0);
         self.member.hand_over(to);
     }
 
-    fn take_frame(&mut self, frame: Frame) {
+    fn handle_frame(&mut self, frame: Frame) {
         match frame {
             Frame::Proposals(proposals) => {
-                self.stir();
+                self.record_activity();
                 self.waiting.extend(proposals);
             }
             // Addressed to the member ID that this node had before it restarted.
             Frame::Raft { message, .. } if message.to != self.base.own => {}
             Frame::Raft { message, .. } if self.fence.blocks(message.from) => {}
             Frame::Quiesce { to, .. } if to != self.base.own => {}
-            Frame::Quiesce { from, term, word, .. } => self.take_quiesce(from, term, word),
-            Frame::Raft { message, .. } if !self.stir_by(&message) => {}
+            Frame::Quiesce { from, term, word, .. } => self.handle_quiesce(from, term, word),
+            Frame::Raft { message, .. } if !self.wake_for_message(&message) => {}
             // A snapshot message is handled only once its tables have arrived.
             Frame::Raft { message, .. } if is_snapshot(&message) => {}
             // Do not vote: the current leader may still hold a lease.
-            Frame::Raft { message, .. } if asks_for_vote(&message) && self.is_bound() => {}
+            Frame::Raft { message, .. } if is_vote_request(&message) && self.has_recent_leader() => {}
             Frame::Raft { time_ms, message } => {
-                let (from, is_word) = (message.from, is_word_of_leader(&message));
+                let (from, is_word) = (message.from, is_leader_message(&message));
                 self.peer_activity.heard(from, self.ticks);
                 self.member.step(*message);
                 if is_word && from == self.member.leader().1 {
@@ -302,8 +302,8 @@ impl Engine {
     }
 
     /// Whether a leader's message arrived within the last election timeout. Also true right after startup.
-    fn is_bound(&self) -> bool {
-        self.ticks - self.heard < self.around.timing.election_ticks as u64
+    fn has_recent_leader(&self) -> bool {
+        self.ticks - self.heard < self.context.timing.election_ticks as u64
     }
 
     pub(crate) fn tick(&mut self) -> Result<(), GroupError> {
@@ -314,26 +314,26 @@ impl Engine {
             self.member.tick();
         }
         self.ticks += 1;
-        self.watch_room();
+        self.check_disc_space();
         self.free_names()?;
-        self.around.shared.ahead.store(self.member.ahead_of_slowest(), Relaxed);
+        self.context.shared.ahead.store(self.member.max_follower_lag(), Relaxed);
         if self.member.is_leader() {
             self.heard = self.ticks;
-            if let Some(clock) = &self.around.clock {
+            if let Some(clock) = &self.context.clock {
                 clock.lead();
             }
-            if self.leasing.is_due(&self.around.shared.lease, self.now_ms()) {
+            if self.leasing.is_due(&self.context.shared.lease, self.now_ms()) {
                 let question = self.reads.ask(Vec::new(), self.now_ms());
                 self.member.ask(question);
             }
         }
         if self.ticks.is_multiple_of(PROMOTION_TICKS)
-            && let Some(change) = self.next_vote()
+            && let Some(change) = self.next_voter_change()
         {
             self.change_members(change)?;
         }
         let now_ms = self.now_ms();
-        for question in self.reads.ask_again(now_ms) {
+        for question in self.reads.retry_overdue(now_ms) {
             self.member.ask(question);
         }
         self.fail_overdue();
@@ -356,14 +356,14 @@ impl Engine {
 
     /// Proposes, sends and applies until it reaches work that is too slow for `runner`.
     fn work_on(&mut self, runner: Runner) -> Result<(), GroupError> {
-        self.begin_start();
+        self.enable_proposals();
         self.end_lease_of_follower();
         loop {
             self.send_proposals();
             let has_more = self.propose();
             self.announce(has_more);
             self.ask();
-            self.carry_out_all(runner)?;
+            self.process_all_ready(runner)?;
             self.send_delayed();
             if !std::mem::take(&mut self.has_committed) || self.is_interrupted() {
                 return Ok(());
@@ -380,18 +380,18 @@ impl Engine {
     /// a message may be a vote for the next leader.
     fn end_lease_of_follower(&self) {
         if !self.member.is_leader() {
-            self.leasing.follow(&self.around.shared.lease);
+            self.leasing.follow(&self.context.shared.lease);
         }
     }
 
-    fn carry_out_all(&mut self, runner: Runner) -> Result<(), GroupError> {
+    fn process_all_ready(&mut self, runner: Runner) -> Result<(), GroupError> {
         loop {
             while let Some(work) = self.member.work() {
-                if runner == Runner::Task && !is_short(&work) {
+                if runner == Runner::Task && !fits_in_task(&work) {
                     self.postponed = Some(work);
                     return Ok(());
                 }
-                self.carry_out(work)?;
+                self.process_ready(work)?;
                 // A follower's task acknowledges before applying, because the leader waits only for the
                 // acknowledgement.
                 if runner == Runner::Thread || self.member.is_leader() {
@@ -402,7 +402,7 @@ impl Engine {
                 }
             }
             self.write_log()?;
-            let Some((number, term)) = self.journal.persisted(&self.around.waker)? else { return Ok(()) };
+            let Some((number, term)) = self.journal.persisted(&self.context.waker)? else { return Ok(()) };
             let released = self.member.persisted(number, term);
             self.send(released);
         }
@@ -429,25 +429,25 @@ impl Engine {
 
     /// Enables proposals and read requests once this run's start number (see `Journal::start`) is durable, so
     /// that it cannot be reused after a restart.
-    fn begin_start(&mut self) {
+    fn enable_proposals(&mut self) {
         if !self.reads.has_begun()
             && let Some(start) = self.journal.start()
         {
             let proposer = Proposer { member: self.base.own, start };
             self.reads = Reads::new(proposer);
-            self.around.shared.proposals.lock().begin(proposer);
+            self.context.shared.proposals.lock().begin(proposer);
         }
     }
 
     /// Appends, sends and queues the output of the Raft library. Any snapshot in `work` must already be
     /// installed.
-    fn carry_out(&mut self, work: Work) -> Result<(), GroupError> {
+    fn process_ready(&mut self, work: Work) -> Result<(), GroupError> {
         let Work { snapshot, record, messages, committed, reads } = work;
         self.journal.append(&record)?;
         if snapshot.is_some() || !record.entries.is_empty() {
-            *self.around.shared.last.lock() = self.member.log().last_entry();
+            *self.context.shared.last.lock() = self.member.log().last_entry();
         }
-        self.around.shared.lease.note_committed(self.member.committed());
+        self.context.shared.lease.set_committed(self.member.committed());
         self.send(messages);
         self.plan_announcement(&committed);
         self.unapplied.extend(committed);
@@ -455,20 +455,20 @@ impl Engine {
             let Some(asked_ms) = self.reads.answered(&question, index) else { continue };
             self.confirm_time();
             if self.member.is_leader() {
-                self.leasing.answered(&self.around.shared.lease, self.member.leader().0, asked_ms);
+                self.leasing.answered(&self.context.shared.lease, self.member.leader().0, asked_ms);
             }
         }
-        self.reads.applied(self.around.shared.applied());
+        self.reads.applied(self.context.shared.applied());
         Ok(())
     }
 
     fn send(&mut self, messages: Vec<Message>) {
-        let time_ms = self.around.clock.as_ref().map_or(0, |clock| clock.now_ms());
+        let time_ms = self.context.clock.as_ref().map_or(0, |clock| clock.now_ms());
         for message in messages {
             let to = message.to;
             if is_snapshot(&message) {
                 let (group, node) = (self.group(), self.node_name(to));
-                match Sending::new(&self.journal.directory, message, node.clone()) {
+                match SendSnapshotJob::new(&self.journal.directory, message, node.clone()) {
                     Ok(sending) => self.jobs.push(Job::Send(Box::new(sending))),
                     Err(cause) => {
                         tracing::debug!(group, node, %cause, "cannot open the snapshot for sending; retrying");
@@ -487,12 +487,12 @@ impl Engine {
         &self,
         body: Vec<u8>,
     ) -> Option<tokio::sync::oneshot::Receiver<crate::proposals::Answer>> {
-        self.around.shared.proposals.lock().add(self.around.shared.applied(), body, self.now_ms())
+        self.context.shared.proposals.lock().add(self.context.shared.applied(), body, self.now_ms())
     }
 
     /// Whether this replica has no pending proposals.
     #[cfg(test)]
     pub(crate) fn is_idle_for_test(&self) -> bool {
-        self.around.shared.proposals.lock().is_empty()
+        self.context.shared.proposals.lock().is_empty()
     }
 }

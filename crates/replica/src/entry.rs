@@ -95,21 +95,21 @@ impl Body<'_> {
 }
 
 /// Maximum size of one proposal, in bytes.
-pub(crate) const LONGEST_PROPOSAL: usize = 32 << 20;
+pub(crate) const MAX_PROPOSAL_BYTES: usize = 32 << 20;
 /// Size limit for a batch of proposals, in bytes.
-const ENOUGH: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// Space for the trailer that the links append to a frame.
 const TRAILER: usize = 16;
 
 /// Divides proposals into parts, each of which fits into one message between nodes.
-pub(crate) fn in_parts(proposals: Vec<Proposal>) -> impl Iterator<Item = Vec<Proposal>> {
+pub(crate) fn split_into_batches(proposals: Vec<Proposal>) -> impl Iterator<Item = Vec<Proposal>> {
     let mut rest = proposals.into_iter().peekable();
     std::iter::from_fn(move || {
         let first = rest.next()?;
         let mut bytes = first.body.len();
         let mut part = vec![first];
-        while let Some(next) = rest.next_if(|next| bytes + next.body.len() <= ENOUGH) {
+        while let Some(next) = rest.next_if(|next| bytes + next.body.len() <= MAX_BATCH_BYTES) {
             bytes += next.body.len();
             part.push(next);
         }

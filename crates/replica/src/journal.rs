@@ -19,7 +19,7 @@ use mnemon_disc::{DataDirectory, DiscError, Durability, Log, LogConfig, Position
 use raft::eraftpb::Entry;
 use serde::{Deserialize, Serialize};
 
-use crate::directory::{SnapshotMeta, Unpublished};
+use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::entry::{decode, encode};
 use crate::error::GroupError;
 use crate::member::Record;
@@ -42,7 +42,7 @@ struct LogRecord<'a> {
 }
 
 /// The state recovered from the log after the snapshot.
-pub(crate) struct Found {
+pub(crate) struct RecoveredLog {
     pub(crate) hard: HardStateRecord,
     pub(crate) entries: Vec<Entry>,
 }
@@ -75,7 +75,7 @@ pub(crate) struct Journal {
 
 /// The position at which the log continues after a snapshot.
 #[derive(Clone, Copy)]
-pub(crate) struct Behind(Option<Position>);
+pub(crate) struct ResumePosition(Option<Position>);
 
 impl Journal {
     /// Creates the journal for a member of a RAM group.
@@ -105,8 +105,8 @@ impl Journal {
         snapshot: &SnapshotMeta,
         config: LogConfig,
         monotonic_clock: Box<dyn MonotonicClock>,
-    ) -> Result<(Self, Opened, Found), GroupError> {
-        let mut found = Found { hard: snapshot.hard, entries: Vec::new() };
+    ) -> Result<(Self, Opened, RecoveredLog), GroupError> {
+        let mut found = RecoveredLog { hard: snapshot.hard, entries: Vec::new() };
         let opened = directory.open_log(config, monotonic_clock, |record| {
             let Content::Entry(bytes) = &record.content else { return Ok(()) };
             let kept: LogRecord<'_> = decode(bytes)?;
@@ -201,11 +201,12 @@ impl Journal {
     /// Whether a record is unwritten, or an awaited record is not yet durable.
     pub(crate) fn is_syncing(&self) -> bool {
         let awaited = self.unsynced.iter().rev().find_map(|(_, _, position)| *position);
-        !self.unwritten.is_empty() || awaited.is_some_and(|position| !self.is_durable(Behind(Some(position))))
+        !self.unwritten.is_empty()
+            || awaited.is_some_and(|position| !self.is_durable(ResumePosition(Some(position))))
     }
 
     /// The cause, if records are waiting for disk space.
-    pub(crate) fn lacks_room(&self) -> Option<String> {
+    pub(crate) fn no_space_cause(&self) -> Option<String> {
         let status = self.log.as_ref()?.status();
         status.no_space.filter(|_| !self.unwritten.is_empty())
     }
@@ -226,7 +227,7 @@ impl Journal {
         }
         let mut last = None;
         while let Some((number, term, position)) = self.unsynced.front()
-            && self.is_durable(Behind(*position))
+            && self.is_durable(ResumePosition(*position))
         {
             last = Some((*number, *term));
             self.unsynced.pop_front();
@@ -240,20 +241,20 @@ impl Journal {
         &mut self,
         hard: HardStateRecord,
         entries: impl Iterator<Item = &'e Entry>,
-    ) -> Result<Option<Behind>, GroupError> {
+    ) -> Result<Option<ResumePosition>, GroupError> {
         if !self.unwritten.is_empty() {
             return Ok(None);
         }
         let bytes = self.encode(hard, entries)?;
-        let Some(log) = &self.log else { return Ok(Some(Behind(None))) };
+        let Some(log) = &self.log else { return Ok(Some(ResumePosition(None))) };
         let Ok(room) = log.try_reserve(bytes.len()) else { return Ok(None) };
         let position = log.append(room, STREAM, &bytes, Durability::Commit)?;
         self.syncs.push_back(log.synced(position));
         self.written = 0;
-        Ok(Some(Behind(Some(position))))
+        Ok(Some(ResumePosition(Some(position))))
     }
 
-    pub(crate) fn is_durable(&self, Behind(position): Behind) -> bool {
+    pub(crate) fn is_durable(&self, ResumePosition(position): ResumePosition) -> bool {
         match (&self.log, position) {
             (Some(log), Some(position)) => log.is_durable(position),
             // No sync is needed.
@@ -273,7 +274,11 @@ impl Journal {
     ///
     /// # Errors
     /// `Disc`.
-    pub(crate) fn publish(&mut self, snapshot: &Unpublished, carried: Behind) -> Result<(), GroupError> {
+    pub(crate) fn publish(
+        &mut self,
+        snapshot: &UnpublishedSnapshot,
+        carried: ResumePosition,
+    ) -> Result<(), GroupError> {
         let from = carried.0.map_or(1, |position| position.sequence);
         snapshot.publish(&mut self.directory, from)?;
         self.purge(from)
@@ -283,7 +288,7 @@ impl Journal {
     ///
     /// # Errors
     /// `Disc`.
-    pub(crate) fn begin_again(&mut self, snapshot: &mut Unpublished) -> Result<(), GroupError> {
+    pub(crate) fn reset(&mut self, snapshot: &mut UnpublishedSnapshot) -> Result<(), GroupError> {
         self.age = self.age.max(snapshot.snapshot.age) + 1;
         snapshot.snapshot.age = self.age;
         // Later records may already be written. Their lower age invalidates them.

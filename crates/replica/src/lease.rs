@@ -40,7 +40,7 @@ impl Lease {
         self.committed.load(Ordering::SeqCst) <= applied && now_ms() < until_ms
     }
 
-    pub(crate) fn note_committed(&self, index: u64) {
+    pub(crate) fn set_committed(&self, index: u64) {
         self.committed.store(index, Ordering::SeqCst);
     }
 
@@ -51,7 +51,7 @@ impl Lease {
 
 /// The lease state that only the engine uses, to extend or end the lease.
 #[derive(Default)]
-pub(crate) struct Leasing {
+pub(crate) struct LeaseKeeper {
     /// Only ReadIndex requests sent at or after this time extend the lease.
     since_ms: u64,
     /// The last term in which a leadership transfer was requested.
@@ -59,13 +59,13 @@ pub(crate) struct Leasing {
     length_ms: u64,
 }
 
-impl Leasing {
+impl LeaseKeeper {
     pub(crate) fn new(election_ms: u64) -> Self {
         Self { length_ms: election_ms * 4 / 5, ..Self::default() }
     }
 
     /// Ends the lease because the voters have changed.
-    pub(crate) fn begin_again(&mut self, lease: &Lease, now_ms: u64) {
+    pub(crate) fn reset(&mut self, lease: &Lease, now_ms: u64) {
         self.since_ms = now_ms + 1;
         lease.end();
     }

@@ -46,7 +46,7 @@ pub use engine::Links;
 pub use error::GroupError;
 pub use lease_clock::LeaseClock;
 pub use members::{Member, Status, VOTERS_MAX};
-pub use names::{Claim, GIVEN_UP_AFTER, NAMES_MAX, Names};
+pub use names::{Claim, NAME_LEASE, NAMES_MAX, Names};
 pub use opening::{Opening, Setup};
 pub use placement::Placed;
 pub use raft_replica::RaftReplica;

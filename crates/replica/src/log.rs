@@ -76,7 +76,7 @@ impl MemoryLog {
     }
 
     /// Replaces the whole log with a snapshot.
-    pub(crate) fn begin_again(&mut self, snapshot: SnapshotMark) {
+    pub(crate) fn reset(&mut self, snapshot: SnapshotMark) {
         self.entries.clear();
         self.bytes = 0;
         self.before = (snapshot.index, snapshot.term);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_that_does_not_know_a_member_is_no_beginning_for_it() {
+    fn a_snapshot_is_not_sent_to_a_member_missing_from_it() {
         let mut log = log();
         assert_eq!(log.snapshot(0, 1).unwrap().get_metadata().index, 5);
         assert!(log.snapshot(0, 2).is_err() && log.is_snapshot_wanted());
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_no_image_has_are_an_image_for_who_needs_them() {
+    fn dropped_entries_without_a_snapshot_request_a_new_snapshot() {
         let mut log = log();
         log.forget(7);
         assert_eq!((log.first_index().unwrap(), log.term(7).unwrap()), (8, 5));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_entries_has_one_at_least() {
+    fn a_page_contains_at_least_one_entry() {
         let log = log();
         let page = |max| log.entries(6, 9, max, GetEntriesContext::empty(false)).unwrap().len();
         assert_eq!((page(Some(0)), page(None)), (1, 3));

@@ -22,7 +22,7 @@ use crate::members::MemberChange;
 use crate::wire::{HardStateRecord, Voters};
 
 /// Maximum number of entries by which a learner may lag and still be promoted.
-const NEARLY_ALL: u64 = 256;
+const MAX_PROMOTION_LAG: u64 = 256;
 
 /// State that must be persisted atomically before the member acts on it. Its entries replace any stored
 /// entries from their first index on.
@@ -178,8 +178,9 @@ impl Member {
         let (prs, committed) = (self.node.raft.prs(), self.node.raft.raft_log.committed);
         let has_caught_up = |number: &u64| {
             let progress = prs.get(*number);
-            progress
-                .is_some_and(|of| of.recent_active && of.matched + NEARLY_ALL >= committed && of.matched > 0)
+            progress.is_some_and(|of| {
+                of.recent_active && of.matched + MAX_PROMOTION_LAG >= committed && of.matched > 0
+            })
         };
         self.voters.learners.iter().copied().filter(has_caught_up).collect()
     }
@@ -193,19 +194,19 @@ impl Member {
     }
 
     /// Another voter that has recently replied to this leader.
-    pub(crate) fn present_voter(&self) -> Option<u64> {
+    pub(crate) fn active_voter(&self) -> Option<u64> {
         let (prs, own) = (self.node.raft.prs(), self.node.raft.id);
         let is_present = |number: &u64| prs.get(*number).is_some_and(|progress| progress.recent_active);
         self.voters.voters.iter().copied().find(|number| *number != own && is_present(number))
     }
 
     /// On the leader, the number of entries by which the slowest recently active member lags.
-    pub(crate) fn ahead_of_slowest(&self) -> u64 {
-        self.log().last_entry().1.saturating_sub(self.known_by_present())
+    pub(crate) fn max_follower_lag(&self) -> u64 {
+        self.log().last_entry().1.saturating_sub(self.min_active_match_index())
     }
 
     /// On the leader, the lowest match index of the recently active members. Otherwise `u64::MAX`.
-    pub(crate) fn known_by_present(&self) -> u64 {
+    pub(crate) fn min_active_match_index(&self) -> u64 {
         if !self.is_leader() {
             return u64::MAX;
         }
@@ -213,8 +214,8 @@ impl Member {
         present.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
-    /// Like `known_by_present`, for the other members selected by `counts`.
-    pub(crate) fn known_by(&self, counts: impl Fn(u64) -> bool) -> u64 {
+    /// Like `min_active_match_index`, for the other members selected by `counts`.
+    pub(crate) fn min_match_index(&self, counts: impl Fn(u64) -> bool) -> u64 {
         let raft = &self.node.raft;
         let picked = raft
             .prs()
@@ -259,13 +260,13 @@ impl Member {
 
     /// Whether the current term is durable.
     #[cfg(test)]
-    pub(crate) fn has_kept_term(&self) -> bool {
+    pub(crate) fn is_term_durable(&self) -> bool {
         self.persisted_term == self.node.raft.term
     }
 
     /// Sets the election timeout in ticks. It applies until the member's term or role changes.
     #[cfg(test)]
-    pub(crate) fn set_patience(&mut self, ticks: usize) {
+    pub(crate) fn set_election_timeout(&mut self, ticks: usize) {
         self.timeout = Some(((self.node.raft.term, self.node.raft.state), ticks));
     }
 
@@ -276,7 +277,7 @@ impl Member {
     }
 
     /// Becomes leader immediately if this member is the only voter.
-    pub(crate) fn lead_alone(&mut self, id: u64) {
+    pub(crate) fn campaign_if_sole_voter(&mut self, id: u64) {
         if self.voters.voters == [id] {
             // If this fails, the election timeout starts an election later.
             drop(self.node.campaign());
@@ -349,7 +350,7 @@ impl Member {
         };
         let log = self.node.mut_store();
         if let Some(snapshot) = &snapshot {
-            log.begin_again(snapshot.clone());
+            log.reset(snapshot.clone());
             self.voters = snapshot.voters.clone();
         }
         log.append(record.entries.iter().cloned());
@@ -367,12 +368,12 @@ impl Member {
 }
 
 /// Whether only a leader sends this message.
-pub(crate) fn is_word_of_leader(message: &Message) -> bool {
+pub(crate) fn is_leader_message(message: &Message) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat)
 }
 
 /// Whether the message is a vote request other than for a leadership transfer.
-pub(crate) fn asks_for_vote(message: &Message) -> bool {
+pub(crate) fn is_vote_request(message: &Message) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
         && message.context != CAMPAIGN_TRANSFER
 }

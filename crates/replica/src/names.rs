@@ -1,8 +1,8 @@
 //! Global names, replicated by the main group. Each is held by one member at a time.
 //!
 //! Invariant: a name has at most one holder. The holder keeps checking that it can reach a quorum, and stops
-//! the named process after [`GIVEN_UP_AFTER`] without one. The leader releases the name only
-//! after [`FREED_AFTER`]. A member loses its names when it stops, leaves or restarts.
+//! the named process after [`NAME_LEASE`] without one. The leader releases the name only
+//! after [`NAME_RELEASE_TIMEOUT`]. A member loses its names when it stops, leaves or restarts.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -18,9 +18,9 @@ use crate::raft_replica::{RaftReplica, ended};
 
 /// How long a holder may keep its names without reaching a quorum, measured from the start of its last
 /// successful check.
-pub const GIVEN_UP_AFTER: Duration = Duration::from_secs(6);
+pub const NAME_LEASE: Duration = Duration::from_secs(6);
 /// How long a member must be silent before the leader releases its names.
-pub(crate) const FREED_AFTER: Duration = Duration::from_secs(8);
+pub(crate) const NAME_RELEASE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of names. They are all in the snapshot metadata that a new member must receive first.
 pub const NAMES_MAX: usize = 65_536;
 
@@ -122,7 +122,7 @@ impl Claims {
     }
 
     /// Releases the names of a member that was removed or has restarted.
-    pub(crate) fn member_has_ended(&mut self, member: u64, tell: &watch::Sender<Names>) {
+    pub(crate) fn release_member_names(&mut self, member: u64, tell: &watch::Sender<Names>) {
         self.free(tell, |claim| claim.by.member == member);
     }
 
@@ -151,7 +151,7 @@ impl RaftReplica {
         &self,
         name: &str,
     ) -> impl Future<Output = Result<Option<(Claim, bool)>, StoreError>> + Send + use<> {
-        self.name_answer(NameChange::Take(name.to_owned()))
+        self.propose_name_change(NameChange::Take(name.to_owned()))
     }
 
     /// Releases a name.
@@ -163,7 +163,7 @@ impl RaftReplica {
         name: &str,
         claim: u64,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        let freed = self.name_answer(NameChange::Free { name: name.to_owned(), claim });
+        let freed = self.propose_name_change(NameChange::Free { name: name.to_owned(), claim });
         async move { freed.await.map(drop) }
     }
 
@@ -181,7 +181,7 @@ impl RaftReplica {
         Ok(())
     }
 
-    fn name_answer(
+    fn propose_name_change(
         &self,
         change: NameChange,
     ) -> impl Future<Output = Result<Option<(Claim, bool)>, StoreError>> + Send + use<> {
@@ -215,13 +215,13 @@ mod tests {
         change(NameChange::Free { name: "counter".to_owned(), claim: 1 }, by(2, 1));
         change(NameChange::FreeAll { member: 3, up_to: 1 }, by(1, 1));
         assert_eq!(change(take(), by(2, 1)), Some((by(3, 1), false)), "those were earlier claims");
-        claims.member_has_ended(3, &tell);
+        claims.release_member_names(3, &tell);
         assert!(claims.names().is_empty());
         assert_eq!(*tell.borrow(), *claims.names());
     }
 
     #[test]
-    fn there_are_so_many_names_and_no_more() {
+    fn the_number_of_names_is_limited() {
         let (mut claims, tell) = (Claims::default(), watch::Sender::new(Names::new()));
         let mut take = |name: usize| {
             claims.change(NameChange::Take(name.to_string()), Proposer { member: 1, start: 1 }, &tell)

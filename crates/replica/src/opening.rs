@@ -15,12 +15,12 @@ use crate::clock::GroupClock;
 use crate::directory::{GroupDirectory, Membership, place};
 use crate::engine::{Driver, Engine, EngineContext, Input, Links, Wakeup};
 use crate::error::GroupError;
-use crate::journal::{Found, Journal};
+use crate::journal::{Journal, RecoveredLog};
 use crate::log::MemoryLog;
 use crate::member::Member;
 use crate::raft_replica::{RaftReplica, Running};
 use crate::shared::Shared;
-use crate::snapshots::Arrivals;
+use crate::snapshots::SnapshotReceiver;
 use crate::timing::Timing;
 
 /// A member that is open but not yet started.
@@ -55,26 +55,26 @@ impl RaftReplica {
     /// # Errors
     /// `NotMember`, `Damaged`, `Disc`.
     pub fn open(directory: GroupDirectory, setup: Setup) -> Result<Opening, GroupError> {
-        let (outlet, inbox) = channel();
-        let waker = Waker::from(Arc::new(Wakeup(outlet.clone())));
+        let (input_sender, inbox) = channel();
+        let waker = Waker::from(Arc::new(Wakeup(input_sender.clone())));
         let log: (LogConfig, Box<dyn MonotonicClock>) =
             (LogConfig::default(), Box::new(SystemMonotonicClock::new()));
-        Self::open_with(directory, setup, (outlet, inbox), waker, log)
+        Self::open_with(directory, setup, (input_sender, inbox), waker, log)
     }
 
     pub(crate) fn open_with(
         directory: GroupDirectory,
         setup: Setup,
-        (outlet, inbox): (Sender<Input>, Receiver<Input>),
+        (input_sender, inbox): (Sender<Input>, Receiver<Input>),
         waker: Waker,
         (config, monotonic_clock): (LogConfig, Box<dyn MonotonicClock>),
     ) -> Result<Opening, GroupError> {
         let Setup { store, links, watcher, clock, timing, in_ram } = setup;
         let (directory, base) = directory.into_parts()?;
         let membership = Membership { cluster: base.cluster, member: base.own };
-        let arrivals = Mutex::new(Arrivals::new(place(&directory)));
+        let arrivals = Mutex::new(SnapshotReceiver::new(place(&directory)));
         let (journal, opened, found) = if in_ram {
-            (Journal::in_ram(directory), None, Found { hard: base.hard, entries: Vec::new() })
+            (Journal::in_ram(directory), None, RecoveredLog { hard: base.hard, entries: Vec::new() })
         } else {
             let (journal, opened, found) = Journal::open(directory, &base, config, monotonic_clock)?;
             (journal, Some(opened), found)
@@ -83,13 +83,13 @@ impl RaftReplica {
         log.append(found.entries);
         let member = Member::new(base.own, log, timing.election_ticks)?;
         let shared = Arc::new(Shared::new(store, base.own));
-        let around =
+        let context =
             EngineContext { shared: shared.clone(), links: links.clone(), watcher, clock, waker, timing };
         *shared.last.lock() = member.log().last_entry();
-        let engine = Engine::new(member, journal, base, around);
+        let engine = Engine::new(member, journal, base, context);
         let (task, running) = (OnceLock::new(), Mutex::new(None));
         let raft_replica =
-            Arc::new(Self { membership, shared, links, inbox: outlet, task, arrivals, running });
+            Arc::new(Self { membership, shared, links, inbox: input_sender, task, arrivals, running });
         Ok(Opening { raft_replica, engine, opened, inbox })
     }
 }
@@ -112,7 +112,7 @@ impl Opening {
         engine.load()?;
         let mut workers = None;
         if let Some(opened) = opened {
-            let (_, committer, others, found) = opened.start_beside()?;
+            let (_, committer, others, found) = opened.start_preparer_only()?;
             (engine.committer, workers) = (Some(committer), Some(others));
             if let Some(torn) = &found.torn {
                 let (file, offset) = (&torn.file, torn.offset);

@@ -236,7 +236,7 @@ impl RaftReplica {
         copies: Option<u16>,
         in_ram: bool,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.group_answer(match in_ram {
+        self.propose_group_change(match in_ram {
             true => GroupChange::MakeInRam { nodes, copies },
             false => GroupChange::Make { nodes, copies },
         })
@@ -251,7 +251,7 @@ impl RaftReplica {
         group: u32,
         change: RegistryChange,
     ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
-        let answer = self.group_answer(GroupChange::Registry { group, change });
+        let answer = self.propose_group_change(GroupChange::Registry { group, change });
         async move {
             match answer.await {
                 Ok(_) => Ok(true),
@@ -269,11 +269,11 @@ impl RaftReplica {
         &self,
         group: u32,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.group_answer(GroupChange::Founded(group))
+        self.propose_group_change(GroupChange::Founded(group))
     }
 
     /// Permanently excludes `member` at the request of the group's other voter, `by`, which then continues
-    /// alone ([`Self::go_on_without`]). If both ask concurrently, one is refused.
+    /// alone ([`Self::continue_without`]). If both ask concurrently, one is refused.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group); `NoGroup`; `Closed` if `by` was itself excluded.
@@ -283,7 +283,7 @@ impl RaftReplica {
         member: u64,
         by: u64,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.group_answer(GroupChange::Exclude { group, member, by })
+        self.propose_group_change(GroupChange::Exclude { group, member, by })
     }
 
     /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement.
@@ -291,7 +291,7 @@ impl RaftReplica {
     /// # Errors
     /// As [`make_group`](Self::make_group).
     pub fn vacate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.group_answer(GroupChange::Vacate(node))
+        self.propose_group_change(GroupChange::Vacate(node))
     }
 
     /// Moves a group to other nodes. Its tables stay available during the move.
@@ -304,7 +304,7 @@ impl RaftReplica {
         nodes: Vec<u128>,
         copies: Option<u16>,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.group_answer(GroupChange::Place { group, nodes, copies })
+        self.propose_group_change(GroupChange::Place { group, nodes, copies })
     }
 
     /// Like [`place_group`](Self::place_group), for a caller that has checked the group's tables at the log index `as_of`.
@@ -324,7 +324,7 @@ impl RaftReplica {
         })
     }
 
-    fn group_answer(
+    fn propose_group_change(
         &self,
         change: GroupChange,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_is_sent_again_from_any_number() {
+    fn pending_proposals_can_be_resent_from_any_number() {
         let mut proposals = proposals();
         let mut answers: Vec<_> = (0..3).filter_map(|_| proposals.add(0, Vec::new(), 0)).collect();
         assert_eq!(numbers(&mut proposals, 0), [1, 2, 3]);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_too_long_hears_whether_anything_was_proposed() {
+    fn a_timeout_reports_whether_the_proposal_was_sent() {
         let mut proposals = proposals();
         let add = |proposals: &mut Proposals, time_ms| proposals.add(0, Vec::new(), time_ms).unwrap();
         let mut sent = add(&mut proposals, 1);

@@ -19,16 +19,16 @@ use tokio::sync::{oneshot, watch};
 
 use crate::directory::Membership;
 use crate::engine::{Driver, Input, Links};
-use crate::entry::{Body, LONGEST_PROPOSAL, encode};
+use crate::entry::{Body, MAX_PROPOSAL_BYTES, encode};
 use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status};
 use crate::proposals::Answer;
 use crate::shared::Shared;
-use crate::snapshots::Arrivals;
+use crate::snapshots::SnapshotReceiver;
 use crate::wire::decode_frame;
 
 /// How often `idle` checks for pending proposals.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One replica of a Raft group.
 pub struct RaftReplica {
@@ -38,7 +38,7 @@ pub struct RaftReplica {
     pub(crate) inbox: Sender<Input>,
     /// Set for a RAM group while its task runs.
     pub(crate) task: OnceLock<Weak<Driver>>,
-    pub(crate) arrivals: Mutex<Arrivals>,
+    pub(crate) arrivals: Mutex<SnapshotReceiver>,
     pub(crate) running: Mutex<Option<Running>>,
 }
 
@@ -62,8 +62,8 @@ impl Shared {
             return Err(StoreError::DiscFull(cause));
         }
         let body = encode(body)?;
-        if body.len() > LONGEST_PROPOSAL {
-            return Err(StoreError::TooLarge { bytes: body.len(), limit: LONGEST_PROPOSAL });
+        if body.len() > MAX_PROPOSAL_BYTES {
+            return Err(StoreError::TooLarge { bytes: body.len(), limit: MAX_PROPOSAL_BYTES });
         }
         let now_ms = self.store.monotonic_ms();
         self.proposals.lock().add(made_at, body, now_ms).ok_or(StoreError::Closed)
@@ -74,7 +74,7 @@ impl RaftReplica {
     /// Handles a frame from another member. An invalid frame is dropped as if it were lost.
     pub fn receive(&self, from: u64, frame: &[u8]) {
         match decode_frame(from, frame) {
-            Ok(frame) => self.tell(Input::Frame(frame)),
+            Ok(frame) => self.send_input(Input::Frame(frame)),
             Err(cause) => {
                 let node = members::node_name(&self.shared.status.borrow().members, from);
                 tracing::warn!(group = self.links.group(), node, %cause, "dropped an invalid message from another node");
@@ -89,38 +89,38 @@ impl RaftReplica {
     pub fn receive_part(&self, from: u64, part: &[u8]) -> Result<(), GroupError> {
         let arrived = self.arrivals.lock().take(from, part, self.shared.published())?;
         if let Some(arrived) = arrived {
-            self.tell(Input::Arrived(Box::new(arrived)));
+            self.send_input(Input::ReceivedSnapshot(Box::new(arrived)));
         }
         Ok(())
     }
 
     /// Reports that messages to `member` may have been lost.
     pub fn lost(&self, member: u64) {
-        self.tell(Input::Lost(member));
+        self.send_input(Input::Lost(member));
     }
 
     /// Reports that the connection to a member's node has closed or has been silent for `silence`. Must be
     /// called for every closed connection, because a sleeping member relies on it.
     pub fn parted(&self, member: u64, silence: Duration) {
         let silent_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
-        self.tell(Input::Parted(member, silent_ms));
+        self.send_input(Input::Disconnected(member, silent_ms));
     }
 
     /// Requests a leadership transfer to member `to`.
     pub fn hand_over(&self, to: u64) {
-        self.tell(Input::HandOver(to));
+        self.send_input(Input::HandOver(to));
     }
 
     /// Proposes adding a node, if this member is the leader. The group assigns the member ID, or the registry
     /// does for a RAM group. Watch the [status](Self::status) for the result and retry if necessary. The new
     /// member replaces member `replaces`, if given.
     pub fn add_member(&self, member: members::Member, replaces: Option<u64>) {
-        self.tell(Input::Change(MemberChange::Add { member, replaces }));
+        self.send_input(Input::Change(MemberChange::Add { member, replaces }));
     }
 
     /// Proposes removing a member, if this member is the leader. See [`Self::add_member`].
     pub fn remove_member(&self, number: u64) {
-        self.tell(Input::Change(MemberChange::Remove(number)));
+        self.send_input(Input::Change(MemberChange::Remove(number)));
     }
 
     /// Records this member's new address.
@@ -129,15 +129,15 @@ impl RaftReplica {
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
     pub fn move_to(&self, address: String) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let change = Body::Address { member: self.membership.member, address };
-        self.schema_answer(&change)
+        self.propose_and_wait(&change)
     }
 
     /// Records this member's failure zone.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
-    pub fn be_in(&self, zone: String) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.schema_answer(&Body::Zone(zone))
+    pub fn set_zone(&self, zone: String) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        self.propose_and_wait(&Body::Zone(zone))
     }
 
     /// Waits until a quorum has recorded the membership that this replica sees. Removed members may then
@@ -146,36 +146,36 @@ impl RaftReplica {
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
     pub fn confirm_members(&self) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
-        self.schema_answer(&Body::Nothing)
+        self.propose_and_wait(&Body::Nothing)
     }
 
     /// Waits until this replica has no pending proposals, including any made during the wait.
     pub async fn idle(&self) {
         while !self.shared.proposals.lock().is_empty() && self.closed().is_none() {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Reports the members that the main group has excluded. If this member is the only other voter, it
     /// continues alone.
-    pub fn go_on_without(&self, excluded: BTreeSet<u64>) {
-        self.tell(Input::Excluded(excluded));
+    pub fn continue_without(&self, excluded: BTreeSet<u64>) {
+        self.send_input(Input::Excluded(excluded));
     }
 
     /// Forces this member to be the only voter after the others are permanently lost, even if they committed
     /// entries that it lacks. Repeat the call until it is the leader.
-    pub fn stand_alone(&self) {
-        self.tell(Input::Alone);
+    pub fn force_leadership(&self) {
+        self.send_input(Input::ForceSingleVoter);
     }
 
     /// Stops this replica for a recovery. Once its [status](Self::status) says so, [`Self::last_entry`] is final.
     pub fn fence(&self) {
-        self.tell(Input::Fence);
+        self.send_input(Input::Fence);
     }
 
     /// Continues the group with this fenced replica as its only voter. All other members up to `last_member` must be fenced or gone.
     pub fn start_generation(&self, own: members::Member, last_member: u64) {
-        self.tell(Input::StartGeneration(own, last_member));
+        self.send_input(Input::StartGeneration(own, last_member));
     }
 
     /// Term and index of this member's last log entry. Among survivors, the highest has the most complete
@@ -247,14 +247,14 @@ impl RaftReplica {
     /// How long this replica has seen no leader, or `None` if there is one.
     #[must_use]
     pub fn without_leader_ms(&self) -> Option<u64> {
-        let since_ms = self.shared.without_since_ms.load(Ordering::Relaxed);
+        let since_ms = self.shared.leaderless_since_ms.load(Ordering::Relaxed);
         self.leader().is_none().then(|| self.shared.store.monotonic_ms().saturating_sub(since_ms))
     }
 
     /// Stops the member. Everything that it acknowledged is on disk. Pending requests fail with an unknown
     /// outcome. Blocks.
     pub fn close(&self) {
-        self.tell(Input::End);
+        self.send_input(Input::End);
         if let Some(Running { engine, workers }) = mnemon_platform::lock_blocking(&self.running).take() {
             // The engine may drop the last reference itself. It then exits without being joined.
             if engine.is_current() {
@@ -275,9 +275,9 @@ impl RaftReplica {
 
     /// Sends an input to the engine. Send errors are ignored: if the engine has failed, callers learn that
     /// from their results.
-    fn tell(&self, input: Input) {
+    fn send_input(&self, input: Input) {
         match self.task.get().and_then(Weak::upgrade) {
-            Some(task) if matches!(input, Input::Frame(_) | Input::Look) => task.queue(input),
+            Some(task) if matches!(input, Input::Frame(_) | Input::CheckForWork) => task.queue(input),
             _ => drop(self.inbox.send(input)),
         }
     }
@@ -289,11 +289,14 @@ impl RaftReplica {
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
         let answer = self.shared.queue(made_at, body)?;
-        self.tell(Input::Look);
+        self.send_input(Input::CheckForWork);
         Ok(answer)
     }
 
-    fn schema_answer(&self, body: &Body<'_>) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+    fn propose_and_wait(
+        &self,
+        body: &Body<'_>,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         let proposed = self.propose(self.applied(), body);
         async move {
             match proposed?.await {
@@ -355,7 +358,7 @@ impl Replica for RaftReplica {
         }
         let (reader, answer) = oneshot::channel();
         self.shared.readers.lock().push(reader);
-        self.tell(Input::Look);
+        self.send_input(Input::CheckForWork);
         CommitResult::Later(Box::pin(async move { answer.await.unwrap_or(Err(StoreError::Closed)) }))
     }
 
@@ -389,11 +392,11 @@ impl Replica for RaftReplica {
     }
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
-        CommitResult::Later(Box::pin(self.schema_answer(&Body::Schema(change.clone()))))
+        CommitResult::Later(Box::pin(self.propose_and_wait(&Body::Schema(change.clone()))))
     }
 
     fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {
-        CommitResult::Later(Box::pin(self.schema_answer(&Body::Guarded(change))))
+        CommitResult::Later(Box::pin(self.propose_and_wait(&Body::Guarded(change))))
     }
 }
 

@@ -13,9 +13,9 @@ use crate::entry::Proposer;
 pub(crate) type Reader = oneshot::Sender<Result<(), StoreError>>;
 
 /// Retry interval for a ReadIndex request.
-const PATIENCE_MS: u64 = 150;
+const RESEND_AFTER_MS: u64 = 150;
 
-struct Question {
+struct ReadIndexRequest {
     number: u64,
     asked_ms: u64,
     since_ms: u64,
@@ -26,7 +26,7 @@ struct Question {
 pub(crate) struct Reads {
     proposer: Proposer,
     last: u64,
-    asked: Vec<Question>,
+    asked: Vec<ReadIndexRequest>,
     /// Readers with the index that must be applied first.
     answered: Vec<(u64, Vec<Reader>)>,
 }
@@ -51,14 +51,15 @@ impl Reads {
     /// Registers one request for these readers and returns its context.
     pub(crate) fn ask(&mut self, readers: Vec<Reader>, now_ms: u64) -> Vec<u8> {
         self.last += 1;
-        self.asked.push(Question { number: self.last, asked_ms: now_ms, since_ms: now_ms, readers });
+        self.asked.push(ReadIndexRequest { number: self.last, asked_ms: now_ms, since_ms: now_ms, readers });
         self.context(self.last)
     }
 
     /// Renumbers the overdue requests and returns their new contexts.
-    pub(crate) fn ask_again(&mut self, now_ms: u64) -> Vec<Vec<u8>> {
+    pub(crate) fn retry_overdue(&mut self, now_ms: u64) -> Vec<Vec<u8>> {
         let mut last = self.last;
-        for question in self.asked.iter_mut().filter(|question| question.asked_ms + PATIENCE_MS <= now_ms) {
+        for question in self.asked.iter_mut().filter(|question| question.asked_ms + RESEND_AFTER_MS <= now_ms)
+        {
             last += 1;
             (question.number, question.asked_ms) = (last, now_ms);
         }
@@ -112,12 +113,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_goes_on_when_the_answer_is_applied() {
+    fn a_read_proceeds_once_its_read_index_is_applied() {
         let mut reads = Reads::new(Proposer { member: 1, start: 4 });
         let (sender, mut reader) = oneshot::channel();
         let lost = reads.ask(vec![sender], 100);
-        assert!(reads.ask_again(200).is_empty());
-        let again = reads.ask_again(250);
+        assert!(reads.retry_overdue(200).is_empty());
+        let again = reads.retry_overdue(250);
         reads.answered(&lost, 7);
         reads.applied(9);
         assert!(reader.try_recv().is_err(), "the first question was given up");
@@ -129,11 +130,11 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_without_end() {
+    fn pending_reads_time_out() {
         let mut reads = Reads::new(Proposer { member: 1, start: 4 });
         let (sender, mut reader) = oneshot::channel();
         reads.ask(vec![sender], 100);
-        reads.ask_again(5_000);
+        reads.retry_overdue(5_000);
         reads.fail_before(100, "");
         assert!(reader.try_recv().is_err());
         reads.fail_before(101, "two of three are gone");

@@ -21,7 +21,7 @@ use crate::shared::Shared;
 /// Timeout for the other members' confirmations.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How often the missing confirmations are rechecked.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member must be unreachable before the leader aborts a table move that the member started.
 const ABORT_AFTER_MS: u64 = 2_000;
 
@@ -41,7 +41,7 @@ impl Drop for Withdrawal<'_> {
             // The withdrawal is applied after the request. If the replica has closed, the name is released
             // when the replica restarts.
             drop(self.shared.queue(self.as_of, &Body::Withdraw { name, as_of: self.as_of }));
-            drop(self.inbox.send(Input::Look));
+            drop(self.inbox.send(Input::CheckForWork));
         }
     }
 }
@@ -63,7 +63,7 @@ impl Group for RaftReplica {
             let _turn = shared.reserving.lock().await;
             let (name, as_of) = (table.name.clone(), shared.applied());
             let answer = shared.queue(as_of, &Body::Table(table))?;
-            drop(inbox.send(Input::Look));
+            drop(inbox.send(Input::CheckForWork));
             let mut withdrawal = Withdrawal { shared: &shared, inbox: &inbox, name: Some(name), as_of };
             match answer.await {
                 Ok(Answer::Table(answer)) => {
@@ -119,7 +119,7 @@ impl Group for RaftReplica {
                     )));
                 }
                 // Also poll, because reachability changes do not signal this channel.
-                let _ = tokio::time::timeout(LOOK_EVERY, reserved.changed()).await;
+                let _ = tokio::time::timeout(POLL_INTERVAL, reserved.changed()).await;
             }
         })
     }

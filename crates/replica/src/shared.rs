@@ -33,7 +33,7 @@ pub(crate) struct Shared {
     /// The known leader, or 0 if there is none.
     leader: AtomicU64,
     /// When the group became leaderless.
-    pub(crate) without_since_ms: AtomicU64,
+    pub(crate) leaderless_since_ms: AtomicU64,
     /// Number of snapshots published since startup.
     published: AtomicU64,
     pub(crate) lease: Lease,
@@ -55,7 +55,7 @@ impl Shared {
     pub(crate) fn new(store: Store, member: u64) -> Self {
         let now_ms = store.monotonic_ms();
         Self {
-            without_since_ms: AtomicU64::new(now_ms),
+            leaderless_since_ms: AtomicU64::new(now_ms),
             store,
             proposals: Mutex::new(Proposals::new(Proposer { member, start: 0 })),
             readers: Mutex::default(),
@@ -82,7 +82,7 @@ impl Shared {
         self.applied.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn note_applied(&self, index: u64) {
+    pub(crate) fn set_applied(&self, index: u64) {
         self.applied.store(index, Ordering::SeqCst);
     }
 
@@ -100,13 +100,13 @@ impl Shared {
         self.published.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn note_published(&self) {
+    pub(crate) fn count_published(&self) {
         self.published.fetch_add(1, Ordering::SeqCst);
     }
 
-    pub(crate) fn note_status(&self, status: Status) {
+    pub(crate) fn publish_status(&self, status: Status) {
         if self.leader.swap(status.leader.unwrap_or(0), Ordering::Relaxed) > 0 && status.leader.is_none() {
-            self.without_since_ms.store(self.store.monotonic_ms(), Ordering::Relaxed);
+            self.leaderless_since_ms.store(self.store.monotonic_ms(), Ordering::Relaxed);
         }
         self.status.send_if_modified(|known| {
             let is_new = *known != status;
@@ -120,9 +120,9 @@ impl Shared {
         Effects { store: &self.store, own: &self.proposals, watcher, names: &self.names }
     }
 
-    /// Publishes the reservations, write locks and groups. Call this before `note_applied`, so that a reader
+    /// Publishes the reservations, write locks and groups. Call this before `set_applied`, so that a reader
     /// under the lease sees them.
-    pub(crate) fn note_machine(&self, machine: &StateMachine) {
+    pub(crate) fn publish_machine(&self, machine: &StateMachine) {
         note(&self.reserved, &machine.reserved);
         *self.write_locks.lock() = machine.write_locks();
         note(&self.groups, &machine.groups.placed);

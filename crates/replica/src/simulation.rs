@@ -29,7 +29,7 @@ use crate::proposals::Answer;
 
 const ELECTION_TICKS: usize = 10;
 const TICK_MS: u64 = 50;
-const TABLE: TableId = TableId::of_group(0, mnemon_store::group::FIRST_UNNUMBERED);
+const TABLE: TableId = TableId::of_group(0, mnemon_store::group::FIRST_AUTO_TABLE_NUMBER);
 const STEPS: u64 = 20_000;
 /// Number of fault-free rounds within which the group must settle.
 const CALM_ROUNDS: usize = 4_000;
@@ -120,12 +120,12 @@ impl Storm {
     }
 
     /// Wipes a removed member once a quorum has confirmed its removal, so that it can rejoin as a new one.
-    fn let_go(&mut self, at: usize) {
+    fn wipe_if_removed(&mut self, at: usize) {
         let number = self.nodes[at].number;
         if number == 0 {
             return;
         }
-        match self.nodes[at].farewell.as_mut().map(Awaited::try_recv) {
+        match self.nodes[at].removal_confirmed.as_mut().map(Awaited::try_recv) {
             Some(Ok(Answer::Schema(Ok(())))) => {
                 self.present.lock().remove(&number);
                 self.identities += 1;
@@ -140,7 +140,8 @@ impl Storm {
                     })
                 };
                 let found = (0..self.nodes.len()).find(|other| *other != at && knows(&self.nodes[*other]));
-                self.nodes[at].farewell = found.and_then(|other| self.propose(other, &Body::Nothing));
+                self.nodes[at].removal_confirmed =
+                    found.and_then(|other| self.propose(other, &Body::Nothing));
             }
         }
     }
@@ -198,7 +199,7 @@ impl Storm {
             self.excluded.extend(others);
         }
         // The decision may arrive late.
-        running.raft_replica.go_on_without(self.excluded.clone());
+        running.raft_replica.continue_without(self.excluded.clone());
     }
 
     /// The leader removes excluded members.
@@ -248,7 +249,7 @@ impl Storm {
             880 => drop(self.reserve(at, &format!("reserved by {at}"))),
             881..970 if choice < 881 + self.writes => self.ask(at),
             881..970 => {}
-            970..975 => self.let_go(at),
+            970..975 => self.wipe_if_removed(at),
             975..980 => self.cut_off = if self.cut_off == 0 { self.nodes[at].number } else { 0 },
             980..986 => {
                 let newcomer = self.nodes.iter().find(|node| node.number == 0).map(|node| node.identity);
@@ -300,7 +301,7 @@ impl Storm {
             if node.part != (term, leads) {
                 node.part = (term, leads);
                 let more = usize::try_from(self.random.below(ELECTION_TICKS as u64)).unwrap();
-                engine.member.set_patience(ELECTION_TICKS + more);
+                engine.member.set_election_timeout(ELECTION_TICKS + more);
             }
             for (index, entry) in engine.history.drain(..) {
                 let known = self.committed.entry(index).or_insert_with(|| entry.clone());
@@ -316,7 +317,7 @@ impl Storm {
                 );
             }
             // A leader whose term is not yet durable has sent no messages, so it does not count.
-            if leads && engine.member.has_kept_term() {
+            if leads && engine.member.is_term_durable() {
                 let leader = *self.leaders.entry(term).or_insert(node.number);
                 assert_eq!(leader, node.number, "two lead in term {term}");
             }
@@ -361,7 +362,7 @@ impl Storm {
         self.work();
         self.remove_excluded();
         (0..self.nodes.len()).for_each(|at| self.survive(at, true));
-        (0..self.nodes.len()).for_each(|at| self.let_go(at));
+        (0..self.nodes.len()).for_each(|at| self.wipe_if_removed(at));
         while !self.frames.lock().is_empty() {
             self.deliver(0);
             self.work();

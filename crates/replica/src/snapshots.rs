@@ -12,7 +12,7 @@ use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 
-use crate::directory::{SnapshotMeta, Unpublished};
+use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::engine::Links;
 use crate::entry::{decode, encode};
 use crate::error::GroupError;
@@ -38,12 +38,12 @@ enum Part<'a> {
 /// Slow work that runs on a separate thread.
 pub(crate) enum Job {
     Write(Box<Writing>),
-    Send(Box<Sending>),
+    Send(Box<SendSnapshotJob>),
 }
 
 /// The result of a job.
 pub(crate) enum Done {
-    Written(Result<Box<Unpublished>, StoreError>),
+    Written(Result<Box<UnpublishedSnapshot>, StoreError>),
     Sent { to: u64, has_arrived: bool },
 }
 
@@ -72,16 +72,16 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    fn run(self, store: &Store) -> Result<Unpublished, StoreError> {
+    fn run(self, store: &Store) -> Result<UnpublishedSnapshot, StoreError> {
         let (disc, node) = &self.place;
         let checkpoints = store.write_snapshot(&self.tables, &self.known, disc, *node)?;
-        Ok(Unpublished { snapshot: self.snapshot, checkpoints })
+        Ok(UnpublishedSnapshot { snapshot: self.snapshot, checkpoints })
     }
 }
 
 /// A job that sends the current snapshot to a lagging member. Its files stay readable if a newer snapshot
 /// replaces it.
-pub(crate) struct Sending {
+pub(crate) struct SendSnapshotJob {
     /// The name of the receiving node, for log messages.
     node: String,
     message: Message,
@@ -89,7 +89,7 @@ pub(crate) struct Sending {
     tables: Vec<(CheckpointRef, Checkpoint)>,
 }
 
-impl Sending {
+impl SendSnapshotJob {
     /// # Errors
     /// `Disc`; `Damaged` if the message refers to an older snapshot.
     pub(crate) fn new(directory: &DataDirectory, message: Message, node: String) -> Result<Self, GroupError> {
@@ -126,8 +126,8 @@ impl Sending {
 }
 
 /// A completely received snapshot, with the Raft message that installs it.
-pub(crate) struct Arrived {
-    pub(crate) snapshot: Unpublished,
+pub(crate) struct ReceivedSnapshot {
+    pub(crate) snapshot: UnpublishedSnapshot,
     pub(crate) message: Box<Message>,
     /// The number of snapshots that had been published when the transfer began. If it has changed since, this
     /// snapshot's files were deleted.
@@ -135,7 +135,7 @@ pub(crate) struct Arrived {
 }
 
 /// A snapshot that is being received.
-struct Arriving {
+struct IncomingSnapshot {
     transfer: u64,
     snapshot: SnapshotMeta,
     checkpoints: Vec<CheckpointRef>,
@@ -144,12 +144,12 @@ struct Arriving {
 }
 
 /// Receives snapshots from other members, one at a time.
-pub(crate) struct Arrivals {
+pub(crate) struct SnapshotReceiver {
     place: (Arc<dyn Disc>, NodeId),
-    arriving: Option<Arriving>,
+    arriving: Option<IncomingSnapshot>,
 }
 
-impl Arrivals {
+impl SnapshotReceiver {
     pub(crate) fn new(place: (Arc<dyn Disc>, NodeId)) -> Self {
         Self { place, arriving: None }
     }
@@ -164,12 +164,12 @@ impl Arrivals {
         from: u64,
         part: &[u8],
         published: u64,
-    ) -> Result<Option<Arrived>, GroupError> {
+    ) -> Result<Option<ReceivedSnapshot>, GroupError> {
         match decode(part)? {
             Part::Begin { transfer, snapshot } => {
                 let snapshot = SnapshotMeta::read(&snapshot)?;
                 let arriving =
-                    Arriving { transfer, snapshot, checkpoints: Vec::new(), writer: None, published };
+                    IncomingSnapshot { transfer, snapshot, checkpoints: Vec::new(), writer: None, published };
                 self.arriving = Some(arriving);
                 Ok(None)
             }
@@ -182,13 +182,17 @@ impl Arrivals {
                 self.current(transfer)?.finish_table()?;
                 let Some(arriving) = self.arriving.take() else { return Ok(None) };
                 let Frame::Raft { message, .. } = decode_frame(from, &message)? else { return Ok(None) };
-                let Arriving { snapshot, checkpoints, published, .. } = arriving;
-                Ok(Some(Arrived { snapshot: Unpublished { snapshot, checkpoints }, message, published }))
+                let IncomingSnapshot { snapshot, checkpoints, published, .. } = arriving;
+                Ok(Some(ReceivedSnapshot {
+                    snapshot: UnpublishedSnapshot { snapshot, checkpoints },
+                    message,
+                    published,
+                }))
             }
         }
     }
 
-    fn current(&mut self, transfer: u64) -> Result<&mut Arriving, GroupError> {
+    fn current(&mut self, transfer: u64) -> Result<&mut IncomingSnapshot, GroupError> {
         let current = self.arriving.as_mut().filter(|arriving| arriving.transfer == transfer);
         current.ok_or_else(|| {
             GroupError::Damaged("the snapshot transfer was replaced by another one".to_owned())
@@ -196,7 +200,7 @@ impl Arrivals {
     }
 }
 
-impl Arriving {
+impl IncomingSnapshot {
     fn take_rows(
         &mut self,
         (table, clock): (u64, u64),

@@ -4,7 +4,7 @@ mod guards;
 
 use std::collections::BTreeMap;
 
-use mnemon_store::group::{FIRST_UNNUMBERED, Occupied};
+use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
 use mnemon_store::{Check, Commit, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -80,14 +80,14 @@ pub(crate) struct Effects<'e> {
 
 impl Effects<'_> {
     /// Notifies the watcher of a table that another member has reserved.
-    pub(crate) fn tell_reserved(&self, table: TableId, reservation: &Reservation) {
+    pub(crate) fn notify_reserved(&self, table: TableId, reservation: &Reservation) {
         let is_own = self.own.lock().proposer().member == reservation.by.member;
         if let Some(watcher) = self.watcher.filter(|_| !is_own) {
             watcher.table_reserved(self.store, table, &reservation.name);
         }
     }
 
-    pub(crate) fn tell_of(&self, table: TableId) {
+    pub(crate) fn notify_changed(&self, table: TableId) {
         if let Some(watcher) = self.watcher {
             watcher.table_changed(self.store, table);
         }
@@ -101,21 +101,21 @@ fn prefetch(store: &Store, proposals: &[(ProposalHead, Body<'_>)]) {
         _ => None,
     });
     let Some(second) = ops.clone().nth(1) else { return };
-    if let Some(copy) = store.copy(second.table).ok().filter(|copy| copy.outgrows_caches()) {
+    if let Some(copy) = store.copy(second.table).ok().filter(|copy| copy.exceeds_cpu_cache()) {
         copy.prefetch(ops.filter(|op| op.table == second.table).filter_map(|op| op.op.key()));
     }
 }
 
 impl StateMachine {
     /// The initial state, with only the group number and the members.
-    pub(crate) fn knowing(group: u32, members: &[Member]) -> Self {
+    pub(crate) fn with_members(group: u32, members: &[Member]) -> Self {
         let last_member = members.iter().map(|member| member.number).max().unwrap_or(0);
         let members = members.iter().map(|member| (member.number, member.clone())).collect();
         Self { members, last_member, group, ..Self::default() }
     }
 
     /// The number of the last applied proposal from the member's run with this start number, or 0.
-    pub(crate) fn last_of(&self, member: u64, start: u64) -> u64 {
+    pub(crate) fn last_proposal_number(&self, member: u64, start: u64) -> u64 {
         self.applied.get(&member).filter(|(known, _)| *known == start).map_or(0, |(_, number)| *number)
     }
 
@@ -275,7 +275,7 @@ impl StateMachine {
             SchemaChange::Version { table, sealed: false, .. } if self.reserved.contains_key(table) => {
                 self.reserved.remove(table);
                 self.sealed.remove(table);
-                to.tell_of(*table);
+                to.notify_changed(*table);
             }
             SchemaChange::Version { table, sealed: true, .. } => {
                 self.sealed.insert(*table, by);
@@ -287,7 +287,7 @@ impl StateMachine {
             SchemaChange::Define { table, .. } | SchemaChange::AddIndex { table, .. }
                 if !self.reserved.contains_key(table) =>
             {
-                to.tell_of(*table);
+                to.notify_changed(*table);
             }
             SchemaChange::Replace { table, replaces, .. } => {
                 // The new table is unsealed by the same entry.
@@ -314,7 +314,7 @@ impl StateMachine {
                     (Some(reservation), Some(watcher)) => {
                         watcher.reservation_ended(to.store, &reservation.name)
                     }
-                    _ => to.tell_of(*table),
+                    _ => to.notify_changed(*table),
                 }
             }
             _ => {}
@@ -347,7 +347,7 @@ impl StateMachine {
         self.guards.created_at.insert(table, index);
         self.names.insert(new.name.clone(), table);
         let reservation = Reservation { name: new.name, by, answers: BTreeMap::new() };
-        to.tell_reserved(table, &reservation);
+        to.notify_reserved(table, &reservation);
         self.reserved.insert(table, reservation);
         Ok(table)
     }
@@ -355,9 +355,9 @@ impl StateMachine {
     /// Allocates an unused table ID.
     fn next_table(&mut self, to: &Effects<'_>) -> TableId {
         loop {
-            let table = TableId::of_group(self.group, FIRST_UNNUMBERED.wrapping_add(self.tables_made));
+            let table = TableId::of_group(self.group, FIRST_AUTO_TABLE_NUMBER.wrapping_add(self.tables_made));
             self.tables_made = self.tables_made.wrapping_add(1);
-            if table.number() >= FIRST_UNNUMBERED && to.store.copy(table).is_err() {
+            if table.number() >= FIRST_AUTO_TABLE_NUMBER && to.store.copy(table).is_err() {
                 return table;
             }
         }
@@ -380,7 +380,7 @@ impl StateMachine {
             let version = to.store.copy(table)?.schema_version() + 1;
             self.change_schema(to, 0, &SchemaChange::Version { table, version, sealed: false }, by)?;
         }
-        self.claims.member_has_ended(member, to.names);
+        self.claims.release_member_names(member, to.names);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ pub struct Timing {
     /// The minimum election timeout in ticks. The actual timeout is randomized up to twice this value.
     pub election_ticks: usize,
     /// How long a request waits for a leader before it is refused.
-    pub patience: Duration,
+    pub request_timeout: Duration,
     /// Log size in bytes that triggers a snapshot.
     pub snapshot_bytes: u64,
     /// How long a busy group in RAM polls for its next message before it sleeps.
@@ -23,7 +23,7 @@ impl Default for Timing {
         Self {
             tick: Duration::from_millis(50),
             election_ticks: 20,
-            patience: Duration::from_secs(5),
+            request_timeout: Duration::from_secs(5),
             snapshot_bytes: 64 << 20,
             busy_poll: Duration::from_micros(200),
         }
@@ -40,7 +40,7 @@ impl Timing {
         self.tick_ms().saturating_mul(self.election_ticks as u64)
     }
 
-    pub(crate) fn patience_ms(&self) -> u64 {
-        u64::try_from(self.patience.as_millis()).unwrap_or(u64::MAX)
+    pub(crate) fn request_timeout_ms(&self) -> u64 {
+        u64::try_from(self.request_timeout.as_millis()).unwrap_or(u64::MAX)
     }
 }

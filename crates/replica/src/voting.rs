@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use crate::members::MemberChange;
 
-/// The number of voters in a group with fewer than [`FOR_FIVE`] members.
-pub(crate) const FEW: usize = 3;
+/// The number of voters in a group with fewer than [`LARGE_GROUP_VOTERS`] members.
+pub(crate) const SMALL_GROUP_VOTERS: usize = 3;
 /// The group size at which there are five voters.
-const FOR_FIVE: usize = 5;
+const LARGE_GROUP_VOTERS: usize = 5;
 
 /// A member's properties that affect voter selection.
 #[derive(Clone, Debug)]
@@ -33,7 +33,10 @@ pub(crate) fn next_change(members: &[Candidate<'_>], own: u64) -> Option<MemberC
     voters().for_each(|voter| *of_zone.entry(voter.zone).or_default() += 1);
     let crowd = |member: &Candidate<'_>| of_zone.get(member.zone).copied().unwrap_or(0);
     let free = || members.iter().filter(|member| !member.votes && member.has_caught_up && !member.is_silent);
-    let (count, wanted) = (voters().count(), if members.len() >= FOR_FIVE { FOR_FIVE } else { FEW });
+    let (count, wanted) = (
+        voters().count(),
+        if members.len() >= LARGE_GROUP_VOTERS { LARGE_GROUP_VOTERS } else { SMALL_GROUP_VOTERS },
+    );
     if count > wanted {
         let others = voters().filter(|voter| voter.number != own);
         let worst = others.max_by_key(|voter| (voter.is_silent, crowd(voter), voter.number))?;
@@ -41,7 +44,7 @@ pub(crate) fn next_change(members: &[Candidate<'_>], own: u64) -> Option<MemberC
     }
     let best = free().min_by_key(|member| (crowd(member), member.number))?;
     // Promote to an even number of voters only if another promotion can follow.
-    let is_lacking = count < FEW || count < wanted && free().count() >= wanted - count;
+    let is_lacking = count < SMALL_GROUP_VOTERS || count < wanted && free().count() >= wanted - count;
     let is_replaced = || voters().any(|voter| voter.is_silent);
     let is_spread = || voters().any(|voter| voter.number != own && crowd(voter) > crowd(best) + 1);
     (is_lacking || is_replaced() || is_spread()).then_some(MemberChange::Promote(best.number))
@@ -75,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn three_vote_or_five() {
+    fn there_are_three_or_five_voters() {
         let mut members = vec![member(1, "")];
         members[0].votes = true;
         for (count, expected) in [(2, 2), (3, 3), (4, 3), (5, 5), (6, 5), (9, 5)] {
@@ -103,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_silent_is_replaced_if_another_has_caught_up() {
+    fn a_silent_voter_is_replaced_by_a_caught_up_learner() {
         let mut members: Vec<_> = (1..=4).map(|number| member(number, "")).collect();
         assert_eq!(settle(&mut members), [1, 2, 3]);
         members[2].is_silent = true;

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_message_comes_back_from_its_bytes() {
+    fn every_message_type_round_trips() {
         for (kind, message_type) in KINDS {
             let mut message = Message { from: 2, to: 1, term: 9, index: 4, ..Message::default() };
             message.set_msg_type(message_type);
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn no_byte_of_a_change_of_members_is_left_to_the_librarys_parser() {
+    fn membership_changes_are_not_sent_as_protobuf() {
         let mut sent = entry(6, EntryType::EntryConfChangeV2);
         sent.data = b"protobuf"[..].into();
         let mut message = Message { from: 2, to: 1, ..Message::default() };
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_member_sends_is_refused() {
+    fn unexpected_message_types_are_rejected() {
         let mut message = Message { from: 2, to: 1, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
         assert!(encode_message(0, &message).is_none());

@@ -135,7 +135,7 @@ impl Answer {
     /// The error reply for a failed table operation.
     #[must_use]
     pub fn refused(error: &TableError) -> Self {
-        error_reply::of_table(error)
+        error_reply::from_table_error(error)
     }
 
     /// Whether this is an error.
@@ -172,7 +172,7 @@ impl Answer {
             Self::Body(row) => row.body().len(),
             Self::Key(row) => row.key().len(),
             Self::Hash(row, _) => row.memory(),
-            Self::Elements(row, part) => weigh_elements(row, part),
+            Self::Elements(row, part) => estimate_elements_size(row, part),
             Self::RawError(text) => text.len(),
             Self::Failed(_, text) => text.len(),
             Self::WrongType => WRONG_TYPE.len(),
@@ -197,9 +197,9 @@ impl Answer {
             Self::Elements(row, part) => write_elements(row, part, version, out),
             Self::Named(pairs) => write_named(pairs, version, out),
             Self::Reply(reply) => writer::write(reply, version, out),
-            Self::RawError(text) => write_refusal(text, out),
-            Self::Failed(_, text) => write_refusal(text.as_bytes(), out),
-            Self::WrongType => write_refusal(WRONG_TYPE, out),
+            Self::RawError(text) => write_raw_error(text, out),
+            Self::Failed(_, text) => write_raw_error(text.as_bytes(), out),
+            Self::WrongType => write_raw_error(WRONG_TYPE, out),
             Self::All(answers) => write_array(answers, version, out),
             Self::Several(answers) => write_each(answers, version, out),
             Self::Message(bytes) => write_message(bytes, version, out),
@@ -294,7 +294,7 @@ fn write_named(pairs: &[(Reply, Reply)], version: Version, out: &mut Vec<u8>) {
 }
 
 /// Estimates the size of the selected elements as their share of the row's memory.
-fn weigh_elements(row: &Row, part: &Elements) -> usize {
+fn estimate_elements_size(row: &Row, part: &Elements) -> usize {
     let count = match part {
         Elements::Members => return row.memory(),
         Elements::Positions(range) | Elements::Ranks { ranks: range, .. } => range.len(),
@@ -337,7 +337,7 @@ fn write_elements(row: &Row, part: &Elements, version: Version, out: &mut Vec<u8
     }
 }
 
-fn write_refusal(text: &[u8], out: &mut Vec<u8>) {
+fn write_raw_error(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'-');
     out.extend(text.iter().map(|&byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }));
     out.extend_from_slice(b"\r\n");
@@ -348,7 +348,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_stays_one_line() {
+    fn an_error_reply_stays_on_one_line() {
         assert_eq!(Answer::RawError(b"ERR a\r\n\xff".to_vec()).to_bytes(Version::Resp2), b"-ERR a  \xff\r\n");
     }
 

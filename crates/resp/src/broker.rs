@@ -28,8 +28,8 @@ pub(crate) enum Kind {
 }
 
 /// The subscribers of one channel or pattern, by client ID.
-type Listeners = BTreeMap<u64, Arc<ClientHandle>>;
-type SubscriberMap = HashMap<Box<[u8]>, Listeners>;
+type Subscribers = BTreeMap<u64, Arc<ClientHandle>>;
+type SubscriberMap = HashMap<Box<[u8]>, Subscribers>;
 
 #[derive(Debug, Default)]
 struct SubscriberMaps {
@@ -54,7 +54,7 @@ pub(crate) struct Broker {
     subscriber_maps: Mutex<SubscriberMaps>,
     /// Number of channels, patterns and shard channels with subscribers. While it is 0, publishing takes no
     /// lock.
-    listened: AtomicUsize,
+    subscribed_name_count: AtomicUsize,
 }
 
 impl Broker {
@@ -63,8 +63,8 @@ impl Broker {
         let mut subscriber_maps = self.subscriber_maps.lock();
         let book = subscriber_maps.of(kind);
         if !book.contains_key(name) {
-            book.insert(name.into(), Listeners::new());
-            self.listened.fetch_add(1, Ordering::SeqCst);
+            book.insert(name.into(), Subscribers::new());
+            self.subscribed_name_count.fetch_add(1, Ordering::SeqCst);
         }
         if let Some(listeners) = book.get_mut(name) {
             listeners.insert(client.id, client.clone());
@@ -79,7 +79,7 @@ impl Broker {
         listeners.remove(&client);
         if listeners.is_empty() {
             book.remove(name);
-            self.listened.fetch_sub(1, Ordering::SeqCst);
+            self.subscribed_name_count.fetch_sub(1, Ordering::SeqCst);
         }
     }
 
@@ -94,10 +94,10 @@ impl Broker {
         now_ms: u64,
     ) -> (usize, Vec<Arc<ClientHandle>>) {
         let (mut receivers, mut asleep) = (0, Vec::new());
-        if self.listened.load(Ordering::SeqCst) == 0 {
+        if self.subscribed_name_count.load(Ordering::SeqCst) == 0 {
             return (receivers, asleep);
         }
-        let mut give = |listeners: &Listeners, message: &Message| {
+        let mut give = |listeners: &Subscribers, message: &Message| {
             receivers += listeners.len();
             for client in listeners.values() {
                 if client.deliver(message, limit, now_ms) {
@@ -112,7 +112,7 @@ impl Broker {
         }
         if kind == Kind::Channel {
             for (pattern, listeners) in &subscriber_maps.patterns {
-                if glob::matches_exactly(pattern, channel) {
+                if glob::matches_case_sensitive(pattern, channel) {
                     give(listeners, &encode(&[b"pmessage", pattern, channel, text]));
                 }
             }
@@ -124,7 +124,7 @@ impl Broker {
     pub(crate) fn channels(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
         let mut subscriber_maps = self.subscriber_maps.lock();
         let names = subscriber_maps.of(kind).keys();
-        let wanted = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches_exactly(pattern, name));
+        let wanted = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches_case_sensitive(pattern, name));
         let mut found: Vec<Vec<u8>> = names.filter(|name| wanted(name)).map(|name| name.to_vec()).collect();
         drop(subscriber_maps);
         found.sort_unstable();
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_listens_to_is_forgotten() {
+    fn channels_without_subscribers_are_removed() {
         let broker = Broker::default();
         let one = client(1);
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
@@ -200,6 +200,6 @@ mod tests {
             broker.unsubscribe(kind, b"a", 1);
             assert_eq!((broker.count(kind), broker.listeners(kind, b"a")), (0, 0));
         }
-        assert_eq!(broker.listened.load(Ordering::SeqCst), 0);
+        assert_eq!(broker.subscribed_name_count.load(Ordering::SeqCst), 0);
     }
 }

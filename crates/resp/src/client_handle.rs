@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 pub(crate) use client_registry::ClientRegistry;
 use mailbox::Mailbox;
-pub(crate) use mailbox::{KEPT_ROOM, Message};
+pub(crate) use mailbox::{Message, RETAINED_CAPACITY};
 pub(crate) use memory::ClientMemory;
 
 use crate::bounds::OutputLimit;
@@ -33,13 +33,13 @@ const STALLED: u8 = 1 << 2;
 const IDLE: u8 = 1 << 3;
 /// Close the connection after replying to the commands already received. Unlike the other flags, this one
 /// lets running commands finish.
-const LEAVE: u8 = 1 << 4;
+const GRACEFUL_CLOSE: u8 = 1 << 4;
 /// Client buffers exceeded their total limit, and this client's were the largest.
 const EVICT: u8 = 1 << 5;
 
 /// The reason for closing a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum CloseReason {
     /// Another client or an operator requested it.
     Kill,
     /// The output limit was exceeded.
@@ -78,7 +78,7 @@ pub(crate) struct ClientHandle {
     pub(crate) peer: String,
     /// The server address that the client connected to.
     pub(crate) local: String,
-    pub(crate) born_ms: u64,
+    pub(crate) connected_at_ms: u64,
     name: Mutex<Arc<[u8]>>,
     user: Mutex<Arc<str>>,
     pub(crate) database: AtomicU8,
@@ -101,7 +101,7 @@ pub(crate) struct ClientHandle {
     pub(crate) blocked: AtomicBool,
     /// Whether the client is in a blocking command and can be unblocked safely. False while an attempt is
     /// running, because that attempt may already have popped an element.
-    pub(crate) may_stop_waiting: AtomicBool,
+    pub(crate) can_unblock: AtomicBool,
     /// The pending `CLIENT UNBLOCK` request: 0 for none, 1 to reply as on a timeout, 2 to reply with an
     /// error.
     pub(crate) unblocked: AtomicU8,
@@ -122,7 +122,7 @@ impl ClientHandle {
             thread,
             peer,
             local,
-            born_ms: now_ms,
+            connected_at_ms: now_ms,
             name: Mutex::new(Arc::default()),
             user: Mutex::new("default".into()),
             database: AtomicU8::new(0),
@@ -136,7 +136,7 @@ impl ClientHandle {
             pending: AtomicUsize::new(0),
             stalled_since_ms: AtomicU64::new(0),
             blocked: AtomicBool::new(false),
-            may_stop_waiting: AtomicBool::new(false),
+            can_unblock: AtomicBool::new(false),
             unblocked: AtomicU8::new(0),
             no_evict: AtomicBool::new(false),
             buffers: AtomicUsize::new(0),
@@ -184,40 +184,40 @@ impl ClientHandle {
     }
 
     /// Signals the connection to close. It closes asynchronously.
-    pub(crate) fn order(&self, order: Order) {
+    pub(crate) fn order(&self, order: CloseReason) {
         let bit = match order {
-            Order::Kill => KILL,
-            Order::Overflow => OVERFLOW,
-            Order::Stalled => STALLED,
-            Order::Idle => IDLE,
-            Order::Evict => EVICT,
+            CloseReason::Kill => KILL,
+            CloseReason::Overflow => OVERFLOW,
+            CloseReason::Stalled => STALLED,
+            CloseReason::Idle => IDLE,
+            CloseReason::Evict => EVICT,
         };
         self.orders.fetch_or(bit, Relaxed);
         self.wake();
     }
 
     /// Asks the connection to close after replying to the commands already received. Used at shutdown.
-    pub(crate) fn ask_to_leave(&self) {
-        self.orders.fetch_or(LEAVE, Relaxed);
+    pub(crate) fn request_graceful_close(&self) {
+        self.orders.fetch_or(GRACEFUL_CLOSE, Relaxed);
         self.wake();
     }
 
-    /// Whether `ask_to_leave` was called.
+    /// Whether `request_graceful_close` was called.
     #[inline]
-    pub(crate) fn is_to_leave(&self) -> bool {
-        self.orders.load(Relaxed) & LEAVE != 0
+    pub(crate) fn is_close_requested(&self) -> bool {
+        self.orders.load(Relaxed) & GRACEFUL_CLOSE != 0
     }
 
     /// The reason the connection must close, if any.
     #[inline]
-    pub(crate) fn ordered(&self) -> Option<Order> {
-        match self.orders.load(Relaxed) & !LEAVE {
+    pub(crate) fn ordered(&self) -> Option<CloseReason> {
+        match self.orders.load(Relaxed) & !GRACEFUL_CLOSE {
             0 => None,
-            orders if orders & OVERFLOW != 0 => Some(Order::Overflow),
-            orders if orders & STALLED != 0 => Some(Order::Stalled),
-            orders if orders & IDLE != 0 => Some(Order::Idle),
-            orders if orders & EVICT != 0 => Some(Order::Evict),
-            _ => Some(Order::Kill),
+            orders if orders & OVERFLOW != 0 => Some(CloseReason::Overflow),
+            orders if orders & STALLED != 0 => Some(CloseReason::Stalled),
+            orders if orders & IDLE != 0 => Some(CloseReason::Idle),
+            orders if orders & EVICT != 0 => Some(CloseReason::Evict),
+            _ => Some(CloseReason::Kill),
         }
     }
 
@@ -246,13 +246,13 @@ impl ClientHandle {
     }
 
     /// Bytes of queued messages.
-    pub(crate) fn mail_bytes(&self) -> usize {
+    pub(crate) fn queued_message_bytes(&self) -> usize {
         self.mailbox.bytes()
     }
 
     /// Total bytes waiting for the client to read: replies and messages.
     pub(crate) fn waiting_bytes(&self) -> usize {
-        self.pending.load(Relaxed).saturating_add(self.mail_bytes())
+        self.pending.load(Relaxed).saturating_add(self.queued_message_bytes())
     }
 
     /// When the pending output rose above the soft limit; `None` if it is within the limit.
@@ -284,29 +284,29 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_takes_nothing_is_cut_off() {
+    fn a_client_that_reads_no_messages_is_disconnected() {
         let client = client();
         let message: Message = Arc::from(vec![b'x'; 300]);
         let woken: Vec<bool> = (0..6).map(|_| client.deliver(&message, LIMIT, 5)).collect();
         assert_eq!(woken, [true, false, false, true, false, false]);
-        assert_eq!(client.ordered(), Some(Order::Overflow));
-        assert_eq!((client.mail_bytes(), client.take_message()), (0, None));
+        assert_eq!(client.ordered(), Some(CloseReason::Overflow));
+        assert_eq!((client.queued_message_bytes(), client.take_message()), (0, None));
     }
 
     #[test]
-    fn who_is_asked_to_leave_is_not_cut_off() {
+    fn a_graceful_close_does_not_abort_the_connection() {
         let client = client();
-        client.ask_to_leave();
-        assert_eq!((client.is_to_leave(), client.ordered()), (true, None));
-        client.order(Order::Kill);
-        assert_eq!(client.ordered(), Some(Order::Kill));
+        client.request_graceful_close();
+        assert_eq!((client.is_close_requested(), client.ordered()), (true, None));
+        client.order(CloseReason::Kill);
+        assert_eq!(client.ordered(), Some(CloseReason::Kill));
     }
 
     #[test]
-    fn what_waits_to_be_written_counts() {
+    fn pending_replies_count_towards_the_output_limit() {
         let client = client();
         client.pending.store(999, Relaxed);
         assert!(client.deliver(&Arc::from(&b"*0\r\n"[..]), LIMIT, 5));
-        assert_eq!(client.ordered(), Some(Order::Overflow));
+        assert_eq!(client.ordered(), Some(CloseReason::Overflow));
     }
 }

@@ -17,9 +17,9 @@ use std::time::Duration;
 /// Duration of a rest, the short uninterruptible sleep during which commands accumulate.
 const REST: Duration = Duration::from_micros(30);
 /// The thread rests only if it has served at least this many clients since it last ran out of work.
-const LEAST: u64 = 4;
-/// The thread rests only if the clients just served are at most `1 / AMONG` of the recently active clients.
-const AMONG: u64 = 3;
+const MIN_CLIENTS_SERVED: u64 = 4;
+/// The thread rests only if the clients just served are at most `1 / MIN_ACTIVE_RATIO` of the recently active clients.
+const MIN_ACTIVE_RATIO: u64 = 3;
 /// Recently active clients are counted over a window in which the thread runs out of work this many times.
 const WINDOW: u64 = 64;
 
@@ -30,20 +30,20 @@ pub(crate) struct Coalescing {
     served: AtomicU64,
     /// Number of times the thread has run out of work.
     waits: AtomicU64,
-    /// Clients served in the current window (`clients`) and in the previous one (`lately`).
+    /// Clients served in the current window (`clients`) and in the previous one (`previous_clients`).
     clients: AtomicU64,
-    lately: AtomicU64,
+    previous_clients: AtomicU64,
     /// Number of clients whose replies are waiting for another thread.
-    unresting: AtomicU64,
+    suspension: AtomicU64,
 }
 
 /// A guard that disables wakeup coalescing on its thread until it is dropped.
 #[must_use]
-pub(crate) struct Unresting<'c>(&'c Coalescing);
+pub(crate) struct SuspensionGuard<'c>(&'c Coalescing);
 
-impl Drop for Unresting<'_> {
+impl Drop for SuspensionGuard<'_> {
     fn drop(&mut self) {
-        self.0.unresting.fetch_sub(1, Relaxed);
+        self.0.suspension.fetch_sub(1, Relaxed);
     }
 }
 
@@ -62,9 +62,9 @@ impl Coalescing {
     }
 
     /// Disables wakeup coalescing while a client waits for another thread, so that its wakeup is not delayed.
-    pub(crate) fn unresting(&self) -> Unresting<'_> {
-        self.unresting.fetch_add(1, Relaxed);
-        Unresting(self)
+    pub(crate) fn suspension(&self) -> SuspensionGuard<'_> {
+        self.suspension.fetch_add(1, Relaxed);
+        SuspensionGuard(self)
     }
 
     /// Called when the thread has run out of work. Sleeps briefly if more commands are expected to arrive
@@ -73,7 +73,7 @@ impl Coalescing {
         clippy::disallowed_methods,
         reason = "the sleep is deliberate: a rest must not be interruptible"
     )]
-    pub(crate) fn out_of_work(&self) {
+    pub(crate) fn before_park(&self) {
         if let Some(rest) = self.rest() {
             std::thread::sleep(rest);
         }
@@ -84,11 +84,12 @@ impl Coalescing {
         self.served.store(0, Relaxed);
         add(&self.waits);
         if self.waits.load(Relaxed).is_multiple_of(WINDOW) {
-            self.lately.store(self.clients.load(Relaxed), Relaxed);
+            self.previous_clients.store(self.clients.load(Relaxed), Relaxed);
             self.clients.store(0, Relaxed);
         }
-        let pays = served >= LEAST && served * AMONG <= self.lately.load(Relaxed);
-        (pays && self.unresting.load(Relaxed) == 0).then_some(REST)
+        let pays =
+            served >= MIN_CLIENTS_SERVED && served * MIN_ACTIVE_RATIO <= self.previous_clients.load(Relaxed);
+        (pays && self.suspension.load(Relaxed) == 0).then_some(REST)
     }
 }
 
@@ -97,7 +98,7 @@ fn add(counter: &AtomicU64) {
 }
 
 /// Reduces the calling thread's timer slack. By default Linux adds up to 50 µs to each sleep.
-pub(crate) fn rest_precisely() {
+pub(crate) fn reduce_timer_slack() {
     // A failure is harmless: the short sleeps just take longer.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZero::new(1));
@@ -128,18 +129,18 @@ mod tests {
     }
 
     #[test]
-    fn few_clients_and_those_who_all_wait_are_never_kept_waiting() {
+    fn no_coalescing_with_few_clients_or_when_all_were_served() {
         for (clients, at_once) in [(1, 1), (2, 2), (4, 4), (11, 4), (50, 3), (50, 17), (50, 50), (1_000, 1)] {
             assert_eq!(rests(clients, at_once, 1_000), 0, "{at_once} of {clients}");
         }
     }
 
     #[test]
-    fn nobody_rests_while_answers_wait_for_another_thread() {
+    fn no_coalescing_while_replies_wait_for_another_thread() {
         let coalescing = Coalescing::default();
         let mut seen = [0; 50];
         let mut rests = |waiting: bool| {
-            let unresting = waiting.then(|| coalescing.unresting());
+            let suspension = waiting.then(|| coalescing.suspension());
             let mut rests = 0;
             for _ in 0..4 * WINDOW {
                 for seen in &mut seen[..6] {
@@ -148,7 +149,7 @@ mod tests {
                 seen.rotate_left(6);
                 rests += u64::from(coalescing.rest().is_some());
             }
-            drop(unresting);
+            drop(suspension);
             rests
         };
         assert_eq!(rests(true), 0);
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_have_gone_silent_count_no_more_after_a_while() {
+    fn idle_clients_stop_counting_as_active() {
         let coalescing = Coalescing::default();
         let mut seen = [0; 50];
         for _ in 0..WINDOW {

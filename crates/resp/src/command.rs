@@ -51,18 +51,18 @@ mod table_transform;
 mod table_wait;
 pub(crate) mod transaction;
 
-pub(crate) use channel::channel_ended;
+pub(crate) use channel::channel_closed_message;
 pub(crate) use client::{command_code, command_name};
 pub(crate) use config::set_bound;
 pub(crate) use entry::{Command, Family, Run, flag};
-pub(crate) use lookup::{Found, find, find_place};
+pub(crate) use lookup::{Found, find, find_with_index};
 pub(crate) use plan::{
     Context, Decide, DecideAcross, Decision, FinishMany, FinishOne, FinishRead, Outcomes, Plan, TableKey,
     Target,
 };
 pub(crate) use record::table as named_table;
 pub(crate) use request::{Request, aside};
-pub(crate) use subscription::{event_answer, event_message, farewell};
+pub(crate) use subscription::{event_answer, event_message, table_dropped_message};
 pub(crate) use table::{COMMANDS, START_IDS};
 pub(crate) use table_query::search_of;
 pub(crate) use table_schema::describe_partitioned;

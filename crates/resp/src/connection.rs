@@ -29,13 +29,13 @@ use crate::host::Host;
 use crate::limit::Limit;
 use crate::protocol::{Limits, Parser, Progress};
 use crate::server::ConnectionSlot;
-use crate::session::{Answering, CatchingUp, Execution, Session};
+use crate::session::{CatchUpFuture, Execution, PendingReply, Session};
 use crate::stats::ThreadStats;
-use command_timer::{CommandTimer, Slow};
-use delivery::{Put, put};
+use command_timer::{CommandTimer, PendingTiming};
+use delivery::{EncodeResult, put};
 use input::Input;
 use output::Output;
-use pipeline::Awaited;
+use pipeline::InFlightReply;
 
 /// No further commands run while more than this many bytes are waiting to be written.
 const OUTPUT_HIGH: usize = 1 << 20;
@@ -79,37 +79,37 @@ pub(crate) struct Connection<S> {
     bounds: Arc<Bounds>,
     epoch: u64,
     /// Bytes read since the last memory check.
-    unweighed: usize,
+    bytes_since_memory_check: usize,
     /// Whether the last write to the client would have blocked.
     stalled: bool,
     /// The last recorded size of the client's buffers.
-    noted: usize,
+    recorded_buffer_bytes: usize,
     /// The window in which [`Coalescing`](crate::coalescing::Coalescing) last counted this client.
     seen: u64,
 }
 
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
-        if self.noted > 0 {
+        if self.recorded_buffer_bytes > 0 {
             self.host.client_memory.note(self.session.client_handle(), 0);
         }
     }
 }
 
 /// Why a batch ended.
-enum Turn {
+enum BatchEnd {
     /// The next command is incomplete. Holds a hint for how many bytes to read.
-    Starved(usize),
+    NeedsInput(usize),
     /// The batch limit was reached, or too much output is pending.
     Pause,
     /// Clients are paused by `CLIENT PAUSE`.
     Paused,
     /// A command's reply is pending, for example until its commit completes.
-    Later(Answering, Option<Slow>),
+    Later(PendingReply, Option<PendingTiming>),
     /// A command is blocked until an element is available.
-    Waiting(Answering),
+    Waiting(PendingReply),
     /// The next command must wait before it runs, for example until the local replica has caught up.
-    Behind(CatchingUp),
+    Behind(CatchUpFuture),
     /// The last reply is slow to encode.
     Long(Answer),
     /// The connection closes once all output is written.
@@ -142,13 +142,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             limits,
             bounds: host.bounds(),
             epoch: host.tuning.epoch(),
-            unweighed: 0,
+            bytes_since_memory_check: 0,
             stalled: false,
-            noted: 0,
+            recorded_buffer_bytes: 0,
             seen: 0,
             host,
         };
-        connection.take_over_bounds();
+        connection.reload_bounds();
         connection
     }
 
@@ -167,51 +167,53 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let first = self.output.end();
             let (turn, commands) = self.run_batch();
             self.show();
-            self.note_buffers();
+            self.record_buffer_size();
             if !self.wait_until_durable(first).await? {
-                return self.say_goodbye().await;
+                return self.close_gracefully().await;
             }
-            if commands >= PIPELINE && matches!(turn, Turn::Starved(_)) {
+            if commands >= PIPELINE && matches!(turn, BatchEnd::NeedsInput(_)) {
                 let_others_run().await;
             }
             match turn {
-                Turn::Starved(hint) => match poll_fn(|context| self.poll_arrival(context, hint)).await? {
-                    None => return self.say_goodbye().await,
-                    // The client may have half-closed the connection and still be reading.
-                    Some(0) => return self.flush().await,
-                    Some(count) => {
-                        unshared += count;
-                        if unshared >= TURN_BYTES {
-                            unshared = 0;
-                            tokio::task::yield_now().await;
+                BatchEnd::NeedsInput(hint) => {
+                    match poll_fn(|context| self.poll_input(context, hint)).await? {
+                        None => return self.close_gracefully().await,
+                        // The client may have half-closed the connection and still be reading.
+                        Some(0) => return self.flush().await,
+                        Some(count) => {
+                            unshared += count;
+                            if unshared >= TURN_BYTES {
+                                unshared = 0;
+                                tokio::task::yield_now().await;
+                            }
                         }
                     }
-                },
-                Turn::Pause => {
+                }
+                BatchEnd::Pause => {
                     self.flush_below(OUTPUT_HIGH).await?;
                     tokio::task::yield_now().await;
                 }
-                Turn::Paused => self.wait_out_pause().await?,
-                Turn::Waiting(answering) => {
-                    let Some(answer) = self.wait_while_there(answering).await? else {
-                        return self.say_goodbye().await;
+                BatchEnd::Paused => self.wait_out_pause().await?,
+                BatchEnd::Waiting(answering) => {
+                    let Some(answer) = self.wait_while_connected(answering).await? else {
+                        return self.close_gracefully().await;
                     };
                     let Some(first) = self.deliver(answer).await? else { return self.overflow() };
                     self.session.touch_rows();
                     if !self.wait_until_durable(first).await? {
-                        return self.say_goodbye().await;
+                        return self.close_gracefully().await;
                     }
                 }
-                Turn::Behind(caught_up) => {
-                    let caught_up = self.wait_beside(caught_up).await?;
+                BatchEnd::Behind(caught_up) => {
+                    let caught_up = self.wait_while_flushing(caught_up).await?;
                     self.session.caught_up(caught_up);
                 }
-                Turn::Later(answering, slow) => {
-                    let mut answers = VecDeque::from([Awaited { answering, slow }]);
+                BatchEnd::Later(answering, slow) => {
+                    let mut answers = VecDeque::from([InFlightReply { answering, slow }]);
                     if self.session.take_proposed() {
-                        self.run_behind(&mut answers).await?;
+                        self.run_pipelined(&mut answers).await?;
                     }
-                    while let Some(Awaited { answering, slow }) = answers.pop_front() {
+                    while let Some(InFlightReply { answering, slow }) = answers.pop_front() {
                         let first = self.wait_for(answering, slow).await?;
                         let Some(first) = first.filter(|_| self.take_ready(&mut answers)) else {
                             return self.overflow();
@@ -220,26 +222,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         // another sync before replying.
                         self.session.touch_rows();
                         if !self.wait_until_durable(first).await? {
-                            return self.say_goodbye().await;
+                            return self.close_gracefully().await;
                         }
                     }
                 }
-                Turn::Long(answer) => {
+                BatchEnd::Long(answer) => {
                     // No further sync is needed: the wait above already covered the data in this reply.
                     if self.deliver(answer).await?.is_none() {
                         return self.overflow();
                     }
                 }
-                Turn::Close => return self.say_goodbye().await,
-                Turn::Overflow => return self.overflow(),
+                BatchEnd::Close => return self.close_gracefully().await,
+                BatchEnd::Overflow => return self.overflow(),
             }
         }
     }
 
     /// Runs the complete commands that have arrived, and counts them.
-    fn run_batch(&mut self) -> (Turn, u64) {
+    fn run_batch(&mut self) -> (BatchEnd, u64) {
         if self.epoch != self.host.tuning.epoch() {
-            self.take_over_bounds();
+            self.reload_bounds();
         }
         let Self { session, parser, input, output, host, place, timer, bounds, seen, .. } = self;
         let stats = place.stats();
@@ -247,7 +249,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let (mut commands, mut looked_at) = (0, 0);
         let turn = loop {
             if commands >= bounds.batch_commands || output.len() > OUTPUT_HIGH {
-                break Turn::Pause;
+                break BatchEnd::Pause;
             }
             let unread = input.unread();
             if commands >= looked_at && commands > 0 && !unread.is_empty() {
@@ -258,21 +260,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let args = parser.args(unread);
                     if host.pause.is_on() && session.must_wait(args) {
                         // The input is not consumed, so the command is parsed again later.
-                        break Turn::Paused;
+                        break BatchEnd::Paused;
                     }
                     commands += 1;
-                    let found = command::find_place(args.name());
+                    let found = command::find_with_index(args.name());
                     let timing = timer.begin(found, consumed, bounds);
                     let execution = session.execute_found(found, args);
                     if let Execution::Behind(caught_up) = execution {
                         // The input is not consumed, so the command is parsed again later.
                         commands -= 1;
-                        break Turn::Behind(caught_up);
+                        break BatchEnd::Behind(caught_up);
                     }
                     let slow = timer.end(timing, session, args, &execution, stats, bounds);
-                    match session.take_wish() {
+                    match session.take_request_sender() {
                         // A send error only means that the task that wanted the request bytes has ended.
-                        Some(wish) => drop(wish.send(input.take(consumed))),
+                        Some(request_sender) => drop(request_sender.send(input.take(consumed))),
                         None => input.consume(consumed),
                     }
                     if self.guarded {
@@ -280,26 +282,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                     match execution {
                         Execution::Done(answer) => match put(answer, session, output, bounds) {
-                            Put::Done => {}
-                            Put::Long(answer) => break Turn::Long(answer),
-                            Put::Overflow => break Turn::Overflow,
+                            EncodeResult::Done => {}
+                            EncodeResult::Long(answer) => break BatchEnd::Long(answer),
+                            EncodeResult::Overflow => break BatchEnd::Overflow,
                         },
-                        Execution::Later(answering) => break Turn::Later(answering, slow),
-                        Execution::Waiting(answering) => break Turn::Waiting(answering),
-                        Execution::Behind(caught_up) => break Turn::Behind(caught_up),
+                        Execution::Later(answering) => break BatchEnd::Later(answering, slow),
+                        Execution::Waiting(answering) => break BatchEnd::Waiting(answering),
+                        Execution::Behind(caught_up) => break BatchEnd::Behind(caught_up),
                     }
                     if session.is_closing() {
-                        break Turn::Close;
+                        break BatchEnd::Close;
                     }
                 }
                 Ok(Progress::Incomplete { consumed, hint }) => {
                     input.consume(consumed);
-                    break Turn::Starved(hint);
+                    break BatchEnd::NeedsInput(hint);
                 }
                 Err(error) => {
                     host.stats.limits.hit(Limit::Request, &session.client_handle().peer, host.heartbeat_ms());
                     error.write_reply(output.buffer());
-                    break Turn::Close;
+                    break BatchEnd::Close;
                 }
             }
         };
@@ -316,7 +318,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Applies changed limits.
     #[cold]
-    fn take_over_bounds(&mut self) {
+    fn reload_bounds(&mut self) {
         self.epoch = self.host.tuning.epoch();
         self.bounds = self.host.bounds();
         let (bounds, limits) = (&self.bounds, &mut self.limits);

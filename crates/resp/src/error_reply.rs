@@ -16,7 +16,7 @@ pub(crate) const WRONG_PASSWORD: Answer =
 
 /// The error reply for a failed string operation.
 #[cold]
-pub(crate) fn of_string(error: OpError) -> Answer {
+pub(crate) fn from_string_error(error: OpError) -> Answer {
     match error {
         OpError::WrongType => WRONG_TYPE,
         OpError::NotAnInteger => NOT_AN_INTEGER,
@@ -30,23 +30,23 @@ pub(crate) fn of_string(error: OpError) -> Answer {
 
 /// The error reply for a failed hash operation.
 #[cold]
-pub(crate) fn of_hash(error: OpError) -> Answer {
+pub(crate) fn from_hash_error(error: OpError) -> Answer {
     match error {
         OpError::NotAnInteger => Answer::error("ERR hash value is not an integer"),
         OpError::NotANumber => Answer::error("ERR hash value is not a float"),
-        other => of_string(other),
+        other => from_string_error(other),
     }
 }
 
 /// The error reply for a failed operation of a `T.` command on `table`.
 #[cold]
-pub(crate) fn of_operation(table: &str, cause: OpError) -> Answer {
-    of_table(&TableError::Refused { table: table.to_owned(), cause })
+pub(crate) fn from_op_error(table: &str, cause: OpError) -> Answer {
+    from_table_error(&TableError::Refused { table: table.to_owned(), cause })
 }
 
 /// Maps catalog errors to error replies. This is the only such mapping.
 #[cold]
-pub(crate) fn of_table(error: &TableError) -> Answer {
+pub(crate) fn from_table_error(error: &TableError) -> Answer {
     let word = match error {
         TableError::NoTable(_) => "NOTABLE",
         TableError::NoCopy { .. } => "NOCOPY",
@@ -96,8 +96,8 @@ pub(crate) fn arity(command: &str) -> Answer {
 
 /// The error for a repeated option.
 #[cold]
-pub(crate) fn twice(option: &[u8]) -> Answer {
-    quoting("ERR the option '", option, "' is given twice; specify it only once")
+pub(crate) fn duplicate_option(option: &[u8]) -> Answer {
+    with_quoted_input("ERR the option '", option, "' is given twice; specify it only once")
 }
 
 /// The error for an invalid expiry time.
@@ -108,7 +108,7 @@ pub(crate) fn expire_time(command: &str) -> Answer {
 
 /// An error that quotes the client's input.
 #[cold]
-pub(crate) fn quoting(before: &str, bytes: &[u8], after: &str) -> Answer {
+pub(crate) fn with_quoted_input(before: &str, bytes: &[u8], after: &str) -> Answer {
     // Redis prints C strings of at most 128 bytes.
     let text = bytes.split(|&byte| byte == 0).next().unwrap_or_default();
     let text = text.get(..text.len().min(128)).unwrap_or_default();

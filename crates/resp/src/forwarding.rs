@@ -16,7 +16,7 @@ use crate::command::{Command, Family, START_IDS, find, flag};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Limits, Parser, Progress, Reply, Version, writer};
-use crate::session::{Answering, Execution, Joined, Session, join_writes};
+use crate::session::{Execution, PendingReply, ReplyMerge, Session, join_writes};
 pub use reply::ForwardedReply;
 
 /// A command to forward to another node.
@@ -91,7 +91,7 @@ impl Session {
             .map(|(group, table)| (table, group))
             .collect();
         let (first, group) = touched.iter().find_map(|(table, group)| Some((table, (*group)?)))?;
-        let refuse = |error: TableError| Some(Execution::Done(error_reply::of_table(&error)));
+        let refuse = |error: TableError| Some(Execution::Done(error_reply::from_table_error(&error)));
         let is_lasting = command.family == Family::Transactions || command.name == "t.subscribe";
         if self.is_on_partition() {
             // The partition has just left this node. The sending node will retry.
@@ -111,13 +111,13 @@ impl Session {
             return refuse(TableError::CrossGroup(first.clone()));
         }
         let database = self.planned_database();
-        Some(Execution::Later(self.send_on(group, database, args, Some(first.clone()))?))
+        Some(Execution::Later(self.forward_to_group(group, database, args, Some(first.clone()))?))
     }
 
     /// Runs a command that is not in the command table, and waits for its reply.
     async fn answer_internal(&mut self, command: &Command, args: Args<'_>) -> Answer {
         if let Err(refused) = self.database().check_open() {
-            return error_reply::of_table(&refused);
+            return error_reply::from_table_error(&refused);
         }
         loop {
             match self.forward(command, args).unwrap_or_else(|| self.run_here(command, args)) {
@@ -133,13 +133,13 @@ impl Session {
 
     /// Sends a command to a node of the group, with this database selected. Returns `None` if this node is
     /// stopping.
-    fn send_on(
+    fn forward_to_group(
         &self,
         group: u32,
         database: usize,
         args: Args<'_>,
         table: Option<String>,
-    ) -> Option<Answering> {
+    ) -> Option<PendingReply> {
         let database = u8::try_from(database).unwrap_or_default();
         let command = Forwarded::new(group, database, [args], self.version());
         Some(self.host().relay()?.forward(Forwarded { table, ..command }))
@@ -152,16 +152,16 @@ impl Session {
             databases.iter().enumerate().filter_map(|(number, (_, group))| Some((number, (*group)?)));
         let clear = |(number, group)| match self.host().catalog.partitioned(number) {
             Some(of) => Some(self.flush_divided(&of)),
-            None => self.send_on(group, number, flush.as_args(), None),
+            None => self.forward_to_group(group, number, flush.as_args(), None),
         };
         // Nothing is sent until these futures are polled.
-        let mut parts = elsewhere.map(clear).collect::<Option<Vec<Answering>>>()?;
+        let mut parts = elsewhere.map(clear).collect::<Option<Vec<PendingReply>>>()?;
         parts.push(match self.run_here(find("flushall".as_bytes())?, args) {
             Execution::Done(answer) if !answer.is_error() => Box::pin(std::future::ready(answer)),
             Execution::Later(answering) | Execution::Waiting(answering) => answering,
             not_applied => return Some(not_applied),
         });
-        Some(Execution::Later(join_writes(parts, Joined::Alike)))
+        Some(Execution::Later(join_writes(parts, ReplyMerge::AllOk)))
     }
 }
 

@@ -9,7 +9,7 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
 
 /// Whether `text` matches `pattern`, case-sensitively. Used for keys and channels. O(pattern × text), no
 /// recursion.
-pub(crate) fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn matches_case_sensitive(pattern: &[u8], text: &[u8]) -> bool {
     search(pattern, text, false)
 }
 
@@ -139,8 +139,12 @@ mod tests {
             ("[^", "x", true),
             ("*[0-9]x*", "ab7xy", true),
         ] {
-            assert_eq!(matches_exactly(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
+            assert_eq!(
+                matches_case_sensitive(pattern.as_bytes(), text.as_bytes()),
+                expected,
+                "{pattern} {text}"
+            );
         }
-        assert!(matches(b"[a-c]X", b"Bx") && !matches_exactly(b"[a-c]X", b"Bx"));
+        assert!(matches(b"[a-c]X", b"Bx") && !matches_case_sensitive(b"[a-c]X", b"Bx"));
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::broker::{Broker, Kind};
-use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, Order};
+use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, CloseReason};
 use crate::forwarding::Forwarded;
 use crate::keyspace::{Keyspace, KeyspaceEvents};
 use crate::memory::MemoryWatch;
@@ -230,11 +230,11 @@ impl Host {
     #[inline]
     #[must_use]
     pub fn is_over_memory(&self) -> bool {
-        self.memory.is_short()
+        self.memory.is_exhausted()
     }
 
     /// The out-of-memory error, if any, for a command that allocates and has `bytes` bytes of arguments.
-    pub(crate) fn lacks_memory(&self, bytes: usize) -> Option<Answer> {
+    pub(crate) fn oom_error(&self, bytes: usize) -> Option<Answer> {
         self.memory.refusal(bytes)
     }
 
@@ -242,8 +242,8 @@ impl Host {
     /// counted. O(tables).
     #[must_use]
     pub fn admits_import(&self, bytes: usize) -> bool {
-        self.note_arrival();
-        let is_refused = self.lacks_memory(bytes).is_some();
+        self.record_input();
+        let is_refused = self.oom_error(bytes).is_some();
         if is_refused {
             self.stats.limits.hit(crate::limit::Limit::Memory, &"an import", self.heartbeat_ms());
         }
@@ -251,17 +251,17 @@ impl Host {
     }
 
     /// Checks whether rows exceed `maxmemory`. O(tables) if a limit is set.
-    pub fn weigh(&self) {
+    pub fn check_max_memory(&self) {
         let max = self.bounds().max_memory;
-        self.memory.note_rows(max > 0 && self.dataset_bytes() > max);
+        self.memory.record_row_limit(max > 0 && self.dataset_bytes() > max);
     }
 
     /// Rechecks memory after a thread has read enough input to affect it.
-    pub(crate) fn note_arrival(&self) {
+    pub(crate) fn record_input(&self) {
         if self.bounds().max_memory > 0 {
-            self.weigh();
+            self.check_max_memory();
         }
-        if self.memory.note_arrival() {
+        if self.memory.record_input() {
             self.note_memory(ProcessMemory::read());
         }
     }
@@ -271,16 +271,16 @@ impl Host {
         let reserve = self.bounds().memory_reserve;
         // Measure the rows only when free memory is low.
         if let Some(memory) = memory.filter(|memory| memory.free < reserve.saturating_mul(2)) {
-            self.memory.note_held(self.dataset_bytes(), memory.held);
+            self.memory.record_usage(self.dataset_bytes(), memory.held);
         }
-        self.memory.note_machine(memory, reserve);
+        self.memory.record_system_memory(memory, reserve);
     }
 
     /// Runs about ten times per second: records the time and checks memory.
     pub fn beat(&self) {
         self.heartbeat_ms.store(self.monotonic_ms(), Relaxed);
         if self.bounds().max_memory > 0 || self.is_over_memory() {
-            self.weigh();
+            self.check_max_memory();
         }
         self.note_memory(ProcessMemory::read());
     }
@@ -307,32 +307,32 @@ impl Host {
         }
     }
 
-    fn overdue(&self, client: &ClientHandle, bounds: &Bounds, now_ms: u64) -> Option<Order> {
+    fn overdue(&self, client: &ClientHandle, bounds: &Bounds, now_ms: u64) -> Option<CloseReason> {
         let longer =
             |since_ms: u64, seconds: u64| now_ms.saturating_sub(since_ms) > seconds.saturating_mul(1_000);
         let stalled = client.stalled_since_ms.load(Relaxed);
         if bounds.write_timeout_s > 0 && stalled > 0 && longer(stalled, bounds.write_timeout_s) {
-            return Some(Order::Stalled);
+            return Some(CloseReason::Stalled);
         }
         let listens = client.subscribed.any();
         let limit = if listens { bounds.output_pubsub } else { bounds.output_normal };
         if client.over_soft_since(limit, now_ms).is_some_and(|since| longer(since, limit.soft_seconds)) {
-            return Some(Order::Overflow);
+            return Some(CloseReason::Overflow);
         }
         // The operating system accepts a long reply in chunks of up to several megabytes, so a slow reader
         // shows progress only occasionally. The write timeout covers that case.
         let reads = bounds.write_timeout_s > 0 && stalled > 0;
         let waits = listens || reads || client.blocked.load(Relaxed);
         let silent = bounds.idle_timeout_s > 0 && !waits;
-        (silent && longer(client.active_ms.load(Relaxed), bounds.idle_timeout_s)).then_some(Order::Idle)
+        (silent && longer(client.active_ms.load(Relaxed), bounds.idle_timeout_s)).then_some(CloseReason::Idle)
     }
 
     /// Disconnects clients until the remaining buffers are within the limit. O(clients).
     #[cold]
     pub(crate) fn evict_clients(&self) {
         let Some(max) = self.bounds().client_bytes() else { return };
-        for client in self.client_memory.too_much(&self.client_registry, max) {
-            client.order(Order::Evict);
+        for client in self.client_memory.select_for_eviction(&self.client_registry, max) {
+            client.order(CloseReason::Evict);
         }
     }
 
@@ -355,7 +355,7 @@ impl Host {
     }
 
     /// Delivers a message that was published on another node to local subscribers.
-    pub fn take_published(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
+    pub fn deliver_remote_message(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
         self.publish_here(if is_shard { Kind::Shard } else { Kind::Channel }, channel, text);
     }
 

@@ -26,7 +26,7 @@ use crate::host::Host;
 /// Maximum number of commits queued for notification per database. Beyond this, events are dropped.
 const QUEUE: usize = 16_384;
 /// Interval between checks for databases whose replicas have moved to this node.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The enabled keyspace events, and the database subscriptions that produce them.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl Following {
 
 impl Host {
     /// Sets the enabled events. Applies to every write that starts after this call.
-    pub(crate) fn tell_keyspace_events(&self, events: KeyspaceEvents) {
+    pub(crate) fn set_keyspace_events(&self, events: KeyspaceEvents) {
         let mut following = self.keyspace.following.lock();
         if events.is_any() != following.events.is_any() {
             following.epoch += 1;
@@ -118,7 +118,7 @@ impl Host {
     }
 
     /// Publishes the keyspace notifications for one database event.
-    fn tell_event(&self, events: KeyspaceEvents, database: usize, event: &Event) {
+    fn publish_keyspace_event(&self, events: KeyspaceEvents, database: usize, event: &Event) {
         naming::each(event, |class, name, key| {
             if !events.has(class) {
                 return;
@@ -127,10 +127,10 @@ impl Host {
                 let channel = [format!("__{kind}@{database}__:").as_bytes(), of].concat();
                 self.publish_here(Kind::Channel, &channel, text);
             };
-            if events.has(Class::OfKeys) {
+            if events.has(Class::KeyspaceChannel) {
                 publish("keyspace", key, name.as_bytes());
             }
-            if events.has(Class::OfEvents) {
+            if events.has(Class::KeyeventChannel) {
                 publish("keyevent", name.as_bytes(), key);
             }
         });
@@ -138,7 +138,7 @@ impl Host {
 }
 
 /// Subscribes to databases and publishes their events while enabled. Runs until the server stops.
-pub(crate) async fn tell(host: Arc<Host>) {
+pub(crate) async fn run_publisher(host: Arc<Host>) {
     // If this process was restarted, its earlier subscriptions have ended, so clear the record of them.
     let mut epoch = {
         let mut following = host.keyspace.following.lock();
@@ -161,7 +161,7 @@ pub(crate) async fn tell(host: Arc<Host>) {
         }
         tokio::select! {
             () = host.keyspace.changed.notified() => {}
-            () = tokio::time::sleep(LOOK_AGAIN) => {}
+            () = tokio::time::sleep(RECHECK_INTERVAL) => {}
             Some(_) = followers.join_next() => {}
         }
     }
@@ -181,7 +181,7 @@ impl Follower {
             if epoch != self.epoch {
                 return;
             }
-            host.tell_event(events, self.database, &event);
+            host.publish_keyspace_event(events, self.database, &event);
         }
         let mut following = host.keyspace.following.lock();
         if following.epoch == self.epoch {

@@ -56,6 +56,6 @@ pub use host::{ClientInfo, ClusterMap, ClusterNode, Host, Relay, Settings};
 pub use keyspace::KeyspaceEvents;
 pub use mnemon_tls::{TlsError, TlsSettings};
 pub use server::{Server, ServerConfig};
-pub use session::{Answering, CatchingUp, Execution, Session};
+pub use session::{CatchUpFuture, Execution, PendingReply, Session};
 pub use stats::{CommandTotals, FamilyLatency, Stats, Totals};
 pub use users::{Grant, UserSpec};

@@ -28,9 +28,9 @@ const COUNT: usize = 7;
 struct Counter {
     hits: AtomicU64,
     /// When this limit was last logged.
-    told_ms: AtomicU64,
+    last_logged_ms: AtomicU64,
     /// Number of hits since this limit was last logged.
-    untold: AtomicU64,
+    unlogged_hits: AtomicU64,
 }
 
 /// The number of hits of each limit.
@@ -38,7 +38,7 @@ struct Counter {
 pub(crate) struct LimitCounters([Counter; COUNT]);
 
 /// Minimum interval between log lines for the same limit.
-const TELL_EVERY_MS: u64 = 1_000;
+const LOG_INTERVAL_MS: u64 = 1_000;
 
 impl LimitCounters {
     fn of(&self, limit: Limit) -> &Counter {
@@ -68,13 +68,14 @@ impl LimitCounters {
     pub(crate) fn hit(&self, limit: Limit, who: &dyn std::fmt::Display, now_ms: u64) {
         let counter = self.of(limit);
         counter.hits.fetch_add(1, Relaxed);
-        let told_ms = counter.told_ms.load(Relaxed);
-        let turn = told_ms == 0 || now_ms.saturating_sub(told_ms) >= TELL_EVERY_MS;
-        if !turn || counter.told_ms.compare_exchange(told_ms, now_ms, Relaxed, Relaxed).is_err() {
-            counter.untold.fetch_add(1, Relaxed);
+        let last_logged_ms = counter.last_logged_ms.load(Relaxed);
+        let turn = last_logged_ms == 0 || now_ms.saturating_sub(last_logged_ms) >= LOG_INTERVAL_MS;
+        if !turn || counter.last_logged_ms.compare_exchange(last_logged_ms, now_ms, Relaxed, Relaxed).is_err()
+        {
+            counter.unlogged_hits.fetch_add(1, Relaxed);
             return;
         }
-        let untold = counter.untold.swap(0, Relaxed);
+        let unlogged_hits = counter.unlogged_hits.swap(0, Relaxed);
         let what = match limit {
             Limit::Clients => "rejected a new connection because the maxclients limit is reached",
             Limit::Request => "disconnected a client because its request was malformed or too large",
@@ -94,7 +95,7 @@ impl LimitCounters {
                  exceeded maxmemory-clients"
             }
         };
-        tracing::warn!(client = %who, also = untold, "{what}");
+        tracing::warn!(client = %who, also = unlogged_hits, "{what}");
     }
 }
 
@@ -103,14 +104,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_hit_is_counted_and_few_are_told() {
+    fn every_hit_is_counted_but_logging_is_rate_limited() {
         let counters = LimitCounters::default();
         for now_ms in [1, 2, 3, 1_500, 1_600] {
             counters.hit(Limit::Idle, &"test", now_ms);
         }
         let idle = counters.of(Limit::Idle);
         assert_eq!(
-            (counters.hits(Limit::Idle), idle.told_ms.load(Relaxed), idle.untold.load(Relaxed)),
+            (counters.hits(Limit::Idle), idle.last_logged_ms.load(Relaxed), idle.unlogged_hits.load(Relaxed)),
             (5, 1_500, 1)
         );
         assert_eq!(counters.hits(Limit::Memory), 0);

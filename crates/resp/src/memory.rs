@@ -14,12 +14,12 @@ const MACHINE: u8 = 2;
 /// value.
 pub(crate) const LARGE: usize = 16 << 20;
 /// System memory is checked once per this many MiB of client input.
-const ARRIVALS: usize = 16;
+const SYSTEM_CHECK_EVERY_MIB: usize = 16;
 /// Copies of a value that are in memory at once during a write, including the one in the request.
 const COPIES: u64 = 3;
-/// Low system memory causes writes to be rejected only if this process uses at least `1 / OWN_PART` of its
+/// Low system memory causes writes to be rejected only if this process uses at least `1 / MIN_SHARE_DIVISOR` of its
 /// memory limit.
-const OWN_PART: u64 = 4;
+const MIN_SHARE_DIVISOR: u64 = 4;
 
 const OVER_MAX: Answer = Answer::error("OOM command not allowed when used memory > 'maxmemory'.");
 const NO_RESERVE: Answer = Answer::error(
@@ -49,7 +49,7 @@ impl Default for MemoryWatch {
 
 impl MemoryWatch {
     #[inline]
-    pub(crate) fn is_short(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.short.load(Relaxed) != 0
     }
 
@@ -65,17 +65,17 @@ impl MemoryWatch {
     }
 
     /// Counts one MiB of input, and returns whether system memory should be checked.
-    pub(crate) fn note_arrival(&self) -> bool {
-        self.arrivals.fetch_add(1, Relaxed).is_multiple_of(ARRIVALS)
+    pub(crate) fn record_input(&self) -> bool {
+        self.arrivals.fetch_add(1, Relaxed).is_multiple_of(SYSTEM_CHECK_EVERY_MIB)
     }
 
     /// Records whether rows exceed `maxmemory`.
-    pub(crate) fn note_rows(&self, are_over: bool) {
+    pub(crate) fn record_row_limit(&self, are_over: bool) {
         self.set(ROWS, are_over);
     }
 
     /// Records the memory used by rows and by the whole process.
-    pub(crate) fn note_held(&self, rows: u64, held: u64) {
+    pub(crate) fn record_usage(&self, rows: u64, held: u64) {
         let [most_rows, held_then] = &self.most;
         if rows >= most_rows.load(Relaxed) {
             most_rows.store(rows, Relaxed);
@@ -88,9 +88,9 @@ impl MemoryWatch {
 
     /// Records the system's memory state. `reserve` is the number of bytes to keep free; 0 disables the
     /// check.
-    pub(crate) fn note_machine(&self, memory: Option<ProcessMemory>, reserve: u64) {
+    pub(crate) fn record_system_memory(&self, memory: Option<ProcessMemory>, reserve: u64) {
         // If other processes are using up the memory, rejecting writes would not help.
-        let own = memory.filter(|memory| reserve > 0 && memory.held >= memory.limit / OWN_PART);
+        let own = memory.filter(|memory| reserve > 0 && memory.held >= memory.limit / MIN_SHARE_DIVISOR);
         let room_with =
             |kept| own.map_or(u64::MAX, |memory| memory.free.saturating_add(kept).saturating_sub(reserve));
         self.room.store(room_with(0), Relaxed);
@@ -126,32 +126,32 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     fn told(watch: &MemoryWatch, free: u64, held: u64) -> bool {
-        watch.note_machine(
+        watch.record_system_memory(
             Some(ProcessMemory { limit: 1024 * MIB, free: free * MIB, held: held * MIB }),
             100 * MIB,
         );
-        watch.is_short()
+        watch.is_exhausted()
     }
 
     #[test]
-    fn the_reserve_stays_free_and_writes_go_on_when_there_is_clearly_more() {
+    fn the_reserve_blocks_writes_with_hysteresis() {
         let watch = MemoryWatch::default();
         let short = [(200, 800), (100, 900), (110, 890), (130, 870), (110, 890)];
         assert_eq!(short.map(|(free, held)| told(&watch, free, held)), [false, true, true, false, false]);
         assert!(!told(&watch, 10, 100), "others use the memory");
-        watch.note_machine(None, 100 * MIB);
-        assert!(!watch.is_short());
+        watch.record_system_memory(None, 100 * MIB);
+        assert!(!watch.is_exhausted());
     }
 
     #[test]
-    fn memory_that_rows_have_left_is_for_the_next_ones() {
+    fn memory_freed_by_rows_counts_as_available() {
         let watch = MemoryWatch::default();
-        watch.note_held(800 * MIB, 900 * MIB);
+        watch.record_usage(800 * MIB, 900 * MIB);
         assert!(told(&watch, 90, 900));
-        watch.note_held(400 * MIB, 900 * MIB);
+        watch.record_usage(400 * MIB, 900 * MIB);
         assert!(!told(&watch, 90, 900) && watch.refusal(90 << 20).is_some());
         assert!(told(&watch, 20, 970), "there was less than it seemed");
-        watch.note_held(400 * MIB, 500 * MIB);
+        watch.record_usage(400 * MIB, 500 * MIB);
         assert!(told(&watch, 90, 500), "the system has it, and has given it to others");
     }
 

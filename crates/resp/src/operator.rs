@@ -11,7 +11,7 @@ use crate::session::Session;
 
 /// Keyless commands that change nothing, each with its read-only subcommands (an empty list means all of
 /// them). A command that is not listed here counts as a change unless it has the `READONLY` flag.
-const READING: &[(&str, &[&str])] = &[
+const READ_ONLY_COMMANDS: &[(&str, &[&str])] = &[
     ("acl", &[]),
     ("client", &["getname", "getredir", "help", "id", "info", "list", "trackinginfo"]),
     ("cluster", &[]),
@@ -99,7 +99,7 @@ fn needs_connection(command: &Command) -> bool {
 /// Whether a command changes nothing. Scripts that write no rows may still publish messages.
 fn reads(command: &Command, args: Args<'_>) -> bool {
     command.has(flag::READONLY) && !matches!(command.run, Run::Script(_))
-        || READING.iter().any(|(name, subcommands)| {
+        || READ_ONLY_COMMANDS.iter().any(|(name, subcommands)| {
             let is_asked = |name: &&str| name.as_bytes().eq_ignore_ascii_case(arg(args, 1));
             *name == command.name && (subcommands.is_empty() || subcommands.iter().any(is_asked))
         })

@@ -22,7 +22,7 @@ impl Pause {
     }
 
     /// Whether the pause also applies to commands that do not write.
-    pub(crate) fn is_of_everything(&self) -> bool {
+    pub(crate) fn pauses_all_commands(&self) -> bool {
         self.everything.load(Ordering::Relaxed)
     }
 
@@ -72,10 +72,10 @@ mod tests {
         let pause = Pause::default();
         pause.begin(100, true);
         pause.begin(50, false);
-        assert_eq!((pause.left_ms(10), pause.is_of_everything()), (90, true));
-        assert_eq!((pause.left_ms(100), pause.is_on(), pause.is_of_everything()), (0, false, false));
+        assert_eq!((pause.left_ms(10), pause.pauses_all_commands()), (90, true));
+        assert_eq!((pause.left_ms(100), pause.is_on(), pause.pauses_all_commands()), (0, false, false));
         pause.begin(200, false);
-        assert!(pause.is_on() && !pause.is_of_everything());
+        assert!(pause.is_on() && !pause.pauses_all_commands());
         pause.end();
         assert!(!pause.is_on());
     }

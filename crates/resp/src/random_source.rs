@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_do_not_come_again_soon() {
+    fn numbers_do_not_repeat_soon() {
         let rng = RandomSource::default();
         assert_eq!((0..1_000).map(|_| rng.roll()).collect::<HashSet<_>>().len(), 1_000);
         assert_eq!((0..1_000).map(|place| nth(7, place)).collect::<HashSet<_>>().len(), 1_000);

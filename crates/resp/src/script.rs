@@ -17,7 +17,7 @@ use mnemon_script::{Interpreter, Limits, Script, ScriptError, Signals};
 use parking_lot::Mutex;
 
 /// Maximum number of scripts cached by `EVAL`.
-const PASSING: usize = 1_000;
+const MAX_EVAL_SCRIPTS: usize = 1_000;
 /// Maximum number of pooled interpreters.
 const IDLE: usize = 64;
 /// Maximum memory of a pooled interpreter in bytes.
@@ -25,7 +25,7 @@ const KEPT_BYTES: usize = 8 << 20;
 
 /// A cached script.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct CachedScript {
     pub(crate) script: Script,
     /// Whether the script's last run was too slow for an I/O thread.
     pub(crate) is_long: AtomicBool,
@@ -42,33 +42,37 @@ pub(crate) struct Scripts {
 
 #[derive(Debug, Default)]
 struct Library {
-    by_digest: BTreeMap<Vec<u8>, Arc<Known>>,
+    by_digest: BTreeMap<Vec<u8>, Arc<CachedScript>>,
     /// Digests of the scripts that were not added by `SCRIPT LOAD`, oldest first.
-    passing: VecDeque<String>,
+    evictable: VecDeque<String>,
 }
 
 impl Scripts {
     /// Compiles and caches a script. With `lasts` it stays until the cache is flushed; otherwise newer
     /// scripts may evict it.
-    pub(crate) fn learn(&self, text: &[u8], lasts: bool) -> Result<Arc<Known>, ScriptError> {
+    pub(crate) fn compile_and_cache(
+        &self,
+        text: &[u8],
+        lasts: bool,
+    ) -> Result<Arc<CachedScript>, ScriptError> {
         let script = Script::new(text)?;
         if let Some(known) = self.find(script.digest().as_bytes()) {
             if lasts {
-                self.known.lock().passing.retain(|digest| digest != script.digest());
+                self.known.lock().evictable.retain(|digest| digest != script.digest());
             }
             return Ok(known);
         }
         let mut interpreter = self.interpreter()?;
         interpreter.check(&script)?;
-        self.give_back(interpreter);
+        self.return_to_pool(interpreter);
         let digest = script.digest().to_owned();
-        let known = Arc::new(Known { script, is_long: AtomicBool::new(false) });
+        let known = Arc::new(CachedScript { script, is_long: AtomicBool::new(false) });
         let mut library = self.known.lock();
         library.by_digest.insert(digest.clone().into_bytes(), known.clone());
         if !lasts {
-            library.passing.push_back(digest);
-            if library.passing.len() > PASSING
-                && let Some(oldest) = library.passing.pop_front()
+            library.evictable.push_back(digest);
+            if library.evictable.len() > MAX_EVAL_SCRIPTS
+                && let Some(oldest) = library.evictable.pop_front()
             {
                 library.by_digest.remove(oldest.as_bytes());
             }
@@ -77,7 +81,7 @@ impl Scripts {
     }
 
     /// Finds a script by its digest, ignoring case.
-    pub(crate) fn find(&self, digest: &[u8]) -> Option<Arc<Known>> {
+    pub(crate) fn find(&self, digest: &[u8]) -> Option<Arc<CachedScript>> {
         let library = self.known.lock();
         library.by_digest.get(digest).or_else(|| library.by_digest.get(&digest.to_ascii_lowercase())).cloned()
     }
@@ -100,7 +104,7 @@ impl Scripts {
         idle.map_or_else(|| Interpreter::new(Limits::default()).map(Box::new), Ok)
     }
 
-    fn give_back(&self, interpreter: Box<Interpreter>) {
+    fn return_to_pool(&self, interpreter: Box<Interpreter>) {
         let mut idle = self.idle.lock();
         // An interpreter with a lot of garbage would leave too little memory for the next script.
         if idle.len() < IDLE && interpreter.used_memory() < KEPT_BYTES {

@@ -50,28 +50,28 @@ use crate::protocol::{Args, Version};
 use crate::script::run::Work;
 use crate::users::User;
 pub(crate) use aside::Request;
-use aside::{MANY_BYTES, Wish};
+use aside::{LARGE_WRITE_BYTES, RequestSender};
 use cached_clock::CachedClock;
 use exec::Queue;
-use following::Follow;
-pub(crate) use following::{Followed, table_of_channel};
+use following::TableSubscription;
+pub(crate) use following::{NewSubscription, table_of_channel};
 use guard::Decider;
-pub(crate) use guard::{GAVE_UP, origin};
+pub(crate) use guard::{TOO_MANY_CONFLICTS, origin};
 use listening::Listening;
 use lookups::Lookups;
 use partition_pipeline::InFlight;
 use rejected_commands::check_subcommand;
-pub use replicated_tables::CatchingUp;
+pub use replicated_tables::CatchUpFuture;
 use replicated_tables::Freshness;
 pub(crate) use reply_mode::ReplyMode;
-pub(crate) use scripts::Base;
+pub(crate) use scripts::ScriptContext;
 use settling::{settle_many, settle_one};
-pub(crate) use split::{Joined, join_writes};
-pub(crate) use waiting::wait_of;
+pub(crate) use split::{ReplyMerge, join_writes};
+pub(crate) use waiting::blocking_timeout;
 use watching::Watches;
 
 /// A pending reply. It does not borrow the session.
-pub type Answering = Pin<Box<dyn Future<Output = Answer> + Send>>;
+pub type PendingReply = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
 /// The result of executing a command.
 pub enum Execution {
@@ -79,12 +79,12 @@ pub enum Execution {
     Done(Answer),
     /// The reply is pending. Later commands must wait too, so that replies stay in order. Must be awaited inside a tokio
     /// runtime.
-    Later(Answering),
+    Later(PendingReply),
     /// Like `Later`, for a blocking command such as `BLPOP`, which may never complete. Drop it if the client disconnects.
-    Waiting(Answering),
+    Waiting(PendingReply),
     /// The command has not run, because this node may be missing rows. Await the future, pass its result to
     /// [`Session::caught_up`], and run the command again.
-    Behind(CatchingUp),
+    Behind(CatchUpFuture),
 }
 
 impl std::fmt::Debug for Execution {
@@ -140,12 +140,12 @@ pub struct Session {
     version: Version,
     authenticated: bool,
     /// Whether commands need extra checks before they run. See [`Self::intercept`].
-    special: bool,
+    needs_extra_checks: bool,
     queue: Option<Box<Queue>>,
     /// The database and client name to restore if the last transaction is rejected, and a flag that is set if it is.
     return_to: Option<(usize, Arc<[u8]>, Arc<AtomicBool>)>,
     watches: Watches,
-    follows: Vec<Follow>,
+    follows: Vec<TableSubscription>,
     listening: Listening,
     reply_mode: ReplyMode,
     /// The index of the last command in the command table, and the index of its subcommand.
@@ -163,15 +163,15 @@ pub struct Session {
     proposed: bool,
     freshness: Freshness,
     /// Whether the client accepts possibly stale local reads.
-    reads_here: bool,
+    allows_stale_reads: bool,
     /// Whether commands such as `BLPOP` may block. False for a session without a client connection.
     may_wait: bool,
     /// Whether the current command has already waited for log space or for a long commit.
     has_waited: bool,
     /// Passes the raw bytes of the last command to the task that runs it, if it is a large write.
-    wish: Option<Wish>,
+    request_sender: Option<RequestSender>,
     /// Whether the selected database commits asynchronously although this node is in no cluster, as happens in tests.
-    is_late: bool,
+    commits_asynchronously: bool,
 }
 
 impl Session {
@@ -190,7 +190,7 @@ impl Session {
         let client_handle = Arc::new(ClientHandle::new(id, thread, ends, host.monotonic_ms()));
         host.client_registry.enter(client_handle.clone());
         let database = host.catalog.database(0).clone();
-        let is_late = !database.answers_at_once();
+        let commits_asynchronously = !database.answers_at_once();
         Self {
             client_handle,
             user: host.users.default_user(),
@@ -198,7 +198,7 @@ impl Session {
             number: 0,
             version: Version::default(),
             authenticated,
-            special: !authenticated,
+            needs_extra_checks: !authenticated,
             database,
             partition: None,
             in_flight: InFlight::default(),
@@ -219,11 +219,11 @@ impl Session {
             touched: false,
             proposed: false,
             freshness: Freshness::default(),
-            reads_here: false,
+            allows_stale_reads: false,
             may_wait: true,
             has_waited: false,
-            wish: None,
-            is_late,
+            request_sender: None,
+            commits_asynchronously,
             host,
         }
     }
@@ -235,7 +235,7 @@ impl Session {
 
     /// Runs one command. An empty command produces no reply.
     pub fn execute(&mut self, args: Args<'_>) -> Execution {
-        self.execute_found(command::find_place(args.name()), args)
+        self.execute_found(command::find_with_index(args.name()), args)
     }
 
     /// Runs one command, and waits for its answer.
@@ -274,9 +274,9 @@ impl Session {
         if let Some(refusal) = self.changes_partition(command, args) {
             return self.refuse(command, refusal);
         }
-        let has_many_bytes = args.extent() >= MANY_BYTES;
+        let has_many_bytes = args.extent() >= LARGE_WRITE_BYTES;
         let may_lack_memory = has_many_bytes || self.host.is_over_memory();
-        if (self.special || may_lack_memory || self.host.catalog.has_closed_tables())
+        if (self.needs_extra_checks || may_lack_memory || self.host.catalog.has_closed_tables())
             && let Some(answer) = self.intercept(command, args)
         {
             return Execution::Done(answer);
@@ -284,7 +284,7 @@ impl Session {
         if let Some(behind) = self.await_turn(command, args) {
             return behind;
         }
-        if has_many_bytes && let Some(execution) = self.run_aside(command, args) {
+        if has_many_bytes && let Some(execution) = self.run_on_blocking_thread(command, args) {
             return execution;
         }
         if command.waits != 0 && self.may_wait {
@@ -355,11 +355,11 @@ impl Session {
     /// a transaction.
     #[cold]
     fn intercept(&mut self, command: &'static Command, args: Args<'_>) -> Option<Answer> {
-        self.return_if_refused();
+        self.restore_if_rejected();
         if !self.authenticated && !command.has(flag::NO_AUTH) {
             return Some(self.refuse_answer(command, Answer::error("NOAUTH Authentication required.")));
         }
-        if let Some(refusal) = self.forbidden(command, args).or_else(|| self.lacks_memory(command, args)) {
+        if let Some(refusal) = self.forbidden(command, args).or_else(|| self.oom_error(command, args)) {
             return Some(self.refuse_answer(command, refusal));
         }
         if self.is_subscriber() && !command.has(flag::SUBSCRIBER) {
@@ -386,7 +386,7 @@ impl Session {
         {
             return Some(self.refuse_answer(command, refusal));
         }
-        if let Some(refusal) = self.misses_rows(command) {
+        if let Some(refusal) = self.unavailable_error(command) {
             return Some(self.refuse_answer(command, refusal));
         }
         self.enqueue(command, args)
@@ -424,8 +424,8 @@ impl Session {
     #[inline]
     fn run(&mut self, plan: Plan<'_>, args: Args<'_>, epoch: u64) -> Execution {
         self.touch(&plan);
-        let plan = if self.host.catalog.has_groups() || self.is_late {
-            match self.run_agreed(plan, args, epoch) {
+        let plan = if self.host.catalog.has_groups() || self.commits_asynchronously {
+            match self.run_strongly_consistent(plan, args, epoch) {
                 Ok(execution) => return execution,
                 Err(plan) => plan,
             }
@@ -472,10 +472,10 @@ impl Session {
             Plan::Query(request) if let Some(answer) = request.at_once() => Execution::Done(answer),
             Plan::Query(request) => {
                 let request = request.within(&self.host.bounds());
-                if request.is_short() {
+                if request.is_quick() {
                     Execution::Later(Box::pin(request.answer()))
                 } else {
-                    Execution::Later(Box::pin(request.answer_aside()))
+                    Execution::Later(Box::pin(request.answer_on_blocking_thread()))
                 }
             }
         }

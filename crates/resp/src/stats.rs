@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_that_since_the_last_question() {
+    fn rates_cover_the_time_since_the_last_sample() {
         let stats = Stats::new(2);
         assert_eq!(stats.rates(1_000), Rates::default());
         ThreadStats::count(&stats.thread(0).commands, 50);

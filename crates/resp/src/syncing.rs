@@ -21,9 +21,9 @@ pub(crate) struct Syncing {
     ended: Notify,
 }
 
-struct Lead<'s>(&'s Syncing);
+struct LeaderGuard<'s>(&'s Syncing);
 
-impl Drop for Lead<'_> {
+impl Drop for LeaderGuard<'_> {
     fn drop(&mut self) {
         self.0.led.store(false, SeqCst);
         self.0.ended.notify_waiters();
@@ -41,7 +41,7 @@ impl Syncing {
                 return Ok(());
             }
             if !self.led.swap(true, SeqCst) {
-                let _lead = Lead(self);
+                let _lead = LeaderGuard(self);
                 // Let other clients run their received commands first, so that they share this sync.
                 tokio::task::yield_now().await;
                 return synced.await;
@@ -59,7 +59,7 @@ mod tests {
     use std::task::{Context, Poll};
     use std::time::Duration;
 
-    use mnemon_disc::log::{LogPlace, Opened, open};
+    use mnemon_disc::log::{LogEnvironment, Opened, open};
     use mnemon_disc::testing::{Fault, FaultyDisc};
     use mnemon_disc::time::SystemMonotonicClock;
     use mnemon_disc::{DiscError, Durability, LogConfig, NodeId, StreamId};
@@ -102,7 +102,7 @@ mod tests {
     /// A log without threads, which the test steps manually.
     fn log(disc: &FaultyDisc) -> Opened {
         let monotonic_clock = Box::new(SystemMonotonicClock::new());
-        let place = LogPlace {
+        let place = LogEnvironment {
             disc: Arc::new(disc.clone()),
             node: NodeId([7; 16]),
             monotonic_clock,
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn another_leads_when_the_one_who_led_is_gone_or_has_what_it_needs() {
+    fn another_waiter_leads_when_the_leader_finishes_or_is_dropped() {
         let (syncing, mut opened) = (Syncing::default(), log(&FaultyDisc::new()));
         let mut clients: Vec<Client<'_>> = (0..3).map(|_| Client::new(&syncing, &opened)).collect();
         assert!(clients.iter_mut().all(|client| client.waits()));
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn all_hear_of_a_sync_that_failed() {
+    fn a_failed_sync_is_reported_to_all_waiters() {
         let disc = FaultyDisc::new();
         let (syncing, mut opened) = (Syncing::default(), log(&disc));
         let mut clients: Vec<Client<'_>> = (0..3).map(|_| Client::new(&syncing, &opened)).collect();

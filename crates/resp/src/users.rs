@@ -45,11 +45,11 @@ impl User {
     }
 
     pub(crate) fn may_read(&self, table: &[u8]) -> bool {
-        self.grants.as_ref().is_none_or(|grants| grants.iter().any(|grant| grant.lets_read(table)))
+        self.grants.as_ref().is_none_or(|grants| grants.iter().any(|grant| grant.allows_read(table)))
     }
 
     pub(crate) fn may_write(&self, table: &[u8]) -> bool {
-        self.grants.as_ref().is_none_or(|grants| grants.iter().any(|grant| grant.lets_write(table)))
+        self.grants.as_ref().is_none_or(|grants| grants.iter().any(|grant| grant.allows_write(table)))
     }
 
     /// The user's grants, for listing; `None` if everything is allowed.
@@ -58,7 +58,7 @@ impl User {
     }
 
     /// The password's SHA-256 in hexadecimal; `None`: there is no password.
-    pub(crate) fn secret_text(&self) -> Option<String> {
+    pub(crate) fn password_hash_hex(&self) -> Option<String> {
         self.secret.map(|secret| secret.iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn the_password_itself_is_not_kept() {
         let users = Users::new(Some("secret"), &[]);
-        let secret = users.default_user().secret_text().unwrap();
+        let secret = users.default_user().password_hash_hex().unwrap();
         assert_eq!(secret, "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b");
         assert!(!format!("{users:?}").contains("secret\""));
     }

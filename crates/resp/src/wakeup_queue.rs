@@ -17,12 +17,12 @@ use tokio::sync::Notify;
 use crate::client_handle::ClientHandle;
 
 /// Minimum number of clients woken per batch.
-const LEAST: usize = 8;
-/// Each batch also wakes at least `1 / AMONG` of the queue. However long the queue is, a client is therefore
-/// woken again within about `AMONG` batches, which bounds its backlog.
-const AMONG: usize = 8;
+const MIN_BATCH: usize = 8;
+/// Each batch also wakes at least `1 / BATCH_DIVISOR` of the queue. However long the queue is, a client is therefore
+/// woken again within about `BATCH_DIVISOR` batches, which bounds its backlog.
+const BATCH_DIVISOR: usize = 8;
 /// Capacity that an empty queue retains.
-pub(crate) const KEPT_ROOM: usize = 1_024;
+pub(crate) const RETAINED_CAPACITY: usize = 1_024;
 
 /// The wakeup queue of one I/O thread. All threads write it, so it is aligned to avoid false sharing.
 #[derive(Debug, Default)]
@@ -53,10 +53,10 @@ impl WakeupQueue {
     /// number of commands run since the last call; the batch may be as large as that.
     pub(crate) fn take(&self, commands: usize, next: &mut Vec<Arc<ClientHandle>>) -> bool {
         let mut waiting = self.waiting.lock();
-        let count = LEAST.max(waiting.len() / AMONG).max(commands).min(waiting.len());
+        let count = MIN_BATCH.max(waiting.len() / BATCH_DIVISOR).max(commands).min(waiting.len());
         next.extend(waiting.drain(..count));
         if waiting.is_empty() {
-            waiting.shrink_to(KEPT_ROOM);
+            waiting.shrink_to(RETAINED_CAPACITY);
         }
         !waiting.is_empty()
     }
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_in_their_order_some_at_a_time() {
+    fn clients_are_woken_in_order_in_batches() {
         let wakeup_queue = WakeupQueue::default();
         put(&wakeup_queue, 0..20);
         put(&wakeup_queue, 20..21);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_audience_is_told_in_few_turns() {
+    fn a_long_queue_is_woken_in_few_batches() {
         let wakeup_queue = WakeupQueue::default();
         put(&wakeup_queue, 0..10_000);
         for turn in 0..8 {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_is_woken_at_once_unless_others_wait() {
+    fn a_single_client_is_woken_directly_if_the_queue_is_empty() {
         let (wakeup_queue, wakeups) = (WakeupQueue::default(), Arc::<WakeupCounter>::default());
         let client = ClientHandle::numbered(7);
         client.set_waker(&wakeups.waker());
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_while_nobody_waits_is_not_missed() {
+    fn a_client_queued_before_the_wait_is_not_missed() {
         let wakeup_queue = WakeupQueue::default();
         let context = &mut Context::from_waker(Waker::noop());
         put(&wakeup_queue, 0..2);

@@ -2,7 +2,7 @@
 
 use mlua::{Lua, Value, Variadic};
 
-use crate::native::{Answer, bad, good, number};
+use crate::native::{Answer, failure, number, success};
 
 /// Rounds a number to the nearest integer and keeps its low 32 bits.
 fn bits(value: Option<&Value>) -> Result<i32, String> {
@@ -32,8 +32,8 @@ fn hexadecimal(arguments: &[Value]) -> Result<String, String> {
 pub(crate) fn call(lua: &Lua, name: &str, arguments: &Variadic<Value>) -> mlua::Result<Answer> {
     if name == "tohex" {
         return match hexadecimal(arguments) {
-            Ok(text) => good(lua, text),
-            Err(cause) => bad(lua, &cause),
+            Ok(text) => success(lua, text),
+            Err(cause) => failure(lua, &cause),
         };
     }
     let result = match name {
@@ -51,8 +51,8 @@ pub(crate) fn call(lua: &Lua, name: &str, arguments: &Variadic<Value>) -> mlua::
         _ => Err("unknown function in the bit library".to_owned()),
     };
     match result {
-        Ok(value) => good(lua, value),
-        Err(cause) => bad(lua, &cause),
+        Ok(value) => success(lua, value),
+        Err(cause) => failure(lua, &cause),
     }
 }
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use mlua::{Function, Lua, LuaString};
 
-use crate::script::LONGEST;
+use crate::script::MAX_SCRIPT_BYTES;
 use crate::signals::{STOPPED, Signals};
 
 /// The chunk name given to every script. Lua shows it in error messages.
 pub(crate) const CHUNK: &str = "@user_script";
 /// The number of bytes that the parser reads between checks of the stop signal. The checks are needed because
 /// parsing a long chain of `and` or `elseif` takes quadratic time.
-const PIECE: usize = 1 << 10;
+const READ_CHUNK_BYTES: usize = 1 << 10;
 
 /// The only way to compile source text into a function.
 #[derive(Clone)]
@@ -31,16 +31,16 @@ impl Compiler {
 
     /// Compiles Lua source text. Bytecode is rejected.
     pub(crate) fn compile(&self, lua: &Lua, text: &[u8]) -> Result<Function, String> {
-        if text.len() > LONGEST {
-            return Err(format!("a script must not exceed {LONGEST} bytes"));
+        if text.len() > MAX_SCRIPT_BYTES {
+            return Err(format!("a script must not exceed {MAX_SCRIPT_BYTES} bytes"));
         }
         if text.starts_with(b"\x1b") {
             return Err("attempt to load a binary chunk".to_owned());
         }
-        let mut pieces = text.chunks(PIECE);
+        let mut pieces = text.chunks(READ_CHUNK_BYTES);
         let loaded = lua.scope(|scope| {
             let read = scope.create_function_mut(|lua, ()| {
-                let piece = pieces.next().filter(|_| self.signals.look().is_none());
+                let piece = pieces.next().filter(|_| self.signals.check_stop().is_none());
                 piece.map(|piece| lua.create_string(piece)).transpose()
             })?;
             self.load.call::<(Option<Function>, mlua::Value)>((read, &self.name))

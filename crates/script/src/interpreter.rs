@@ -16,9 +16,9 @@ use crate::stack::{self, Context};
 use crate::{Calls, Script, ScriptError, Value, native};
 
 /// The number of Lua instructions between checks of the stop signal.
-const LOOK_EVERY: u32 = 1_000;
+const STOP_CHECK_INSTRUCTIONS: u32 = 1_000;
 /// Maximum number of compiled scripts that are cached.
-const KEPT: usize = 1_000;
+const MAX_CACHED_SCRIPTS: usize = 1_000;
 /// Multiplier of the seed generator (Knuth's MMIX LCG).
 const RANDOM_STEP: u64 = 6_364_136_223_846_793_005;
 /// Heap ballast in bytes. Lua collects whenever its heap has doubled, and each collection traverses all
@@ -74,10 +74,10 @@ impl Interpreter {
     /// # Errors
     /// `Interpreter`, `Memory`.
     pub fn new(limits: Limits) -> Result<Self, ScriptError> {
-        Self::made(limits).map_err(|cause| failed(&cause))
+        Self::try_new(limits).map_err(|cause| failed(&cause))
     }
 
-    fn made(limits: Limits) -> mlua::Result<Self> {
+    fn try_new(limits: Limits) -> mlua::Result<Self> {
         let libraries = StdLib::TABLE | StdLib::STRING | StdLib::MATH;
         let lua = Lua::new_with(libraries, LuaOptions::default())?;
         let signals = Arc::new(Signals::default());
@@ -93,12 +93,13 @@ impl Interpreter {
         lua.set_named_registry_value("ballast", lua.create_string(vec![0; BALLAST])?)?;
         let run = stack::run_function(&lua, &context, prelude)?;
         let own = signals.clone();
-        lua.set_global_hook(HookTriggers::new().every_nth_instruction(LOOK_EVERY), move |_, _| {
-            match own.look() {
+        lua.set_global_hook(
+            HookTriggers::new().every_nth_instruction(STOP_CHECK_INSTRUCTIONS),
+            move |_, _| match own.check_stop() {
                 Some(_) => Err(mlua::Error::runtime(STOPPED)),
                 None => Ok(VmState::Continue),
-            }
-        })?;
+            },
+        )?;
         lua.set_memory_limit(limits.memory)?;
         let (functions, random) = (BTreeMap::new(), RandomState::new().hash_one(0));
         Ok(Self { lua, run, functions, running, signals, random, compiler, _context: context })
@@ -134,7 +135,7 @@ impl Interpreter {
             Some(Stop::TimedOut) => invalid("compiling it takes too long; split it into smaller scripts"),
             None => invalid(&cause),
         })?;
-        if self.functions.len() >= KEPT {
+        if self.functions.len() >= MAX_CACHED_SCRIPTS {
             self.functions.clear();
         }
         self.functions.insert(script.digest().to_owned(), function);

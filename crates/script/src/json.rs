@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mlua::{Lua, Table, UserData, UserDataRefMut, Value, Variadic};
 
-use crate::native::{LONGEST_ENCODED, number, stoppable, string, text};
+use crate::native::{MAX_ENCODED_BYTES, number, stoppable, string, text};
 use crate::number_text;
 use crate::running::Shared;
 use crate::signals::{Signals, StopCheck};
@@ -12,8 +12,8 @@ use crate::signals::{Signals, StopCheck};
 /// Options that scripts can set. They last for one run.
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
-    deepest: usize,
-    deepest_read: usize,
+    max_depth: usize,
+    max_decode_depth: usize,
     digits: usize,
     /// Whether sparse arrays are encoded as objects instead of causing an error.
     converts_sparse: bool,
@@ -24,12 +24,18 @@ pub(crate) struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { deepest: 1_000, deepest_read: 1_000, digits: 14, converts_sparse: false, sparse: (2, 10) }
+        Self {
+            max_depth: 1_000,
+            max_decode_depth: 1_000,
+            digits: 14,
+            converts_sparse: false,
+            sparse: (2, 10),
+        }
     }
 }
 
 /// The hard limit on nesting, because each level uses stack space.
-const DEEPEST: usize = 1_000;
+const MAX_DEPTH: usize = 1_000;
 
 impl UserData for Options {}
 
@@ -48,8 +54,8 @@ pub(crate) fn add(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Sig
     native.set("json_encode", encode)?;
     let own = running.clone();
     let decode = stoppable(lua, signals, move |lua, (instance, value): (Instance, Option<Value>), stop| {
-        let deepest = instance.map_or_else(|| own.lock().json, |options| *options).deepest_read;
-        Reader { lua, text: &text(value.as_ref())?, at: 0, deepest, stop }.read()
+        let max_depth = instance.map_or_else(|| own.lock().json, |options| *options).max_decode_depth;
+        Reader { lua, text: &text(value.as_ref())?, at: 0, max_depth, stop }.read()
     })?;
     native.set("json_decode", decode)?;
     let own = running.clone();
@@ -66,10 +72,10 @@ fn set(options: &mut Options, name: &str, values: &[Value]) -> Result<(), String
         None | Some(Value::Nil) => Ok(present),
         value => number(value).map(|number| number.clamp(0.0, 1e9) as usize),
     };
-    let depth = |present| natural(0, present).map(|depth| depth.clamp(1, DEEPEST));
+    let depth = |present| natural(0, present).map(|depth| depth.clamp(1, MAX_DEPTH));
     match name {
-        "encode_max_depth" => depth(options.deepest).map(|depth| options.deepest = depth),
-        "decode_max_depth" => depth(options.deepest_read).map(|depth| options.deepest_read = depth),
+        "encode_max_depth" => depth(options.max_depth).map(|depth| options.max_depth = depth),
+        "decode_max_depth" => depth(options.max_decode_depth).map(|depth| options.max_decode_depth = depth),
         "encode_number_precision" => {
             natural(0, options.digits).map(|digits| options.digits = digits.clamp(1, 17))
         }
@@ -95,7 +101,7 @@ fn encode(
     stop: &StopCheck<'_>,
 ) -> Result<(), String> {
     stop.count_value()?;
-    if out.len() > LONGEST_ENCODED {
+    if out.len() > MAX_ENCODED_BYTES {
         return Err("Cannot serialise, the output is too long".to_owned());
     }
     match value {
@@ -105,7 +111,7 @@ fn encode(
         Value::Boolean(is_true) => out.extend_from_slice(if *is_true { b"true" } else { b"false" }),
         Value::Nil => out.extend_from_slice(b"null"),
         Value::LightUserData(pointer) if pointer.0.is_null() => out.extend_from_slice(b"null"),
-        Value::Table(_) if depth > options.deepest => {
+        Value::Table(_) if depth > options.max_depth => {
             return Err(format!("Cannot serialise, excessive depth ({depth})"));
         }
         Value::Table(table) => return encode_table(table, options, depth, out, stop),
@@ -208,7 +214,7 @@ struct Reader<'t> {
     text: &'t [u8],
     at: usize,
     stop: &'t StopCheck<'t>,
-    deepest: usize,
+    max_depth: usize,
 }
 
 impl Reader<'_> {
@@ -251,14 +257,14 @@ impl Reader<'_> {
     fn value(&mut self, depth: usize) -> Result<Value, String> {
         self.stop.count_value()?;
         match self.peek() {
-            Some(b'{' | b'[') if depth > self.deepest => {
+            Some(b'{' | b'[') if depth > self.max_depth => {
                 Err(format!("Found too many nested data structures ({depth}) at character {}", self.at + 1))
             }
             Some(b'{') => self.object(depth),
             Some(b'[') => self.list(depth),
-            Some(b'"') => {
-                self.string().and_then(|text| self.made(self.lua.create_string(text).map(Value::String)))
-            }
+            Some(b'"') => self
+                .string()
+                .and_then(|text| self.lua_result(self.lua.create_string(text).map(Value::String))),
             Some(b'0'..=b'9' | b'-') => self.number(),
             _ => {
                 for (word, value) in [
@@ -276,8 +282,8 @@ impl Reader<'_> {
         }
     }
 
-    fn made<T>(&self, made: mlua::Result<T>) -> Result<T, String> {
-        made.map_err(|cause| cause.to_string())
+    fn lua_result<T>(&self, lua_result: mlua::Result<T>) -> Result<T, String> {
+        lua_result.map_err(|cause| cause.to_string())
     }
 
     fn number(&mut self) -> Result<Value, String> {
@@ -293,7 +299,7 @@ impl Reader<'_> {
     }
 
     fn list(&mut self, depth: usize) -> Result<Value, String> {
-        let table = self.made(self.lua.create_table())?;
+        let table = self.lua_result(self.lua.create_table())?;
         self.at += 1;
         if self.peek() == Some(b']') {
             self.at += 1;
@@ -301,7 +307,7 @@ impl Reader<'_> {
         }
         for place in 1.. {
             let value = self.value(depth + 1)?;
-            self.made(table.raw_set(place, value))?;
+            self.lua_result(table.raw_set(place, value))?;
             match self.peek() {
                 Some(b',') => self.at += 1,
                 Some(b']') => break,
@@ -313,7 +319,7 @@ impl Reader<'_> {
     }
 
     fn object(&mut self, depth: usize) -> Result<Value, String> {
-        let table = self.made(self.lua.create_table())?;
+        let table = self.lua_result(self.lua.create_table())?;
         self.at += 1;
         if self.peek() == Some(b'}') {
             self.at += 1;
@@ -329,8 +335,8 @@ impl Reader<'_> {
             }
             self.at += 1;
             let value = self.value(depth + 1)?;
-            let key = self.made(self.lua.create_string(key))?;
-            self.made(table.raw_set(key, value))?;
+            let key = self.lua_result(self.lua.create_string(key))?;
+            self.lua_result(table.raw_set(key, value))?;
             match self.peek() {
                 Some(b',') => self.at += 1,
                 Some(b'}') => break,

@@ -2,13 +2,13 @@
 
 use mlua::{Lua, Table, Value};
 
-use crate::native::{LONGEST_ENCODED, MOST_RESULTS, number, text};
+use crate::native::{MAX_ENCODED_BYTES, MOST_RESULTS, number, text};
 use crate::signals::StopCheck;
 
 /// Maximum nesting depth when packing. Deeper tables become nil, as in Redis.
-const DEEPEST: usize = 16;
+const MAX_DEPTH: usize = 16;
 /// Maximum nesting depth when unpacking. Deeper input is an error.
-const DEEPEST_READ: usize = 200;
+const MAX_DECODE_DEPTH: usize = 200;
 
 /// Packs all arguments in sequence.
 pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>, String> {
@@ -54,10 +54,10 @@ fn put(value: &Value, depth: usize, out: &mut Vec<u8>, stop: &StopCheck<'_>) -> 
                 out.extend_from_slice(&number.to_be_bytes());
             }
         }
-        Value::Table(table) if depth < DEEPEST => put_table(table, depth + 1, out, stop)?,
+        Value::Table(table) if depth < MAX_DEPTH => put_table(table, depth + 1, out, stop)?,
         _ => out.push(0xC0),
     }
-    if out.len() > LONGEST_ENCODED {
+    if out.len() > MAX_ENCODED_BYTES {
         return Err("the packed string is too long");
     }
     stop.count_value()
@@ -129,7 +129,7 @@ pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Re
 
 /// Returns the next offset (-1 at the end) and the value at an offset.
 pub(crate) fn unpack_one(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
-    some(lua, arguments.first(), 1, arguments.get(1), stop)
+    unpack_up_to(lua, arguments.first(), 1, arguments.get(1), stop)
 }
 
 /// Like `unpack_one`, for up to a given number of values.
@@ -139,10 +139,10 @@ pub(crate) fn unpack_limit(
     stop: &StopCheck<'_>,
 ) -> Result<Vec<Value>, String> {
     let limit = number(arguments.get(1))?.clamp(0.0, MOST_RESULTS as f64) as usize;
-    some(lua, arguments.first(), limit, arguments.get(2), stop)
+    unpack_up_to(lua, arguments.first(), limit, arguments.get(2), stop)
 }
 
-fn some(
+fn unpack_up_to(
     lua: &Lua,
     of: Option<&Value>,
     limit: usize,
@@ -191,7 +191,7 @@ impl Reader<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Value, String> {
         self.stop.count_value()?;
-        if depth > DEEPEST_READ {
+        if depth > MAX_DECODE_DEPTH {
             return Err("The input is nested too deeply.".to_owned());
         }
         let tag = self.take(1)?.first().copied().unwrap_or_default();

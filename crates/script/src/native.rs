@@ -16,27 +16,27 @@ const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);
 pub(crate) const NO_MEMORY: &str = "not enough memory";
 /// The maximum output size, in bytes, of one `cjson`, `cmsgpack` or `struct` call. The interpreter's memory
 /// limit does not cover their buffers.
-pub(crate) const LONGEST_ENCODED: usize = 64 << 20;
+pub(crate) const MAX_ENCODED_BYTES: usize = 64 << 20;
 /// Maximum number of values that one `cmsgpack` or `struct` call returns.
 pub(crate) const MOST_RESULTS: usize = 7_000;
 /// Maximum number of stack frames searched for the script's current line.
-const FRAMES: usize = 32;
+const MAX_STACK_FRAMES: usize = 32;
 
 /// A success flag, and the result or an error message.
 pub(crate) type Answer = (bool, Value);
 /// Like `Answer`, with a list of results and their count.
 pub(crate) type Answers = (bool, Value, usize);
 
-pub(crate) fn good(lua: &Lua, result: impl IntoLua) -> mlua::Result<Answer> {
+pub(crate) fn success(lua: &Lua, result: impl IntoLua) -> mlua::Result<Answer> {
     Ok((true, result.into_lua(lua)?))
 }
 
-pub(crate) fn bad(lua: &Lua, cause: &str) -> mlua::Result<Answer> {
+pub(crate) fn failure(lua: &Lua, cause: &str) -> mlua::Result<Answer> {
     Ok((false, cause.into_lua(lua)?))
 }
 
 /// Packs several results, which may include nil.
-pub(crate) fn several(lua: &Lua, results: Result<Vec<Value>, String>) -> mlua::Result<Answers> {
+pub(crate) fn multiple_results(lua: &Lua, results: Result<Vec<Value>, String>) -> mlua::Result<Answers> {
     match results {
         Ok(results) => {
             let (list, count) = (lua.create_table()?, results.len());
@@ -82,7 +82,7 @@ fn line(lua: &Lua) -> Option<usize> {
     let of_script = |debug: &mlua::debug::Debug<'_>| {
         debug.source().source.filter(|source| source == CHUNK).and(debug.current_line())
     };
-    (1..FRAMES).find_map(|level| lua.inspect_stack(level, of_script).flatten())
+    (1..MAX_STACK_FRAMES).find_map(|level| lua.inspect_stack(level, of_script).flatten())
 }
 
 /// A random number from 0 (inclusive) to 1 (exclusive).
@@ -99,7 +99,7 @@ fn unless_stopped<T>(
     signals: &Signals,
     work: impl FnOnce(&StopCheck<'_>) -> Result<T, String>,
 ) -> Result<T, String> {
-    signals.look().map_or_else(|| work(&StopCheck::new(signals)), |_| Err(STOPPED.to_owned()))
+    signals.check_stop().map_or_else(|| work(&StopCheck::new(signals)), |_| Err(STOPPED.to_owned()))
 }
 
 /// Creates a function that returns an [`Answer`] and can be stopped.
@@ -111,8 +111,8 @@ pub(crate) fn stoppable<A: FromLuaMulti, R: IntoLua>(
     let signals = signals.clone();
     lua.create_function(move |lua, arguments| {
         match unless_stopped(&signals, |stop| work(lua, arguments, stop)) {
-            Ok(result) => good(lua, result),
-            Err(cause) => bad(lua, &cause),
+            Ok(result) => success(lua, result),
+            Err(cause) => failure(lua, &cause),
         }
     })
 }
@@ -136,7 +136,7 @@ pub(crate) fn table(
     native.set("version", VERSION.0)?;
     native.set("version_number", VERSION.1)?;
     let own = signals.clone();
-    native.set("is_stopped", lua.create_function(move |_, ()| Ok(own.look().is_some()))?)?;
+    native.set("is_stopped", lua.create_function(move |_, ()| Ok(own.check_stop().is_some()))?)?;
     native.set("line", lua.create_function(|lua, ()| Ok(line(lua)))?)?;
     native.set(
         "sha1hex",
@@ -208,7 +208,7 @@ fn add_libraries(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Sign
     for (name, unpack) in unpacking {
         let signals = signals.clone();
         let unpacked = move |lua: &Lua, arguments: Variadic<Value>| {
-            several(lua, unless_stopped(&signals, |stop| unpack(lua, &arguments, stop)))
+            multiple_results(lua, unless_stopped(&signals, |stop| unpack(lua, &arguments, stop)))
         };
         native.set(name, lua.create_function(unpacked)?)?;
     }

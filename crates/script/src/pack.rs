@@ -2,13 +2,13 @@
 
 use mlua::{Lua, Value};
 
-use crate::native::{LONGEST_ENCODED, MOST_RESULTS, number, text};
+use crate::native::{MAX_ENCODED_BYTES, MOST_RESULTS, number, text};
 use crate::signals::StopCheck;
 
 /// Maximum size of an integer in bytes.
-const WIDEST: usize = 8;
+const MAX_INTEGER_BYTES: usize = 8;
 /// Maximum length of a format in bytes.
-const LONGEST_FORMAT: usize = 64 << 10;
+const MAX_FORMAT_BYTES: usize = 64 << 10;
 
 /// One part of a format.
 #[derive(Clone, Copy)]
@@ -42,17 +42,17 @@ impl Part {
 /// A part with its byte order and alignment.
 struct Item {
     part: Part,
-    is_big: bool,
+    is_big_endian: bool,
     /// The alignment in bytes.
     align: usize,
 }
 
 /// The parts of a format.
 fn items(format: &[u8]) -> Result<Vec<Item>, String> {
-    if format.len() > LONGEST_FORMAT {
+    if format.len() > MAX_FORMAT_BYTES {
         return Err("the struct format string is too long".to_owned());
     }
-    let (mut is_big, mut widest_align, mut at, mut items) = (false, 1, 0, Vec::new());
+    let (mut is_big_endian, mut widest_align, mut at, mut items) = (false, 1, 0, Vec::new());
     while let Some(letter) = format.get(at) {
         at += 1;
         let digits = format[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -65,11 +65,11 @@ fn items(format: &[u8]) -> Result<Vec<Item>, String> {
         let integer = |bytes, is_signed| Part::Integer { bytes, is_signed };
         let part = match letter {
             b'>' => {
-                is_big = true;
+                is_big_endian = true;
                 continue;
             }
             b'<' => {
-                is_big = false;
+                is_big_endian = false;
                 continue;
             }
             b'!' => {
@@ -93,20 +93,20 @@ fn items(format: &[u8]) -> Result<Vec<Item>, String> {
             other => return Err(format!("invalid format option '{}'", other.escape_ascii())),
         };
         if let Part::Integer { bytes, .. } = part
-            && !(1..=WIDEST).contains(&bytes)
+            && !(1..=MAX_INTEGER_BYTES).contains(&bytes)
         {
-            return Err(format!("integral size {bytes} is larger than limit of {WIDEST}"));
+            return Err(format!("integral size {bytes} is larger than limit of {MAX_INTEGER_BYTES}"));
         }
         let is_aligned = matches!(part, Part::Integer { .. } | Part::Float | Part::Double);
         let align = if is_aligned { part.len().next_power_of_two().min(widest_align) } else { 1 };
-        items.push(Item { part, is_big, align });
+        items.push(Item { part, is_big_endian, align });
     }
     Ok(items)
 }
 
 /// Converts little-endian bytes to the requested byte order.
-fn ordered(mut bytes: Vec<u8>, is_big: bool) -> Vec<u8> {
-    if is_big {
+fn ordered(mut bytes: Vec<u8>, is_big_endian: bool) -> Vec<u8> {
+    if is_big_endian {
         bytes.reverse();
     }
     bytes
@@ -123,13 +123,15 @@ pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>,
                 let number = number(values.next())?;
                 // Convert non-negative numbers as unsigned, which allows one more bit.
                 let number = if number < 0.0 { number as i64 as u64 } else { number as u64 };
-                out.extend(ordered(number.to_le_bytes()[..bytes].to_vec(), item.is_big));
+                out.extend(ordered(number.to_le_bytes()[..bytes].to_vec(), item.is_big_endian));
             }
             Part::Float => {
                 let number = number(values.next())? as f32;
-                out.extend(ordered(number.to_le_bytes().to_vec(), item.is_big));
+                out.extend(ordered(number.to_le_bytes().to_vec(), item.is_big_endian));
             }
-            Part::Double => out.extend(ordered(number(values.next())?.to_le_bytes().to_vec(), item.is_big)),
+            Part::Double => {
+                out.extend(ordered(number(values.next())?.to_le_bytes().to_vec(), item.is_big_endian))
+            }
             Part::Terminated => {
                 out.extend(text(values.next())?);
                 out.push(0);
@@ -142,7 +144,7 @@ pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>,
                 out.extend_from_slice(if len == 0 { &text } else { &text[..len] });
             }
         }
-        if out.len() > LONGEST_ENCODED {
+        if out.len() > MAX_ENCODED_BYTES {
             return Err("the packed string is too long".to_owned());
         }
         stop.count_value()?;
@@ -178,7 +180,7 @@ pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Re
         };
         let bytes = rest.get(..len).ok_or(SHORT)?;
         at += len;
-        let lowest_first = || ordered(bytes.to_vec(), item.is_big);
+        let lowest_first = || ordered(bytes.to_vec(), item.is_big_endian);
         match item.part {
             Part::Padding => continue,
             Part::Integer { is_signed, .. } => {

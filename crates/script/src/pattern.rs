@@ -9,9 +9,9 @@ use std::ops::Range;
 use crate::signals::StopCheck;
 
 /// Maximum pattern length in bytes.
-const LONGEST: usize = 1_000;
+const MAX_PATTERN_BYTES: usize = 1_000;
 /// Maximum number of captures in a pattern.
-const MOST_CAPTURES: usize = 32;
+const MAX_CAPTURES: usize = 32;
 
 type Result<T> = std::result::Result<T, &'static str>;
 
@@ -50,19 +50,19 @@ pub(crate) struct Matcher<'t> {
     is_anchored: bool,
     state: State,
     /// The start and end offset of each capture. A position capture has no end.
-    spans: [(usize, Option<usize>); MOST_CAPTURES],
+    spans: [(usize, Option<usize>); MAX_CAPTURES],
     alternatives: Vec<(State, Alternative<'t>)>,
     stop: &'t StopCheck<'t>,
 }
 
 /// Truncates a pattern at its first zero byte, as Lua 5.1 does.
-fn before_zero(pattern: &[u8]) -> &[u8] {
+fn truncate_at_nul(pattern: &[u8]) -> &[u8] {
     &pattern[..memchr::memchr(0, pattern).unwrap_or(pattern.len())]
 }
 
 /// Whether `string.find` takes a pattern as plain text.
 pub(crate) fn is_plain(pattern: &[u8]) -> bool {
-    !before_zero(pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte))
+    !truncate_at_nul(pattern).iter().any(|byte| b"^$*+?.([%-".contains(byte))
 }
 
 impl<'t> Matcher<'t> {
@@ -73,12 +73,12 @@ impl<'t> Matcher<'t> {
         may_anchor: bool,
         stop: &'t StopCheck<'t>,
     ) -> Result<Self> {
-        if pattern.len() > LONGEST {
+        if pattern.len() > MAX_PATTERN_BYTES {
             return Err("the pattern is too long");
         }
         let is_anchored = may_anchor && pattern.starts_with(b"^");
-        let pattern = before_zero(&pattern[usize::from(is_anchored)..]);
-        let spans = [(0, None); MOST_CAPTURES];
+        let pattern = truncate_at_nul(&pattern[usize::from(is_anchored)..]);
+        let spans = [(0, None); MAX_CAPTURES];
         Ok(Self {
             text,
             pattern,

@@ -6,7 +6,7 @@ use crate::ScriptError;
 
 /// The maximum script length in bytes. It keeps out long-string delimiters of 1 GiB, which overflow the
 /// lexer's 32-bit arithmetic (CVE-2025-46819).
-pub(crate) const LONGEST: usize = 64 << 20;
+pub(crate) const MAX_SCRIPT_BYTES: usize = 64 << 20;
 
 /// A script.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,8 +30,8 @@ impl Script {
     /// Returns `Invalid` for another language, an unknown flag or a script that is too long. The Lua syntax
     /// is checked by [`Interpreter::check`](crate::Interpreter::check).
     pub fn new(text: &[u8]) -> Result<Self, ScriptError> {
-        if text.len() > LONGEST {
-            return Err(ScriptError::Invalid(format!("a script must not exceed {LONGEST} bytes")));
+        if text.len() > MAX_SCRIPT_BYTES {
+            return Err(ScriptError::Invalid(format!("a script must not exceed {MAX_SCRIPT_BYTES} bytes")));
         }
         let (mut writes, mut body) = (true, 0);
         if text.starts_with(b"#!") {
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_may_say_what_a_script_does() {
+    fn the_shebang_sets_script_flags() {
         let script = Script::new(b"#!lua name=x").unwrap_err();
         assert_eq!(script.to_string(), "Unknown lua shebang option: name=x");
         let script = Script::new(b"#!lua flags=no-writes,allow-oom\nreturn 1").unwrap();

@@ -16,7 +16,7 @@ pub enum Stop {
 /// The error raised in a script that must stop.
 pub(crate) const STOPPED: &str = "the script was stopped";
 /// The number of work steps between checks of the stop signal. Processing one byte is about one step.
-const STEPS: usize = 4_096;
+const STOP_CHECK_STEPS: usize = 4_096;
 /// Number of steps that one Lua value counts as.
 const VALUE_STEPS: usize = 64;
 
@@ -26,11 +26,11 @@ const TIMED_OUT: u8 = 2;
 /// The stop flag and deadline that an interpreter checks while it runs a script.
 #[derive(Debug)]
 pub struct Signals {
-    made: Instant,
+    created_at: Instant,
     stop: AtomicU8,
-    /// The script's start time, in microseconds after `made`. The deadline `until` uses the same scale.
-    begun: AtomicU64,
-    until: AtomicU64,
+    /// The script's start time, in microseconds after `created_at`. The deadline `deadline_us` uses the same scale.
+    started_us: AtomicU64,
+    deadline_us: AtomicU64,
 }
 
 impl Default for Signals {
@@ -40,10 +40,10 @@ impl Default for Signals {
     )]
     fn default() -> Self {
         Self {
-            made: Instant::now(),
+            created_at: Instant::now(),
             stop: AtomicU8::new(0),
-            begun: AtomicU64::new(0),
-            until: AtomicU64::new(u64::MAX),
+            started_us: AtomicU64::new(0),
+            deadline_us: AtomicU64::new(u64::MAX),
         }
     }
 }
@@ -60,16 +60,18 @@ impl Signals {
 
     /// Marks the start of a script with a time limit.
     pub(crate) fn begin(&self, within: Duration) {
-        let now = micros(self.made.elapsed());
-        self.begun.store(now, Ordering::Relaxed);
-        self.until.store(now.saturating_add(micros(within)), Ordering::Relaxed);
+        let now = micros(self.created_at.elapsed());
+        self.started_us.store(now, Ordering::Relaxed);
+        self.deadline_us.store(now.saturating_add(micros(within)), Ordering::Relaxed);
         self.stop.store(0, Ordering::Relaxed);
     }
 
     /// How long the last script has run.
     #[must_use]
     pub fn took(&self) -> Duration {
-        self.made.elapsed().saturating_sub(Duration::from_micros(self.begun.load(Ordering::Relaxed)))
+        self.created_at
+            .elapsed()
+            .saturating_sub(Duration::from_micros(self.started_us.load(Ordering::Relaxed)))
     }
 
     /// The reason the script must stop, if any.
@@ -82,8 +84,10 @@ impl Signals {
     }
 
     /// Like `stopped`, but checks the deadline first.
-    pub(crate) fn look(&self) -> Option<Stop> {
-        if self.stopped().is_none() && micros(self.made.elapsed()) >= self.until.load(Ordering::Relaxed) {
+    pub(crate) fn check_stop(&self) -> Option<Stop> {
+        if self.stopped().is_none()
+            && micros(self.created_at.elapsed()) >= self.deadline_us.load(Ordering::Relaxed)
+        {
             self.stop.store(TIMED_OUT, Ordering::Relaxed);
         }
         self.stopped()
@@ -105,11 +109,11 @@ impl<'s> StopCheck<'s> {
     /// Counts steps of work, and fails if the script must stop.
     pub(crate) fn count(&self, steps: usize) -> Result<(), &'static str> {
         let steps = self.steps.take() + steps;
-        if steps < STEPS {
+        if steps < STOP_CHECK_STEPS {
             self.steps.set(steps);
             return Ok(());
         }
-        self.signals.look().map_or(Ok(()), |_| Err(STOPPED))
+        self.signals.check_stop().map_or(Ok(()), |_| Err(STOPPED))
     }
 
     /// Counts the work of reading or creating one Lua value.

@@ -31,7 +31,7 @@ use mlua::{Function, IntoLuaMulti, Lua, Table};
 
 use crate::running::{Running, Shared};
 use crate::signals::{STOPPED, Signals};
-use crate::value::MOST_BYTES;
+use crate::value::MAX_TOTAL_BYTES;
 use crate::words::Words;
 use crate::{Value, number_text};
 
@@ -39,7 +39,7 @@ use crate::{Value, number_text};
 /// the error handler.
 const ENVIRONMENT: c_int = lua_upvalueindex(2);
 const GLOBALS: c_int = lua_upvalueindex(3);
-const DESCRIBE: c_int = lua_upvalueindex(4);
+const ERROR_HANDLER: c_int = lua_upvalueindex(4);
 /// Upvalues that hold the Lua strings `KEYS` and `ARGV`.
 const KEYS_NAME: c_int = lua_upvalueindex(5);
 const ARGV_NAME: c_int = lua_upvalueindex(6);
@@ -168,7 +168,7 @@ unsafe extern "C-unwind" fn run(state: *mut lua_State) -> c_int {
         }
         lua_pushvalue(state, ENVIRONMENT);
         lua_setfenv(state, script);
-        lua_pushvalue(state, DESCRIBE);
+        lua_pushvalue(state, ERROR_HANDLER);
         lua_insert(state, script);
         let status = lua_pcall(state, 0, 1, script);
         lua_pushboolean(state, c_int::from(status == LUA_OK));
@@ -215,14 +215,14 @@ unsafe fn perform(state: *mut lua_State, context: &Context) {
             },
             LUA_TNUMBER => {
                 let number = unsafe { lua_tonumber(state, place) };
-                running.words.push(word_of(number).as_bytes());
+                running.words.push(number_argument(number).as_bytes());
             }
             _ => {
                 running.reply = Some(refused("Lua redis lib command arguments must be strings or integers"));
                 return;
             }
         }
-        if running.words.size() > MOST_BYTES {
+        if running.words.size() > MAX_TOTAL_BYTES {
             running.reply = Some(refused("the command called by the script has too many bytes"));
             return;
         }
@@ -236,7 +236,7 @@ fn refused(cause: &str) -> Value {
 }
 
 /// Formats a number as a command argument, without losing precision.
-fn word_of(number: f64) -> String {
+fn number_argument(number: f64) -> String {
     let whole = number as i64;
     if whole as f64 == number { whole.to_string() } else { number_text(number, 17) }
 }
@@ -244,8 +244,11 @@ fn word_of(number: f64) -> String {
 fn answer(running: &mut Running, signals: &Signals) -> Value {
     // The first command skips the deadline check, because the instruction hook has been checking the clock
     // until now.
-    let stop =
-        if std::mem::replace(&mut running.has_called, true) { signals.look() } else { signals.stopped() };
+    let stop = if std::mem::replace(&mut running.has_called, true) {
+        signals.check_stop()
+    } else {
+        signals.stopped()
+    };
     if stop.is_some() {
         return refused(STOPPED);
     }

@@ -5,12 +5,12 @@ use mlua::{LuaString, Table};
 use crate::signals::{Signals, StopCheck};
 
 /// Maximum nesting depth of a script's result.
-const DEEPEST: usize = 100;
+const MAX_DEPTH: usize = 100;
 /// Maximum number of elements in a result, including nested ones. A few shared tables can expand to very many
 /// elements.
-const MOST: usize = 1 << 22;
+const MAX_ELEMENTS: usize = 1 << 22;
 /// Maximum total string bytes in a result or a command. One string may occur many times.
-pub(crate) const MOST_BYTES: usize = 512 << 20;
+pub(crate) const MAX_TOTAL_BYTES: usize = 512 << 20;
 
 /// A command's reply, or a script's result.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,7 +49,7 @@ impl Size<'_> {
     fn copy(&mut self, text: &LuaString) -> Result<Vec<u8>, String> {
         let text = text.as_bytes();
         self.bytes += text.len();
-        if self.bytes > MOST_BYTES {
+        if self.bytes > MAX_TOTAL_BYTES {
             return Err("ERR the script's reply has too many bytes".to_owned());
         }
         self.stop.count(text.len())?;
@@ -66,10 +66,10 @@ impl Value {
     fn at_depth(value: &mlua::Value, version: u8, depth: usize, size: &mut Size<'_>) -> Result<Self, String> {
         size.stop.count_value()?;
         size.elements += 1;
-        if size.elements > MOST {
+        if size.elements > MAX_ELEMENTS {
             return Err("ERR the script's reply has too many elements".to_owned());
         }
-        if depth > DEEPEST {
+        if depth > MAX_DEPTH {
             return Err("ERR reached lua stack limit".to_owned());
         }
         Ok(match value {

@@ -1,7 +1,7 @@
 //! Byte strings stored contiguously in one reusable buffer.
 
 /// Maximum capacity in bytes that an empty buffer retains.
-const KEPT: usize = 64 << 10;
+const MAX_IDLE_CAPACITY: usize = 64 << 10;
 
 /// The words of a command, or the keys and arguments of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,8 +58,8 @@ impl Words {
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
-        self.bytes.shrink_to(KEPT);
-        self.ends.shrink_to(KEPT / size_of::<usize>());
+        self.bytes.shrink_to(MAX_IDLE_CAPACITY);
+        self.ends.shrink_to(MAX_IDLE_CAPACITY / size_of::<usize>());
     }
 }
 

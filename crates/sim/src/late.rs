@@ -21,7 +21,7 @@ use mnemon_table::Catalog;
 use parking_lot::Mutex;
 
 type Proposal = Box<dyn FnOnce(&dyn Replica) + Send>;
-type Rival = Box<dyn FnOnce() + Send>;
+type CompetingCommit = Box<dyn FnOnce() + Send>;
 
 /// Wraps a synchronous replica and defers its replies. Clones refer to the same replica.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ struct Group {
     is_late: AtomicBool,
     deletes_expired: AtomicBool,
     proposals: Mutex<VecDeque<Proposal>>,
-    rival: Mutex<Option<Rival>>,
+    rival: Mutex<Option<CompetingCommit>>,
     /// The thread that is currently running the `before_next` callback, if any.
     rival_thread: Mutex<Option<ThreadId>>,
     /// Held while a proposal is applied.
@@ -56,7 +56,7 @@ impl Late {
 
     /// Wraps `replica` and defers replies immediately, for tests without a catalog.
     #[must_use]
-    pub fn from_the_start(replica: Arc<dyn Replica>) -> Self {
+    pub fn deferring(replica: Arc<dyn Replica>) -> Self {
         let late = Self::over(replica);
         late.0.is_late.store(true, Ordering::SeqCst);
         late

@@ -28,20 +28,20 @@ impl MachineClock {
     }
 
     /// Sets the system clock `by_ms` ahead of the true time. Zero makes it accurate.
-    pub fn set_off(&self, by_ms: i64) {
+    pub fn set_offset_ms(&self, by_ms: i64) {
         self.off_ms.store(by_ms, Ordering::SeqCst);
     }
 
     /// Returns the true time.
     #[must_use]
-    pub fn right_ms(&self) -> u64 {
+    pub fn true_time_ms(&self) -> u64 {
         self.booted_ms + self.up_ms.load(Ordering::SeqCst)
     }
 }
 
 impl Clock for MachineClock {
     fn now_ms(&self) -> u64 {
-        self.right_ms().saturating_add_signed(self.off_ms.load(Ordering::SeqCst))
+        self.true_time_ms().saturating_add_signed(self.off_ms.load(Ordering::SeqCst))
     }
 
     fn monotonic(&self) -> Option<Instant> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use mnemon_store::Clock;
 use parking_lot::Mutex;
 
-type Meanwhile = Box<dyn FnOnce() + Send>;
+type PauseCallback = Box<dyn FnOnce() + Send>;
 
 /// A frozen clock that runs a callback once before it returns the time. A writer reads the time between
 /// checking a record and committing it, so the callback simulates what happens while the writer is paused
 /// there.
 #[derive(Clone, Default)]
-pub struct Pause(Arc<Mutex<Option<Meanwhile>>>);
+pub struct Pause(Arc<Mutex<Option<PauseCallback>>>);
 
 impl Pause {
     /// Runs the callback on the next clock read, in the reading thread.

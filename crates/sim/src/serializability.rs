@@ -74,7 +74,7 @@ pub fn check(first: &State, last: &State, attempts: &[Attempt]) -> Result<Summar
             "replaying the commits gives {state:?}, but the tables hold {last:?}"
         )));
     }
-    place_others(&mut others, &|run| holding(run, first, &writers))?;
+    order_non_writers(&mut others, &|run| read_positions(run, first, &writers))?;
     Ok(Summary { writers: writers.len(), others: others.len() })
 }
 
@@ -128,9 +128,9 @@ impl<'h> Candidate<'h> {
 
 /// Assigns each run the earliest position consistent with its reads and with the runs that ended before it
 /// began.
-fn place_others(
+fn order_non_writers(
     others: &mut [Candidate<'_>],
-    holding: &dyn Fn(&Attempt) -> Vec<String>,
+    read_positions: &dyn Fn(&Attempt) -> Vec<String>,
 ) -> Result<(), Violation> {
     others.sort_by_key(|other| other.run.began);
     let mut running: BinaryHeap<Reverse<(u64, usize)>> = BinaryHeap::new();
@@ -151,7 +151,7 @@ fn place_others(
                 other.window.1,
                 other.places,
                 other.run,
-                holding(other.run).join("\n  ")
+                read_positions(other.run).join("\n  ")
             )));
         };
         running.push(Reverse((other.run.ended, *place)));
@@ -160,7 +160,7 @@ fn place_others(
 }
 
 /// Lists the positions at which each read of a run is valid, for failure messages.
-fn holding(run: &Attempt, first: &State, writers: &[&Attempt]) -> Vec<String> {
+fn read_positions(run: &Attempt, first: &State, writers: &[&Attempt]) -> Vec<String> {
     let mut places: Vec<Vec<usize>> = vec![Vec::new(); run.reads.len()];
     let mut state = first.clone();
     for place in 0..=writers.len() {

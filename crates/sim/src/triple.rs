@@ -69,7 +69,7 @@ impl Triple {
         let first = StoreConfig { sink: config.sink.clone(), ..like(config.shards, 0) };
         let others = others.map(Store::new);
         // One store keeps its rows on disk, with almost none of them in memory.
-        others[0].set_rows(Arc::new(MemoryTrees::default()), PENDING_BYTES);
+        others[0].set_row_trees(Arc::new(MemoryTrees::default()), PENDING_BYTES);
         Self {
             first: Store::new(first),
             others,

@@ -65,7 +65,7 @@ fn commits_and_schema_changes_reach_all_stores() {
 }
 
 #[test]
-fn a_write_beside_the_commits_is_found_and_named() {
+fn a_write_that_bypasses_commits_is_reported() {
     for make in [Triple::new, Triple::concurrent] {
         let (triple, copy) = triple(make);
         triple.commit_one(&copy, 1_000, &put("k", 1)).ready().unwrap().unwrap().1.unwrap();
@@ -92,7 +92,7 @@ fn a_commit_that_goes_unnoticed_is_found_when_the_others_are_replayed() {
 }
 
 #[tokio::test]
-async fn late_answers_come_in_the_order_proposed_and_a_dropped_one_undoes_nothing() {
+async fn deferred_commits_apply_in_order_even_if_dropped() {
     let (catalog, late) = Late::catalog(Box::new(ManualClock::at(1_000)));
     let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
     let count = |by| table.submit(&Op::Increment { key: b"k"[..].into(), by });

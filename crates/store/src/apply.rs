@@ -17,7 +17,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
     // so replicas would diverge.
     if op.is_read() {
         let live = slot.row().filter(|row| !row.is_expired(slot.now_ms()));
-        live.iter().for_each(|row| slot.note_use(row));
+        live.iter().for_each(|row| slot.record_access(row));
         return Ok(Outcome::Row(live.cloned()));
     }
     slot.end_leases(op);
@@ -61,7 +61,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
     }
 }
 
-pub(crate) fn holds(when: When, present: bool) -> bool {
+pub(crate) fn condition_holds(when: When, present: bool) -> bool {
     match when {
         When::Always => true,
         When::Absent => !present,

@@ -209,7 +209,7 @@ mod tests {
         }
 
         #[test]
-        fn a_field_that_is_written_comes_back_and_others_stay(
+        fn writing_a_field_leaves_other_bits_unchanged(
             mut body in prop::collection::vec(any::<u8>(), 40),
             field in field(),
             number in any::<i64>(),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_wraps_saturates_or_fails() {
+    fn overflow_wraps_saturates_or_fails() {
         let field = BitField { signed: true, bits: 8, offset: 4 };
         let run = |overflow| {
             let mut body = vec![0; 2];

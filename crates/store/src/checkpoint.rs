@@ -29,10 +29,10 @@ use crate::store::Store;
 
 /// How long a checkpoint may take before its snapshot is closed, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 3_600_000;
-pub(crate) const SYNC_WITHIN: Duration = Duration::from_secs(60);
+pub(crate) const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 /// The log stream to which a checkpoint copies the entries of damaged tables, so that they survive when the
 /// older log is purged.
-pub(crate) const CARRIED: StreamId = match StreamId::new(1) {
+pub(crate) const CARRIED_STREAM: StreamId = match StreamId::new(1) {
     Some(stream) => stream,
     None => StreamId::LOCAL,
 };
@@ -120,14 +120,14 @@ impl StoreImage {
 
 /// A published checkpoint.
 #[derive(Default)]
-pub(crate) struct Published {
+pub(crate) struct PublishedCheckpoint {
     pub(crate) report: CheckpointReport,
     image: StoreImage,
     /// Log entries before this one are no longer needed.
     log_from: u64,
     /// Tables that could not be written because the disk is full. They keep their old files and their part of
     /// the log.
-    left: Vec<TableId>,
+    skipped_tables: Vec<TableId>,
 }
 
 /// The result of a checkpoint.
@@ -175,16 +175,16 @@ impl Store {
 
     fn checkpoint_in_parts(&self, directory: &mut DataDirectory) -> Result<CheckpointReport, StoreError> {
         let mut report = CheckpointReport::default();
-        let mut left = usize::MAX;
+        let mut skipped_tables = usize::MAX;
         loop {
             let published = self.publish_checkpoint(directory, None, &SchemaJob::default())?;
-            self.free_before(&published)?;
+            self.purge_obsolete_data(&published)?;
             report.add(published.report);
-            match published.left.len() {
+            match published.skipped_tables.len() {
                 0 => return Ok(report),
-                fewer if fewer < left => left = fewer,
+                fewer if fewer < skipped_tables => skipped_tables = fewer,
                 _ => {
-                    let tables: Vec<u32> = published.left.iter().map(|table| table.0).collect();
+                    let tables: Vec<u32> = published.skipped_tables.iter().map(|table| table.0).collect();
                     return Err(StoreError::DiscFull(format!(
                         "not enough space to checkpoint the tables with IDs {tables:?}"
                     )));
@@ -194,11 +194,12 @@ impl Store {
     }
 
     /// Checks that no table is being loaded or rewritten.
-    fn check_settled(&self) -> Result<(), StoreError> {
+    fn check_ready_for_checkpoint(&self) -> Result<(), StoreError> {
         if let Some(loading) = self.copies().iter().find(|copy| copy.is_loading() && !copy.is_vacated()) {
             return Err(StoreError::Loading(loading.id()));
         }
-        let is_rewritten = |copy: &&Arc<TableReplica>| copy.disc().is_some() && copy.noting().is_none();
+        let is_rewritten =
+            |copy: &&Arc<TableReplica>| copy.disc().is_some() && copy.log_durability().is_none();
         match self.copies().iter().find(is_rewritten) {
             Some(rewritten) => Err(StoreError::WriteLocked(rewritten.id())),
             None => Ok(()),
@@ -212,9 +213,9 @@ impl Store {
         directory: &mut DataDirectory,
         change: Option<&StorageChange>,
         job: &SchemaJob,
-    ) -> Result<Published, StoreError> {
-        let Some(journal) = self.journal() else { return Ok(Published::default()) };
-        self.check_settled()?;
+    ) -> Result<PublishedCheckpoint, StoreError> {
+        let Some(journal) = self.journal() else { return Ok(PublishedCheckpoint::default()) };
+        self.check_ready_for_checkpoint()?;
         let kept = |copy: &TableReplica| match change {
             Some(change) if change.table == copy.id() => change.disc,
             _ => copy.disc(),
@@ -222,7 +223,7 @@ impl Store {
         let mut log_from = journal.log.next();
         let snapshot = self.snapshot(SNAPSHOT_TTL_MS);
         let mut report = CheckpointReport::default();
-        let (mut refs, mut left) = (Vec::new(), Vec::new());
+        let (mut refs, mut skipped_tables) = (Vec::new(), Vec::new());
         let copies = self.copies();
         for copy in copies.iter().filter(|copy| kept(copy).is_some()) {
             let damage = damage_of(copy);
@@ -236,7 +237,7 @@ impl Store {
                     }
                     Err(StoreError::DiscFull(_)) if change.is_none() => {
                         log_from = log_from.min(directory.manifest().log_from);
-                        left.push(copy.id());
+                        skipped_tables.push(copy.id());
                     }
                     Err(cause) => return Err(cause),
                 }
@@ -250,7 +251,7 @@ impl Store {
                 let is_whole = known.is_some_and(|known| known.clock >= last_logged);
                 refs.extend(known);
                 match &damage.carried {
-                    Some(entries) => self.carry(journal, entries)?,
+                    Some(entries) => self.copy_log_entries(journal, entries)?,
                     None if is_whole => {}
                     None => {
                         log_from = log_from.min(directory.manifest().log_from);
@@ -278,7 +279,7 @@ impl Store {
                 {
                     refs.extend(known);
                     log_from = log_from.min(directory.manifest().log_from);
-                    left.push(copy.id());
+                    skipped_tables.push(copy.id());
                     continue;
                 }
                 written => written?,
@@ -288,24 +289,24 @@ impl Store {
             report.bytes += written.bytes;
             refs.push(written);
         }
-        journal.log.sync(SYNC_WITHIN).map_err(failed)?;
+        journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         let image = self.image(&snapshot, change);
         job.decide()?;
         let meta = image.encode()?;
         with_reserve(directory, |directory| {
             directory.publish(log_from, refs.clone(), meta.clone()).map_err(failed)
         })?;
-        Ok(Published { report, image, log_from, left })
+        Ok(PublishedCheckpoint { report, image, log_from, skipped_tables })
     }
 
     /// Frees the on-disk rows and log entries that a published checkpoint has made obsolete.
     ///
     /// # Errors
     /// `Disc`. The checkpoint remains valid, and the next one frees the rest.
-    pub(crate) fn free_before(&self, published: &Published) -> Result<(), StoreError> {
+    pub(crate) fn purge_obsolete_data(&self, published: &PublishedCheckpoint) -> Result<(), StoreError> {
         let Some(journal) = self.journal() else { return Ok(()) };
-        self.retain_rows(&published.image)?;
-        for stream in [StreamId::LOCAL, CARRIED] {
+        self.remove_unlisted_trees(&published.image)?;
+        for stream in [StreamId::LOCAL, CARRIED_STREAM] {
             // If there is no space for the purge record, the next checkpoint purges the log.
             if let Err(cause @ (DiscError::Poisoned { .. } | DiscError::Closed)) =
                 journal.log.purge(stream, published.log_from)
@@ -318,10 +319,10 @@ impl Store {
 
     /// Copies the log entries of a damaged table to the end of the log, so that the older log can be purged.
     /// Recovery recognizes duplicate entries by their clocks.
-    fn carry(&self, journal: &Journal, entries: &[Arc<[u8]>]) -> Result<(), StoreError> {
+    fn copy_log_entries(&self, journal: &Journal, entries: &[Arc<[u8]>]) -> Result<(), StoreError> {
         for entry in entries {
-            let room = journal.log.reserve(entry.len(), SYNC_WITHIN).map_err(failed)?;
-            journal.log.append(room, CARRIED, entry, mnemon_disc::Durability::None).map_err(failed)?;
+            let room = journal.log.reserve(entry.len(), SYNC_TIMEOUT).map_err(failed)?;
+            journal.log.append(room, CARRIED_STREAM, entry, mnemon_disc::Durability::None).map_err(failed)?;
         }
         Ok(())
     }
@@ -357,7 +358,7 @@ impl Store {
 
     /// Deletes the on-disk trees that `image` does not list. Deletes nothing while a disk-only table is
     /// damaged, because its rows may be in an unlisted tree.
-    pub(crate) fn retain_rows(&self, image: &StoreImage) -> Result<(), StoreError> {
+    pub(crate) fn remove_unlisted_trees(&self, image: &StoreImage) -> Result<(), StoreError> {
         let Some(space) = self.space.get() else { return Ok(()) };
         if self.copies().iter().any(|copy| copy.is_disc_only() && copy.damage().is_some()) {
             return Ok(());

@@ -22,7 +22,7 @@ use crate::error::StoreError;
 use crate::event::{Change, TableId};
 use crate::index::Index;
 use crate::journal::{Appended, PendingEntry, purpose_of};
-use crate::large::Large;
+use crate::large::LargeRows;
 use crate::lock::{LockRequest, ShardLocks, lock_indexes};
 use crate::op::{Op, OpError, Outcome};
 use crate::precondition::Precondition;
@@ -89,7 +89,7 @@ impl Store {
         let any_disc_only = locations.any_disc_only();
         let loaded_keys = if any_disc_only { self.load_row(commit, &locations)? } else { Vec::new() };
         let kinds = locations.ops.iter().map(|location| locations.copies[location.copy].spec().kind);
-        let large = Large::build(kinds.zip(commit.ops.iter().map(|op| &op.op)));
+        let large = LargeRows::build(kinds.zip(commit.ops.iter().map(|op| &op.op)));
         let journal = self.journal();
         let long = LongCommit::begin(&self.counters, &locations.copies, commit.ops.len());
         let (pending_entry, shards) = loop {
@@ -97,7 +97,7 @@ impl Store {
             let pending_entry = journal
                 .map_or(Ok(None), |journal| journal.pending_entry(commit, copies, &locations.copies))?;
             let shards = ShardLocks::take(&locations.copies, locations.needs(commit));
-            if journal.is_none() || locations.are_logged(commit, pending_entry.as_ref()) {
+            if journal.is_none() || locations.writes_are_logged(commit, pending_entry.as_ref()) {
                 break (pending_entry, shards);
             }
         };
@@ -157,7 +157,7 @@ impl Store {
         held.release(&loaded_keys);
         drop((held, long));
         if any_disc_only {
-            self.make_rows_room();
+            self.flush_if_over_threshold();
         }
         // All locks are released. Large rows that the commit replaced are freed when this function returns.
         ClearedShard::free(cleared);
@@ -191,7 +191,7 @@ impl Store {
                 look(location.copy, key)?;
             }
         }
-        self.wait_for_room(purpose_of(commit.ops.iter().map(|op| &op.op)))?;
+        self.wait_for_buffer_space(purpose_of(commit.ops.iter().map(|op| &op.op)))?;
         Ok(loaded_keys)
     }
 }
@@ -201,7 +201,7 @@ fn index_lists(copies: &[&TableReplica]) -> Vec<Option<Arc<Vec<Arc<Index>>>>> {
     if copies.iter().all(|copy| !copy.has_indexes()) {
         return Vec::new();
     }
-    copies.iter().map(|copy| copy.indexes_to_keep()).collect()
+    copies.iter().map(|copy| copy.indexes_to_update()).collect()
 }
 
 impl<'c> RowLocations<'c> {
@@ -238,12 +238,13 @@ impl<'c> RowLocations<'c> {
 
     /// Whether the pending entry covers every write that must be logged. This is checked under the locks,
     /// because a table may have become disk-backed since the entry was encoded.
-    fn are_logged(&self, commit: &Commit<'_>, pending_entry: Option<&PendingEntry<'_>>) -> bool {
+    fn writes_are_logged(&self, commit: &Commit<'_>, pending_entry: Option<&PendingEntry<'_>>) -> bool {
         let writes = commit.ops.iter().zip(&self.ops).filter(|(op, _)| !op.op.is_read());
         let swapped = self.swaps(commit).map(|(_, other)| other);
         writes.map(|(_, location)| location.copy).chain(swapped).all(|place| {
             let copy = self.copies[place];
-            copy.noting().is_none() || pending_entry.is_some_and(|pending_entry| pending_entry.is_of(copy))
+            copy.log_durability().is_none()
+                || pending_entry.is_some_and(|pending_entry| pending_entry.is_of(copy))
         })
     }
 
@@ -413,7 +414,7 @@ impl LockSet<'_, '_> {
         match op.op.key() {
             Some(key) => {
                 let row = self.live(location, key, now_ms);
-                row.iter().for_each(|row| self.copies[location.copy].note_use(row));
+                row.iter().for_each(|row| self.copies[location.copy].record_access(row));
                 Outcome::Row(row.cloned())
             }
             None => Outcome::Int(self.count(location.copy)),
@@ -472,7 +473,7 @@ impl LockSet<'_, '_> {
             let rows = entries.clear(context.keeping, context.version, 0);
             cleared.push(ClearedShard::of_index(rows));
         }
-        copy.heal();
+        copy.clear_damage();
         if context.report_all || copy.is_subscribed() {
             context.changes.push(Change::Cleared { table: copy.id() });
         }

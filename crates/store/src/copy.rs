@@ -57,8 +57,8 @@ impl TableOptions {
     /// Returns log2 of the maximum shard count. Small caches get few shards, because each shard evicts
     /// independently and a tiny one would evict rows in use.
     fn shard_bits_max(&self) -> u8 {
-        const ROWS_A_SHARD: u64 = 128;
-        let shards = self.max_entries.map_or(u64::MAX, |entries| entries / ROWS_A_SHARD);
+        const MIN_ROWS_PER_SHARD: u64 = 128;
+        let shards = self.max_entries.map_or(u64::MAX, |entries| entries / MIN_ROWS_PER_SHARD);
         shards.checked_ilog2().unwrap_or(0) as u8
     }
 
@@ -83,7 +83,7 @@ pub struct TableReplica {
     pub(crate) subscribed: AtomicBool,
     pub(crate) schema_version: AtomicU64,
     /// The clock at which a schema change created the replica, or 0 if it was loaded.
-    pub(crate) made_at: AtomicU64,
+    pub(crate) created_at_clock: AtomicU64,
     /// Controls access to the replica.
     pub(crate) gate: Gate,
     /// The row count and total size, maintained only for tables with size limits. Other tables sum their
@@ -147,7 +147,7 @@ impl TableReplica {
             has_indexes: AtomicBool::new(false),
             subscribed: AtomicBool::new(false),
             schema_version: AtomicU64::new(0),
-            made_at: AtomicU64::new(0),
+            created_at_clock: AtomicU64::new(0),
             gate: Gate::new(counters.closed.clone()),
             entries: AtomicI64::new(0),
             bytes: AtomicI64::new(0),
@@ -180,12 +180,12 @@ impl TableReplica {
         self.kept.get()
     }
 
-    pub(crate) fn keep_on_disc(&self, disc: Option<Durability>) {
+    pub(crate) fn set_durability(&self, disc: Option<Durability>) {
         self.kept.set(disc);
     }
 
     /// Returns the durability for logging commits, if they are logged. Check again under the commit's locks.
-    pub(crate) fn noting(&self) -> Option<Durability> {
+    pub(crate) fn log_durability(&self) -> Option<Durability> {
         self.disc().filter(|_| !self.unlogged.load(Ordering::SeqCst))
     }
 
@@ -244,9 +244,9 @@ impl TableReplica {
 
     /// Records a read for the eviction policy. Scans skip this, or they would mark every row as hot.
     #[inline]
-    pub fn note_use(&self, row: &Row) {
+    pub fn record_access(&self, row: &Row) {
         if self.spec.is_bounded() {
-            row.warm();
+            row.record_read();
         }
     }
 
@@ -260,7 +260,7 @@ impl TableReplica {
     }
 
     /// Returns the indexes that a commit must update. The commit's shards must be locked.
-    pub(crate) fn indexes_to_keep(&self) -> Option<Arc<Vec<Arc<Index>>>> {
+    pub(crate) fn indexes_to_update(&self) -> Option<Arc<Vec<Arc<Index>>>> {
         self.has_indexes.load(Ordering::SeqCst).then(|| self.indexes.load_full())
     }
 
@@ -309,7 +309,7 @@ impl TableReplica {
         let at = self.at(key);
         let shard = self.shard(at).read();
         let row = shard.get(at).cloned();
-        row.iter().for_each(|row| self.note_use(row));
+        row.iter().for_each(|row| self.record_access(row));
         let last_removal = shard.rows.last_removal;
         if row.is_none() && self.is_gone() {
             return Err(StoreError::NoTable(self.id));
@@ -319,7 +319,7 @@ impl TableReplica {
 
     /// Returns the current row of an in-memory table, even if it has expired and awaits deletion.
     #[must_use]
-    pub fn standing(&self, key: &[u8]) -> Option<Row> {
+    pub fn get_including_expired(&self, key: &[u8]) -> Option<Row> {
         self.get(key).ok()?.0
     }
 
@@ -367,7 +367,7 @@ impl TableReplica {
 
     /// Updates the totals after a change to a shard, which must be locked.
     pub(crate) fn count(&self, entries: i64, bytes: i64) {
-        self.stir();
+        self.invalidate_totals();
         if self.spec.is_bounded() {
             self.entries.fetch_add(entries, Ordering::Relaxed);
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -477,8 +477,8 @@ fn purge(mut page: impl FnMut(Option<&Position>) -> (Option<Position>, Dropped))
 impl TableReplica {
     /// Returns the store's clock at table creation, or 0 if the table was loaded. All its rows are newer.
     #[must_use]
-    pub fn made_at(&self) -> u64 {
-        self.made_at.load(Ordering::SeqCst)
+    pub fn created_at_clock(&self) -> u64 {
+        self.created_at_clock.load(Ordering::SeqCst)
     }
 }
 

@@ -27,10 +27,10 @@ use crate::row_image;
 
 use empty_ranges::EmptyRanges;
 pub use flush::FlushReport;
-pub(crate) use merge::{Ahead, DiscLayer, Saved, check_all, saved_of};
+pub(crate) use merge::{DiscLayer, ReadAhead, SalvagedEntry, check_all, decode_salvaged};
 pub(crate) use meta::Meta;
 pub(crate) use pending::Pending;
-pub(crate) use table::{DiscOnlyTable, Found, LoadedKey};
+pub(crate) use table::{DiscOnlyTable, LoadedKey, OpenedTree};
 pub(crate) use write_buffer::WriteBuffer;
 
 /// Unflushed changes by key.
@@ -49,7 +49,7 @@ pub const SHORT_RECORD_BYTES: usize = MAX_KEY_BYTES / 4;
 
 /// What a map stores. The maps of a table share one tree, and each has its own key prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Holds {
+pub(crate) enum MapKind {
     Rows,
     /// Row keys, each prefixed with its expiry time.
     Expiry,
@@ -58,7 +58,7 @@ pub(crate) enum Holds {
     Entries(u32),
 }
 
-impl Holds {
+impl MapKind {
     /// The common prefix of all keys in the map.
     pub(crate) fn prefix(self) -> TreeKey {
         let mut prefix = TreeKey::new();
@@ -109,7 +109,7 @@ pub(crate) struct Frozen {
 
 /// One map of rows that may exceed memory.
 pub(crate) struct DiscOnlyRows {
-    holds: Holds,
+    holds: MapKind,
     /// Whether callers may rely on key order. This is false for a `set`, so validating a scan of a `set`
     /// checks all rows.
     pub(crate) is_ordered: bool,
@@ -119,7 +119,7 @@ pub(crate) struct DiscOnlyRows {
     /// The number of tombstones in `dirty`.
     tombstones: usize,
     flushing: Option<Frozen>,
-    residents: BTreeMap<Box<[u8]>, Row>,
+    pinned: BTreeMap<Box<[u8]>, Row>,
     len: usize,
     /// Whether a key that is not found in memory can be assumed absent from the tree on insert. This is false
     /// while an index is being built.
@@ -127,20 +127,20 @@ pub(crate) struct DiscOnlyRows {
     /// Ranges that scans can skip.
     gaps: Arc<EmptyRanges>,
     /// Incremented whenever the tree changes, so that a reader can detect that its unlocked read is stale.
-    turns: u64,
+    tree_version: u64,
     pending: Arc<Pending>,
 }
 
 /// The result of looking up a row without holding its lock.
 pub(crate) struct LoadedRow {
-    turns: u64,
+    tree_version: u64,
     /// The row from the tree. `Some(None)`: the row is absent. `None`: the tree was not read, because the key
     /// had an unflushed change.
     found: Option<Option<Row>>,
 }
 
 /// The in-memory state of a row.
-pub(crate) enum Known<'r> {
+pub(crate) enum CachedRow<'r> {
     Row(&'r Row),
     Gone,
     /// Unknown; the tree must be read.
@@ -149,7 +149,7 @@ pub(crate) enum Known<'r> {
 
 impl DiscOnlyRows {
     pub(crate) fn new(
-        holds: Holds,
+        holds: MapKind,
         is_ordered: bool,
         tree: Option<Arc<dyn RowTree>>,
         pending: Arc<Pending>,
@@ -162,11 +162,11 @@ impl DiscOnlyRows {
             dirty_bytes: 0,
             tombstones: 0,
             flushing: None,
-            residents: BTreeMap::new(),
+            pinned: BTreeMap::new(),
             len: 0,
             is_complete: true,
             gaps: Arc::default(),
-            turns: 0,
+            tree_version: 0,
             pending,
         }
     }
@@ -174,7 +174,7 @@ impl DiscOnlyRows {
     /// Returns an empty map of the same kind, with no tree.
     pub(crate) fn emptied(&self) -> Self {
         let mut empty = Self::new(self.holds, self.is_ordered, None, self.pending.clone());
-        empty.turns = self.turns + 1;
+        empty.tree_version = self.tree_version + 1;
         empty.is_complete = self.is_complete;
         empty
     }
@@ -188,7 +188,7 @@ impl DiscOnlyRows {
         self.len = len;
     }
 
-    pub(crate) fn holds(&self) -> Holds {
+    pub(crate) fn holds(&self) -> MapKind {
         self.holds
     }
 
@@ -212,51 +212,51 @@ impl DiscOnlyRows {
     }
 
     /// Looks up a row among the in-memory changes, ignoring pinned rows.
-    fn changed(&self, key: &[u8]) -> Known<'_> {
+    fn changed(&self, key: &[u8]) -> CachedRow<'_> {
         let flushing = || self.flushing.as_ref().and_then(|frozen| frozen.changes.get(key));
         match self.dirty.get(key).or_else(flushing) {
-            Some(Change { row: Some(row), .. }) => Known::Row(row),
-            Some(Change { row: None, .. }) => Known::Gone,
-            None => Known::Nothing,
+            Some(Change { row: Some(row), .. }) => CachedRow::Row(row),
+            Some(Change { row: None, .. }) => CachedRow::Gone,
+            None => CachedRow::Nothing,
         }
     }
 
     /// Returns the row without reading the disk. The caller must have pinned it.
-    pub(crate) fn here(&self, key: &[u8]) -> Option<&Row> {
+    pub(crate) fn get_pinned(&self, key: &[u8]) -> Option<&Row> {
         match self.changed(key) {
-            Known::Row(row) => Some(row),
-            Known::Gone => None,
-            Known::Nothing => self.residents.get(key),
+            CachedRow::Row(row) => Some(row),
+            CachedRow::Gone => None,
+            CachedRow::Nothing => self.pinned.get(key),
         }
     }
 
     /// Looks up the row in all layers. May read the disk while the caller holds the lock.
     pub(crate) fn find(&self, key: &[u8]) -> Result<Option<Row>, DiscError> {
         match self.changed(key) {
-            Known::Row(row) => Ok(Some(row.clone())),
-            Known::Gone => Ok(None),
-            Known::Nothing => self.tree.as_ref().map_or(Ok(None), |tree| read(&**tree, self.holds, key)),
+            CachedRow::Row(row) => Ok(Some(row.clone())),
+            CachedRow::Gone => Ok(None),
+            CachedRow::Nothing => self.tree.as_ref().map_or(Ok(None), |tree| read(&**tree, self.holds, key)),
         }
     }
 
     /// Starts a row lookup under the lock. Returns the row if it is in memory. Otherwise returns the tree,
     /// which the caller reads after releasing the lock.
     pub(crate) fn place(&self, key: &[u8]) -> Place {
-        let turns = self.turns;
+        let tree_version = self.tree_version;
         match self.changed(key) {
-            Known::Row(row) => Place::Here(Some(row.clone()), turns),
-            Known::Gone => Place::Here(None, turns),
-            Known::Nothing => Place::Tree(self.tree.clone(), turns),
+            CachedRow::Row(row) => Place::Here(Some(row.clone()), tree_version),
+            CachedRow::Gone => Place::Here(None, tree_version),
+            CachedRow::Nothing => Place::Tree(self.tree.clone(), tree_version),
         }
     }
 
     /// Revalidates an unlocked lookup. Returns the current row, or `None` if the lookup is stale.
     pub(crate) fn confirm(&self, key: &[u8], found_row: &LoadedRow) -> Option<Option<Row>> {
         match self.changed(key) {
-            Known::Row(row) => Some(Some(row.clone())),
-            Known::Gone => Some(None),
-            Known::Nothing if found_row.turns == self.turns => found_row.found.clone(),
-            Known::Nothing => None,
+            CachedRow::Row(row) => Some(Some(row.clone())),
+            CachedRow::Gone => Some(None),
+            CachedRow::Nothing if found_row.tree_version == self.tree_version => found_row.found.clone(),
+            CachedRow::Nothing => None,
         }
     }
 
@@ -265,7 +265,7 @@ impl DiscOnlyRows {
     /// # Errors
     /// Errors from the tree, which is read again if it was written since the lookup.
     pub(crate) fn pin(&mut self, key: &[u8], found_row: &LoadedRow) -> Result<(), DiscError> {
-        if !matches!(self.changed(key), Known::Nothing) {
+        if !matches!(self.changed(key), CachedRow::Nothing) {
             return Ok(());
         }
         let row = match self.confirm(key, found_row) {
@@ -273,25 +273,25 @@ impl DiscOnlyRows {
             None => self.find(key)?,
         };
         if let Some(row) = row {
-            self.residents.insert(key.into(), row);
+            self.pinned.insert(key.into(), row);
         }
         Ok(())
     }
 
     /// Pins `row` at `key` without reading the tree, for an index entry whose row is known.
     pub(crate) fn hold(&mut self, key: &[u8], row: &Row) {
-        if matches!(self.changed(key), Known::Nothing) {
-            self.residents.insert(key.into(), row.clone());
+        if matches!(self.changed(key), CachedRow::Nothing) {
+            self.pinned.insert(key.into(), row.clone());
         }
     }
 
     /// Unpins all rows.
     pub(crate) fn release(&mut self) {
-        self.residents.clear();
+        self.pinned.clear();
     }
 
     pub(crate) fn insert(&mut self, key: &[u8], row: Row) -> Option<Row> {
-        let old = self.here(key).cloned();
+        let old = self.get_pinned(key).cloned();
         self.len += usize::from(old.is_none());
         let is_new = match self.dirty.get(key) {
             Some(change) => change.is_new,
@@ -303,7 +303,7 @@ impl DiscOnlyRows {
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Row> {
-        let old = self.here(key).cloned()?;
+        let old = self.get_pinned(key).cloned()?;
         self.len = self.len.saturating_sub(1);
         // A row that is inserted and deleted between two flushes needs no tombstone.
         let is_new = self.dirty.get(key).is_some_and(|change| change.is_new);
@@ -313,9 +313,10 @@ impl DiscOnlyRows {
 
     /// Records a change, replacing any earlier one for this key. `None` marks the row as unchanged.
     fn change(&mut self, key: &[u8], change: Option<Change>) {
-        self.residents.remove(key);
+        self.pinned.remove(key);
         let cost = |change: &Change| {
-            let own = if self.holds == Holds::Rows { change.row.as_ref().map_or(0, Row::memory) } else { 0 };
+            let own =
+                if self.holds == MapKind::Rows { change.row.as_ref().map_or(0, Row::memory) } else { 0 };
             key.len() + CHANGE_OVERHEAD + own
         };
         let is_tombstone = |change: &Change| usize::from(change.row.is_none());
@@ -346,8 +347,8 @@ impl DiscOnlyRows {
     }
 
     /// Releases the frozen changes after they have been written to `tree`.
-    pub(crate) fn thaw(&mut self, tree: &Arc<dyn RowTree>) -> Option<Frozen> {
-        self.turns += 1;
+    pub(crate) fn finish_flush(&mut self, tree: &Arc<dyn RowTree>) -> Option<Frozen> {
+        self.tree_version += 1;
         self.tree = Some(tree.clone());
         let frozen = self.flushing.take();
         self.pending.sub(frozen.as_ref().map_or(0, |frozen| frozen.bytes));
@@ -369,23 +370,25 @@ pub(crate) enum Place {
 
 impl Place {
     /// Looks up the row, on disk if necessary.
-    pub(crate) fn look(self, holds: Holds, key: &[u8]) -> Result<LoadedRow, DiscError> {
+    pub(crate) fn look(self, holds: MapKind, key: &[u8]) -> Result<LoadedRow, DiscError> {
         Ok(match self {
-            Self::Here(_, turns) => LoadedRow { turns, found: None },
-            Self::Tree(None, turns) => LoadedRow { turns, found: Some(None) },
-            Self::Tree(Some(tree), turns) => LoadedRow { turns, found: Some(read(&*tree, holds, key)?) },
+            Self::Here(_, tree_version) => LoadedRow { tree_version, found: None },
+            Self::Tree(None, tree_version) => LoadedRow { tree_version, found: Some(None) },
+            Self::Tree(Some(tree), tree_version) => {
+                LoadedRow { tree_version, found: Some(read(&*tree, holds, key)?) }
+            }
         })
     }
 }
 
 /// Returns the tree key for a key of a map.
-pub(crate) fn tree_key(holds: Holds, key: &[u8]) -> TreeKey {
+pub(crate) fn tree_key(holds: MapKind, key: &[u8]) -> TreeKey {
     let mut full = holds.prefix();
     full.extend_from_slice(key);
     full
 }
 
-fn read(tree: &dyn RowTree, holds: Holds, key: &[u8]) -> Result<Option<Row>, DiscError> {
+fn read(tree: &dyn RowTree, holds: MapKind, key: &[u8]) -> Result<Option<Row>, DiscError> {
     tree.get(&tree_key(holds, key))?.map(|bytes| decode(&bytes)).transpose()
 }
 

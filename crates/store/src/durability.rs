@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_be_kept_is_told_as_it_was_set() {
+    fn every_durability_round_trips() {
         let kept = AtomicDurability::new(None);
         let intervals = [0, 1, 1_000, u32::MAX].map(|ms| Some(Durability::Interval(ms)));
         for disc in [None, Some(Durability::Commit), Some(Durability::None)].into_iter().chain(intervals) {

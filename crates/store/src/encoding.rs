@@ -13,13 +13,13 @@ use crate::op::Bytes;
 /// # Errors
 /// `Encoding` for encoder errors, which do not occur in practice.
 pub(crate) fn append(value: &impl Serialize, bytes: Vec<u8>) -> Result<Vec<u8>, StoreError> {
-    let written = postcard::serialize_with_flavor(value, Pieces(bytes));
+    let written = postcard::serialize_with_flavor(value, BulkWriter(bytes));
     written.map_err(|cause| StoreError::Encoding(cause.to_string()))
 }
 
-struct Pieces(Vec<u8>);
+struct BulkWriter(Vec<u8>);
 
-impl Flavor for Pieces {
+impl Flavor for BulkWriter {
     type Output = Vec<u8>;
 
     fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_those_of_serdes_own_way() {
+    fn bulk_encoding_matches_default_encoding() {
         #[derive(Serialize)]
         struct Whole<'a> {
             #[serde(with = "serde_bytes")]

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use parking_lot::Mutex;
 
 /// Freeing this many rows or elements takes about a millisecond.
-const MANY: usize = 10_000;
+const BACKGROUND_FREE_MIN: usize = 10_000;
 
 thread_local! {
     /// Set while this thread frees queued values, so that nested large values are freed inline.
@@ -17,13 +17,13 @@ thread_local! {
 #[cfg(test)]
 thread_local! {
     /// The number of values that this thread has handed off.
-    static LEFT: Cell<usize> = const { Cell::new(0) };
+    static HANDED_OFF: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Whether a value with this many parts should be passed to [`free`] instead of dropped inline.
 #[inline]
 pub(crate) fn is_large(parts: usize) -> bool {
-    parts >= MANY && !IS_FREEING.get()
+    parts >= BACKGROUND_FREE_MIN && !IS_FREEING.get()
 }
 
 /// Values waiting to be freed. Like the allocator, the queue is process-wide.
@@ -40,7 +40,7 @@ struct Waiting {
 #[cold]
 pub(crate) fn free(garbage: impl Send + 'static) {
     #[cfg(test)]
-    LEFT.set(LEFT.get() + 1);
+    HANDED_OFF.set(HANDED_OFF.get() + 1);
     let mut waiting = WAITING.lock();
     waiting.garbage.push_back(Box::new(garbage));
     if !std::mem::replace(&mut waiting.has_thread, true) {
@@ -78,9 +78,9 @@ mod tests {
 
     /// Counts the values that this thread hands off while `during` runs.
     fn left(during: impl FnOnce()) -> usize {
-        let before = LEFT.get();
+        let before = HANDED_OFF.get();
         during();
-        LEFT.get() - before
+        HANDED_OFF.get() - before
     }
 
     fn row(fields: usize) -> Row {
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn a_large_hash_is_freed_by_another_thread_once_nobody_has_it() {
-        let (large, small) = (row(MANY), row(MANY - 1));
+        let (large, small) = (row(BACKGROUND_FREE_MIN), row(BACKGROUND_FREE_MIN - 1));
         let other = large.clone();
         assert_eq!(left(|| drop(large)), 0);
         assert_eq!(left(|| drop(other)), 1);
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn rows_of_a_large_table_are_freed_by_another_thread() {
         let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
-        for (rows, left_to_others) in [(MANY, 1), (100, 0)] {
+        for (rows, left_to_others) in [(BACKGROUND_FREE_MIN, 1), (100, 0)] {
             let copy = store.create(TableId(1), TableOptions::new(Kind::Set)).unwrap();
             fill(&store, &copy, rows);
             let clear = || drop(store.commit_one(&copy, 1, &Op::Clear).unwrap().1.unwrap());

@@ -145,14 +145,14 @@ impl TableReplica {
 
     /// Whether the rows must still be read from this node's disk.
     #[must_use]
-    pub fn is_to_be_read(&self) -> bool {
+    pub fn needs_disc_load(&self) -> bool {
         self.gate.has(LOADING)
     }
 
     /// Whether this is an empty placeholder for a table whose rows are on other nodes or in partitions. Such
     /// a replica may reject access permanently.
     pub(crate) fn is_vacated(&self) -> bool {
-        self.gate.has(AWAITED) && !self.is_to_be_read() && self.is_empty()
+        self.gate.has(AWAITED) && !self.needs_disc_load() && self.is_empty()
     }
 
     /// Closes the replica to readers and writers while its rows are expected from other nodes, or reopens it.
@@ -174,10 +174,10 @@ impl TableReplica {
     /// the entries that are not in the table's checkpoint. Only the first cause is recorded. Clearing the
     /// table reopens it.
     pub fn mark_damaged(&self, cause: impl Into<String>) {
-        self.close_for(Damage { cause: cause.into(), carried: None });
+        self.set_damage(Damage { cause: cause.into(), carried: None });
     }
 
-    pub(crate) fn close_for(&self, damage: Damage) {
+    pub(crate) fn set_damage(&self, damage: Damage) {
         let mut known = self.gate.damage.lock();
         if known.is_none() {
             *known = Some(Arc::new(damage));
@@ -186,7 +186,7 @@ impl TableReplica {
     }
 
     /// Reopens a damaged replica whose rows were discarded. Its shards must be locked.
-    pub(crate) fn heal(&self) {
+    pub(crate) fn clear_damage(&self) {
         if self.gate.has(DAMAGED) {
             let mut known = self.gate.damage.lock();
             *known = None;

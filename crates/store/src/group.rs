@@ -21,13 +21,13 @@ pub const FIRST_SHARED_TABLE: u32 = 1 << 31;
 
 /// The first table number that a group assigns automatically. Lower numbers are reserved for tables with
 /// fixed numbers.
-pub const FIRST_UNNUMBERED: u32 = 1 << 8;
+pub const FIRST_AUTO_TABLE_NUMBER: u32 = 1 << 8;
 
 /// The number of table IDs per group.
-const TABLES_OF_GROUP: u32 = 1 << 19;
+const TABLES_PER_GROUP: u32 = 1 << 19;
 
 /// The maximum number of groups that a cluster can create.
-pub const GROUPS_MAX: u32 = FIRST_SHARED_TABLE / TABLES_OF_GROUP;
+pub const GROUPS_MAX: u32 = FIRST_SHARED_TABLE / TABLES_PER_GROUP;
 
 /// The group number reserved for eventually consistent tables, which every node writes independently.
 pub const EVENTUAL_GROUP: u32 = GROUPS_MAX - 1;
@@ -36,7 +36,7 @@ impl TableId {
     /// Returns the ID of a group's table with this number. Table numbers wrap around within a group.
     #[must_use]
     pub const fn of_group(group: u32, number: u32) -> Self {
-        Self(FIRST_SHARED_TABLE + group % GROUPS_MAX * TABLES_OF_GROUP + number % TABLES_OF_GROUP)
+        Self(FIRST_SHARED_TABLE + group % GROUPS_MAX * TABLES_PER_GROUP + number % TABLES_PER_GROUP)
     }
 
     /// Whether the table may be replicated.
@@ -49,14 +49,14 @@ impl TableId {
     /// Returns the table's replication group, or `None` for a local table.
     #[must_use]
     pub fn group(self) -> Option<u32> {
-        self.is_shared().then(|| (self.0 - FIRST_SHARED_TABLE) / TABLES_OF_GROUP)
+        self.is_shared().then(|| (self.0 - FIRST_SHARED_TABLE) / TABLES_PER_GROUP)
     }
 
     /// Returns the table's number within its node or group.
     #[must_use]
     #[inline]
     pub fn number(self) -> u32 {
-        if self.is_shared() { self.0 % TABLES_OF_GROUP } else { self.0 }
+        if self.is_shared() { self.0 % TABLES_PER_GROUP } else { self.0 }
     }
 }
 
@@ -65,7 +65,7 @@ impl TableId {
 pub struct NewTable {
     /// Its name, which no other table of the group may have.
     pub name: String,
-    /// Its fixed number, if it has one that is the same on all nodes. Must be below [`FIRST_UNNUMBERED`].
+    /// Its fixed number, if it has one that is the same on all nodes. Must be below [`FIRST_AUTO_TABLE_NUMBER`].
     pub number: Option<u32>,
     /// The table's schema version while it is reserved and not yet visible.
     pub version: u64,

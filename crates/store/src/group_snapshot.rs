@@ -147,8 +147,8 @@ impl Store {
             let load = TableLoad::of_image(copy.clone(), checkpoint, table.indexes);
             load.begin();
             copy.set_indexes(Vec::new());
-            copy.clear_unseen(image.clock);
-            self.tell_of_new_rows(&copy, image.clock);
+            copy.clear_without_events(image.clock);
+            self.notify_rows_replaced(&copy, image.clock);
             loads.push(load);
         }
         self.set_clock(image.clock);
@@ -157,10 +157,10 @@ impl Store {
     }
 
     /// Notifies subscribers that all rows were replaced, by reporting a swap of the table with itself.
-    fn tell_of_new_rows(&self, copy: &TableReplica, clock: u64) {
+    fn notify_rows_replaced(&self, copy: &TableReplica, clock: u64) {
         let table: TableId = copy.id();
         if copy.is_subscribed() {
-            self.tell(Batch { clock, changes: vec![Change::Swapped { table, with: table }] });
+            self.send_to_sink(Batch { clock, changes: vec![Change::Swapped { table, with: table }] });
         }
     }
 }

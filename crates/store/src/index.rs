@@ -14,7 +14,7 @@ use crate::collection::Collection;
 use crate::disc_only::DiscOnlyRows;
 use crate::row::{Row, Value};
 use crate::rows::{HashedKey, Position, Rows};
-use crate::snapshot::Keeping;
+use crate::snapshot::VersionRetention;
 use crate::versioned::Versioned;
 
 const BUILDING: u64 = u64::MAX;
@@ -86,7 +86,7 @@ pub(crate) fn replace(
     entries: &mut Versioned,
     old: Option<&Row>,
     new: Option<&Row>,
-    keeping: Option<Keeping>,
+    keeping: Option<VersionRetention>,
     version: u64,
 ) {
     let old_keys = old.map(|row| entry_keys(row, index.attribute)).unwrap_or_default();

@@ -46,7 +46,7 @@ impl Store {
         }
         index.set_complete(self.clock());
         if let Some(disc_table) = copy.disc_only_part() {
-            disc_table.note_complete(&index);
+            disc_table.mark_index_complete(&index);
         }
         Ok(())
     }
@@ -117,8 +117,8 @@ impl TableReplica {
                 if self.is_loading() {
                     store.flush_loading(self, store.clock())?;
                 } else if self.is_disc_only() {
-                    store.make_rows_room();
-                    store.wait_for_room(Purpose::Write)?;
+                    store.flush_if_over_threshold();
+                    store.wait_for_buffer_space(Purpose::Write)?;
                 }
                 match page.stopped_at {
                     Some(position) => from = Bound::Excluded(position),

@@ -25,7 +25,7 @@ use crate::store::Store;
 use entry::{EntryRef, OpRef};
 
 /// How long a commit waits for log space while the disk catches up.
-const ROOM_WITHIN: Duration = Duration::from_secs(2);
+const SPACE_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The log of a store that may have disk-backed tables.
 pub(crate) struct Journal {
@@ -71,7 +71,7 @@ impl Journal {
         let mut kept = SmallVec::new();
         let mut durability = None;
         for (op, copy) in commit.ops.iter().zip(copies) {
-            if let Some(own) = copy.noting()
+            if let Some(own) = copy.log_durability()
                 && !op.op.is_read()
             {
                 durability = Some(strictest(durability, own));
@@ -90,13 +90,13 @@ impl Journal {
     ///
     /// # Errors
     /// `DiscFull`, `Disc`.
-    pub(crate) fn begin_one<'j>(
+    pub(crate) fn pending_entry_for_op<'j>(
         &'j self,
         copy: &'j TableReplica,
         time_ms: u64,
         op: &Op<'_>,
     ) -> Result<Option<PendingEntry<'j>>, StoreError> {
-        let Some(durability) = copy.noting() else { return Ok(None) };
+        let Some(durability) = copy.log_durability() else { return Ok(None) };
         let ops = vec![OpRef { table: copy.id(), op }];
         let purpose = purpose_of([op]);
         self.reserve(smallvec![copy], &EntryRef::Commit { time_ms, ops }, durability, purpose).map(Some)
@@ -122,7 +122,7 @@ impl Journal {
         purpose: Purpose,
     ) -> Result<PendingEntry<'j>, StoreError> {
         let bytes = entry::encode(entry)?;
-        let reserved = self.log.reserve_for(purpose, bytes.len(), ROOM_WITHIN);
+        let reserved = self.log.reserve_for(purpose, bytes.len(), SPACE_WAIT_TIMEOUT);
         let reservation = reserved.map_err(|cause| match cause {
             DiscError::Busy { .. } => StoreError::DiscBusy(cause.to_string()),
             cause => failed(cause),
@@ -146,7 +146,7 @@ impl Store {
     /// Whether a commit of `bytes` bytes on a disk-backed table would have to wait for log space. Usually
     /// costs one atomic load.
     #[must_use]
-    pub fn is_log_crowded(&self, bytes: usize) -> bool {
+    pub fn is_log_backlogged(&self, bytes: usize) -> bool {
         self.journal().is_some_and(|journal| journal.log.is_crowded(bytes))
     }
 

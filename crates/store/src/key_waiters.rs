@@ -33,13 +33,13 @@ struct Queue {
 struct Waiter {
     keys: Vec<Box<[u8]>>,
     /// Whether the waiter has a notification that it has not consumed yet.
-    is_told: bool,
+    is_notified: bool,
     waker: Option<Waker>,
 }
 
 impl Waiter {
-    fn tell(&mut self) {
-        self.is_told = true;
+    fn notify(&mut self) {
+        self.is_notified = true;
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 }
@@ -47,9 +47,9 @@ impl Waiter {
 impl Queue {
     /// Notifies the first waiter for `key` whose ticket is at least `from`. A waiter with an unconsumed
     /// notification will see this element too.
-    fn tell(&mut self, key: &[u8], from: u64) {
+    fn notify(&mut self, key: &[u8], from: u64) {
         let first = self.by_key.get(key).and_then(|tickets| tickets.range(from..).next());
-        first.and_then(|ticket| self.waiters.get_mut(ticket)).into_iter().for_each(Waiter::tell);
+        first.and_then(|ticket| self.waiters.get_mut(ticket)).into_iter().for_each(Waiter::notify);
     }
 }
 
@@ -59,25 +59,25 @@ impl KeyWaiters {
     #[inline]
     pub(crate) fn arrived(&self, key: &[u8]) {
         if self.count.load(Ordering::SeqCst) > 0 {
-            self.queue.lock().tell(key, 0);
+            self.queue.lock().notify(key, 0);
         }
     }
 
     /// Notifies all waiters, for data that every client can read, such as a stream entry.
     #[inline]
-    pub(crate) fn arrived_for_all(&self, key: &[u8]) {
+    pub(crate) fn notify_all_for_key(&self, key: &[u8]) {
         if self.count.load(Ordering::SeqCst) > 0 {
             let Queue { waiters, by_key, .. } = &mut *self.queue.lock();
             for ticket in by_key.get(key).into_iter().flatten() {
-                waiters.get_mut(ticket).into_iter().for_each(Waiter::tell);
+                waiters.get_mut(ticket).into_iter().for_each(Waiter::notify);
             }
         }
     }
 
     /// Notifies all waiters on all keys.
-    pub(crate) fn all_arrived(&self) {
+    pub(crate) fn notify_all_keys(&self) {
         if self.count.load(Ordering::SeqCst) > 0 {
-            self.queue.lock().waiters.values_mut().for_each(Waiter::tell);
+            self.queue.lock().waiters.values_mut().for_each(Waiter::notify);
         }
     }
 
@@ -90,7 +90,7 @@ impl KeyWaiters {
         for key in &keys {
             queue.by_key.entry(key.clone()).or_default().insert(ticket);
         }
-        queue.waiters.insert(ticket, Waiter { keys, is_told: false, waker: None });
+        queue.waiters.insert(ticket, Waiter { keys, is_notified: false, waker: None });
         self.count.fetch_add(1, Ordering::SeqCst);
         KeyWaiter { arrivals: self.clone(), ticket }
     }
@@ -119,7 +119,7 @@ impl std::fmt::Debug for KeyWaiter {
 impl KeyWaiter {
     /// Whether both waiters are in the same queue. A table gets a new queue when it is moved or restored.
     #[must_use]
-    pub fn is_beside(&self, other: &Self) -> bool {
+    pub fn is_in_same_queue(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.arrivals, &other.arrivals)
     }
 
@@ -127,7 +127,7 @@ impl KeyWaiter {
     pub fn pass_on(&self) {
         let mut queue = self.arrivals.queue.lock();
         let keys = queue.waiters.get(&self.ticket).map(|waiter| waiter.keys.clone()).unwrap_or_default();
-        keys.iter().for_each(|key| queue.tell(key, self.ticket + 1));
+        keys.iter().for_each(|key| queue.notify(key, self.ticket + 1));
     }
 
     /// Waits until something has arrived since the last call. This method is cancel safe.
@@ -135,7 +135,7 @@ impl KeyWaiter {
         poll_fn(|context| {
             let mut queue = self.arrivals.queue.lock();
             let Some(waiter) = queue.waiters.get_mut(&self.ticket) else { return Poll::Ready(()) };
-            if std::mem::take(&mut waiter.is_told) {
+            if std::mem::take(&mut waiter.is_notified) {
                 return Poll::Ready(());
             }
             waiter.waker = Some(context.waker().clone());
@@ -158,7 +158,7 @@ impl Drop for KeyWaiter {
                 }
             }
             // This waiter may have left elements behind or never checked, so notify the next one.
-            queue.tell(key, 0);
+            queue.notify(key, 0);
         }
     }
 }
@@ -167,28 +167,28 @@ impl Drop for KeyWaiter {
 mod tests {
     use super::*;
 
-    fn is_told(expecting: &mut KeyWaiter) -> bool {
+    fn is_notified(expecting: &mut KeyWaiter) -> bool {
         let mut context = std::task::Context::from_waker(Waker::noop());
         std::pin::pin!(expecting.arrived()).poll(&mut context).is_ready()
     }
 
     #[test]
-    fn the_longest_waiting_is_told_first_and_the_next_when_it_leaves() {
+    fn waiters_are_notified_in_fifo_order() {
         let arrivals = Arc::new(KeyWaiters::default());
         let expect = |keys: &[&str]| arrivals.expect(keys.iter().map(|key| key.as_bytes().into()).collect());
         let (mut first, mut second, mut third) = (expect(&["a", "b"]), expect(&["a"]), expect(&["a"]));
         arrivals.arrived(b"a");
         arrivals.arrived(b"a");
-        assert_eq!([&mut first, &mut second, &mut third].map(is_told), [true, false, false]);
+        assert_eq!([&mut first, &mut second, &mut third].map(is_notified), [true, false, false]);
         drop(first);
-        assert_eq!([&mut second, &mut third].map(is_told), [true, false]);
-        arrivals.arrived_for_all(b"a");
-        assert_eq!([&mut second, &mut third].map(is_told), [true, true]);
+        assert_eq!([&mut second, &mut third].map(is_notified), [true, false]);
+        arrivals.notify_all_for_key(b"a");
+        assert_eq!([&mut second, &mut third].map(is_notified), [true, true]);
         second.pass_on();
-        assert_eq!([&mut second, &mut third].map(is_told), [false, true]);
+        assert_eq!([&mut second, &mut third].map(is_notified), [false, true]);
         arrivals.arrived(b"a");
         drop(second);
-        assert!(is_told(&mut third), "what one that leaves has not looked at is for the next");
+        assert!(is_notified(&mut third), "what one that leaves has not looked at is for the next");
         drop(third);
         assert!(arrivals.queue.lock().by_key.is_empty());
     }

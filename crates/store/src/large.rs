@@ -11,11 +11,11 @@ use crate::row::Row;
 const LARGE: usize = 64 << 10;
 /// The most bytes that a commit may hold in prebuilt rows, and also in replaced rows that await freeing. This
 /// memory does not count against any limit.
-const AHEAD_MAX: usize = 64 << 20;
+const HELD_BYTES_MAX: usize = 64 << 20;
 
 /// Rows that a commit has built and not yet written, and rows it has replaced.
 #[derive(Debug, Default)]
-pub(crate) struct Large {
+pub(crate) struct LargeRows {
     /// Each row is stored with the address of its source bytes, so the row of a failed operation is not used
     /// by another.
     built: Vec<(usize, Row)>,
@@ -24,7 +24,7 @@ pub(crate) struct Large {
     replaced_bytes: usize,
 }
 
-impl Large {
+impl LargeRows {
     /// Prebuilds rows for the large values that are written unconditionally and unchanged. Returns `None` if
     /// there are none.
     #[inline]
@@ -49,7 +49,7 @@ impl Large {
             // The expiry depends on the current row.
             Expiry::Keep => return,
         };
-        if self.built_bytes + body.len() > AHEAD_MAX && !self.built.is_empty() {
+        if self.built_bytes + body.len() > HELD_BYTES_MAX && !self.built.is_empty() {
             return;
         }
         self.built_bytes += body.len();
@@ -71,7 +71,7 @@ impl Large {
 
 /// Takes the prebuilt row for a value, if there is one.
 pub(crate) fn built(
-    large: &mut Option<Box<Large>>,
+    large: &mut Option<Box<LargeRows>>,
     version: u64,
     expires_at: Option<u64>,
     key: &[u8],
@@ -81,11 +81,11 @@ pub(crate) fn built(
 }
 
 /// Frees a replaced row, either now or after the commit's locks are released.
-pub(crate) fn free(large: &mut Option<Box<Large>>, row: Row) {
+pub(crate) fn free(large: &mut Option<Box<LargeRows>>, row: Row) {
     let bytes = row.memory();
     if bytes >= LARGE {
         let large = large.get_or_insert_default();
-        if large.replaced_bytes + bytes <= AHEAD_MAX || large.replaced.is_empty() {
+        if large.replaced_bytes + bytes <= HELD_BYTES_MAX || large.replaced.is_empty() {
             large.replaced_bytes += bytes;
             large.replaced.push(row);
         }
@@ -104,12 +104,12 @@ mod tests {
         Op::Put { key: b"k".into(), body: body.into(), expiry, when, over_bytes_only: false }
     }
 
-    fn build(kind: Kind, op: &Op<'_>) -> Option<Box<Large>> {
-        Large::build(std::iter::once((kind, op)))
+    fn build(kind: Kind, op: &Op<'_>) -> Option<Box<LargeRows>> {
+        LargeRows::build(std::iter::once((kind, op)))
     }
 
     #[test]
-    fn what_is_sure_to_be_put_is_built_once_and_ahead() {
+    fn unconditional_large_puts_are_prebuilt_once() {
         let body = vec![7; LARGE];
         for (expiry, expires_at) in [(Expiry::Never, None), (Expiry::At(9), Some(9))] {
             let mut large = build(Kind::Set, &put(&body, expiry, When::Always));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_not_be_put_is_not_built() {
+    fn conditional_and_small_puts_are_not_prebuilt() {
         let body = vec![7; LARGE];
         assert!(build(Kind::Bag, &put(&body, Expiry::Never, When::Always)).is_none());
         assert!(build(Kind::Set, &put(&body, Expiry::Never, When::Absent)).is_none());
@@ -133,10 +133,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_built_and_kept_is_bounded() {
-        let body = vec![7; AHEAD_MAX / 3];
+    fn prebuilt_and_replaced_bytes_are_bounded() {
+        let body = vec![7; HELD_BYTES_MAX / 3];
         let op = put(&body, Expiry::Never, When::Always);
-        let mut large = Large::build([&op; 5].into_iter().map(|op| (Kind::Set, op)));
+        let mut large = LargeRows::build([&op; 5].into_iter().map(|op| (Kind::Set, op)));
         assert_eq!(large.as_ref().unwrap().built.len(), 3);
         (0..5).for_each(|_| free(&mut large, Row::bytes(1, None, b"k", &body)));
         assert_eq!(large.unwrap().replaced.len(), 2);

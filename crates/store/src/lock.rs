@@ -65,7 +65,7 @@ impl<'g> ShardLocks<'g> {
             let lock = &copies[need.copy].shards[need.shard];
             guards.push(if need.write {
                 let shard = lock.write();
-                copies[need.copy].stir();
+                copies[need.copy].invalidate_totals();
                 ShardGuard::Write(shard)
             } else {
                 ShardGuard::Read(lock.read())

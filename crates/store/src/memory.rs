@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn each_group_around_a_service_bounds_it() {
+    fn every_ancestor_cgroup_limits_a_service() {
         let files = [
             ("memory.max", "max\n"),
             ("system.slice/memory.max", "3000\n"),
@@ -172,7 +172,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn linux_tells_of_this_process() {
+    fn process_memory_is_readable_on_linux() {
         let memory = ProcessMemory::read().unwrap();
         assert!(memory.held > 100_000 && memory.held < memory.limit, "{memory:?}");
         assert!(memory.free < memory.limit && Some(memory.limit) == limit(), "{memory:?}");

@@ -7,12 +7,12 @@ use crate::shard::Shard;
 impl TableReplica {
     /// Records that the table's previous replica may have deleted any key up to `clock`, so that older reads
     /// that found a key absent fail validation.
-    pub fn note_removals(&self, clock: u64) {
+    pub fn record_removals(&self, clock: u64) {
         for shard in &self.shards {
-            shard.write().rows.note_removals(clock);
+            shard.write().rows.record_removals(clock);
         }
         for index in self.indexes().iter() {
-            index.entries.write().note_removals(clock);
+            index.entries.write().record_removals(clock);
         }
     }
 
@@ -26,7 +26,7 @@ impl TableReplica {
             // Free the rows after releasing the lock.
             let old = {
                 let mut shard = shard.write();
-                self.stir();
+                self.invalidate_totals();
                 std::mem::replace(&mut *shard, Shard::new(empty, None))
             };
             drop(old);

@@ -12,7 +12,7 @@ use mnemon_disc::DiscError;
 use smallvec::SmallVec;
 
 use crate::row::Row;
-use crate::rows::{PAGE_ROWS, Position, Rows, Span, Walked};
+use crate::rows::{PAGE_ROWS, Position, Rows, ScanStep, Span};
 use crate::snapshot::Retention;
 
 /// Overhead per old version: its entry in the tree.
@@ -86,9 +86,9 @@ impl OldVersions {
     }
 
     /// Positions that have old versions, at most about a page of them.
-    pub(crate) fn walk(&self, span: Span<'_>) -> Result<Vec<Walked>, DiscError> {
+    pub(crate) fn walk(&self, span: Span<'_>) -> Result<Vec<ScanStep>, DiscError> {
         let cleared = self.cleared.iter().map(|cleared| cleared.rows.walk(span, None));
-        let mut walks = cleared.collect::<Result<Vec<Walked>, DiscError>>()?;
+        let mut walks = cleared.collect::<Result<Vec<ScanStep>, DiscError>>()?;
         if !span.is_empty() && !self.rows.is_empty() {
             let range = self.rows.range::<[u8], _>((span.from, span.to));
             let first = |(position, old_versions): (&Position, &SmallVec<[OldVersion; 1]>)| {
@@ -101,7 +101,7 @@ impl OldVersions {
             };
             let stopped_at =
                 if found.len() == PAGE_ROWS { found.last().map(|last| last.0.clone()) } else { None };
-            walks.push(Walked { found, stopped_at });
+            walks.push(ScanStep { found, stopped_at });
         }
         Ok(walks)
     }
@@ -114,7 +114,7 @@ impl OldVersions {
         from: Option<&Position>,
     ) -> (Option<Position>, Dropped) {
         let mut dropped = Dropped::default();
-        if retention.keeps_nothing_up_to(self.newest) {
+        if retention.can_drop_all_up_to(self.newest) {
             dropped.all = std::mem::take(self);
             return (None, dropped);
         }
@@ -182,7 +182,7 @@ mod tests {
     use crate::store::Store;
 
     #[test]
-    fn a_row_that_changes_often_is_kept_once_a_snapshot() {
+    fn a_hot_row_keeps_one_old_version_per_snapshot() {
         for kind in [Kind::Set, Kind::OrderedSet] {
             let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(0))));
             let copy = store.create(TableId(1), TableOptions::new(kind)).unwrap();

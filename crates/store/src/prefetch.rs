@@ -18,20 +18,20 @@ pub(crate) const KEYS_MAX: usize = 32;
 /// The minimum row count for prefetching. A smaller table is likely to be in the CPU cache already.
 pub(crate) const ROWS_MIN: usize = 8 * 1024;
 /// Bytes of a cache line.
-pub(crate) const LINE: usize = 64;
+pub(crate) const CACHE_LINE: usize = 64;
 
 impl TableReplica {
     /// Whether [`prefetch`](Self::prefetch) is likely to help: the table is hashed, in memory, and larger
     /// than the CPU cache. This is an O(1) estimate.
     #[must_use]
-    pub fn outgrows_caches(&self) -> bool {
+    pub fn exceeds_cpu_cache(&self) -> bool {
         self.spec().kind != Kind::OrderedSet
             && !self.is_disc_only()
             && self.shards[0].read().len().saturating_mul(self.shard_count()) >= ROWS_MIN
     }
 
     /// Prefetches the rows of up to 32 keys that will be read or written soon. The only effect is faster
-    /// lookups, if the table [outgrows the caches](Self::outgrows_caches). O(keys).
+    /// lookups, if the table [outgrows the caches](Self::exceeds_cpu_cache). O(keys).
     ///
     /// ```
     /// use mnemon_store::{Kind, Store, StoreConfig, SystemClock, TableId, TableOptions};
@@ -81,10 +81,10 @@ impl TableReplica {
         for at in places {
             if let Rows::Hashed(rows) = &self.shard(*at).read().rows.rows {
                 let address = address(rows, at.hash);
-                fetch_line(address);
+                prefetch_line(address);
                 // Also fetch the next cache line, which holds the rest of the row's key or the bucket's
                 // overflow.
-                fetch_line(address.wrapping_add(LINE));
+                prefetch_line(address.wrapping_add(CACHE_LINE));
             }
         }
     }
@@ -92,14 +92,14 @@ impl TableReplica {
 
 /// Prefetches a slice that is about to be searched, so that its cache lines load in parallel.
 #[inline]
-pub(crate) fn fetch_all<T>(slice: &[T]) {
+pub(crate) fn prefetch_slice<T>(slice: &[T]) {
     let start = slice.as_ptr().cast::<u8>();
-    (0..size_of_val(slice)).step_by(LINE).for_each(|offset| fetch_line(start.wrapping_add(offset)));
+    (0..size_of_val(slice)).step_by(CACHE_LINE).for_each(|offset| prefetch_line(start.wrapping_add(offset)));
 }
 
 /// Prefetches the cache line at `address`, which need not be valid.
 #[inline]
-pub(crate) fn fetch_line(address: *const u8) {
+pub(crate) fn prefetch_line(address: *const u8) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[expect(
         unsafe_code,

@@ -22,9 +22,9 @@ pub(crate) use loading::TableLoad;
 pub use loading::{LoadFailure, LoadProgress, Loading, StopLoading};
 pub use salvage::{Salvaged, SalvagedTable};
 
-use crate::checkpoint::{CARRIED, StoreImage, TableImage, failed};
+use crate::checkpoint::{CARRIED_STREAM, StoreImage, TableImage, failed};
 use crate::commit::TableOp;
-use crate::disc_only::{Found, Meta};
+use crate::disc_only::{Meta, OpenedTree};
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::journal::entry::{self, Entry};
@@ -93,7 +93,7 @@ impl Replay {
 
     /// Whether the table already has an entry with this clock, which makes a copied entry a duplicate. Marks
     /// the clock as seen.
-    fn knows(&mut self, table: TableId, clock: u64) -> bool {
+    fn is_duplicate(&mut self, table: TableId, clock: u64) -> bool {
         let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
         let clocks = || logged.iter().filter_map(|logged| entry::clock(&logged.bytes)).collect();
         !self.carried.entry(table).or_insert_with(clocks).insert(clock)
@@ -149,7 +149,7 @@ impl Store {
             self.create_all(image, &mut replay)?;
             if directory.damaged().is_empty() && replay.broken.is_empty() {
                 // Clean up only if nothing is damaged. Otherwise all files are kept for repair.
-                self.retain_rows(&named)?;
+                self.remove_unlisted_trees(&named)?;
             }
         }
         for of in &manifest.checkpoints {
@@ -179,9 +179,9 @@ impl Store {
                 swapped: replay.swapped.with(id),
                 copy,
             };
-            load.let_indexes_go(self)?;
+            load.drop_obsolete_indexes(self)?;
             if !load.swapped.is_empty() {
-                load.copy.was_swapped(replay.clock);
+                load.copy.record_swap_clock(replay.clock);
             }
             if load.is_empty() {
                 load.missing_indexes().try_for_each(|attribute| self.add_index(&load.copy, attribute))?;
@@ -203,13 +203,13 @@ impl Store {
         for table in image.tables {
             let (id, generation) = (table.table, table.rows.unwrap_or(0));
             match self.open_rows(id, generation) {
-                Ok(found) => self.create_found(table, found, replay)?,
+                Ok(found) => self.create_from_image(table, found, replay)?,
                 Err(cause) => {
-                    self.create_found(table, None, replay)?;
+                    self.create_from_image(table, None, replay)?;
                     self.copy(id)?
                         .disc_only_part()
                         .iter()
-                        .for_each(|disc_table| disc_table.keep_broken(generation));
+                        .for_each(|disc_table| disc_table.retain_damaged_tree(generation));
                     replay.broken.insert(id, failed(cause));
                 }
             }
@@ -218,14 +218,14 @@ impl Store {
     }
 
     /// Creates a table listed in the manifest, backed by its tree if one was found.
-    fn create_found(
+    fn create_from_image(
         &self,
         table: TableImage,
-        found: Option<Found>,
+        found: Option<OpenedTree>,
         replay: &mut Replay,
     ) -> Result<(), StoreError> {
-        let copy = self.create_over(table.table, table.spec, found.as_ref())?;
-        if let Some(Found { meta, .. }) = found {
+        let copy = self.create_with_tree(table.table, table.spec, found.as_ref())?;
+        if let Some(OpenedTree { meta, .. }) = found {
             replay.clock = replay.clock.max(meta.clock);
             replay.rows.insert(table.table, meta.clock);
             copy.last_logged.store(meta.clock, Ordering::SeqCst);
@@ -237,16 +237,16 @@ impl Store {
     }
 
     /// Opens the tree of a disk-only table. Returns `None` if it has none yet.
-    fn open_rows(&self, table: TableId, generation: u64) -> Result<Option<Found>, DiscError> {
+    fn open_rows(&self, table: TableId, generation: u64) -> Result<Option<OpenedTree>, DiscError> {
         let Some(space) = self.space.get().filter(|_| generation > 0) else { return Ok(None) };
         let tree = space.trees.open(u64::from(table.0), generation)?;
         let meta = Meta::read(&*tree)?;
-        Ok(Some(Found { tree, generation, meta }))
+        Ok(Some(OpenedTree { tree, generation, meta }))
     }
 
     fn replay(&self, record: &Record<'_>, replay: &mut Replay) -> Result<(), StoreError> {
         let Content::Entry(bytes) = &record.content else { return Ok(()) };
-        if record.stream != StreamId::LOCAL && record.stream != CARRIED {
+        if record.stream != StreamId::LOCAL && record.stream != CARRIED_STREAM {
             return Ok(());
         }
         let (clock, entry) = entry::decode(bytes)?;
@@ -256,8 +256,8 @@ impl Store {
                 if clock > replay.time.0 {
                     replay.time = (clock, time_ms);
                 }
-                let logged = LoggedCommit { clock, bytes, ops, is_carried: record.stream == CARRIED };
-                self.note_commit(&logged, replay);
+                let logged = LoggedCommit { clock, bytes, ops, is_carried: record.stream == CARRIED_STREAM };
+                self.queue_commit(&logged, replay);
                 Ok(())
             }
             Entry::Schema(change) => self.replay_schema(&change, replay),
@@ -265,7 +265,7 @@ impl Store {
     }
 
     /// Queues a commit for each of its tables that does not contain it yet.
-    fn note_commit(&self, commit: &LoggedCommit<'_>, replay: &mut Replay) {
+    fn queue_commit(&self, commit: &LoggedCommit<'_>, replay: &mut Replay) {
         let LoggedCommit { clock, bytes, .. } = *commit;
         let mut shared: Option<Arc<[u8]>> = None;
         let swaps = swap::pairs(&commit.ops);
@@ -277,7 +277,7 @@ impl Store {
             let Ok(copy) = self.copy(table) else { continue };
             // Log entries of a RAM-only table date from when it was disk-backed, or from an unfinished
             // storage change.
-            if is_in || copy.disc().is_none() || commit.is_carried && replay.knows(table, clock) {
+            if is_in || copy.disc().is_none() || commit.is_carried && replay.is_duplicate(table, clock) {
                 continue;
             }
             let is_cleared = commit.ops.iter().any(|op| op.table == table && matches!(op.op, Op::Clear));
@@ -319,22 +319,24 @@ impl Store {
                 replay.broken.remove(table);
                 replay.logged.remove(table);
                 replay.cleared.remove(table);
-                self.ignoring_absence(change)
+                self.install_if_table_exists(change)
             }
             // A transformation that was interrupted by a shutdown or crash must not leave the table
             // write-locked.
-            SchemaChange::Version { table, version, .. } => self.ignoring_absence(&SchemaChange::Version {
-                table: *table,
-                version: *version,
-                sealed: false,
-            }),
+            SchemaChange::Version { table, version, .. } => {
+                self.install_if_table_exists(&SchemaChange::Version {
+                    table: *table,
+                    version: *version,
+                    sealed: false,
+                })
+            }
             SchemaChange::Create { .. }
             | SchemaChange::CreateDiscOnly { .. }
-            | SchemaChange::Define { .. } => self.ignoring_absence(change),
+            | SchemaChange::Define { .. } => self.install_if_table_exists(change),
         }
     }
 
-    fn ignoring_absence(&self, change: &SchemaChange) -> Result<(), StoreError> {
+    fn install_if_table_exists(&self, change: &SchemaChange) -> Result<(), StoreError> {
         match self.install(change) {
             Err(StoreError::NoTable(_)) => Ok(()),
             answer => answer,

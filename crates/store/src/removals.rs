@@ -4,7 +4,7 @@
 //! key hash. For older ones, the result is conservative.
 
 /// The number of recent deletions that a shard remembers.
-const REMEMBERED: usize = 32;
+const MAX_RECENT_REMOVALS: usize = 32;
 
 /// A shard's recent deletions. Allocates nothing before the first one.
 #[derive(Default)]
@@ -18,8 +18,8 @@ pub(crate) struct Removals {
 
 impl Removals {
     pub(crate) fn note(&mut self, hash: u64, clock: u64) {
-        if self.last.len() < REMEMBERED {
-            self.last.reserve_exact(REMEMBERED - self.last.len());
+        if self.last.len() < MAX_RECENT_REMOVALS {
+            self.last.reserve_exact(MAX_RECENT_REMOVALS - self.last.len());
             self.last.push((hash, clock));
             return;
         }
@@ -27,11 +27,11 @@ impl Removals {
             let (_, oldest) = std::mem::replace(place, (hash, clock));
             self.forgotten = self.forgotten.max(oldest);
         }
-        self.next = (self.next + 1) % REMEMBERED;
+        self.next = (self.next + 1) % MAX_RECENT_REMOVALS;
     }
 
     /// Records that all rows were deleted at once.
-    pub(crate) fn note_all(&mut self, clock: u64) {
+    pub(crate) fn record_clear(&mut self, clock: u64) {
         self.last.clear();
         self.next = 0;
         self.forgotten = clock;
@@ -48,11 +48,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_removal_is_known_by_its_key_until_many_others_came() {
+    fn a_removal_is_tracked_by_key_until_the_buffer_wraps() {
         let mut removals = Removals::default();
         removals.note(7, 10);
         assert!(removals.any_since(7, 9) && !removals.any_since(7, 10) && !removals.any_since(8, 9));
-        for clock in 11..11 + REMEMBERED as u64 {
+        for clock in 11..11 + MAX_RECENT_REMOVALS as u64 {
             removals.note(8, clock);
         }
         // The deletion is forgotten, so any query from before it gets a conservative `true`.
@@ -64,7 +64,7 @@ mod tests {
     fn clearing_removes_every_key() {
         let mut removals = Removals::default();
         removals.note(7, 10);
-        removals.note_all(12);
+        removals.record_clear(12);
         assert!(removals.any_since(1, 11) && !removals.any_since(7, 12));
     }
 }

@@ -304,9 +304,9 @@ impl Store {
     }
 
     fn change_schema_logged(&self, change: &SchemaChange) -> Result<((), Appended), StoreError> {
-        let journal = self.journal().filter(|_| !self.is_unnoted(change));
+        let journal = self.journal().filter(|_| !self.is_unlogged(change));
         let pending_entry = journal.map(|journal| journal.begin_schema(change)).transpose()?;
-        let leaving = self.close_leaving(change);
+        let leaving = self.lock_dropped_table(change);
         // Log the change before any commit on the table can be logged.
         match pending_entry.map(|pending_entry| pending_entry.note(self.clock())).transpose() {
             Ok(logged) => {
@@ -326,7 +326,7 @@ impl Store {
     /// Write-locks a table that `change` drops, before the change is logged. Otherwise a write logged after
     /// the drop would be acknowledged and then lost. Returns the table's replica and whether it was already
     /// write-locked.
-    fn close_leaving(&self, change: &SchemaChange) -> Option<(Arc<TableReplica>, bool)> {
+    fn lock_dropped_table(&self, change: &SchemaChange) -> Option<(Arc<TableReplica>, bool)> {
         let (SchemaChange::Drop { table } | SchemaChange::Replace { replaces: table, .. }) = change else {
             return None;
         };
@@ -345,7 +345,7 @@ impl Store {
     ) -> Result<((), Appended), StoreError> {
         let copy = self.copy(table)?;
         let change = SchemaChange::AddIndex { table, attribute };
-        let journal = self.journal().filter(|_| !self.is_unnoted(&change));
+        let journal = self.journal().filter(|_| !self.is_unlogged(&change));
         // Reserve log space before the build and hold it until the end.
         let pending_entry = journal.map(|journal| journal.begin_schema(&change)).transpose()?;
         self.build_index(&copy, attribute, job)?;
@@ -361,7 +361,7 @@ impl Store {
     /// Whether `change` is applied without being logged. Version changes are not logged, because startup
     /// unlocks every table anyway, and a full disk must not prevent locking or unlocking. Index changes
     /// during a table rewrite are not logged, because a crash must leave no trace of the rewrite.
-    fn is_unnoted(&self, change: &SchemaChange) -> bool {
+    fn is_unlogged(&self, change: &SchemaChange) -> bool {
         match change {
             SchemaChange::Version { .. } => true,
             SchemaChange::AddIndex { table, .. } | SchemaChange::DelIndex { table, .. } => {
@@ -389,7 +389,7 @@ impl Store {
         match change {
             SchemaChange::Create { table, spec } => {
                 let copy = self.create(*table, spec.clone())?;
-                copy.made_at.store(self.clock(), Ordering::SeqCst);
+                copy.created_at_clock.store(self.clock(), Ordering::SeqCst);
                 Ok(())
             }
             SchemaChange::CreateDiscOnly { table, spec } => {

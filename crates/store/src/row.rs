@@ -264,7 +264,7 @@ impl Row {
 
     /// Records a read for the eviction policy. Skips the store once the count is saturated, so a hot row's
     /// cache line stays shared among readers.
-    pub(crate) fn warm(&self) {
+    pub(crate) fn record_read(&self) {
         let heat = &self.header().heat;
         let seen = heat.load(Ordering::Relaxed);
         if seen < HEAT_MAX {

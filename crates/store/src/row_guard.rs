@@ -11,13 +11,13 @@ use crate::copy::TableReplica;
 use crate::event::{Cause, Change, FieldChange};
 use crate::index::{self, Index};
 use crate::kind::Kind;
-use crate::large::{self, Large};
+use crate::large::{self, LargeRows};
 use crate::op::Op;
 use crate::row::Row;
 use crate::row_slot::RowSlot;
 use crate::rows::HashedKey;
 use crate::shard::Shard;
-use crate::snapshot::Keeping;
+use crate::snapshot::VersionRetention;
 use crate::versioned::Versioned;
 
 /// An index with its lock held.
@@ -31,7 +31,7 @@ pub(crate) struct CommitContext {
     pub(crate) version: u64,
     pub(crate) now_ms: u64,
     /// Which before-images to keep, if a snapshot is open.
-    pub(crate) keeping: Option<Keeping>,
+    pub(crate) keeping: Option<VersionRetention>,
     /// Collects the changes to watched tables.
     pub(crate) changes: Vec<Change>,
     /// Report the changes of all tables, watched or not.
@@ -39,7 +39,7 @@ pub(crate) struct CommitContext {
     /// The number of swaps that the commit has made so far.
     pub(crate) swaps: u32,
     /// Values too large to be copied or freed under the locks.
-    pub(crate) large: Option<Box<Large>>,
+    pub(crate) large: Option<Box<LargeRows>>,
 }
 
 impl CommitContext {
@@ -80,8 +80,8 @@ impl RowSlot for RowGuard<'_, '_> {
         self.subscribed
     }
 
-    fn note_use(&self, row: &Row) {
-        self.copy.note_use(row);
+    fn record_access(&self, row: &Row) {
+        self.copy.record_access(row);
     }
 
     fn end_leases(&mut self, op: &Op<'_>) {
@@ -93,7 +93,7 @@ impl RowSlot for RowGuard<'_, '_> {
     }
 
     fn wake_all(&self) {
-        self.copy.arrivals.arrived_for_all(self.at.key);
+        self.copy.arrivals.notify_all_for_key(self.at.key);
     }
 
     fn expire(&mut self) {
@@ -139,7 +139,7 @@ impl RowSlot for RowGuard<'_, '_> {
         if let Some(row) = in_place
             && row.overwrite(version, body)
         {
-            copy.note_use(row);
+            copy.record_access(row);
         } else {
             let old = self.put(Row::bytes(version, expires_at, self.at.key, body));
             self.free(old);

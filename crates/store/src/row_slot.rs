@@ -97,7 +97,7 @@ pub(crate) trait RowSlot {
     fn free(&mut self, _old: Option<Row>) {}
 
     /// Records a read for the eviction policy.
-    fn note_use(&self, _row: &Row) {}
+    fn record_access(&self, _row: &Row) {}
 
     /// Ends the leases on the key that this operation invalidates.
     fn end_leases(&mut self, _op: &Op<'_>) {}

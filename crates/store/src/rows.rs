@@ -14,7 +14,7 @@ use mnemon_disc::DiscError;
 pub(crate) use mnemon_disc::rows::RowSpan as Span;
 use smallvec::SmallVec;
 
-use crate::disc_only::{Ahead, DiscLayer, DiscOnlyRows};
+use crate::disc_only::{DiscLayer, DiscOnlyRows, ReadAhead};
 use crate::hash_rows::{HashRows, Hasher};
 use crate::row::Row;
 use crate::segment::SEGMENT_ROWS;
@@ -73,7 +73,7 @@ pub(crate) enum Rows {
 }
 
 /// The result of one step of a scan.
-pub(crate) struct Walked {
+pub(crate) struct ScanStep {
     /// The rows in scan order.
     pub(crate) found: Vec<(Position, Row)>,
     /// The last position that is covered; `None` when the walk reached the end of its span.
@@ -118,7 +118,7 @@ impl Rows {
             Self::Hashed(rows) => rows.get(at.hash, at.key),
             Self::Ordered(rows) => rows.get(at.key).map(|row| &row.0),
             Self::Index(rows) => rows.get(at.key),
-            Self::DiscOnly(rows) => rows.here(at.key),
+            Self::DiscOnly(rows) => rows.get_pinned(at.key),
         }
     }
 
@@ -186,7 +186,7 @@ impl Rows {
         &self,
         span: Span<'_>,
         most: usize,
-        ahead: Option<Ahead>,
+        ahead: Option<ReadAhead>,
     ) -> Result<(Vec<Row>, Option<Position>), DiscError> {
         let walked = match self {
             Self::Hashed(rows) if !span.is_empty() => return Ok(first_hashed(rows, span, most.max(1))),
@@ -198,9 +198,9 @@ impl Rows {
 
     /// Visits at most about [`PAGE_ROWS`] rows of the span. Hashed rows can only be scanned in ascending
     /// order.
-    pub(crate) fn walk(&self, span: Span<'_>, ahead: Option<Ahead>) -> Result<Walked, DiscError> {
+    pub(crate) fn walk(&self, span: Span<'_>, ahead: Option<ReadAhead>) -> Result<ScanStep, DiscError> {
         if span.is_empty() {
-            return Ok(Walked { found: Vec::new(), stopped_at: None });
+            return Ok(ScanStep { found: Vec::new(), stopped_at: None });
         }
         Ok(match self {
             Self::Hashed(rows) => walk_hashed(rows, span),
@@ -275,11 +275,11 @@ fn first_hash(rows: &HashRows, span: Span<'_>) -> u64 {
     }
 }
 
-fn walk_hashed(rows: &HashRows, span: Span<'_>) -> Walked {
+fn walk_hashed(rows: &HashRows, span: Span<'_>) -> ScanStep {
     const { assert!(SEGMENT_ROWS <= PAGE_ROWS) };
     let (found, next) = hashed_rows(rows, span, usize::MAX);
     let found = found.into_iter().map(|(hash, row)| (hashed_position(hash, row.key()), row.clone()));
-    Walked { found: found.collect(), stopped_at: next.map(bare_position) }
+    ScanStep { found: found.collect(), stopped_at: next.map(bare_position) }
 }
 
 /// The hash that a position of hashed rows begins with.
@@ -290,7 +290,7 @@ pub(crate) fn leading_hash(position: &[u8]) -> u64 {
     u64::from_be_bytes(hash)
 }
 
-fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = (&'a [u8], &'a Row)>, reverse: bool) -> Walked {
+fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = (&'a [u8], &'a Row)>, reverse: bool) -> ScanStep {
     let copy = |(position, row): (&[u8], &Row)| (Position::from_slice(position), row.clone());
     let found: Vec<(Position, Row)> = if reverse {
         range.rev().take(PAGE_ROWS).map(copy).collect()
@@ -298,5 +298,5 @@ fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = (&'a [u8], &'a Row)>,
         range.take(PAGE_ROWS).map(copy).collect()
     };
     let stopped_at = if found.len() == PAGE_ROWS { found.last().map(|last| last.0.clone()) } else { None };
-    Walked { found, stopped_at }
+    ScanStep { found, stopped_at }
 }

@@ -6,7 +6,7 @@ use mnemon_disc::DiscError;
 use smallvec::SmallVec;
 
 use crate::copy::{TableReplica, borrowed};
-use crate::disc_only::{Ahead, DiscLayer};
+use crate::disc_only::{DiscLayer, ReadAhead};
 use crate::error::StoreError;
 use crate::row::Row;
 use crate::rows::{PAGE_ROWS, Position, Rows, Span};
@@ -102,7 +102,7 @@ impl Scan {
             Source::Rows => {
                 let number = *self.shard.get_or_insert_with(|| copy.first_shard(borrowed(&self.from)));
                 let disc_layer = || copy.shards[number].read().rows.rows.disc_layer();
-                let ahead = self.ahead_of(copy, at, disc_layer).map_err(failed)?;
+                let ahead = self.read_ahead(copy, at, disc_layer).map_err(failed)?;
                 let read = |shard: &Shard| {
                     let page = self.page_of(&shard.rows, at, ahead);
                     (page, matches!(shard.rows.rows, Rows::Hashed(_)))
@@ -121,7 +121,7 @@ impl Scan {
                     return Err(no_index());
                 }
                 let disc_layer = || index.entries.read().rows.disc_layer();
-                let ahead = self.ahead_of(copy, at, disc_layer).map_err(failed)?;
+                let ahead = self.read_ahead(copy, at, disc_layer).map_err(failed)?;
                 (self.page_of(&index.entries.read(), at, ahead).map_err(failed)?, false)
             }
         };
@@ -160,7 +160,7 @@ impl Scan {
         &self,
         rows: &Versioned,
         at: Option<&Snapshot>,
-        ahead: Option<Ahead>,
+        ahead: Option<ReadAhead>,
     ) -> Result<Page, DiscError> {
         match at {
             Some(snapshot) => rows.page_at(self.span(), snapshot.clock(), ahead),
@@ -169,12 +169,12 @@ impl Scan {
     }
 
     /// For a disk-only table, reads the tree's part of the page without blocking writers.
-    fn ahead_of(
+    fn read_ahead(
         &self,
         copy: &TableReplica,
         at: Option<&Snapshot>,
         disc_layer: impl FnOnce() -> Option<DiscLayer>,
-    ) -> Result<Option<Ahead>, DiscError> {
+    ) -> Result<Option<ReadAhead>, DiscError> {
         if !copy.is_disc_only() {
             return Ok(None);
         }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::error::StoreError;
 
-const GOING: u8 = 0;
+const RUNNING: u8 = 0;
 const CANCELLED: u8 = 1;
 const DECIDED: u8 = 2;
 
@@ -63,7 +63,7 @@ impl SchemaJob {
     /// # Errors
     /// `Cancelled`.
     pub fn decide(&self) -> Result<(), StoreError> {
-        match self.state.compare_exchange(GOING, DECIDED, Ordering::SeqCst, Ordering::SeqCst) {
+        match self.state.compare_exchange(RUNNING, DECIDED, Ordering::SeqCst, Ordering::SeqCst) {
             Ok(_) | Err(DECIDED) => Ok(()),
             Err(_) => Err(StoreError::Cancelled),
         }
@@ -71,7 +71,7 @@ impl SchemaJob {
 
     /// Cancels the change. Returns `true` if it will be rolled back, or `false` if it is too late.
     pub fn cancel(&self) -> bool {
-        let before = self.state.compare_exchange(GOING, CANCELLED, Ordering::SeqCst, Ordering::SeqCst);
+        let before = self.state.compare_exchange(RUNNING, CANCELLED, Ordering::SeqCst, Ordering::SeqCst);
         !matches!(before, Err(DECIDED))
     }
 

@@ -8,7 +8,7 @@
 //! has outgrown its normal size, where rows that arrive in hash order, as from a scan of another table, would
 //! cluster.
 
-use crate::prefetch::{LINE, fetch_line};
+use crate::prefetch::{CACHE_LINE, prefetch_line};
 use crate::row::Row;
 
 const SLOTS: usize = 7;
@@ -18,9 +18,9 @@ const CHUNKS_MAX: usize = 32;
 /// acquisition.
 pub(crate) const SEGMENT_ROWS: usize = CHUNKS_MAX * SLOTS * 9 / 10;
 /// The index in `marks` of the overflow count, the number of rows that moved on to the next chunk.
-const PASSED: usize = 7;
+const OVERFLOW_INDEX: usize = 7;
 /// A saturated count is never decremented, because the true count may be higher.
-const PASSED_MAX: u8 = u8::MAX;
+const OVERFLOW_MAX: u8 = u8::MAX;
 
 #[derive(Default)]
 #[repr(align(64))]
@@ -119,12 +119,13 @@ impl Segment {
         let last = self.chunks.len().saturating_sub(1);
         for at in first..last {
             let end = self.first_of(at + 1, from);
-            if self.chunks[at].marks[PASSED] == 0 && end > from {
+            if self.chunks[at].marks[OVERFLOW_INDEX] == 0 && end > from {
                 return Run { chunks: &self.chunks[first..=at], wrapped: &[], end: Some(end) };
             }
         }
         let mut wrapped = 0;
-        while wrapped < first && self.chunks[wrapped.checked_sub(1).unwrap_or(last)].marks[PASSED] > 0 {
+        while wrapped < first && self.chunks[wrapped.checked_sub(1).unwrap_or(last)].marks[OVERFLOW_INDEX] > 0
+        {
             wrapped += 1;
         }
         Run { chunks: &self.chunks[first..], wrapped: &self.chunks[..wrapped], end: None }
@@ -141,14 +142,14 @@ impl Segment {
                 if let Some(row) = &chunk.rows[slot] {
                     // Comparing the key loads only the start of the row. Prefetch the next cache line for the
                     // caller.
-                    fetch_line(row.address().wrapping_add(LINE));
+                    prefetch_line(row.address().wrapping_add(CACHE_LINE));
                     if is_it(row) {
                         return Some((at, slot));
                     }
                 }
                 found &= found - 1;
             }
-            if chunk.marks[PASSED] == 0 {
+            if chunk.marks[OVERFLOW_INDEX] == 0 {
                 return None;
             }
             at = (at + 1) & mask;
@@ -209,7 +210,7 @@ impl Segment {
                 self.len += 1;
                 return;
             }
-            chunk.marks[PASSED] = chunk.marks[PASSED].saturating_add(1);
+            chunk.marks[OVERFLOW_INDEX] = chunk.marks[OVERFLOW_INDEX].saturating_add(1);
             at = (at + 1) & mask;
         }
     }
@@ -226,8 +227,8 @@ impl Segment {
         let mask = self.chunks.len() - 1;
         let mut at = self.home(hash);
         while at != found {
-            let passed = &mut self.chunks[at].marks[PASSED];
-            if *passed != PASSED_MAX {
+            let passed = &mut self.chunks[at].marks[OVERFLOW_INDEX];
+            if *passed != OVERFLOW_MAX {
                 *passed -= 1;
             }
             at = (at + 1) & mask;
@@ -308,7 +309,7 @@ mod tests {
         /// Every row with the segment's prefix is in exactly one run. Runs are in hash order, though rows
         /// within a run are not.
         #[test]
-        fn runs_give_each_row_from_a_hash_on_once(
+        fn consecutive_runs_yield_each_row_once(
             bytes in prop::collection::vec(any::<u8>(), 0..400),
             removed in prop::collection::vec(any::<prop::sample::Index>(), 0..100),
             prefix_bits in prop::sample::select(vec![0_u8, 3, 12, 44, 62]),

@@ -10,7 +10,7 @@ use crate::freeing;
 use crate::lease::Leases;
 use crate::row::Row;
 use crate::rows::{HashedKey, Rows};
-use crate::snapshot::Keeping;
+use crate::snapshot::VersionRetention;
 use crate::versioned::Versioned;
 
 /// A subset of a replica's rows.
@@ -105,7 +105,12 @@ impl Shard {
     }
 
     /// Inserts a row. `keeping` is set if snapshots are open.
-    pub(crate) fn put(&mut self, at: HashedKey<'_>, row: Row, keeping: Option<Keeping>) -> Option<Row> {
+    pub(crate) fn put(
+        &mut self,
+        at: HashedKey<'_>,
+        row: Row,
+        keeping: Option<VersionRetention>,
+    ) -> Option<Row> {
         self.bytes += row.memory();
         let new = (row.expires_at().is_some() || self.policy.is_some()).then(|| row.clone());
         let old = self.rows.insert(at, row, keeping);
@@ -142,7 +147,7 @@ impl Shard {
         let before = row.memory();
         let result = row.change_collection(version, is_wanted, change)?;
         if self.policy.is_some() {
-            row.warm();
+            row.record_read();
         }
         self.bytes = (self.bytes + row.memory()).saturating_sub(before);
         Ok(result)
@@ -151,7 +156,7 @@ impl Shard {
     pub(crate) fn remove(
         &mut self,
         at: HashedKey<'_>,
-        keeping: Option<Keeping>,
+        keeping: Option<VersionRetention>,
         version: u64,
     ) -> Option<Row> {
         let old = self.rows.remove(at, keeping, version)?;
@@ -178,7 +183,7 @@ impl Shard {
         Some(row)
     }
 
-    pub(crate) fn clear(&mut self, keeping: Option<Keeping>, version: u64) -> ClearedShard {
+    pub(crate) fn clear(&mut self, keeping: Option<VersionRetention>, version: u64) -> ClearedShard {
         self.leases.end_all();
         let mut bytes = std::mem::take(&mut self.bytes);
         if let Rows::DiscOnly(rows) = &self.rows.rows {
@@ -216,7 +221,7 @@ impl Shard {
         let rows = &self.rows.rows;
         let probe = |row: Option<&Row>| match (row, spared) {
             (None, _) => Probe::Gone,
-            (Some(row), Some(spared)) if row.key() == spared.key => Probe::Spared,
+            (Some(row), Some(spared)) if row.key() == spared.key => Probe::Protected,
             (Some(row), _) => Probe::Heat(row.heat()),
         };
         match self.policy.as_mut()? {

@@ -33,7 +33,7 @@ pub(crate) struct Snapshots {
     newest: AtomicU64,
     open: Mutex<Open>,
     /// Set when a snapshot is closed, because some before-images may no longer be needed.
-    closed_some: AtomicBool,
+    needs_purge: AtomicBool,
 }
 
 struct State {
@@ -83,13 +83,13 @@ impl Snapshots {
 
     /// Returns which before-images the commit with this version must keep. Call this after advancing the
     /// clock.
-    pub(crate) fn keeping(&self, version: u64) -> Option<Keeping> {
+    pub(crate) fn keeping(&self, version: u64) -> Option<VersionRetention> {
         if self.active.load(Ordering::SeqCst) == 0 {
             return None;
         }
         let known = self.opening.load(Ordering::SeqCst) == 0;
         let seen_up_to = if known { self.newest.load(Ordering::SeqCst) } else { u64::MAX };
-        Some(Keeping { until: version, seen_up_to })
+        Some(VersionRetention { until: version, seen_up_to })
     }
 
     fn close(&self, clock: u64, state: &Arc<State>) {
@@ -103,7 +103,7 @@ impl Snapshots {
                 let newest = open.last_key_value().map_or(0, |(clock, _)| *clock);
                 self.newest.store(newest, Ordering::SeqCst);
             }
-            self.closed_some.store(true, Ordering::SeqCst);
+            self.needs_purge.store(true, Ordering::SeqCst);
             self.active.fetch_sub(1, Ordering::SeqCst);
         }
     }
@@ -137,21 +137,21 @@ impl Snapshots {
     /// Returns which images must be kept, or `None` if none can be purged now. `clock` is the group's commit
     /// clock.
     pub(crate) fn to_purge(&self, clock: &AtomicU64) -> Option<Retention> {
-        if !self.closed_some.swap(false, Ordering::SeqCst) {
+        if !self.needs_purge.swap(false, Ordering::SeqCst) {
             return None;
         }
         let open = self.open.lock();
         let registered: usize = open.values().map(Vec::len).sum();
         if self.active.load(Ordering::SeqCst) != registered {
             // A snapshot is opening, possibly at a past clock value, so try again later.
-            self.closed_some.store(true, Ordering::SeqCst);
+            self.needs_purge.store(true, Ordering::SeqCst);
             return None;
         }
         Some(Retention { open: open.keys().copied().collect(), horizon: clock.load(Ordering::SeqCst) })
     }
 
     /// Whether no snapshot older than this clock is open or can still be opened.
-    pub(crate) fn are_all_since(&self, clock: u64) -> bool {
+    pub(crate) fn has_none_older_than(&self, clock: u64) -> bool {
         let open = self.open.lock();
         let registered: usize = open.values().map(Vec::len).sum();
         // If the counts differ, a snapshot is opening, possibly at a past clock value.
@@ -166,14 +166,14 @@ impl Snapshots {
 
 /// Which before-images a commit must keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Keeping {
+pub(crate) struct VersionRetention {
     /// The commit's clock, up to which the images are valid.
     pub(crate) until: u64,
     /// No open snapshot sees rows newer than this.
     pub(crate) seen_up_to: u64,
 }
 
-impl Keeping {
+impl VersionRetention {
     /// Whether a snapshot may see a row of this version. A row written by the same commit is visible to none,
     /// and must not shadow the version that a snapshot does see.
     pub(crate) fn wants(&self, version: u64) -> bool {
@@ -198,7 +198,7 @@ impl Retention {
     }
 
     /// Whether all images superseded up to `until` can be dropped.
-    pub(crate) fn keeps_nothing_up_to(&self, until: u64) -> bool {
+    pub(crate) fn can_drop_all_up_to(&self, until: u64) -> bool {
         self.open.is_empty() && until <= self.horizon
     }
 }

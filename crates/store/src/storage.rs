@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_disc::DataDirectory;
 
-use crate::checkpoint::{CheckpointReport, Published, SYNC_WITHIN};
+use crate::checkpoint::{CheckpointReport, PublishedCheckpoint, SYNC_TIMEOUT};
 use crate::copy::TableReplica;
 use crate::durability::Durability;
 use crate::error::StoreError;
@@ -51,16 +51,16 @@ impl Store {
         if change.disc.is_some() {
             // Start logging commits and wait for the unlogged ones to finish, so that the checkpoint includes
             // them.
-            copy.keep_on_disc(change.disc);
+            copy.set_durability(change.disc);
             copy.quiesce();
             if before.is_none() {
-                self.note_all(&copy);
+                self.invalidate_checkpoint(&copy);
             }
         }
         let published = self.publish_checkpoint(directory, Some(&change), job);
-        let published = published.inspect_err(|_| copy.keep_on_disc(before))?;
-        copy.keep_on_disc(change.disc);
-        Ok(self.settle(&copy, change, pending_entry, published))
+        let published = published.inspect_err(|_| copy.set_durability(before))?;
+        copy.set_durability(change.disc);
+        Ok(self.finish_storage_change(&copy, change, pending_entry, published))
     }
 
     /// Reserves log space for the new definition before the work starts.
@@ -73,22 +73,22 @@ impl Store {
 
     /// Finishes a storage change after its checkpoint was published. The change has already taken effect, so
     /// errors in these steps are ignored.
-    fn settle(
+    fn finish_storage_change(
         &self,
         copy: &TableReplica,
         change: StorageChange,
         pending_entry: PendingEntry<'_>,
-        published: Published,
+        published: PublishedCheckpoint,
     ) -> CheckpointReport {
         copy.definition.store(Arc::new(change.definition));
         // The manifest already has the new definition. Log it too, because a log that is retained for a
         // damaged table may contain older definitions, which replay would apply.
         if pending_entry.note(self.clock()).is_ok() {
             // If the log fails now, the next commit reports it.
-            let _ = self.sync_log(SYNC_WITHIN);
+            let _ = self.sync_log(SYNC_TIMEOUT);
         }
         // The next checkpoint removes anything that cannot be removed now.
-        let _ = self.free_before(&published);
+        let _ = self.purge_obsolete_data(&published);
         published.report
     }
 
@@ -128,18 +128,18 @@ impl Store {
         job: &SchemaJob,
     ) -> Result<CheckpointReport, StoreError> {
         let copy = self.copy(table)?;
-        self.note_all(&copy);
+        self.invalidate_checkpoint(&copy);
         let change = StorageChange { table, disc: copy.disc(), definition };
         let pending_entry = self.begin_definition(&change)?;
         // The table is sealed, so there are no other commits on it.
         copy.unlogged.store(false, Ordering::SeqCst);
         let published = self.publish_checkpoint(directory, Some(&change), job);
         let published = published.inspect_err(|_| copy.unlogged.store(true, Ordering::SeqCst))?;
-        Ok(self.settle(&copy, change, pending_entry, published))
+        Ok(self.finish_storage_change(&copy, change, pending_entry, published))
     }
 
     /// Marks any existing checkpoint of the replica as outdated.
-    fn note_all(&self, copy: &TableReplica) {
+    fn invalidate_checkpoint(&self, copy: &TableReplica) {
         copy.last_logged.fetch_max(self.clock().max(1), Ordering::SeqCst);
     }
 }

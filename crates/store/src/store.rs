@@ -7,7 +7,7 @@ use crate::clock::{ClockEvent, ClockStatus, GroupTime};
 use crate::commit::{Before, Commit, TableOp};
 use crate::config::{Counters, StoreConfig};
 use crate::copy::{TableOptions, TableReplica};
-use crate::disc_only::{Found, WriteBuffer};
+use crate::disc_only::{OpenedTree, WriteBuffer};
 use crate::error::StoreError;
 use crate::event::{Batch, Change, Sink, TableId};
 use crate::hash_rows::Hasher;
@@ -29,7 +29,7 @@ use parking_lot::{Mutex, MutexGuard};
 const BEFORE_DEADLINE_MS: u64 = 60_000;
 
 /// The number of commits between updates of `recent_clock`.
-const COMMITS_A_RECENT_CLOCK: u64 = 256;
+const RECENT_CLOCK_INTERVAL: u64 = 256;
 
 /// Replicas by table ID, in a persistent map: a change copies only a few entries.
 pub(crate) type Tables = GenericHashMap<TableId, Arc<TableReplica>, Hasher, DefaultSharedPtr>;
@@ -193,17 +193,17 @@ impl Store {
     /// Creates an empty replica.
     ///
     /// # Errors
-    /// `Exists`, or `Disc` for a disk-only table if [`Store::set_rows`] was not called.
+    /// `Exists`, or `Disc` for a disk-only table if [`Store::set_row_trees`] was not called.
     pub fn create(&self, table: TableId, spec: TableOptions) -> Result<Arc<TableReplica>, StoreError> {
-        self.create_over(table, spec, None)
+        self.create_with_tree(table, spec, None)
     }
 
     /// Like `create`, optionally backed by an existing tree.
-    pub(crate) fn create_over(
+    pub(crate) fn create_with_tree(
         &self,
         table: TableId,
         spec: TableOptions,
-        found: Option<&Found>,
+        found: Option<&OpenedTree>,
     ) -> Result<Arc<TableReplica>, StoreError> {
         let _changing = self.changing_copies.lock();
         let mut copies = Tables::clone(&self.copies.load());
@@ -274,7 +274,7 @@ impl Store {
             if copy.is_bounded()
                 && let Some(row) = shard.get(of)
             {
-                row.warm();
+                row.record_read();
             }
             shard.rows.get_at(of, clock)
         })?;
@@ -312,13 +312,13 @@ impl Store {
     /// Whether a snapshot belongs to this store.
     #[must_use]
     #[inline]
-    pub fn has_opened(&self, snapshot: &Snapshot) -> bool {
+    pub fn owns_snapshot(&self, snapshot: &Snapshot) -> bool {
         snapshot.is_of(&self.snapshots)
     }
 
     /// Returns an ID that two stores share if and only if they belong to the same catalog.
     #[must_use]
-    pub fn catalog_mark(&self) -> usize {
+    pub fn catalog_id(&self) -> usize {
         Arc::as_ptr(&self.counters) as usize
     }
 
@@ -361,20 +361,20 @@ impl Store {
             if op.is_read() {
                 return Ok(((self.clock(), Ok(Outcome::Int(copy.len() as i64))), None));
             }
-            return self.commit_alone(copy, given, time_ms, op);
+            return self.commit_on_general_path(copy, given, time_ms, op);
         };
         if op.is_read() {
             let row = copy.get(key)?.0.filter(|row| !row.is_expired(time_ms));
             return Ok(((self.clock(), Ok(Outcome::Row(row))), None));
         }
         if copy.is_disc_only() {
-            return self.commit_alone(copy, given, time_ms, op);
+            return self.commit_on_general_path(copy, given, time_ms, op);
         }
         self.commit_row(copy, copy.at(key), time_ms, op, &[], given)
     }
 
     /// Commits an operation on a whole table or on disk-only rows.
-    fn commit_alone(
+    fn commit_on_general_path(
         &self,
         copy: &TableReplica,
         given: Precondition<'_>,
@@ -390,7 +390,7 @@ impl Store {
     /// Advances the clock and creates the context for a commit. The commit's locks must be held.
     pub(crate) fn context(&self, now_ms: u64) -> CommitContext {
         let version = self.clock.fetch_add(1, Ordering::SeqCst) + 1;
-        if version.is_multiple_of(COMMITS_A_RECENT_CLOCK) {
+        if version.is_multiple_of(RECENT_CLOCK_INTERVAL) {
             self.recent_clock.fetch_max(version, Ordering::SeqCst);
         }
         // `keeping` must be read after the clock has advanced; the `snapshot` module explains why.
@@ -421,11 +421,11 @@ impl Store {
     #[cold]
     fn publish_changes(&self, context: &mut CommitContext) {
         let changes = std::mem::take(&mut context.changes);
-        self.tell(Batch { clock: context.version, changes });
+        self.send_to_sink(Batch { clock: context.version, changes });
     }
 
     /// Passes changes to the store's sink.
-    pub(crate) fn tell(&self, batch: Batch) {
+    pub(crate) fn send_to_sink(&self, batch: Batch) {
         if let Some(sink) = &self.sink {
             sink.publish(batch);
         }
@@ -478,8 +478,8 @@ impl Store {
 
     /// Whether no snapshot is older than this clock.
     #[must_use]
-    pub fn sees_nothing_before(&self, clock: u64) -> bool {
-        self.snapshots.are_all_since(clock)
+    pub fn has_no_snapshot_before(&self, clock: u64) -> bool {
+        self.snapshots.has_none_older_than(clock)
     }
 
     fn purge_old_versions(&self) {

@@ -1,7 +1,7 @@
 //! Totals over a replica's shards, cached until the next write. Thousands of idle tables are polled many
 //! times per second for expired rows, memory use and statistics.
 //!
-//! Invariant: code that changes a shard calls [`TableReplica::stir`] while the shard is locked. A total
+//! Invariant: code that changes a shard calls [`TableReplica::invalidate_totals`] while the shard is locked. A total
 //! therefore either includes the change or is recomputed on the next call.
 
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl TableReplica {
     /// Invalidates the cached totals. Call this while the changed shard is locked. Usually costs one atomic
     /// load.
     #[inline]
-    pub(crate) fn stir(&self) {
+    pub(crate) fn invalidate_totals(&self) {
         if !self.totals.outdated.load(Ordering::Relaxed) {
             self.totals.note_write();
         }
@@ -117,7 +117,7 @@ impl TableReplica {
 
     /// Returns the number of times that the totals were recomputed from all shards.
     #[must_use]
-    pub fn times_counted(&self) -> u64 {
+    pub fn totals_recomputed(&self) -> u64 {
         self.totals.counted.load(Ordering::Relaxed)
     }
 }

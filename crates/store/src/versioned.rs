@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use mnemon_disc::DiscError;
 
-use crate::disc_only::Ahead;
+use crate::disc_only::ReadAhead;
 use crate::old_versions::OldVersions;
 use crate::removals::Removals;
 use crate::row::Row;
 use crate::rows::{HashedKey, Position, Rows, Span};
-use crate::snapshot::Keeping;
+use crate::snapshot::VersionRetention;
 
 /// A row map whose earlier states remain readable to open snapshots.
 pub(crate) struct Versioned {
@@ -36,7 +36,12 @@ impl Versioned {
     }
 
     /// Inserts a row. The previous row is kept for open snapshots that may see it.
-    pub(crate) fn insert(&mut self, at: HashedKey<'_>, row: Row, keeping: Option<Keeping>) -> Option<Row> {
+    pub(crate) fn insert(
+        &mut self,
+        at: HashedKey<'_>,
+        row: Row,
+        keeping: Option<VersionRetention>,
+    ) -> Option<Row> {
         let old = self.rows.insert(at, row)?;
         self.keep_old_version(at, &old, keeping);
         Some(old)
@@ -46,7 +51,7 @@ impl Versioned {
     pub(crate) fn remove(
         &mut self,
         at: HashedKey<'_>,
-        keeping: Option<Keeping>,
+        keeping: Option<VersionRetention>,
         version: u64,
     ) -> Option<Row> {
         let old = self.rows.remove(at)?;
@@ -58,7 +63,7 @@ impl Versioned {
         Some(old)
     }
 
-    fn keep_old_version(&mut self, at: HashedKey<'_>, old: &Row, keeping: Option<Keeping>) {
+    fn keep_old_version(&mut self, at: HashedKey<'_>, old: &Row, keeping: Option<VersionRetention>) {
         if let Some(keeping) = keeping
             && keeping.wants(old.version())
         {
@@ -67,11 +72,16 @@ impl Versioned {
     }
 
     /// Removes all rows in O(1). The caller frees them after releasing its lock.
-    pub(crate) fn clear(&mut self, keeping: Option<Keeping>, version: u64, bytes: usize) -> Option<Rows> {
+    pub(crate) fn clear(
+        &mut self,
+        keeping: Option<VersionRetention>,
+        version: u64,
+        bytes: usize,
+    ) -> Option<Rows> {
         let empty = self.rows.emptied();
         let rows = std::mem::replace(&mut self.rows, empty);
         self.last_removal = version;
-        self.removals.note_all(version);
+        self.removals.record_clear(version);
         match keeping {
             Some(keeping) => {
                 self.old_versions.keep_cleared(rows, keeping.until, bytes);
@@ -82,9 +92,9 @@ impl Versioned {
     }
 
     /// Records that any row may have been deleted up to this clock.
-    pub(crate) fn note_removals(&mut self, clock: u64) {
+    pub(crate) fn record_removals(&mut self, clock: u64) {
         self.last_removal = self.last_removal.max(clock);
-        self.removals.note_all(clock);
+        self.removals.record_clear(clock);
     }
 
     /// Whether a commit after `clock` may have written or deleted the row. There are no false negatives.
@@ -102,7 +112,7 @@ impl Versioned {
     }
 
     /// Whether the key has a live row now, or its row may have been deleted after `clock`.
-    pub(crate) fn may_have_held(&self, at: HashedKey<'_>, clock: u64, now_ms: u64) -> bool {
+    pub(crate) fn may_have_had_row(&self, at: HashedKey<'_>, clock: u64, now_ms: u64) -> bool {
         let is_there = self.rows.get(at).is_some_and(|row| !row.is_expired(now_ms));
         is_there || self.removals.any_since(at.hash, clock)
     }
@@ -117,7 +127,12 @@ impl Versioned {
     }
 
     /// Returns the first page of current rows in the span, with at most `most` rows if they are hashed.
-    pub(crate) fn page(&self, span: Span<'_>, most: usize, ahead: Option<Ahead>) -> Result<Page, DiscError> {
+    pub(crate) fn page(
+        &self,
+        span: Span<'_>,
+        most: usize,
+        ahead: Option<ReadAhead>,
+    ) -> Result<Page, DiscError> {
         let (rows, stopped_at) = self.rows.first(span, most, ahead)?;
         Ok(Page { rows, stopped_at, last_removal: self.last_removal })
     }
@@ -127,7 +142,7 @@ impl Versioned {
         &self,
         span: Span<'_>,
         clock: u64,
-        ahead: Option<Ahead>,
+        ahead: Option<ReadAhead>,
     ) -> Result<Page, DiscError> {
         let present = self.rows.walk(span, ahead)?;
         if self.old_versions.is_empty() {

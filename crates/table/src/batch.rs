@@ -21,14 +21,14 @@ impl Catalog {
         ops: Vec<TableOp<'a>>,
     ) -> CommitResult<Result<Applied, TableError>> {
         let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
-        if self.retry_queues.are_any_closed()
+        if self.retry_queues.has_blocked_rows()
             && let Ok(group) = self.replica_for(&commit)
             && let Some(later) =
                 self.retry_queues.submit_after(group.as_ref().unwrap_or(&self.replica), &commit)
         {
-            return self.explained(&commit, CommitResult::Later(later));
+            return self.with_table_errors(&commit, CommitResult::Later(later));
         }
-        self.explained(&commit, self.submit_commit(&commit))
+        self.with_table_errors(&commit, self.submit_commit(&commit))
     }
 
     /// Like [`Catalog::submit`], for pipelined commits, which are applied in call order. Returns `None`
@@ -38,11 +38,11 @@ impl Catalog {
         checks: Vec<Check<'a>>,
         ops: Vec<TableOp<'a>>,
     ) -> Option<CommitResult<Result<Applied, TableError>>> {
-        if self.retry_queues.are_any_closed() {
+        if self.retry_queues.has_blocked_rows() {
             return None;
         }
         let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
-        Some(self.explained(&commit, self.submit_commit(&commit)))
+        Some(self.with_table_errors(&commit, self.submit_commit(&commit)))
     }
 
     /// Returns the current schema epoch. Read it before the schemas used to prepare operations; see
@@ -120,7 +120,7 @@ impl TableVersion {
     }
 
     fn puts(&self, records: &[(RecordRef<'_>, Option<Expiry>)]) -> Result<Vec<Op<'static>>, TableError> {
-        self.check_takes_rows()?;
+        self.check_accepts_writes()?;
         let own = self.default_expiry();
         let put = |(record, expiry): &(RecordRef<'_>, Option<Expiry>)| {
             Ok(Op::Put {
@@ -142,7 +142,7 @@ impl TableVersion {
     /// [`TableVersion::write_all`].
     pub async fn submit_all(&self, ops: Vec<Op<'_>>) -> Result<u64, TableError> {
         let schema_epoch = self.schema_epoch();
-        self.check_takes_rows()?;
+        self.check_accepts_writes()?;
         self.submit_checked(schema_epoch, ops, true).await
     }
 
@@ -167,7 +167,7 @@ impl TableVersion {
         for outcome in applied.outcomes {
             outcome.map_err(|cause| TableError::Refused { table: self.name(), cause })?;
         }
-        keys.iter().for_each(|key| self.make_room(Some(key)));
+        keys.iter().for_each(|key| self.evict_if_over_limit(Some(key)));
         Ok(replaced)
     }
 
@@ -183,7 +183,7 @@ impl TableVersion {
     }
 
     /// Like `check_writable`, but also accepts remote tables.
-    fn check_takes_rows(&self) -> Result<(), TableError> {
+    fn check_accepts_writes(&self) -> Result<(), TableError> {
         match self.check_writable() {
             Err(TableError::NoCopy { .. } | TableError::Unsupported { .. }) if self.is_remote() => {
                 if self.is_read_only() { Err(TableError::ReadOnly(self.name())) } else { Ok(()) }

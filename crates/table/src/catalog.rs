@@ -48,7 +48,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use imbl::HashMap;
-use mnemon_store::group::FIRST_UNNUMBERED;
+use mnemon_store::group::FIRST_AUTO_TABLE_NUMBER;
 use mnemon_store::{
     Clock, CommitResult, Durability, Group, LocalReplica, Recovered, Replica, SchemaChange, Sink, Store,
     StoreConfig, TableId, TableReplica,
@@ -91,7 +91,7 @@ pub struct Catalog {
     /// Whether this node belongs to any group.
     has_groups: AtomicBool,
     /// False until this node has caught up with its replication groups after starting.
-    are_groups_here: AtomicBool,
+    are_groups_loaded: AtomicBool,
     /// Whether any table is stored on only a subset of the nodes.
     has_placeholders: AtomicBool,
     places: Mutex<Places>,
@@ -107,7 +107,7 @@ pub struct Catalog {
     feed: Arc<Feed>,
     tables: ArcSwap<Tables>,
     /// Held while `tables` is changed.
-    showing: Mutex<()>,
+    tables_lock: Mutex<()>,
     /// Held while a group's schema change is applied to this catalog, because each group applies on its own
     /// thread.
     following: Mutex<()>,
@@ -117,7 +117,7 @@ pub struct Catalog {
     next_id: AtomicU32,
     /// Serializes schema changes. An async mutex, so that waiting does not block a worker thread.
     pub(crate) changing: tokio::sync::Mutex<()>,
-    under_way: Changes,
+    in_progress: Changes,
     next_removal: NextRemoval,
     /// Tables whose rows have moved. The old rows are kept for open snapshots.
     moved: Mutex<Vec<Moved>>,
@@ -220,7 +220,7 @@ impl Catalog {
             replica: engine(config),
             groups: Groups::default(),
             has_groups: AtomicBool::new(false),
-            are_groups_here: AtomicBool::new(true),
+            are_groups_loaded: AtomicBool::new(true),
             has_placeholders: AtomicBool::new(false),
             places: Mutex::default(),
             has_partitions: AtomicBool::new(false),
@@ -231,7 +231,7 @@ impl Catalog {
             reserved: Mutex::default(),
             feed,
             tables: ArcSwap::default(),
-            showing: Mutex::default(),
+            tables_lock: Mutex::default(),
             following: Mutex::default(),
             changes: watch::channel(0).0,
             databases: [const { OnceLock::new() }; DATABASES],
@@ -239,7 +239,7 @@ impl Catalog {
             // used.
             next_id: AtomicU32::new(DATABASES as u32),
             changing: tokio::sync::Mutex::new(()),
-            under_way: Changes::default(),
+            in_progress: Changes::default(),
             next_removal: NextRemoval::default(),
             moved: Mutex::default(),
             retry_queues: Arc::default(),
@@ -311,10 +311,10 @@ impl Catalog {
     pub fn database(&self, number: usize) -> &Arc<Table> {
         self.databases[number].get_or_init(|| {
             let schema = self.database_schema(number);
-            self.make_database(number, &schema).unwrap_or_else(|_| {
+            self.create_database(number, &schema).unwrap_or_else(|_| {
                 // The log rejects writes, so commits on the database will fail, but it can still be read.
                 drop(self.store().create(TableId(number as u32), schema.copy_spec()));
-                self.database_over_copy(number, schema)
+                self.database_handle(number, schema)
             })
         })
     }
@@ -349,21 +349,21 @@ impl Catalog {
     ///
     /// # Errors
     /// `DiscFull`, `Store`: the database was not created.
-    fn make_database(&self, number: usize, schema: &Schema) -> Result<Arc<Table>, TableError> {
+    fn create_database(&self, number: usize, schema: &Schema) -> Result<Arc<Table>, TableError> {
         let table = TableId(number as u32);
         let definition = definition(schema)?;
         let create = SchemaChange::Create { table, spec: schema.copy_spec() };
         for change in [create, SchemaChange::Define { table, definition }] {
             // No need to wait for the sync: this entry precedes the database's first commit in the log.
             if let CommitResult::Ready(Err(refused)) = self.replica.change_schema(&change) {
-                self.take_back(table);
+                self.discard_undefined_table(table);
                 return Err(refused.into());
             }
         }
-        Ok(self.database_over_copy(number, schema.clone()))
+        Ok(self.database_handle(number, schema.clone()))
     }
 
-    fn database_over_copy(&self, number: usize, schema: Schema) -> Arc<Table> {
+    fn database_handle(&self, number: usize, schema: Schema) -> Arc<Table> {
         let copy = self.store().copy(TableId(number as u32));
         let copy = copy.expect("the caller created the database, and databases are never dropped");
         Table::new(schema, copy, self.replica.clone(), self.shared())
@@ -372,7 +372,7 @@ impl Catalog {
     /// Returns the numbered database with this table ID.
     #[must_use]
     pub fn database_of(&self, table: TableId) -> Option<&Arc<Table>> {
-        self.databases.get(database_place(table))?.get()
+        self.databases.get(database_index(table))?.get()
     }
 
     /// Creates all numbered databases up front, so that no client has to wait for one to be logged. Call this
@@ -383,7 +383,7 @@ impl Catalog {
     pub fn make_databases(&self) -> Result<(), TableError> {
         // Skip existing databases, so that a node with a full disk can still start and serve reads.
         for (number, place) in self.databases.iter().enumerate().filter(|(_, place)| place.get().is_none()) {
-            let made = self.make_database(number, &self.database_schema(number))?;
+            let made = self.create_database(number, &self.database_schema(number))?;
             // Nothing else creates databases before the node has started.
             let _ = place.set(made);
         }
@@ -411,7 +411,7 @@ impl Catalog {
 
     /// Updates the table map and notifies watchers.
     pub(crate) fn show(&self, change: impl FnOnce(&mut Tables) -> Option<Arc<Table>>) {
-        let _showing = self.showing.lock();
+        let _showing = self.tables_lock.lock();
         let mut tables = Tables::clone(&self.tables.load());
         change(&mut tables);
         self.tables.store(Arc::new(tables));
@@ -426,12 +426,12 @@ impl Catalog {
     }
 
     pub(crate) fn user_table(&self, name: &str) -> Result<Arc<Table>, TableError> {
-        let table = self.shapeable(name)?;
+        let table = self.alterable_table(name)?;
         table.check_exists()?;
         Ok(table)
     }
 
-    fn shapeable(&self, name: &str) -> Result<Arc<Table>, TableError> {
+    fn alterable_table(&self, name: &str) -> Result<Arc<Table>, TableError> {
         check_whole(name)?;
         // Check the name first, because a partitioned database is not a table of this node.
         let table = if database_number(name).is_some() { None } else { Some(self.table(name)?) };
@@ -448,13 +448,13 @@ fn definition(schema: &Schema) -> Result<Vec<u8>, TableError> {
 }
 
 /// The index in `databases` for a table ID. A database has the same table number in every store.
-fn database_place(table: TableId) -> usize {
+fn database_index(table: TableId) -> usize {
     table.number() as usize
 }
 
 /// Whether this is a numbered database or a partition of one. These have raw keys and a fixed schema.
 pub(crate) fn is_database(table: TableId) -> bool {
-    database_place(table) < DATABASES || table.is_shared() && table.number() < FIRST_UNNUMBERED
+    database_index(table) < DATABASES || table.is_shared() && table.number() < FIRST_AUTO_TABLE_NUMBER
 }
 
 /// Parses the number from `db0`…`db15`. These names are reserved.
@@ -479,7 +479,7 @@ impl TableVersion {
 
     /// Whether this is one of `db0`…`db15` itself, as opposed to a partition or a user table.
     pub(crate) fn is_numbered(&self) -> bool {
-        database_place(self.id()) < DATABASES
+        database_index(self.id()) < DATABASES
     }
 }
 

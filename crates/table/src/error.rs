@@ -12,13 +12,13 @@ pub enum TableError {
     #[error("there is no table {0:?}; create it or list the tables that exist")]
     NoTable(String),
     /// A table with this name already exists.
-    #[error("table {0:?} already exists; {how}", how = way_out_of(.0))]
+    #[error("table {0:?} already exists; {how}", how = table_exists_advice(.0))]
     TableExists(String),
     /// A table cannot be replicated because another node has a local table or keys under the same name.
     #[error(
         "node {node:?} already has {what} stored locally under the name {table:?}; export that data and \
          drop or clear it there, or replicate the table from that node instead",
-        what = what_is_there(*.keys)
+        what = describe_local_data(*.keys)
     )]
     Occupied {
         /// The table.
@@ -191,7 +191,7 @@ pub enum TableError {
     Store(StoreError),
 }
 
-fn what_is_there(keys: Option<u64>) -> String {
+fn describe_local_data(keys: Option<u64>) -> String {
     match keys {
         None => "a table".to_owned(),
         Some(1) => "1 key".to_owned(),
@@ -200,7 +200,7 @@ fn what_is_there(keys: Option<u64>) -> String {
 }
 
 /// Returns advice for a table name that is already taken.
-fn way_out_of(name: &str) -> &'static str {
+fn table_exists_advice(name: &str) -> &'static str {
     match database_number(name) {
         Some(_) => "the numbered databases always exist; choose another name",
         None => "use the existing table (in Rust, `open_or_create`), or choose another name",
@@ -293,7 +293,7 @@ mod tests {
     use super::TableError;
 
     #[test]
-    fn nobody_is_told_to_drop_a_table_whose_name_is_taken() {
+    fn table_exists_error_does_not_suggest_dropping() {
         let advice = |name: &str| TableError::TableExists(name.to_owned()).to_string();
         assert!(advice("users").contains("open_or_create") && !advice("users").contains("drop"));
         assert!(advice("db0").contains("another name") && !advice("db0").contains("open_or_create"));

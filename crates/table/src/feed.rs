@@ -83,16 +83,16 @@ pub struct Subscription {
     /// Set if events were dropped after the ones in the queue.
     lagged: Arc<AtomicBool>,
     /// Delays events until their commits are durable.
-    gate: Option<Gate>,
+    gate: Option<DurabilityGate>,
     /// Events that are waiting for a sync.
     held: Option<(Vec<Event>, Synced)>,
 }
 
 /// Holds back events until their commits are durable. The fields are the table's replica and whether its
 /// commits require a sync.
-struct Gate(Arc<dyn Replica>, Arc<AtomicBool>);
+struct DurabilityGate(Arc<dyn Replica>, Arc<AtomicBool>);
 
-impl Gate {
+impl DurabilityGate {
     /// Returns the sync to await before delivering events.
     fn closed(&self) -> Option<Synced> {
         self.1.load(Ordering::SeqCst).then(|| self.0.store().unsynced()).flatten()
@@ -103,7 +103,7 @@ impl Gate {
     }
 }
 
-impl std::fmt::Debug for Gate {
+impl std::fmt::Debug for DurabilityGate {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Gate")
     }
@@ -111,20 +111,20 @@ impl std::fmt::Debug for Gate {
 
 impl Subscription {
     /// Creates a subscription for events from other nodes.
-    pub(crate) fn of_others(events: mpsc::Receiver<Vec<Event>>) -> Self {
+    pub(crate) fn from_remote_events(events: mpsc::Receiver<Vec<Event>>) -> Self {
         let (ready, lagged) = (Vec::new().into_iter(), Arc::default());
         Self { events, ready, clock: 0, lagged, gate: None, held: None }
     }
 
     /// Delays events until their commits are durable, whenever `synced` is set.
     pub(crate) fn gated(mut self, replica: Arc<dyn Replica>, synced: Arc<AtomicBool>) -> Self {
-        self.gate = Some(Gate(replica, synced));
+        self.gate = Some(DurabilityGate(replica, synced));
         self
     }
 
     /// Buffers the events of one commit for delivery, holding them back if the commit is not yet durable.
     fn take(&mut self, events: Vec<Event>) {
-        match self.gate.as_ref().and_then(Gate::closed) {
+        match self.gate.as_ref().and_then(DurabilityGate::closed) {
             Some(synced) => self.held = Some((events, synced)),
             None => self.ready = events.into_iter(),
         }
@@ -163,7 +163,9 @@ impl Subscription {
             if let Some(event) = self.ready.next() {
                 return Some(event);
             }
-            if let Some((events, _)) = self.held.take_if(|_| self.gate.as_ref().is_none_or(Gate::is_open)) {
+            if let Some((events, _)) =
+                self.held.take_if(|_| self.gate.as_ref().is_none_or(DurabilityGate::is_open))
+            {
                 self.ready = events.into_iter();
                 continue;
             }
@@ -373,7 +375,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_subscriber_is_told_that_it_lagged_and_nobody_waits_for_it() {
+    async fn a_slow_subscriber_gets_lagged_and_does_not_block_writers() {
         let (_catalog, table) = catalog_with_table(Arc::new(ManualClock::at(1))).await;
         let mut events = table.subscribe(Detail::Simple, Some(2)).unwrap();
         for i in 0..5 {

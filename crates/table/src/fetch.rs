@@ -56,17 +56,17 @@ type Answer = Option<Result<Record, TableError>>;
 
 /// A table's running loads, by encoded key.
 #[derive(Default)]
-pub(crate) struct Loads(Mutex<HashMap<Vec<u8>, UnderWay>>);
+pub(crate) struct Loads(Mutex<HashMap<Vec<u8>, RunningLoad>>);
 
 /// A load that callers can wait for.
-struct UnderWay {
+struct RunningLoad {
     answer: watch::Receiver<Answer>,
     /// A lease on the key. The result may be cached only if the key has not changed since the lease was
     /// taken.
     lease: Arc<Lease>,
 }
 
-impl UnderWay {
+impl RunningLoad {
     /// Whether the key is unchanged since the load began, so that a new caller can share its result.
     fn is_current(&self, table: &Table) -> bool {
         Arc::ptr_eq(self.lease.copy(), table.shared_copy()) && self.lease.holds()
@@ -98,7 +98,7 @@ impl Table {
         let mut answer = {
             let mut loads = self.loads.0.lock();
             match loads.get(&bytes).filter(|load| load.is_current(self)) {
-                Some(under_way) => under_way.answer.clone(),
+                Some(in_progress) => in_progress.answer.clone(),
                 None => {
                     let lease = Arc::new(self.shared_copy().lease(&bytes));
                     // Another load may have finished between the first read and taking the lock.
@@ -106,8 +106,8 @@ impl Table {
                         return Ok(Fetched::Found(found));
                     }
                     let (sender, answer) = watch::channel(None);
-                    let under_way = UnderWay { answer: answer.clone(), lease: lease.clone() };
-                    loads.insert(bytes.clone(), under_way);
+                    let in_progress = RunningLoad { answer: answer.clone(), lease: lease.clone() };
+                    loads.insert(bytes.clone(), in_progress);
                     let load = tokio::spawn(loader(key.clone()));
                     tokio::spawn(finish(self.clone(), (bytes, lease), load, sender));
                     answer
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn however_many_wait_it_loads_once() {
+    async fn concurrent_fetches_share_one_load() {
         let table = pages().await;
         let loads = Arc::new(AtomicUsize::new(0));
         let open = Arc::new(tokio::sync::Notify::new());
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_ignored_record_is_given_and_not_kept() {
+    async fn an_ignored_record_is_returned_but_not_cached() {
         let table = pages().await;
         let loader = |_| async { Ok::<_, String>(Load::Ignore(page("secret").into())) };
         assert_eq!(table.fetch(&Term::from("/"), loader).await.unwrap().to_record().unwrap(), page("secret"));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn errors_and_panics_are_told_and_poison_nothing() {
+    async fn loader_errors_and_panics_are_returned_and_not_cached() {
         let table = pages().await;
         let key = Term::from("/");
         let failed = table.fetch(&key, |_| async { Err::<Load, _>("offline") }).await;

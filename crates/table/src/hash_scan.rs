@@ -11,10 +11,10 @@ use mnemon_store::{Before, Row, Snapshot, Source};
 use crate::error::TableError;
 use crate::search::MidCommit;
 use crate::table_version::TableVersion;
-use crate::view::{AsOf, Span, View, Walk, walk_pages};
+use crate::view::{SnapshotView, Span, View, Walk, walk_pages};
 
 /// Number of hash bits omitted from a cursor.
-const CUT: u32 = 11;
+const OMITTED_HASH_BITS: u32 = 11;
 const HASH_LEN: usize = 8;
 
 /// Which state of the rows a scan sees.
@@ -100,14 +100,14 @@ impl TableVersion {
         visit: &mut dyn FnMut(&Row) -> bool,
     ) -> Result<(), TableError> {
         // A cursor beyond the last hash has no rows.
-        let Some(hash) = from.checked_mul(1 << CUT) else { return Ok(()) };
+        let Some(hash) = from.checked_mul(1 << OMITTED_HASH_BITS) else { return Ok(()) };
         let from = Bound::Included(hash.to_be_bytes().to_vec());
         let span = Span { source: Source::Rows, from, to: Bound::Unbounded, reverse: false };
-        let visit = &mut |row: &Row| if visit(row) { Walk::On } else { Walk::Enough };
+        let visit = &mut |row: &Row| if visit(row) { Walk::On } else { Walk::Stop };
         let store = self.store();
         match state {
             State::Present => walk_pages(store, self, self.copy(), span.scan().at_most(most), None, visit),
-            State::Snapshot(snapshot) => AsOf::new(store, snapshot).walk(self, &span, visit),
+            State::Snapshot(snapshot) => SnapshotView::new(store, snapshot).walk(self, &span, visit),
             State::InCommit(before, ahead) => {
                 MidCommit::new(store, before, self, ahead)?.walk(self, &span, visit)
             }
@@ -119,7 +119,7 @@ impl TableVersion {
     pub fn place_of(&self, key: &[u8]) -> u64 {
         let position = self.copy().position(key);
         let hash = position.first_chunk::<HASH_LEN>().copied().map_or(0, u64::from_be_bytes);
-        hash >> CUT
+        hash >> OMITTED_HASH_BITS
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn small_steps_meet_the_rows_of_large_ones_in_the_same_order() {
+    fn scan_order_does_not_depend_on_page_size() {
         let catalog = catalog();
         let table = catalog.database(0);
         for number in 0..3_000 {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_that_is_overtaken_by_growth_misses_nothing() {
+    fn a_scan_misses_no_rows_while_the_table_grows() {
         let catalog = catalog();
         let table = catalog.database(0);
         (0..2_000).for_each(|number| drop(table.submit(&put(number)).ready()));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn places_past_the_end_are_the_end() {
+    fn a_cursor_past_the_end_returns_no_rows() {
         let catalog = catalog();
         let table = catalog.database(0);
         drop(table.submit(&put(1)).ready());

@@ -99,7 +99,7 @@ impl Catalog {
     /// Records the number of tables to load. Call it before sharing the catalog.
     pub(crate) fn begin_loading(&self) {
         // Tables whose rows come from other nodes are not loaded from this disk.
-        let left = self.store().copies().iter().filter(|copy| copy.is_to_be_read()).count();
+        let left = self.store().copies().iter().filter(|copy| copy.needs_disc_load()).count();
         self.reading.left.store(left, Ordering::Relaxed);
     }
 
@@ -114,7 +114,7 @@ impl Catalog {
             self.tables().into_iter().map(|table| (table.id(), table)).collect();
         let order = |id: TableId| tables.get(&id).map_or(0, |table| table.schema().load_order().into());
         let note = |id: TableId| {
-            self.note_loaded();
+            self.mark_table_loaded();
             if let Some(table) = tables.get(&id) {
                 loaded(table);
             }
@@ -129,7 +129,7 @@ impl Catalog {
     }
 
     /// Called once for each table that `begin_loading` counted.
-    fn note_loaded(&self) {
+    fn mark_table_loaded(&self) {
         self.reading.left.fetch_sub(1, Ordering::SeqCst);
         self.reading.changes.send_modify(|changes| *changes += 1);
     }
@@ -159,7 +159,7 @@ impl Catalog {
             tables
                 .iter()
                 .find(|table| table.copy().is_loading())
-                .map_or(Ok(()), |table| Err(table.closed_error()))
+                .map_or(Ok(()), |table| Err(table.unavailable_error()))
         })
     }
 
@@ -187,7 +187,7 @@ impl TableVersion {
     /// # Errors
     /// `Loading`, `Damaged`.
     pub fn check_open(&self) -> Result<(), TableError> {
-        if self.copy().is_open() { Ok(()) } else { Err(self.closed_error()) }
+        if self.copy().is_open() { Ok(()) } else { Err(self.unavailable_error()) }
     }
 
     /// Describes the damage, including the file, if the table is damaged.
@@ -198,7 +198,7 @@ impl TableVersion {
 
     /// The error for a table that is loading or damaged.
     #[cold]
-    pub(crate) fn closed_error(&self) -> TableError {
+    pub(crate) fn unavailable_error(&self) -> TableError {
         if let Some(cause) = self.damage() {
             return TableError::Damaged { table: self.name(), cause };
         }

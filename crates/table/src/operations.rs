@@ -18,7 +18,7 @@ use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
 use crate::remote::{Reply, Request};
 use crate::table_version::TableVersion;
-use crate::view::AsOf;
+use crate::view::SnapshotView;
 use mnemon_store::Kind;
 
 /// The time limit of a multi-row read, in milliseconds.
@@ -52,7 +52,7 @@ impl TableVersion {
     }
 
     /// Validates a record and deletes the stored record equal to it.
-    fn take_out<R>(
+    fn delete_record<R>(
         &self,
         perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
         Prepared { value: record, schema_epoch }: Prepared<RecordRef<'_>>,
@@ -180,7 +180,7 @@ impl TableVersion {
             let request = Request::DeleteObject(record.value.to_record()?);
             return self.ask_prepared(Prepared::new(record.schema_epoch, request)).await?.changed();
         }
-        let deleted = removed(self.take_out(Self::perform, record)?.await);
+        let deleted = removed(self.delete_record(Self::perform, record)?.await);
         let request = || Ok(Request::DeleteObject(record.value.to_record()?));
         self.follow(deleted, request, Reply::changed).await
     }
@@ -260,7 +260,7 @@ impl TableVersion {
     }
 
     /// Returns the current first, last, next or previous key.
-    async fn step_now(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
+    async fn step_latest(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
         if self.is_remote() || self.has_left().await? {
             return self.ask(Request::Step(step, key.cloned().into_iter().collect())).await?.key();
         }
@@ -272,7 +272,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`.
     pub async fn first(&self) -> Result<Option<Term>, TableError> {
-        self.step_now(Step::First, None).await
+        self.step_latest(Step::First, None).await
     }
 
     /// The last key; in a `set` or `bag` the same as the first, as in ETS.
@@ -280,7 +280,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`.
     pub async fn last(&self) -> Result<Option<Term>, TableError> {
-        self.step_now(Step::Last, None).await
+        self.step_latest(Step::Last, None).await
     }
 
     /// The key after this one, which need not exist.
@@ -288,7 +288,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`.
     pub async fn next(&self, key: &Term) -> Result<Option<Term>, TableError> {
-        self.step_now(Step::Next, Some(key)).await
+        self.step_latest(Step::Next, Some(key)).await
     }
 
     /// The key before this one; in a `set` or `bag` the same as `next`, as in ETS.
@@ -296,7 +296,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`.
     pub async fn prev(&self, key: &Term) -> Result<Option<Term>, TableError> {
-        self.step_now(Step::Prev, Some(key)).await
+        self.step_latest(Step::Prev, Some(key)).await
     }
 
     /// Opens a snapshot for multi-row reads, valid for one minute.
@@ -317,7 +317,7 @@ impl TableVersion {
             return self.ask(Request::Range(range.clone())).await?.objects();
         }
         let snapshot = self.snapshot()?;
-        reading::range(&mut AsOf::new(self.store(), &snapshot), self, range)
+        reading::range(&mut SnapshotView::new(self.store(), &snapshot), self, range)
     }
 
     /// The records whose indexed attribute equals a value. O(log n + records).
@@ -333,7 +333,7 @@ impl TableVersion {
         self.check_exists()?;
         let attribute = self.indexed_place(attribute)?;
         let snapshot = self.snapshot()?;
-        reading::index_read(&mut AsOf::new(self.store(), &snapshot), self, attribute, value)
+        reading::index_read(&mut SnapshotView::new(self.store(), &snapshot), self, attribute, value)
     }
 
     /// The records that match a pattern.
@@ -345,7 +345,7 @@ impl TableVersion {
             return self.ask(Request::Match(pattern.clone())).await?.objects();
         }
         let snapshot = self.snapshot()?;
-        reading::match_object(&mut AsOf::new(self.store(), &snapshot), self, pattern)
+        reading::match_object(&mut SnapshotView::new(self.store(), &snapshot), self, pattern)
     }
 
     /// The records that match a query, using the key or an index where possible.
@@ -357,7 +357,7 @@ impl TableVersion {
             return self.ask(Request::Select(query.clone())).await?.objects();
         }
         let snapshot = self.snapshot()?;
-        reading::select(&mut AsOf::new(self.store(), &snapshot), self, query)
+        reading::select(&mut SnapshotView::new(self.store(), &snapshot), self, query)
     }
 
     /// Folds all records of a snapshot. O(n).
@@ -392,7 +392,7 @@ impl TableVersion {
             return Ok(all.iter().fold(start, step));
         }
         let snapshot = self.snapshot()?;
-        reading::fold(&mut AsOf::new(self.store(), &snapshot), self, start, step)
+        reading::fold(&mut SnapshotView::new(self.store(), &snapshot), self, start, step)
     }
 
     /// Returns the position of an indexed attribute.

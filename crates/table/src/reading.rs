@@ -92,7 +92,7 @@ pub(crate) fn step(
     let mut found = None;
     view.walk(table, &span, &mut |row| {
         found = Some(row.clone());
-        Walk::Enough
+        Walk::Stop
     })?;
     found
         .and_then(first_object)
@@ -152,7 +152,7 @@ pub(crate) fn select(
 ) -> Result<Vec<Object>, TableError> {
     loop {
         let shape = table.shape();
-        let found = select_in_shape(view, table, query, shape % 2 == 1);
+        let found = select_with_schema_history(view, table, query, shape % 2 == 1);
         // Retry if a transformation started or ended during the read, because attributes may have changed
         // position.
         if table.shape() == shape {
@@ -162,7 +162,7 @@ pub(crate) fn select(
 }
 
 /// Runs a query, testing each record against the schema that the record was written with.
-fn select_in_shape(
+fn select_with_schema_history(
     view: &mut impl View,
     table: &TableVersion,
     query: &Query,
@@ -172,7 +172,7 @@ fn select_in_shape(
     // During a transformation, an index may refer to a position in either schema.
     let indexed = if is_transforming { Default::default() } else { table.copy().indexed() };
     let route = Route::choose(query.condition(), table.kind(), &indexed);
-    let (since, lacks_attribute) = (table.shape_since(), Cell::new(false));
+    let (since, lacks_attribute) = (table.current_schema_since(), Cell::new(false));
     let found = find(view, table, route, (query.max_records(), query.is_reverse()), |object| {
         if !is_transforming && (since == 0 || object.version() > since) {
             return query.matches(object.record());
@@ -283,10 +283,10 @@ fn collect(
                 let known = found.len();
                 found.extend(objects(row).into_iter().filter(&mut wanted));
                 if is_sought && found.len() > known {
-                    table.copy().note_use(row);
+                    table.copy().record_access(row);
                 }
             }
-            if found.len() >= limit { Walk::Enough } else { Walk::On }
+            if found.len() >= limit { Walk::Stop } else { Walk::On }
         })?;
     }
     found.truncate(limit);

@@ -337,9 +337,9 @@ impl TableVersion {
         let schema: Schema = serde_json::from_str(schema).map_err(|_| nonsense())?;
         let _renewing = self.remote.as_ref().map(|remote| remote.renewing.lock());
         if self.schema().version() != schema.version() {
-            self.begin_shape_after(since, &schema);
+            self.begin_layout_change_after(since, &schema);
             self.set_schema(schema);
-            self.end_shape();
+            self.end_layout_change();
             self.store().begin_schema_epoch(self.copy());
         }
         Ok(())
@@ -424,7 +424,7 @@ impl Table {
                     let schema_history = before.schema_history.elsewhere(schema.clone());
                     let mut current = TableVersion::after(before, schema, copy, replica, table);
                     current.schema_history = schema_history;
-                    current.begin_here(before, 0);
+                    current.take_over_from(before, 0);
                     current
                 }
             };
@@ -456,7 +456,7 @@ impl Catalog {
             Reply::Refused(RemoteError::Transforming)
         } else if schema.version() != question.schema {
             match serde_json::to_string(&*schema) {
-                Ok(schema) => Reply::OtherSchema { schema, since: table.shape_since() },
+                Ok(schema) => Reply::OtherSchema { schema, since: table.current_schema_since() },
                 Err(cause) => Reply::Refused(RemoteError::Other(cause.to_string())),
             }
         } else {

@@ -173,7 +173,7 @@ impl TableVersion {
                 drop(first.send(vec![Event::Lagged]).await);
             }
         });
-        Ok((Subscription::of_others(events), has_begun))
+        Ok((Subscription::from_remote_events(events), has_begun))
     }
 }
 

@@ -151,7 +151,7 @@ impl TableVersion {
         for outcome in applied.outcomes {
             outcome.map_err(|cause| TableError::Refused { table: self.name(), cause })?;
         }
-        keys.iter().for_each(|key| self.make_room(Some(key)));
+        keys.iter().for_each(|key| self.evict_if_over_limit(Some(key)));
         Ok(Reply::Count(i64::try_from(replaced).unwrap_or(i64::MAX)))
     }
 

@@ -150,7 +150,7 @@ impl Schema {
     }
 
     /// Whether the table belongs in the main group, which stores everything on disk.
-    pub(crate) fn is_of_all(&self) -> bool {
+    pub(crate) fn belongs_to_main_group(&self) -> bool {
         *self.placement() == Placement::All && self.storage() != Storage::Ram
     }
 
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_found_by_name() {
+    fn attribute_positions_are_found_by_name() {
         let users = users();
         assert_eq!(users.indexes(), [1, 2]);
         assert_eq!((users.place_of("id"), users.place_of("age")), (Some(0), Some(2)));
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_encoded_as_the_kind_wants() {
+    fn key_encoding_depends_on_the_table_kind() {
         let (int, float) = (TermRef::Int(1), TermRef::Float(1.0));
         let bytes = |kind, key: TermRef<'_>| {
             let mut bytes = Vec::new();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn an_altered_schema_is_one_version_on() {
+    fn altering_a_schema_increments_its_version() {
         let users = users();
         let next = users.alter().unindex("age").ttl_ms(None).access(AccessMode::ReadOnly).build().unwrap();
         assert_eq!((next.version(), next.indexes(), next.ttl_ms()), (2, &[1][..], None));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_log_gives_back_is_checked() {
+    fn a_deserialized_schema_is_validated() {
         let text = serde_json::to_string(&users()).unwrap();
         assert_eq!(serde_json::from_str::<Schema>(&text).unwrap(), users());
         for (from, to) in [("\"users\"", "\"\""), ("[1,2]", "[0]"), ("[1,2]", "[2,2]"), ("[1,2]", "[9]")] {

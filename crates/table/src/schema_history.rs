@@ -11,7 +11,7 @@ use crate::schema::Schema;
 use crate::table_version::TableVersion;
 
 /// The maximum number of schemas kept. Events for records of older schemas have long been delivered.
-const SHAPES_MAX: usize = 8;
+const MAX_SCHEMA_HISTORY: usize = 8;
 
 /// The schemas that records were written with, each with the commit clock after which it applied.
 pub(crate) struct SchemaHistory {
@@ -74,21 +74,21 @@ impl TableVersion {
     }
 
     /// The clock after which records were written with the current schema.
-    pub(crate) fn shape_since(&self) -> u64 {
+    pub(crate) fn current_schema_since(&self) -> u64 {
         self.schema_history.schemas.load().last().map_or(0, |(after, _)| *after)
     }
 
     /// Marks the start of a transformation: records written from now on use `schema`. The caller must ensure
     /// that nothing else writes to the table during this call.
-    pub(crate) fn begin_shape(&self, schema: &Schema) {
-        self.begin_shape_after(self.store().clock(), schema);
+    pub(crate) fn begin_layout_change(&self, schema: &Schema) {
+        self.begin_layout_change_after(self.store().clock(), schema);
     }
 
     /// Marks the start of a transformation: records written after commit clock `clock` use `schema`.
-    pub(crate) fn begin_shape_after(&self, clock: u64, schema: &Schema) {
+    pub(crate) fn begin_layout_change_after(&self, clock: u64, schema: &Schema) {
         let mut schemas = Vec::clone(&self.schema_history.schemas.load());
         schemas.push((clock, Arc::new(schema.clone())));
-        if schemas.len() > SHAPES_MAX {
+        if schemas.len() > MAX_SCHEMA_HISTORY {
             // Forget the oldest schema. All its rows have been rewritten, and its events have been delivered
             // or dropped.
             schemas.remove(0);
@@ -101,7 +101,7 @@ impl TableVersion {
     }
 
     /// Marks the end of a transformation: all rows now use the current schema.
-    pub(crate) fn end_shape(&self) {
+    pub(crate) fn end_layout_change(&self) {
         let count = self.schema_history.count.load(Ordering::SeqCst);
         self.schema_history.count.store(count + (count & 1), Ordering::SeqCst);
     }

@@ -18,7 +18,7 @@ use crate::query::{Plan, Query};
 use crate::reading::{self, KeyRange};
 use crate::table::Table;
 use crate::table_version::TableVersion;
-use crate::view::{AsOf, Span, View, Walk};
+use crate::view::{SnapshotView, Span, View, Walk};
 
 /// A multi-record read, represented as data.
 #[derive(Clone, Debug)]
@@ -84,7 +84,7 @@ impl Catalog {
         ops: Vec<TableOp<'a>>,
     ) -> CommitResult<Result<Applied, TableError>> {
         let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
-        self.explained(&commit, self.submit_commit(&commit))
+        self.with_table_errors(&commit, self.submit_commit(&commit))
     }
 
     /// Like [`Catalog::submit_at_once`], but the result also holds the state around the commit, for
@@ -98,14 +98,14 @@ impl Catalog {
         ops: Vec<TableOp<'a>>,
     ) -> CommitResult<Result<Applied, TableError>> {
         let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: true };
-        self.explained(&commit, self.submit_commit(&commit))
+        self.with_table_errors(&commit, self.submit_commit(&commit))
     }
 }
 
 /// A view of a table partway through a commit: the snapshot before the commit, plus the changes of its first
 /// operations.
 pub(crate) struct MidCommit<'a> {
-    before: AsOf<'a>,
+    before: SnapshotView<'a>,
     overlay: Overlay,
     /// The table that held these rows before the commit, which differs if the commit swapped tables.
     origin: TableId,
@@ -121,7 +121,7 @@ impl<'a> MidCommit<'a> {
         let done = before.changes.iter().take_while(|(place, _)| *place < ahead).map(|(_, change)| change);
         let origin = origin_after(table.id(), done.clone());
         let instead = (origin != table.id()).then(|| store.copy(origin)).transpose()?;
-        let before = AsOf { store, snapshot: &before.snapshot, instead };
+        let before = SnapshotView { store, snapshot: &before.snapshot, instead };
         let mut view = Self { before, overlay: Overlay::default(), origin };
         for change in done {
             view.replay(table, change)?;
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_changed_check_runs_nothing() {
+    async fn a_failed_check_applies_no_operations() {
         let catalog = Catalog::local(Box::new(ManualClock::at(1)));
         let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
         table.write(record(1, 1).as_ref()).await.unwrap();

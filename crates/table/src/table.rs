@@ -73,7 +73,7 @@ impl Table {
         Arc::new_cyclic(|table| Self { current: current(table.clone()), next: OnceLock::new() })
     }
 
-    /// Creates the successor of `before`, with its rows in `copy`. [`Table::lead_to`] redirects the old
+    /// Creates the successor of `before`, with its rows in `copy`. [`Table::redirect_to`] redirects the old
     /// handle to it.
     pub(crate) fn after(
         before: &Arc<Self>,
@@ -85,17 +85,17 @@ impl Table {
     }
 
     /// Whether this handle was created for table `id`.
-    pub(crate) fn began_as(&self, id: TableId) -> bool {
+    pub(crate) fn was_created_for(&self, id: TableId) -> bool {
         self.current.id() == id
     }
 
     /// Converts a store error for an operation that was submitted to this handle's first version.
-    pub(crate) fn explain_first(&self, error: StoreError) -> TableError {
+    pub(crate) fn explain_for_first_version(&self, error: StoreError) -> TableError {
         self.current.explain(error)
     }
 
     /// Redirects all handles of this table to `next`.
-    pub(crate) fn lead_to(&self, next: Arc<Self>) {
+    pub(crate) fn redirect_to(&self, next: Arc<Self>) {
         let (store, copy) = (next.current.store(), next.current.shared_copy().clone());
         if copy.id().is_shared() {
             // Only the group's log may lock or unlock a replica. Otherwise this node would accept or refuse
@@ -112,9 +112,9 @@ impl Table {
         store.set_schema_version(&copy, version, false);
     }
 
-    /// Like `lead_to`, but for a table whose replica is added to or removed from this node. The old version
+    /// Like `redirect_to`, but for a table whose replica is added to or removed from this node. The old version
     /// already rejects writes.
-    pub(crate) fn go_on_as(&self, next: Arc<Self>) {
+    pub(crate) fn redirect_without_locking(&self, next: Arc<Self>) {
         // A handle is redirected only once.
         let _ = self.next.set(next);
     }
@@ -147,20 +147,20 @@ impl Table {
     /// # Errors
     /// `SnapshotExpired` if that version has been freed.
     pub(crate) fn as_of(&self, snapshot: &Snapshot) -> Result<TableVersionRef<'_>, TableError> {
-        let mut seen = self.current.is_seen_by(snapshot).then_some(self);
+        let mut seen = self.current.is_visible_in(snapshot).then_some(self);
         let mut table = self;
         while let Some(next) = table.next.get() {
             table = next;
-            seen = if table.current.is_seen_by(snapshot) { Some(table) } else { seen };
+            seen = if table.current.is_visible_in(snapshot) { Some(table) } else { seen };
         }
         seen.map_or_else(|| self.before(snapshot), |table| Ok(TableVersionRef::Here(&table.current)))
     }
 
     #[cold]
     fn before(&self, snapshot: &Snapshot) -> Result<TableVersionRef<'_>, TableError> {
-        let mut table = self.current.before().ok_or_else(moved_since)?;
-        while !table.current.is_seen_by(snapshot) {
-            table = table.current.before().ok_or_else(moved_since)?;
+        let mut table = self.current.before().ok_or_else(moved_since_snapshot_error)?;
+        while !table.current.is_visible_in(snapshot) {
+            table = table.current.before().ok_or_else(moved_since_snapshot_error)?;
         }
         Ok(TableVersionRef::Kept(table))
     }
@@ -213,7 +213,7 @@ impl Table {
     }
 }
 
-fn moved_since() -> TableError {
+fn moved_since_snapshot_error() -> TableError {
     StoreError::SnapshotExpired("the table was moved after the snapshot was opened").into()
 }
 

@@ -164,13 +164,13 @@ impl TableVersion {
     }
 
     /// Takes over the state of the previous version, whose rows were moved here at commit clock `clock`.
-    pub(crate) fn begin_here(&self, before: &Self, clock: u64) {
+    pub(crate) fn take_over_from(&self, before: &Self, clock: u64) {
         if let Some(origin) = &self.origin {
             // This is set only once.
             let _ = origin.since.set(clock);
         }
         self.synced.store(self.is_synced(), Ordering::SeqCst);
-        self.end_shape();
+        self.end_layout_change();
         self.expired.store(before.expired.load(Ordering::Relaxed), Ordering::Relaxed);
         self.evicted.store(before.evicted.load(Ordering::Relaxed), Ordering::Relaxed);
     }
@@ -182,8 +182,8 @@ impl TableVersion {
 
     /// Whether a snapshot sees this version. The snapshot must belong to the same store and must not be older
     /// than the move that created this version.
-    pub(crate) fn is_seen_by(&self, snapshot: &Snapshot) -> bool {
-        self.since() <= snapshot.clock() && self.store().has_opened(snapshot)
+    pub(crate) fn is_visible_in(&self, snapshot: &Snapshot) -> bool {
+        self.since() <= snapshot.clock() && self.store().owns_snapshot(snapshot)
     }
 
     /// The previous version's handle, if it is still alive.
@@ -268,7 +268,7 @@ impl TableVersion {
     ///
     /// # Errors
     /// `NoCopy` for a remote table, whose [`replica`](Self::replica) and ID are those of its placeholder.
-    pub(crate) fn replica_here(&self) -> Result<&Arc<dyn Replica>, TableError> {
+    pub(crate) fn local_replica(&self) -> Result<&Arc<dyn Replica>, TableError> {
         self.remote.as_ref().map_or(Ok(&self.replica), |remote| Err(remote.no_copy(self.name())))
     }
 

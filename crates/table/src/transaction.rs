@@ -47,7 +47,7 @@ struct Shared {
     /// local store until the first table is used. An address avoids contention on a shared reference count,
     /// and the table passed to each call keeps the store alive.
     store: AtomicUsize,
-    /// Identifies the catalog, so that tables of other catalogs are always rejected. See [`Store::catalog_mark`].
+    /// Identifies the catalog, so that tables of other catalogs are always rejected. See [`Store::catalog_id`].
     catalog: usize,
     read_only: bool,
     deadline_ms: u64,
@@ -60,7 +60,7 @@ impl Transaction {
         // times.
         let mut shared = Arc::<Shared>::default();
         let new = Arc::get_mut(&mut shared).expect("the Arc was just created");
-        (new.catalog, new.read_only, new.deadline_ms) = (store.catalog_mark(), read_only, deadline_ms);
+        (new.catalog, new.read_only, new.deadline_ms) = (store.catalog_id(), read_only, deadline_ms);
         *new.store.get_mut() = address(store);
         new.attempt.get_mut().begin(store, read_only, deadline_ms);
         Self(shared)
@@ -68,7 +68,7 @@ impl Transaction {
 
     /// Whether the table's rows are on this node, in the transaction's group. If not, see [`Self::prepare_row`].
     #[inline]
-    fn has_rows_of(&self, table: &TableVersion) -> bool {
+    fn is_local_to_group(&self, table: &TableVersion) -> bool {
         self.0.store.load(Ordering::Relaxed) == address(table.store()) && !table.is_remote()
     }
 
@@ -89,7 +89,7 @@ impl Transaction {
     /// another. Rejects partitioned tables.
     #[inline]
     async fn join(&self, table: &Table) -> Result<(), TableError> {
-        if self.has_rows_of(table) {
+        if self.is_local_to_group(table) {
             return Ok(());
         }
         Box::pin(self.join_group(table)).await?;
@@ -103,7 +103,7 @@ impl Transaction {
         if self.0.store.load(Ordering::Relaxed) == address(table.store()) {
             return Ok(());
         }
-        if table.store().catalog_mark() != self.0.catalog {
+        if table.store().catalog_id() != self.0.catalog {
             return Err(TableError::CrossGroup(table.name()));
         }
         table.caught_up().await?;
@@ -129,19 +129,19 @@ impl Transaction {
         table: &'t Table,
     ) -> Result<(MutexGuard<'_, Attempt>, TableVersionRef<'t>), TableError> {
         if self.0.store.load(Ordering::Relaxed) != address(table.store()) {
-            return Err(self.refuse_other_group(table));
+            return Err(self.cross_group_error(table));
         }
         let mut attempt = self.0.attempt.lock();
         match attempt.phase {
             Phase::Running => {}
-            Phase::Lost => return Err(TableError::Conflict),
+            Phase::Conflicted => return Err(TableError::Conflict),
             Phase::Ended => return Err(TableError::NoTransaction),
         }
         if attempt.partition.is_some() {
             return match table.partitions() {
                 Some(_) if table.is_dropped() => Err(TableError::NoTable(table.name())),
                 Some(_) => Ok((attempt, TableVersionRef::Here(table))),
-                None => Err(attempt.lose_if_moved(table, TableError::CrossPartition(table.name()))),
+                None => Err(attempt.conflict_if_moved(table, TableError::CrossPartition(table.name()))),
             };
         }
         let current = match &attempt.snapshot {
@@ -151,17 +151,17 @@ impl Transaction {
         if let Err(refused) = current.check_exists() {
             // The table was partitioned after the operation had found its rows here.
             return Err(if current.partitions().is_some() {
-                attempt.lose(current.id(), None)
+                attempt.mark_conflict(current.id(), None)
             } else {
                 refused
             });
         }
-        attempt.note_schema(&current)?;
+        attempt.record_schema_read(&current)?;
         Ok((attempt, current))
     }
 
     /// Like `enter`, for a write that was prepared at `schema_epoch`.
-    fn enter_to_write<'t>(
+    fn enter_for_write<'t>(
         &self,
         table: &'t Table,
         schema_epoch: u64,
@@ -171,7 +171,7 @@ impl Transaction {
             return Err(TableError::ReadOnlyTransaction);
         }
         if current.copy().check_epoch(schema_epoch).is_err() {
-            return Err(attempt.lose(current.id(), None));
+            return Err(attempt.mark_conflict(current.id(), None));
         }
         if attempt.partition.is_some() {
             if current.is_read_only() {
@@ -198,7 +198,7 @@ impl Transaction {
     /// # Errors
     /// `Conflict` if the attempt must be retried (return it from the closure), `NoTransaction`, `TooLarge`, `CrossGroup`.
     pub async fn read(&self, table: &Table, key: &Term) -> Result<Option<Object>, TableError> {
-        if !self.has_rows_of(table) {
+        if !self.is_local_to_group(table) {
             self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
         }
         self.reading(table, |view, table| reading::read(view, table, key))
@@ -209,7 +209,7 @@ impl Transaction {
     /// # Errors
     /// Same as `read`.
     pub async fn lookup(&self, table: &Table, key: &Term) -> Result<Vec<Object>, TableError> {
-        if !self.has_rows_of(table) {
+        if !self.is_local_to_group(table) {
             self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
         }
         self.reading(table, |view, table| reading::lookup(view, table, key))
@@ -225,10 +225,10 @@ impl Transaction {
         record: impl Into<Prepared<RecordRef<'_>>>,
     ) -> Result<(), TableError> {
         let Prepared { value: record, schema_epoch } = record.into();
-        if !self.has_rows_of(table) {
+        if !self.is_local_to_group(table) {
             self.prepare_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
         }
-        let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
         attempt.write(&current, &key, record, current.default_expires_at())
     }
@@ -243,10 +243,10 @@ impl Transaction {
         record: impl Into<Prepared<RecordRef<'_>>>,
     ) -> Result<bool, TableError> {
         let Prepared { value: record, schema_epoch } = record.into();
-        if !self.has_rows_of(table) {
+        if !self.is_local_to_group(table) {
             self.prepare_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
         }
-        let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
         if attempt.row(&current, &key)?.is_some() {
             return Ok(false);
@@ -259,11 +259,11 @@ impl Transaction {
     /// # Errors
     /// Same as `write`.
     pub async fn delete(&self, table: &Table, key: &Term) -> Result<(), TableError> {
-        if !self.has_rows_of(table) {
+        if !self.is_local_to_group(table) {
             self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
         }
         let key = table.key(key);
-        let (mut attempt, current) = self.enter_to_write(table, u64::MAX)?;
+        let (mut attempt, current) = self.enter_for_write(table, u64::MAX)?;
         attempt.delete(&current, &key);
         Ok(())
     }
@@ -278,10 +278,10 @@ impl Transaction {
         record: impl Into<Prepared<RecordRef<'_>>>,
     ) -> Result<(), TableError> {
         let Prepared { value: record, schema_epoch } = record.into();
-        if !self.has_rows_of(table) {
+        if !self.is_local_to_group(table) {
             self.prepare_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
         }
-        let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
         attempt.delete_object(&current, &key, record)
     }
@@ -297,11 +297,11 @@ impl Transaction {
         attribute: impl Into<Prepared<u16>>,
         by: i64,
     ) -> Result<i64, TableError> {
-        if !self.has_rows_of(table) {
+        if !self.is_local_to_group(table) {
             self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
         }
         let Prepared { value: attribute, schema_epoch } = attribute.into();
-        let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
         let bytes = current.key(key);
         let row = attempt.row(&current, &bytes)?;
         let (sum, record) = current.counted(row.as_ref(), key, attribute, by)?;
@@ -433,9 +433,9 @@ impl Transaction {
             }
             attempt.savepoint()
         };
-        let mut inner = Inner { shared: &self.0, savepoint, undone: true };
+        let mut inner = NestedGuard { shared: &self.0, savepoint, rolls_back: true };
         let answer = body(self.clone()).await;
-        inner.undone = answer.is_err();
+        inner.rolls_back = answer.is_err();
         drop(inner);
         answer
     }
@@ -446,15 +446,15 @@ fn address(store: &Store) -> usize {
 }
 
 /// A guard for a running nested transaction, which rolls back its writes if its future is dropped.
-struct Inner<'t> {
+struct NestedGuard<'t> {
     shared: &'t Shared,
     savepoint: Savepoint,
-    undone: bool,
+    rolls_back: bool,
 }
 
-impl Drop for Inner<'_> {
+impl Drop for NestedGuard<'_> {
     fn drop(&mut self) {
-        self.shared.attempt.lock().leave(self.savepoint, self.undone);
+        self.shared.attempt.lock().leave(self.savepoint, self.rolls_back);
     }
 }
 

@@ -20,7 +20,7 @@ use crate::schema::Schema;
 use crate::schema::Storage;
 use crate::table::Table;
 use crate::table_version::TableVersion;
-use crate::view::{Present, Span, View, Walk};
+use crate::view::{CurrentView, Span, View, Walk};
 
 /// Keys that one commit of a transformation rewrites.
 const BATCH_KEYS: usize = 256;
@@ -68,7 +68,7 @@ struct Reshaped {
 
 impl Reshaped {
     /// The original records of a row, for rollback.
-    fn as_it_was(row: &Row) -> Self {
+    fn unchanged(row: &Row) -> Self {
         let bodies = bodies(row).into_iter().map(<[u8]>::to_vec).collect();
         Self { key: row.key().to_vec(), bodies, expires_at: row.expires_at() }
     }
@@ -131,10 +131,10 @@ impl Catalog {
             // Fail early if there is no data directory.
             self.storage_controller(&table)?;
         }
-        check_frame(&source, &schema)?;
+        check_fixed_settings(&source, &schema)?;
         let catalog = self.clone();
         let transformation = tokio::spawn(async move {
-            let listed = catalog.list_change(&table.name(), "transform".to_owned());
+            let listed = catalog.register_change(&table.name(), "transform".to_owned());
             let changing = catalog.changing.lock().await;
             listed.check_cancelled()?;
             // Another change may have taken effect while this one waited for the lock.
@@ -176,7 +176,7 @@ impl Catalog {
         let after = if done.is_ok() { after } else { old.alter().version(sealed + 1).build()? };
         // The outcome is already persisted: either the new schema or the old one.
         let enforced = self.enforce(table, after).await;
-        table.end_shape();
+        table.end_layout_change();
         let count = done?;
         Ok(enforced.map(|()| count)?)
     }
@@ -199,21 +199,21 @@ impl Catalog {
         // A crash or a full disk must not leave a partial transformation, so nothing is logged until it is
         // complete.
         self.store().begin_rewrite(table.id())?;
-        let done = self.rewrite_and_decide(&mut rewriting, schema, reshaped).await;
+        let done = self.rewrite_and_commit(&mut rewriting, schema, reshaped).await;
         if done.is_err() {
-            self.take_back_rows(rewriting, &old).await?;
+            self.roll_back_rows(rewriting, &old).await?;
         }
         self.store().end_rewrite(table.id())?;
         done
     }
 
-    async fn rewrite_and_decide(
+    async fn rewrite_and_commit(
         &self,
         rewriting: &mut Rewriting<'_>,
         schema: &Schema,
         reshaped: Vec<Reshaped>,
     ) -> Result<u64, TableError> {
-        let count = self.rewrite_whole(rewriting, schema, reshaped).await?;
+        let count = self.rewrite_with_indexes(rewriting, schema, reshaped).await?;
         if schema.storage() == Storage::Disc {
             self.publish_rewrite(rewriting.table, schema, rewriting.job).await?;
         } else {
@@ -224,17 +224,17 @@ impl Catalog {
     }
 
     /// Restores the overwritten rows. This is not logged, so a disk error cannot make it fail.
-    async fn take_back_rows(&self, rewriting: Rewriting<'_>, old: &Schema) -> Result<(), TableError> {
+    async fn roll_back_rows(&self, rewriting: Rewriting<'_>, old: &Schema) -> Result<(), TableError> {
         let Rewriting { table, sealed, undo, .. } = rewriting;
-        let before = undo.iter().map(Reshaped::as_it_was).collect();
+        let before = undo.iter().map(Reshaped::unchanged).collect();
         drop(undo);
         let job = Arc::new(SchemaJob::default());
         let mut back = Rewriting { table, sealed, job: &job, undo: Vec::new() };
-        self.rewrite_whole(&mut back, old, before).await.map(drop)
+        self.rewrite_with_indexes(&mut back, old, before).await.map(drop)
     }
 
     /// Writes the records and rebuilds the schema's indexes.
-    async fn rewrite_whole(
+    async fn rewrite_with_indexes(
         &self,
         rewriting: &mut Rewriting<'_>,
         schema: &Schema,
@@ -244,7 +244,7 @@ impl Catalog {
         for attribute in table.copy().indexed() {
             self.drop_index(table, attribute).await?;
         }
-        table.begin_shape(schema);
+        table.begin_layout_change(schema);
         let count = self.rewrite(rewriting, reshaped).await?;
         for attribute in schema.indexes().iter().copied() {
             self.build_index(table, attribute, rewriting.job).await?;
@@ -292,7 +292,7 @@ impl Catalog {
 ///
 /// # Errors
 /// `BadSchema`.
-fn check_frame(source: &Schema, schema: &Schema) -> Result<(), TableError> {
+fn check_fixed_settings(source: &Schema, schema: &Schema) -> Result<(), TableError> {
     if schema.name() == source.name() && schema.copy_spec() == source.copy_spec() {
         return Ok(());
     }
@@ -307,7 +307,7 @@ fn reshape(
     change: impl Fn(RecordRef<'_>) -> Result<Record, TableError>,
     job: &SchemaJob,
 ) -> Result<Vec<Reshaped>, TableError> {
-    let rows = table.rows_now()?;
+    let rows = table.all_rows()?;
     job.enter("computing", rows.len() as u64);
     let name = table.name();
     let one = |row: &Row| {
@@ -338,9 +338,9 @@ impl TableVersion {
     }
 
     /// Returns all rows. The table must be write-locked.
-    fn rows_now(&self) -> Result<Vec<Row>, TableError> {
+    fn all_rows(&self) -> Result<Vec<Row>, TableError> {
         let mut rows: Vec<Row> = Vec::new();
-        Present(self.store()).walk(self, &Span::all(), &mut |row| {
+        CurrentView(self.store()).walk(self, &Span::all(), &mut |row| {
             rows.push(row.clone());
             Walk::On
         })?;

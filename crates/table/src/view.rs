@@ -40,7 +40,7 @@ impl Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Walk {
     On,
-    Enough,
+    Stop,
 }
 
 /// A state of the tables that reads can run against.
@@ -58,17 +58,17 @@ pub(crate) trait View {
 }
 
 /// The current state, with each row as it is when it is read. Used by the `dirty_*` operations.
-pub(crate) struct Present<'a>(pub(crate) &'a Store);
+pub(crate) struct CurrentView<'a>(pub(crate) &'a Store);
 
 /// The state at a snapshot.
-pub(crate) struct AsOf<'a> {
+pub(crate) struct SnapshotView<'a> {
     pub(crate) store: &'a Store,
     pub(crate) snapshot: &'a Snapshot,
     /// The rows to read instead of the table's own.
     pub(crate) instead: Option<Arc<TableReplica>>,
 }
 
-impl<'a> AsOf<'a> {
+impl<'a> SnapshotView<'a> {
     pub(crate) fn new(store: &'a Store, snapshot: &'a Snapshot) -> Self {
         Self { store, snapshot, instead: None }
     }
@@ -78,7 +78,7 @@ impl<'a> AsOf<'a> {
     }
 }
 
-impl View for Present<'_> {
+impl View for CurrentView<'_> {
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.0.read(table.copy(), key).map_err(|refused| table.explain(refused))
     }
@@ -93,7 +93,7 @@ impl View for Present<'_> {
     }
 }
 
-impl View for AsOf<'_> {
+impl View for SnapshotView<'_> {
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.store.get_at(self.copy(table), key, self.snapshot).map_err(|refused| table.explain(refused))
     }
@@ -118,7 +118,7 @@ pub(crate) fn walk_pages(
     visit: &mut dyn FnMut(&Row) -> Walk,
 ) -> Result<(), TableError> {
     while let Some(page) = scan.next_page(store, copy, at).map_err(|refused| table.explain(refused))? {
-        if page.rows.iter().any(|row| visit(row) == Walk::Enough) {
+        if page.rows.iter().any(|row| visit(row) == Walk::Stop) {
             return Ok(());
         }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::error::{Error, Result};
 use crate::term::Term;
-use crate::view::{SeqIter, SeqRef, TermRef, unreadable};
+use crate::view::{SeqIter, SeqRef, TermRef, malformed_view_error};
 use crate::wire::encoder::Encoder;
 use crate::wire::{self, MAX_ARITY};
 
@@ -214,7 +214,7 @@ impl<'a> RecordRef<'a> {
     /// [`Error::Malformed`] for malformed [`trusted`](Self::trusted) bytes.
     pub fn to_terms(self) -> Result<Vec<Term>> {
         let terms = self.iter().map(TermRef::to_term).collect::<Result<Vec<_>>>()?;
-        if terms.len() == self.arity() { Ok(terms) } else { Err(unreadable()) }
+        if terms.len() == self.arity() { Ok(terms) } else { Err(malformed_view_error()) }
     }
 
     /// An owned copy.
@@ -237,16 +237,16 @@ impl<'a> RecordRef<'a> {
         }
         let offset_after = |mut at: usize, count: usize| -> Result<usize> {
             for _ in 0..count {
-                at += self.0.get(at..).and_then(wire::span).ok_or_else(unreadable)?;
+                at += self.0.get(at..).and_then(wire::span).ok_or_else(malformed_view_error)?;
             }
             Ok(at)
         };
         let start = offset_after(1, index)?;
         let end = offset_after(start, 1)?;
         let mut encoder = Encoder::with_capacity(self.0.len() + 16);
-        encoder.raw(self.0.get(..start).ok_or_else(unreadable)?);
+        encoder.raw(self.0.get(..start).ok_or_else(malformed_view_error)?);
         encoder.term(term.into())?;
-        encoder.raw(self.0.get(end..).ok_or_else(unreadable)?);
+        encoder.raw(self.0.get(end..).ok_or_else(malformed_view_error)?);
         Ok(Record(encoder.into_bytes()))
     }
 }

@@ -39,7 +39,7 @@ use crate::record::Record;
 use crate::ser::compound::{Elements, Pairs};
 use crate::ser::scalar::scalars;
 use crate::term::Term;
-use crate::view::{TermRef, unreadable};
+use crate::view::{TermRef, malformed_view_error};
 use crate::wire;
 use crate::wire::encoder::{Container, Encoder};
 
@@ -103,7 +103,7 @@ pub fn to_record<T: Serialize + ?Sized>(value: &T) -> Result<Record> {
 /// ```
 pub fn to_term<T: Serialize + ?Sized>(value: &T) -> Result<Term> {
     let bytes = encoded(value)?;
-    let (term, _) = wire::read(&bytes, 0).ok_or_else(unreadable)?;
+    let (term, _) = wire::read(&bytes, 0).ok_or_else(malformed_view_error)?;
     term.to_term()
 }
 

@@ -145,7 +145,7 @@ impl<'a> TermRef<'a> {
 }
 
 /// The error for a view whose bytes are malformed; the view does not know its offset in the record.
-pub(crate) fn unreadable() -> Error {
+pub(crate) fn malformed_view_error() -> Error {
     Error::Malformed { offset: 0, reason: "a value in the record cannot be decoded" }
 }
 

@@ -1,6 +1,6 @@
 //! Performs TLS handshakes and reloads the certificate when its files change.
 //!
-//! The files are checked during a handshake, at most once per [`LOOK_EVERY`]. There is no background task,
+//! The files are checked during a handshake, at most once per [`RELOAD_CHECK_INTERVAL`]. There is no background task,
 //! and a renewed certificate needs no restart or signal. The certificate and key are separate files that
 //! cannot be replaced atomically, so a mismatched pair is retried until it matches.
 
@@ -20,7 +20,7 @@ use crate::identity::{FileVersion, TlsSettings};
 /// How long a handshake may take.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// The minimum interval between checks of the files.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const RELOAD_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Performs TLS handshakes with clients.
 pub struct Acceptor {
@@ -35,14 +35,14 @@ struct Current {
     /// The version of the files that it was read from.
     file_version: FileVersion,
     /// When the files were last checked.
-    looked: Instant,
+    last_checked: Instant,
     /// The files were unusable at that check, and a warning has been logged.
-    complained: bool,
+    has_warned: bool,
 }
 
 impl Acceptor {
     /// Reads the certificate and key. `protocols` are the ALPN names to offer, most preferred first; pass
-    /// none for a protocol without an ALPN name. Like [`Acceptor::shake_hands`], this must run in a tokio
+    /// none for a protocol without an ALPN name. Like [`Acceptor::handshake`], this must run in a tokio
     /// runtime with timers enabled.
     ///
     /// # Errors
@@ -50,13 +50,13 @@ impl Acceptor {
     pub fn new(settings: TlsSettings, protocols: &[&'static [u8]]) -> Result<Self, TlsError> {
         let file_version = settings.file_version();
         let config = settings.read(protocols)?;
-        let current = Current { config, file_version, looked: Instant::now(), complained: false };
+        let current = Current { config, file_version, last_checked: Instant::now(), has_warned: false };
         Ok(Self { settings, protocols: protocols.to_vec(), current: Mutex::new(current) })
     }
 
     /// Performs the handshake. Returns `None` if the client does not use TLS, does not trust the certificate,
     /// or takes longer than ten seconds. `peer` identifies the client in the log.
-    pub async fn shake_hands<S>(&self, stream: S, peer: &str) -> Option<TlsStream<S>>
+    pub async fn handshake<S>(&self, stream: S, peer: &str) -> Option<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -79,11 +79,11 @@ impl Acceptor {
         let now = Instant::now();
         {
             let mut current = self.current.lock();
-            if now.duration_since(current.looked) < LOOK_EVERY {
+            if now.duration_since(current.last_checked) < RELOAD_CHECK_INTERVAL {
                 return current.config.clone();
             }
             // Concurrent handshakes keep using the current configuration during this check.
-            current.looked = now;
+            current.last_checked = now;
         }
         let file_version = self.settings.file_version();
         if self.current.lock().file_version == file_version {
@@ -94,11 +94,11 @@ impl Acceptor {
         match read {
             Ok(config) => {
                 tracing::info!(certificate = %self.settings.certificate.display(), "loaded a renewed TLS certificate");
-                *current = Current { config, file_version, looked: now, complained: false };
+                *current = Current { config, file_version, last_checked: now, has_warned: false };
             }
-            Err(cause) if !current.complained => {
+            Err(cause) if !current.has_warned => {
                 tracing::warn!(%cause, "the changed TLS files cannot be used; keeping the previous certificate");
-                current.complained = true;
+                current.has_warned = true;
             }
             Err(_) => {}
         }

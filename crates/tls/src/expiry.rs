@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_validity_of_a_certificate_is_read_and_damage_is_none() {
+    fn validity_is_parsed_and_a_damaged_certificate_gives_none() {
         let made = |year| {
             let mut wanted = rcgen::CertificateParams::new(vec!["a.example".to_owned()]).unwrap();
             wanted.not_before = rcgen::date_time_ymd(1970, 1, 3);

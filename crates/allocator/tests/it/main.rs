@@ -18,24 +18,24 @@ fn delays() -> [c_long; 2] {
 
 fn main() {
     match std::env::var(VARIABLE) {
-        Ok(delay) => what_a_user_has_set_stays(delay.parse().expect("a number")),
+        Ok(delay) => a_user_setting_takes_precedence(delay.parse().expect("a number")),
         Err(_) => {
             for delay in ["10", "50"] {
                 let program = std::env::current_exe().expect("it has a name");
                 let status = Command::new(program).env(VARIABLE, delay).status().expect("it starts");
                 assert!(status.success(), "with a delay of {delay}");
             }
-            freed_memory_is_kept_when_nobody_else_runs();
+            the_purge_delay_is_set_only_when_single_threaded();
         }
     }
 }
 
-fn what_a_user_has_set_stays(delay: c_long) {
+fn a_user_setting_takes_precedence(delay: c_long) {
     keep_freed_memory();
     assert_eq!(delays(), [delay, 10]);
 }
 
-fn freed_memory_is_kept_when_nobody_else_runs() {
+fn the_purge_delay_is_set_only_when_single_threaded() {
     // Detects a mimalloc version with different option numbers or defaults.
     assert_eq!(delays(), [10, 10], "mimalloc's defaults");
     let is_linux = cfg!(target_os = "linux");

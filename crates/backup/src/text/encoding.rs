@@ -9,7 +9,7 @@ use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
 use crate::error::BackupError;
 
-const PIECE_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// An encoding, named as in the WHATWG Encoding Standard: `windows-1252`, `iso-8859-2`, `shift_jis`, `utf-16le`, …
 ///
@@ -50,7 +50,7 @@ pub(super) fn decode<R: Read>(input: R, encoding: Option<TextEncoding>) -> Decod
         .utf8_passthru(true)
         .strip_bom(true)
         .build(input);
-    BufReader::with_capacity(PIECE_BYTES, decoder)
+    BufReader::with_capacity(BUFFER_BYTES, decoder)
 }
 
 /// Validates UTF-8.

@@ -50,7 +50,8 @@ pub(crate) fn put_line(fields: &[Vec<u8>], out: &mut Vec<u8>) {
         if place > 0 {
             out.push(b',');
         }
-        if field.iter().any(|byte| matches!(byte, b',' | b'"' | b'\n' | b'\r')) || is_spaced(field) {
+        if field.iter().any(|byte| matches!(byte, b',' | b'"' | b'\n' | b'\r')) || has_outer_whitespace(field)
+        {
             out.push(b'"');
             for byte in field {
                 out.extend_from_slice(if *byte == b'"' { b"\"\"" } else { std::slice::from_ref(byte) });
@@ -64,7 +65,7 @@ pub(crate) fn put_line(fields: &[Vec<u8>], out: &mut Vec<u8>) {
 }
 
 /// Whether a field has leading or trailing whitespace, which other programs trim unless it is quoted.
-fn is_spaced(field: &[u8]) -> bool {
+fn has_outer_whitespace(field: &[u8]) -> bool {
     field.first().is_some_and(u8::is_ascii_whitespace) || field.last().is_some_and(u8::is_ascii_whitespace)
 }
 
@@ -184,7 +185,7 @@ mod tests {
     use super::*;
     use crate::text::DecimalMark;
 
-    const NUMBERS: NumberFormat = NumberFormat { mark: None, usual: Some(DecimalMark::Point) };
+    const NUMBERS: NumberFormat = NumberFormat { mark: None, default_mark: Some(DecimalMark::Point) };
 
     #[track_caller]
     fn check(term: Term, takes: AttributeType, field: &str) {
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_read_back_as_something_else_is_json() {
+    fn ambiguous_values_are_written_as_json() {
         use AttributeType as T;
         check(Term::from(""), T::String, r#""""#);
         check(Term::from("\"x"), T::String, r#""\"x""#);
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_stay_texts() {
+    fn strings_are_not_reinterpreted() {
         use AttributeType as T;
         for text in ["\"Big Al\"", "5\" pipe", "\"", " x ", "{x", "TRUE"] {
             for takes in [T::String, T::Binary, T::Any] {

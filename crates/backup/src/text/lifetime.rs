@@ -33,7 +33,7 @@ pub(super) fn put_member(expiry: Expiry, line: &mut Vec<u8>) {
 ///
 /// # Errors
 /// A message that describes the problem.
-pub(super) fn take_field(field: &[u8]) -> Result<Option<Expiry>, String> {
+pub(super) fn parse_field(field: &[u8]) -> Result<Option<Expiry>, String> {
     match std::str::from_utf8(field) {
         Ok("") => Ok(None),
         Ok(NEVER) => Ok(Some(Expiry::Never)),
@@ -42,7 +42,7 @@ pub(super) fn take_field(field: &[u8]) -> Result<Option<Expiry>, String> {
     }
 }
 
-fn take_term(term: &Term) -> Result<Option<Expiry>, String> {
+fn parse_term(term: &Term) -> Result<Option<Expiry>, String> {
     match term {
         term if *term == Term::nil() => Ok(None),
         Term::Int(at_ms) => match u64::try_from(*at_ms) {
@@ -64,7 +64,7 @@ fn refusal(found: &str) -> String {
 ///
 /// # Errors
 /// A message that describes the problem.
-pub(super) fn take_line(text: &[u8], names: &[&str]) -> Result<(Record, Option<Expiry>), String> {
+pub(super) fn parse_line(text: &[u8], names: &[&str]) -> Result<(Record, Option<Expiry>), String> {
     let told = |cause: mnemon_term::Error| cause.to_string();
     let is_object = text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');
     let mentions = text.windows(EXPIRES_AT.len()).any(|part| part == EXPIRES_AT.as_bytes());
@@ -74,6 +74,6 @@ pub(super) fn take_line(text: &[u8], names: &[&str]) -> Result<(Record, Option<E
     let all: Vec<&str> = names.iter().copied().chain([EXPIRES_AT]).collect();
     let whole = json::record_from_json(text, &all).map_err(told)?;
     let mut terms = whole.as_ref().to_terms().map_err(told)?;
-    let expiry = terms.pop().map_or(Ok(None), |term| take_term(&term))?;
+    let expiry = terms.pop().map_or(Ok(None), |term| parse_term(&term))?;
     Ok((Record::new(&terms).map_err(told)?, expiry))
 }

@@ -53,7 +53,7 @@ pub(super) struct NumberFormat {
     /// The mark given in the options.
     pub(super) mark: Option<DecimalMark>,
     /// The decimal mark that the file's delimiter suggests, or `None` for a tab-separated file.
-    pub(super) usual: Option<DecimalMark>,
+    pub(super) default_mark: Option<DecimalMark>,
 }
 
 /// A number, split into its groups of digits.
@@ -86,7 +86,7 @@ impl Number {
             )
         })?;
         let (whole, fraction) = mark.and_then(|mark| digits.split_once(mark)).unwrap_or((digits, ""));
-        let whole = without_groups(whole, mark).ok_or_else(no_number)?;
+        let whole = strip_thousands_separators(whole, mark).ok_or_else(no_number)?;
         let exponent_digits = exponent.map(|text| text.strip_prefix(['+', '-']).unwrap_or(text));
         let is_number = all_digits(fraction)
             && !(whole.is_empty() && fraction.is_empty())
@@ -140,8 +140,8 @@ fn decimal_mark(digits: &str, format: NumberFormat) -> Option<Option<char>> {
         (None, None) => return Some(None),
     };
     match count {
-        1 if Some(mark) == format.usual.map(DecimalMark::character)
-            || without_groups(digits, None).is_none() =>
+        1 if Some(mark) == format.default_mark.map(DecimalMark::character)
+            || strip_thousands_separators(digits, None).is_none() =>
         {
             Some(Some(mark))
         }
@@ -151,7 +151,7 @@ fn decimal_mark(digits: &str, format: NumberFormat) -> Option<Option<char>> {
 }
 
 /// Removes one kind of thousands separator from an integer.
-fn without_groups(whole: &str, decimal: Option<char>) -> Option<String> {
+fn strip_thousands_separators(whole: &str, decimal: Option<char>) -> Option<String> {
     if all_digits(whole) {
         return Some(whole.to_owned());
     }
@@ -170,8 +170,8 @@ fn without_groups(whole: &str, decimal: Option<char>) -> Option<String> {
 mod tests {
     use super::*;
 
-    const COMMAS: NumberFormat = NumberFormat { mark: None, usual: Some(DecimalMark::Point) };
-    const SEMICOLONS: NumberFormat = NumberFormat { mark: None, usual: Some(DecimalMark::Comma) };
+    const COMMAS: NumberFormat = NumberFormat { mark: None, default_mark: Some(DecimalMark::Point) };
+    const SEMICOLONS: NumberFormat = NumberFormat { mark: None, default_mark: Some(DecimalMark::Comma) };
 
     #[track_caller]
     fn check(text: &str, format: NumberFormat, expected: Option<&str>) {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_spreadsheets_write_is_a_number() {
+    fn spreadsheet_number_formats_are_parsed() {
         for (text, expected) in [
             ("5", "5"),
             ("+5", "5"),
@@ -203,14 +203,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_that_may_be_either_is_decided_by_the_delimiter_or_the_option() {
+    fn the_delimiter_or_option_resolves_an_ambiguous_decimal_mark() {
         check("1.250", COMMAS, Some("1.250"));
         check("1250,5", COMMAS, Some("1250.5"));
         check("0,125", COMMAS, Some("0.125"));
         check("1,250", COMMAS, None);
         check("1,250", SEMICOLONS, Some("1.250"));
         check("1.250", SEMICOLONS, None);
-        let told = |mark| NumberFormat { mark: Some(mark), usual: Some(DecimalMark::Point) };
+        let told = |mark| NumberFormat { mark: Some(mark), default_mark: Some(DecimalMark::Point) };
         check("1,250", told(DecimalMark::Point), Some("1250"));
         check("1,250", told(DecimalMark::Comma), Some("1.250"));
         check("1.250", told(DecimalMark::Comma), Some("1250"));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_refused() {
+    fn invalid_numbers_are_rejected() {
         for text in
             ["", "-", ".", "maybe", "1.2.3", "1,25,000", "5 km", "1e", "1e5.2", "--5", "0x10", "12.5%", "٣"]
         {

@@ -171,7 +171,9 @@ impl<R: BufRead> Objects<R> {
             }
             if nesting.depth > 0 && self.text.len() >= 2 * checked_at {
                 checked_at = self.text.len();
-                if fault(without_number(&self.text)).is_some_and(|fault| !fault.is_eof()) {
+                if syntax_error(strip_trailing_number(&self.text))
+                    .is_some_and(|syntax_error| !syntax_error.is_eof())
+                {
                     return Ok(());
                 }
             }
@@ -180,18 +182,20 @@ impl<R: BufRead> Objects<R> {
 
     /// Builds the error for an invalid value in `text`, adding its line number in the file to `cause`.
     pub(super) fn refused(&self, cause: String) -> BackupError {
-        let Some(fault) = fault(&self.text) else { return BackupError::Line { line: self.begins_at, cause } };
+        let Some(syntax_error) = syntax_error(&self.text) else {
+            return BackupError::Line { line: self.begins_at, cause };
+        };
         let cause = cause.rsplit_once(" at line ").map(|(cause, _)| cause.to_owned()).unwrap_or(cause);
-        BackupError::Line { line: self.begins_at + fault.line().max(1) as u64 - 1, cause }
+        BackupError::Line { line: self.begins_at + syntax_error.line().max(1) as u64 - 1, cause }
     }
 }
 
-fn fault(text: &[u8]) -> Option<serde_json::Error> {
+fn syntax_error(text: &[u8]) -> Option<serde_json::Error> {
     serde_json::from_slice::<serde::de::IgnoredAny>(text).err()
 }
 
 /// Strips a trailing number from incomplete text, because `0.` is invalid on its own but may continue as `0.5`.
-fn without_number(text: &[u8]) -> &[u8] {
+fn strip_trailing_number(text: &[u8]) -> &[u8] {
     let is_outside = |byte: &u8| !byte.is_ascii_digit() && !b"+-.eE".contains(byte);
     text.get(..text.iter().rposition(is_outside).map_or(0, |last| last + 1)).unwrap_or_default()
 }
@@ -223,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_stand_on_lines_or_over_them_or_in_an_array() {
+    fn single_line_multi_line_and_array_objects_are_split() {
         let (one, two) = (r#"{"a":"\"}\\"}"#, r#"{"b":[{}]}"#);
         check(&format!("{one}\n\r\n{two}"), &[(1, one), (3, two)]);
         check(&format!("[{one},\n{two}\n]\n"), &[(1, one), (2, two)]);
@@ -237,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn an_array_is_whole_and_has_commas() {
+    fn an_array_must_be_closed_and_comma_separated() {
         for (text, line) in [("[{}\n{}]", 2), ("[{},\n{}\n", 3), ("[{}]\n{}", 2)] {
             let mut objects = Objects::new(text.as_bytes());
             let found = std::iter::repeat_with(|| objects.next()).find(|found| !matches!(found, Ok(true)));

@@ -66,7 +66,7 @@ pub fn records<R: BufRead>(
             let mut rows = Rows::new(input);
             let columns = heading::read(&mut rows, schema, &options)?;
             // In locales with a decimal comma, spreadsheets separate fields with semicolons.
-            let usual = match rows.delimiter() {
+            let default_mark = match rows.delimiter() {
                 b';' => Some(DecimalMark::Comma),
                 b',' => Some(DecimalMark::Point),
                 _ => None,
@@ -74,7 +74,7 @@ pub fn records<R: BufRead>(
             Form::Csv(Box::new(Table {
                 rows,
                 columns,
-                numbers: NumberFormat { mark: options.decimal, usual },
+                numbers: NumberFormat { mark: options.decimal, default_mark },
                 keeps_quotes: options.keeps_quotes,
             }))
         }
@@ -106,7 +106,7 @@ fn next_object<R: BufRead>(schema: &Schema, objects: &mut Objects<R>) -> Next {
         return Ok(None);
     }
     let (line, text) = (objects.begins_at, &objects.text);
-    let (record, expiry) = lifetime::take_line(text, &schema.attribute_names())
+    let (record, expiry) = lifetime::parse_line(text, &schema.attribute_names())
         .map_err(|cause| objects.refused(utf8(text).err().unwrap_or(cause)))?;
     let record =
         schema.admit(record).map_err(|cause| BackupError::Line { line, cause: cause.to_string() })?;
@@ -159,7 +159,7 @@ impl<R: BufRead> Table<R> {
                         *slot = term;
                     }
                 }
-                Some(Column::ExpiresAt) => expiry = lifetime::take_field(text)?,
+                Some(Column::ExpiresAt) => expiry = lifetime::parse_field(text)?,
                 Some(Column::Ignored) => {}
                 Some(Column::Unnamed) | None if text.is_empty() => {}
                 column @ (Some(Column::Unnamed) | None) => {

@@ -51,7 +51,7 @@ enum Position {
     /// Within quotes.
     Quoted,
     /// After a quote inside quotes. A second quote is literal, and anything else ends the quoted part.
-    BehindQuote,
+    AfterQuote,
 }
 
 impl Row {
@@ -75,7 +75,7 @@ impl Row {
 
     /// Parses a line, including its terminator. Returns whether the row is complete.
     fn take(&mut self, line: &[u8], style: Style) -> bool {
-        let body = without_end(line);
+        let body = strip_line_ending(line);
         // The offset of this field's opening quote, if it is in this line.
         let mut opened_at = None;
         for (place, byte) in body.iter().enumerate() {
@@ -85,8 +85,8 @@ impl Row {
                     Position::Quoted
                 }
                 (Position::FieldStart, b' ') if style.has_spaces => Position::FieldStart,
-                (Position::Quoted, b'"') => Position::BehindQuote,
-                (Position::BehindQuote, b'"') | (Position::Quoted, _) => {
+                (Position::Quoted, b'"') => Position::AfterQuote,
+                (Position::AfterQuote, b'"') | (Position::Quoted, _) => {
                     self.text.push(*byte);
                     Position::Quoted
                 }
@@ -94,7 +94,7 @@ impl Row {
                     self.ends.push(self.text.len());
                     Position::FieldStart
                 }
-                (Position::BehindQuote, _) if has_text(&body[place..], style.delimiter) => {
+                (Position::AfterQuote, _) if has_text(&body[place..], style.delimiter) => {
                     self.keep_quotes(opened_at.map(|from| &body[from..=place]), style.delimiter);
                     Position::Plain
                 }
@@ -131,7 +131,7 @@ fn has_text(rest: &[u8], delimiter: u8) -> bool {
 }
 
 /// A line without its terminator.
-fn without_end(line: &[u8]) -> &[u8] {
+fn strip_line_ending(line: &[u8]) -> &[u8] {
     let body = line.strip_suffix(b"\n").unwrap_or(line);
     body.strip_suffix(b"\r").unwrap_or(body)
 }
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_know_their_lines_whatever_ends_them() {
+    fn line_numbers_are_correct_for_any_line_ending() {
         check("a,b\r\n\r\n1,2\r\n3,4", &[(1, &["a", "b"]), (3, &["1", "2"]), (4, &["3", "4"])]);
         check("a\n\n\nb\n", &[(1, &["a"]), (4, &["b"])]);
         check("a,b\r1,2\r", &[(1, &["a", "b"]), (2, &["1", "2"])]);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_ends_within_quotes_is_cut() {
+    fn input_that_ends_inside_quotes_is_rejected() {
         for text in ["a\n\"b", "a\n\"b\nc", "a\n\"b\"\""] {
             let mut rows = Rows::new(text.as_bytes());
             assert!(rows.next().unwrap());

@@ -10,7 +10,7 @@ use mnemon_table::Catalog;
 use mnemon_table::schema::Kind;
 use mnemon_term::Term;
 
-use crate::{backup, bring, catalog, people, write};
+use crate::{backup, catalog, people, restore_bytes, write};
 
 async fn small() -> (Arc<Catalog>, Vec<u8>) {
     let catalog = catalog();
@@ -46,7 +46,7 @@ async fn every_flipped_bit_is_found_and_a_restore_changes_nothing() {
                 other => panic!("{at}: {other}"),
             }
             if bit == at % 8 {
-                let refused = bring(&catalog, &bytes, &RestorePlan::all(Mode::Clear)).await;
+                let refused = restore_bytes(&catalog, &bytes, &RestorePlan::all(Mode::Clear)).await;
                 assert!(refused.is_err(), "{at}");
             }
         }

@@ -8,7 +8,7 @@ use mnemon_table::Catalog;
 use mnemon_table::schema::Kind;
 use mnemon_term::Term;
 
-use crate::{NOW_MS, backup, bring, catalog, people, rows, write};
+use crate::{NOW_MS, backup, catalog, people, restore_bytes, rows, write};
 
 fn path() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1.backup")
@@ -38,7 +38,7 @@ async fn a_backup_of_format_1_is_read() {
     let model = model().await;
     assert_eq!(BackupReader::open("f", &file[..]).unwrap().header().meta.node, "test");
     let restored = catalog();
-    bring(&restored, &file, &RestorePlan::default()).await.unwrap();
+    restore_bytes(&restored, &file, &RestorePlan::default()).await.unwrap();
     assert_eq!(rows(&restored.table("people").unwrap()), rows(&model.table("people").unwrap()));
     assert_eq!(rows(restored.database(0)), rows(model.database(0)));
 }

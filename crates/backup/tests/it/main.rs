@@ -48,7 +48,7 @@ async fn backup(catalog: &Catalog) -> Vec<u8> {
     write_backup(&source, None, "test.backup", Vec::new(), &Progress::default()).unwrap().0
 }
 
-async fn bring(catalog: &Catalog, file: &[u8], plan: &RestorePlan) -> Result<Restored, BackupError> {
+async fn restore_bytes(catalog: &Catalog, file: &[u8], plan: &RestorePlan) -> Result<Restored, BackupError> {
     restore(catalog, || BackupReader::open("test.backup", file), plan, &Progress::default()).await
 }
 

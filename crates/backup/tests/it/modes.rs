@@ -6,7 +6,7 @@ use mnemon_table::schema::{AttributeType, Kind, Schema};
 use mnemon_table::{Catalog, TableError};
 use mnemon_term::Term;
 
-use crate::{NOW_MS, backup, bring, catalog, people, rows, write};
+use crate::{NOW_MS, backup, catalog, people, restore_bytes, rows, write};
 
 fn set(catalog: &Catalog, key: &str, value: &str, expiry: Expiry) {
     let put = Op::Put {
@@ -39,7 +39,7 @@ async fn an_empty_node_gets_everything_back() {
         let file = backup(&old).await;
 
         let new = catalog();
-        let restored = bring(&new, &file, &RestorePlan::default()).await.unwrap();
+        let restored = restore_bytes(&new, &file, &RestorePlan::default()).await.unwrap();
         let told: Vec<(&str, bool, u64)> =
             restored.tables.iter().map(|table| (table.name.as_str(), table.made, table.rows)).collect();
         assert_eq!(told, [("db0", false, 3), ("people", true, 600)]);
@@ -68,30 +68,30 @@ async fn each_mode_does_what_its_name_says() {
             found.iter().filter_map(name).collect::<Vec<_>>()
         };
         let plan = RestorePlan::all(Mode::Skip);
-        assert_eq!(bring(&catalog, &file, &plan).await.unwrap().skipped, ["people"]);
+        assert_eq!(restore_bytes(&catalog, &file, &plan).await.unwrap().skipped, ["people"]);
         assert!(names(1).await.contains(&"changed".to_owned()));
 
-        bring(&catalog, &file, &RestorePlan::all(Mode::Keep)).await.unwrap();
+        restore_bytes(&catalog, &file, &RestorePlan::all(Mode::Keep)).await.unwrap();
         let kept: &[&str] = if kind == Kind::Bag { &["old", "changed"] } else { &["old"] };
         assert_eq!(
             (names(1).await, names(2).await),
             (kept.iter().map(|name| (*name).to_owned()).collect(), vec!["young".to_owned()])
         );
 
-        bring(&catalog, &file, &RestorePlan::all(Mode::Clear)).await.unwrap();
+        restore_bytes(&catalog, &file, &RestorePlan::all(Mode::Clear)).await.unwrap();
         assert_eq!((names(1).await, names(2).await), (vec!["old".to_owned()], vec![]));
         // The existing handle still works.
         write(&table, &[Term::from(3), Term::from("by the old handle")]).await;
         assert_eq!(names(3).await, ["by the old handle"]);
 
-        bring(&catalog, &file, &RestorePlan::all(Mode::Recreate)).await.unwrap();
+        restore_bytes(&catalog, &file, &RestorePlan::all(Mode::Recreate)).await.unwrap();
         assert_eq!((names(1).await, names(3).await), (vec!["old".to_owned()], vec![]));
         assert!(matches!(table.read(&Term::from(1)).await, Err(TableError::NoTable(_))));
     }
 }
 
 #[tokio::test]
-async fn what_does_not_fit_is_refused_before_anything_is_changed() {
+async fn an_incompatible_backup_is_rejected_before_any_change() {
     let old = catalog();
     let table = old.create(people(Kind::Set)).await.unwrap();
     write(&table, &[Term::from(1), Term::from("a")]).await;
@@ -104,35 +104,35 @@ async fn what_does_not_fit_is_refused_before_anything_is_changed() {
     for other in [typed.build().unwrap(), wide.build().unwrap(), people(Kind::Bag)] {
         let new = catalog();
         let present = new.create(other).await.unwrap();
-        let refused = bring(&new, &file, &RestorePlan::default()).await;
+        let refused = restore_bytes(&new, &file, &RestorePlan::default()).await;
         assert!(
             matches!(&refused, Err(BackupError::Misfit { table, .. }) if table == "people"),
             "{refused:?}"
         );
         assert!(new.table("ahead").is_err() && present.size() == 0);
-        bring(&new, &file, &RestorePlan::all(Mode::Recreate)).await.unwrap();
+        restore_bytes(&new, &file, &RestorePlan::all(Mode::Recreate)).await.unwrap();
         assert_eq!(new.table("people").unwrap().schema().attribute_names(), ["id", "name"]);
     }
-    let refused = bring(&catalog(), &file, &RestorePlan::only(["peple"], Mode::Clear)).await;
+    let refused = restore_bytes(&catalog(), &file, &RestorePlan::only(["peple"], Mode::Clear)).await;
     assert!(matches!(refused, Err(BackupError::NotInBackup { table, .. }) if table == "peple"));
     let chosen = catalog();
-    bring(&chosen, &file, &RestorePlan::only(["people"], Mode::Clear)).await.unwrap();
+    restore_bytes(&chosen, &file, &RestorePlan::only(["people"], Mode::Clear)).await.unwrap();
     assert!(chosen.table("people").is_ok() && chosen.table("ahead").is_err());
 }
 
 #[tokio::test]
-async fn records_whose_time_has_passed_do_not_come_back() {
+async fn expired_records_are_not_restored() {
     let old = catalog();
     set(&old, "short", "v", Expiry::At(NOW_MS + 10));
     set(&old, "long", "v", Expiry::At(NOW_MS + 10_000));
     let file = backup(&old).await;
     let later = Catalog::local(Box::new(mnemon_store::ManualClock::at(NOW_MS + 100)));
-    bring(&later, &file, &RestorePlan::default()).await.unwrap();
+    restore_bytes(&later, &file, &RestorePlan::default()).await.unwrap();
     assert_eq!(rows(later.database(0)).len(), 1);
 }
 
 #[tokio::test]
-async fn a_file_that_is_damaged_after_it_was_checked_never_leaves_a_part_that_takes_writes() {
+async fn a_partially_restored_table_rejects_writes() {
     let catalog = catalog();
     let table = catalog.create(people(Kind::Set)).await.unwrap();
     for id in 0..20 {
@@ -163,7 +163,7 @@ async fn a_file_that_is_damaged_after_it_was_checked_never_leaves_a_part_that_ta
     );
     let record = mnemon_term::Record::new(&[Term::from(22), Term::from("lost")]).unwrap();
     assert!(matches!(table.write(record.as_ref()).await, Err(TableError::Transforming(_))));
-    bring(&catalog, &file, &RestorePlan::default()).await.unwrap();
+    restore_bytes(&catalog, &file, &RestorePlan::default()).await.unwrap();
     assert_eq!(rows(&table), before);
     write(&table, &[Term::from(22), Term::from("kept")]).await;
 }

@@ -42,7 +42,7 @@ async fn transfers(catalog: Arc<Catalog>, stop: Arc<AtomicBool>, seed: i64) -> u
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn a_backup_beside_writers_holds_one_moment_of_two_tables() {
+async fn a_backup_is_consistent_across_tables_under_concurrent_writes() {
     let catalog = catalog();
     for name in ["left", "right"] {
         let table = catalog.create(Schema::builder(name).build().unwrap()).await.unwrap();

@@ -125,7 +125,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_goes_out_comes_back_whatever_the_types_and_terms(
+    fn export_and_import_round_trip_all_types(
         kind in prop_oneof![Just(Kind::Set), Just(Kind::OrderedSet), Just(Kind::Bag)],
         records in prop::collection::vec((term(), TYPES.map(term_of).to_vec()), 1..6),
     ) {
@@ -141,7 +141,7 @@ async fn people_table() -> (Arc<Catalog>, Arc<Table>) {
 }
 
 #[tokio::test]
-async fn an_error_names_its_line_and_what_stands_before_it_is_there() {
+async fn an_error_names_its_line_and_earlier_lines_are_imported() {
     let (_catalog, table) = people_table().await;
     let many: String = (0..600).map(|id| format!("{{\"id\":{id}}}\n")).collect();
     let cases = [
@@ -186,7 +186,7 @@ async fn columns_may_come_in_any_order_and_missing_ones_are_nil() {
 
 /// A truncated file can end inside quotes. The partial record must not be imported.
 #[tokio::test]
-async fn a_text_that_ends_within_quotes_is_refused_and_what_stands_before_is_there() {
+async fn an_unclosed_quote_is_rejected_and_earlier_lines_are_imported() {
     let whole = "id,name\n1,\"a, b\"\n2,\"c, \"\"d\"\"\"\n";
     for (text, line, there) in [
         ("id,name\n1,\"a, b\"\n2,\"c, ", "line 3", 1),
@@ -321,7 +321,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_database_goes_out_and_comes_back_with_its_hashes_and_times_to_live(
+    fn a_database_round_trips_with_collections_and_expiry(
         entries in prop::collection::vec((bytes(), stored(), prop::option::of(1_000u64..1_000_000)), 0..8),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -330,7 +330,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn records_keep_the_time_they_expire_if_the_text_says_it() {
+async fn exported_expiry_times_are_imported() {
     for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
         let catalog = catalog();
         let schema = people(kind).alter().ttl_ms(5_000).build().unwrap();
@@ -371,7 +371,7 @@ async fn records_keep_the_time_they_expire_if_the_text_says_it() {
 }
 
 #[tokio::test]
-async fn a_value_that_no_database_holds_names_its_line() {
+async fn an_invalid_database_value_reports_its_line() {
     let catalog = catalog();
     let table = catalog.database(1);
     let good = "{\"key\":\"a\",\"value\":5}\n";

@@ -5,7 +5,7 @@ use mnemon_store::{Expiry, Op, When};
 use mnemon_table::schema::{AttributeType, Kind, Schema};
 use mnemon_term::{Record, Term, TermRef};
 
-use crate::{backup, bring, catalog, people, write};
+use crate::{backup, catalog, people, restore_bytes, write};
 
 #[tokio::test]
 async fn a_backup_is_rewritten_with_another_shape_and_without_a_table() {
@@ -73,6 +73,6 @@ async fn a_backup_is_rewritten_with_another_shape_and_without_a_table() {
     );
     assert_eq!(sum, 2 * (1 + 2 + 3 + 4) + 4 * (6 + 7 + 8 + 9));
     let restored = catalog();
-    bring(&restored, &new, &RestorePlan::default()).await.unwrap();
+    restore_bytes(&restored, &new, &RestorePlan::default()).await.unwrap();
     assert_eq!(restored.table("bag").unwrap().lookup(&Term::from(2)).await.unwrap().len(), 2);
 }

@@ -13,7 +13,7 @@ use crate::peer::Presence;
 use crate::scratch::Scratch;
 use crate::server::free_port;
 
-const READY_WITHIN: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum line length. A response without a value is shorter than this.
 const LONGEST_LINE: u64 = 4_096;
 
@@ -75,7 +75,7 @@ impl Etcd {
 impl Members {
     /// Waits until some member acknowledges a write.
     pub(super) fn wait(&self) -> Result<(), Error> {
-        let answered = Deadline::after(READY_WITHIN).wait_for(|| {
+        let answered = Deadline::after(READY_TIMEOUT).wait_for(|| {
             let answers = |port: u16| Connection::open(port).and_then(|mut to| to.put("ready")).is_ok();
             Ok::<_, Error>(self.members.iter().any(|(_, port)| answers(*port)).then_some(()))
         })?;
@@ -116,7 +116,7 @@ impl Members {
         let leader = self
             .members
             .iter()
-            .position(|(_, port)| Connection::open(*port).is_ok_and(|mut to| to.leads()))
+            .position(|(_, port)| Connection::open(*port).is_ok_and(|mut to| to.is_leader()))
             .ok_or_else(|| Error::Embedded("the etcd cluster has no leader".to_owned()))?;
         drop(self.members.remove(leader));
         let began = clock::now();
@@ -143,7 +143,7 @@ impl Connection {
         if answer.contains("revision") { Ok(()) } else { Err(std::io::Error::other(answer)) }
     }
 
-    fn leads(&mut self) -> bool {
+    fn is_leader(&mut self) -> bool {
         let Ok(status) = self.ask("/v3/maintenance/status", "{}") else { return false };
         let field = |name: &str| {
             let rest = status.split_once(&format!("\"{name}\":\""))?.1;

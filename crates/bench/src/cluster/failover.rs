@@ -14,7 +14,7 @@ use crate::report::Report;
 use crate::server::Launch;
 
 const ROUNDS: u32 = 11;
-const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Measures the failover time of Mnemon and etcd, and reports the median and the maximum.
 pub(super) fn run(options: &Options, report: &mut Report<impl Write>, mnemon: &Launch) -> Result<(), Error> {
@@ -47,7 +47,7 @@ fn outage(mut trio: Trio) -> Result<Duration, Error> {
     trio.kill(0);
     let began = clock::now();
     let port = trio.port(0);
-    let answered = Deadline::after(ANSWERED_WITHIN).wait_for(|| {
+    let answered = Deadline::after(FAILOVER_TIMEOUT).wait_for(|| {
         let answer = Client::connect(port)?.ask(&["SET", "key", "value"], 1)?;
         Ok::<_, Error>(answer.first().filter(|answer| *answer == "+OK").map(drop))
     })?;

@@ -10,7 +10,7 @@ use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, TermRef};
 use tokio::runtime::Runtime;
 
-use super::trio::{JOINED_WITHIN, with};
+use super::trio::{JOIN_TIMEOUT, with};
 use super::writers::KEYS;
 use crate::clock;
 use crate::error::Error;
@@ -67,7 +67,7 @@ impl Embedded {
                         }
                     }
                 };
-                tokio::time::timeout(JOINED_WITHIN, made).await.map_err(failed)?.map_err(Error::from)
+                tokio::time::timeout(JOIN_TIMEOUT, made).await.map_err(failed)?.map_err(Error::from)
             })
         };
         let tables = [make("commits", Storage::Disc)?, make("commits_in_ram", Storage::Ram)?];

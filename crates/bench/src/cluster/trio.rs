@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::server::{Launch, Server, free_port};
 
 /// The timeout for all three nodes to have the data.
-pub(super) const JOINED_WITHIN: Duration = Duration::from_secs(30);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Trio {
     nodes: Vec<Server>,
@@ -44,12 +44,12 @@ impl Trio {
         for port in ports {
             let target = format!("http://127.0.0.1:{port}");
             let check = CommandLine::new(&launch.program, ["check", "ready", "--connect", &target]);
-            let ready = Deadline::after(JOINED_WITHIN)
-                .wait_for(|| Ok::<_, Error>(check.run(JOINED_WITHIN).ok().map(drop)))?;
+            let ready = Deadline::after(JOIN_TIMEOUT)
+                .wait_for(|| Ok::<_, Error>(check.run(JOIN_TIMEOUT).ok().map(drop)))?;
             ready.ok_or_else(|| Error::Embedded(format!("the node at {target} was not ready in time")))?;
         }
-        trio.await_answer(0, &["T.PLACE", "db0", "COPIES", "all"], "+OK")?;
-        trio.await_answer(0, &["WAIT", "2", "1000"], ":2")?;
+        trio.wait_for_reply(0, &["T.PLACE", "db0", "COPIES", "all"], "+OK")?;
+        trio.wait_for_reply(0, &["WAIT", "2", "1000"], ":2")?;
         Ok(trio)
     }
 
@@ -64,8 +64,8 @@ impl Trio {
             nodes.push(Server::start(&with(launch, &replica))?);
         }
         let trio = Self { nodes };
-        trio.await_answer(0, &["SET", "key", "value"], "+OK")?;
-        trio.await_answer(0, &["WAIT", "2", "1000"], ":2")?;
+        trio.wait_for_reply(0, &["SET", "key", "value"], "+OK")?;
+        trio.wait_for_reply(0, &["WAIT", "2", "1000"], ":2")?;
         Ok(trio)
     }
 
@@ -78,8 +78,8 @@ impl Trio {
         drop(self.nodes.remove(node));
     }
 
-    fn await_answer(&self, node: usize, words: &[&str], expected: &str) -> Result<(), Error> {
-        let answered = Deadline::after(JOINED_WITHIN).wait_for(|| {
+    fn wait_for_reply(&self, node: usize, words: &[&str], expected: &str) -> Result<(), Error> {
+        let answered = Deadline::after(JOIN_TIMEOUT).wait_for(|| {
             let answer = Client::connect(self.port(node))?.ask(words, 1)?;
             Ok::<_, Error>(answer.first().filter(|answer| *answer == expected).map(drop))
         })?;

@@ -34,7 +34,13 @@ pub(super) fn rate(port: u16, work: Work, phase: Duration) -> Result<f64, Error>
         for client in 0..work.clients {
             let stream = TcpStream::connect(("127.0.0.1", port)).await.map_err(failed)?;
             stream.set_nodelay(true).map_err(failed)?;
-            clients.push(tokio::spawn(talk(stream, work, client as u64 + 1, done.clone(), is_over.clone())));
+            clients.push(tokio::spawn(run_client(
+                stream,
+                work,
+                client as u64 + 1,
+                done.clone(),
+                is_over.clone(),
+            )));
         }
         // Warm up for a tenth of the phase.
         tokio::time::sleep(phase / 10).await;
@@ -49,7 +55,7 @@ pub(super) fn rate(port: u16, work: Work, phase: Duration) -> Result<f64, Error>
     })
 }
 
-async fn talk(
+async fn run_client(
     mut stream: TcpStream,
     work: Work,
     mut rng: u64,

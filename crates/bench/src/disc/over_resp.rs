@@ -26,9 +26,9 @@ pub(crate) fn run(
     plan: Plan,
 ) -> Result<(), Error> {
     for (durability, fsync) in SYNCS {
-        let ours = Server::start(&kept(mnemon, durability))?;
+        let ours = Server::start(&with_data_directory(mnemon, durability))?;
         let theirs = match peer {
-            Some(peer) => Some((peer.name, Server::start(&appending(peer.launch, fsync))?)),
+            Some(peer) => Some((peer.name, Server::start(&with_append_only_file(peer.launch, fsync))?)),
             None => None,
         };
         for pipeline in PIPELINES {
@@ -62,14 +62,14 @@ pub(crate) fn run(
 }
 
 /// Launches the server with a data directory inside its working directory.
-fn kept(launch: &Launch, durability: &str) -> Launch {
+fn with_data_directory(launch: &Launch, durability: &str) -> Launch {
     let mut arguments: Vec<String> =
         launch.arguments.iter().filter(|argument| *argument != "--ram").cloned().collect();
     arguments.extend(["--data", "data", "--default-durability", durability].map(str::to_owned));
     Launch { program: launch.program.clone(), arguments }
 }
 
-fn appending(launch: &Launch, fsync: &str) -> Launch {
+fn with_append_only_file(launch: &Launch, fsync: &str) -> Launch {
     let mut arguments = launch.arguments.clone();
     // Later arguments override earlier ones.
     arguments.extend(["--appendonly", "yes", "--appendfsync", fsync].map(str::to_owned));

@@ -7,7 +7,7 @@ use mnemon_table::Transaction;
 use mnemon_term::{Record as TableRecord, Term, TermRef};
 
 use crate::clock;
-use crate::embedded::load::Ours;
+use crate::embedded::load::EmbeddedCatalog;
 use crate::error::Error;
 use crate::report::{Record, Report};
 
@@ -19,7 +19,7 @@ const INCREMENTS: u64 = 10_000;
 /// # Errors
 /// Fails if a transaction aborts, the sum is wrong, or the results cannot be written.
 pub(crate) fn run(report: &mut Report<impl Write>) -> Result<(), Error> {
-    let ours = Ours::start()?;
+    let ours = EmbeddedCatalog::start()?;
     let table = ours.table(&["key", "value"])?;
     let zero = TableRecord::new([TermRef::from(1i64), TermRef::from(0i64)])
         .map_err(mnemon_table::TableError::from)?;

@@ -24,12 +24,12 @@ const ROWS: i64 = 1_000;
 const BATCH: u64 = 1_000;
 
 /// A catalog with the runtime its transactions run on.
-pub(crate) struct Ours {
+pub(crate) struct EmbeddedCatalog {
     pub(crate) runtime: Runtime,
     pub(crate) catalog: Arc<Catalog>,
 }
 
-impl Ours {
+impl EmbeddedCatalog {
     pub(crate) fn start() -> Result<Self, Error> {
         let threads = usize::try_from(THREADS).unwrap_or(2);
         let runtime =
@@ -65,9 +65,9 @@ impl Ours {
 /// A linear congruential generator, like the one in the Erlang programs. It is cheap, and just random enough to
 /// cause CPU cache misses.
 #[derive(Clone, Copy)]
-pub(crate) struct Walk(u64);
+pub(crate) struct KeyGenerator(u64);
 
-impl Walk {
+impl KeyGenerator {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed * 7919)
     }
@@ -90,7 +90,7 @@ fn record(key: i64, value: i64) -> Result<Record, TableError> {
 }
 
 impl RecordsPhase {
-    pub(crate) fn fill(ours: &Ours, records: i64) -> Result<Self, Error> {
+    pub(crate) fn fill(ours: &EmbeddedCatalog, records: i64) -> Result<Self, Error> {
         let table = ours.table(&["key", "value", "bytes"])?;
         for key in 0..records {
             table.dirty_write(record(key, 0)?.as_ref())?;
@@ -119,7 +119,7 @@ impl RecordsPhase {
     ) -> Result<f64, Error> {
         let started = clock::now();
         let work = |seed: u64| {
-            let mut walk = Walk::new(seed);
+            let mut walk = KeyGenerator::new(seed);
             let mut count = 0u64;
             while started.elapsed() < phase {
                 for _ in 0..BATCH {
@@ -140,7 +140,7 @@ impl RecordsPhase {
 
 /// Counter rows. Each task uses a separate range of a thousand.
 pub(crate) struct TransactionsPhase<'o> {
-    ours: &'o Ours,
+    ours: &'o EmbeddedCatalog,
     table: Arc<Table>,
 }
 
@@ -153,7 +153,7 @@ fn missing() -> TableError {
 }
 
 impl<'o> TransactionsPhase<'o> {
-    pub(crate) fn fill(ours: &'o Ours) -> Result<Self, Error> {
+    pub(crate) fn fill(ours: &'o EmbeddedCatalog) -> Result<Self, Error> {
         let table = ours.table(&["key", "value"])?;
         for key in 0..TASKS * ROWS {
             table.dirty_write(row(key, 0)?.as_ref())?;
@@ -176,7 +176,7 @@ impl<'o> TransactionsPhase<'o> {
         let count = self.ours.tasks(|number| {
             let (catalog, table) = (self.ours.catalog.clone(), self.table.clone());
             async move {
-                let mut walk = Walk::new(number.unsigned_abs() + 1);
+                let mut walk = KeyGenerator::new(number.unsigned_abs() + 1);
                 let mut count = 0u64;
                 while started.elapsed() < phase {
                     for _ in 0..BATCH {

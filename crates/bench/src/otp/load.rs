@@ -49,9 +49,9 @@ impl GenServer for Echo {
 }
 
 /// A server that reports when it has started.
-struct Telling;
+struct StartReporter;
 
-impl GenServer for Telling {
+impl GenServer for StartReporter {
     type Args = UnboundedSender<(Pid, Instant)>;
     type Call = ();
     type Reply = ();
@@ -199,7 +199,7 @@ async fn restarts(system: &System) -> Result<f64, Error> {
     let (whom, mut told) = unbounded_channel();
     let top = SupervisorSpec::new(Strategy::OneForOne)
         .intensity(1_000_000, Duration::from_secs(1))
-        .child(ChildSpec::server::<Telling>("child", whom))
+        .child(ChildSpec::server::<StartReporter>("child", whom))
         .start(system)
         .await?;
     let (sender, mut receiver) = unbounded_channel();

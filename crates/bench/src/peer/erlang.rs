@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_found_behind_warnings() {
+    fn results_are_parsed_after_warnings() {
         let output = "=WARNING REPORT====\n12\n{\"otp\":\"25\",\"lookups\":10.5,\"inserts\":2.0}\n";
         let expected = EtsResults { name: "ets-otp25".to_owned(), lookups: 10.5, inserts: 2.0 };
         assert_eq!(parse_ets(output), Some(expected));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_of_processes_are_complete_or_none() {
+    fn incomplete_otp_results_are_rejected() {
         let text = "{\"otp\":\"25\",\"calls_1\":1.0,\"calls_8\":2.0,\"casts\":3.0,\"spawns\":4.0,\
                     \"restart_us\":5.5,\"live\":200000,\"process_bytes\":2600.5}";
         let (name, figures) = parse_otp(text).unwrap();
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_of_a_backup_are_complete_or_none() {
+    fn incomplete_backup_results_are_rejected() {
         let text = "{\"otp\":\"25\",\"mnesia\":\"4.21\",\"backup_ms\":9.5,\"bytes\":7,\"writes\":3,\"p50_us\":1.0,\
                     \"p999_us\":2.0,\"max_us\":3.5}";
         let parsed = parse_mnesia_backup(text);

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_stands_behind_the_test_that_was_asked_for() {
+    fn the_rate_of_the_requested_test_is_parsed() {
         let output = "WARNING: could not fetch CONFIG\n\"test\",\"rps\",\"avg_latency_ms\"\n\"SET\",\"1234.50\",\"0.1\"\n";
         assert_eq!(parse(output, "set"), Some(1234.5));
         assert_eq!(parse(output, "get"), None);

@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use crate::clock;
-use crate::crowd::Crowd;
 use crate::error::Error;
+use crate::raw_clients::RawClients;
 use crate::report::{Record, Report};
-use crate::resp::sides::Sides;
-use crate::resp::{CLIENTS, HUNDRED, PIPELINES, Peer, Plan, prepare};
+use crate::resp::sides::Comparison;
+use crate::resp::{CLIENTS, HASH_KEY, PIPELINES, Peer, Plan, prepare};
 use crate::server::{Launch, Server};
 
 /// The number of replies per run.
@@ -31,7 +31,7 @@ pub(crate) fn run(
             .with("command", "hgetall of 100")
             .with("clients", CLIENTS)
             .with("pipeline", pipeline);
-        let sides = Sides { mnemon, peer, runs: plan.runs, names: &NAMES };
+        let sides = Comparison { mnemon, peer, runs: plan.runs, names: &NAMES };
         sides.compare(report, record, prepare, |server| ask(server, answers, pipeline))?;
     }
     Ok(())
@@ -39,12 +39,12 @@ pub(crate) fn run(
 
 /// Replies per second, and server CPU time per reply.
 fn ask(server: &Server, answers: u64, pipeline: u32) -> Result<Vec<f64>, Error> {
-    let crowd = Crowd::gather(server.port(), CLIENTS, &["HGETALL", HUNDRED])?;
+    let raw_clients = RawClients::connect_all(server.port(), CLIENTS, &["HGETALL", HASH_KEY])?;
     let batches = answers / u64::from(CLIENTS) / u64::from(pipeline);
     let asked = (batches * u64::from(CLIENTS) * u64::from(pipeline)) as f64;
     let before = server.cpu_us()?;
     let started = clock::now();
-    crowd.ask(batches, pipeline)?;
+    raw_clients.ask(batches, pipeline)?;
     let seconds = started.elapsed().as_secs_f64();
     let used = server.cpu_us()?.saturating_sub(before);
     Ok(vec![asked / seconds, used as f64 / asked])

@@ -2,12 +2,12 @@
 
 use std::io::Write;
 
-use crate::audience::Idle;
 use crate::client::Client;
 use crate::clock;
 use crate::error::Error;
+use crate::passive_clients::Idle;
 use crate::report::{Record, Report};
-use crate::resp::sides::Sides;
+use crate::resp::sides::Comparison;
 use crate::resp::{Peer, Plan};
 use crate::server::{Launch, Server};
 
@@ -39,7 +39,7 @@ pub(crate) fn run(
     rlimit::increase_nofile_limit(DESCRIPTORS).map_err(failed)?;
     let (connections, reads) = if plan.quick { (CONNECTIONS / 10, READS / 10) } else { (CONNECTIONS, READS) };
     let record = Record::new("idle").with("command", "get").with("idle_connections", connections);
-    let sides = Sides { mnemon, peer, runs: plan.runs, names: &NAMES };
+    let sides = Comparison { mnemon, peer, runs: plan.runs, names: &NAMES };
     let prepare = |server: &Server| {
         let mut client = Client::connect(server.port())?;
         // Both servers accept only 10,000 clients by default, and the measuring client needs one more

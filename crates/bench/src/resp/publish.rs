@@ -3,12 +3,12 @@
 
 use std::io::Write;
 
-use crate::audience::Audience;
 use crate::client::Client;
 use crate::clock;
 use crate::error::Error;
+use crate::passive_clients::Subscribers;
 use crate::report::{Record, Report};
-use crate::resp::sides::Sides;
+use crate::resp::sides::Comparison;
 use crate::resp::{PIPELINES, Peer, Plan};
 use crate::server::{Launch, Server};
 
@@ -34,7 +34,7 @@ pub(crate) fn run(
             .with("subscribers", SUBSCRIBERS)
             .with("messages", messages)
             .with("pipeline", pipeline);
-        let sides = Sides { mnemon, peer, runs: plan.runs, names: &NAMES };
+        let sides = Comparison { mnemon, peer, runs: plan.runs, names: &NAMES };
         let measure = |server: &Server| publish(server, messages, u64::from(pipeline));
         sides.compare(report, record, |_| Ok(()), measure)?;
     }
@@ -43,12 +43,12 @@ pub(crate) fn run(
 
 /// Messages delivered per second, and server CPU time per message.
 fn publish(server: &Server, messages: u64, pipeline: u64) -> Result<Vec<f64>, Error> {
-    let audience = Audience::gather(server.port(), SUBSCRIBERS, messages)?;
+    let passive_clients = Subscribers::connect_all(server.port(), SUBSCRIBERS, messages)?;
     let mut publisher = Client::connect(server.port())?;
     let before = server.cpu_us()?;
     let started = clock::now();
     publisher.publish(messages, pipeline, SUBSCRIBERS)?;
-    audience.wait()?;
+    passive_clients.wait()?;
     let seconds = started.elapsed().as_secs_f64();
     let used = server.cpu_us()?.saturating_sub(before);
     let delivered = (messages * SUBSCRIBERS) as f64;

@@ -11,7 +11,7 @@ use crate::statistics::{median, ratios};
 
 /// A comparison of two servers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sides<'a> {
+pub(super) struct Comparison<'a> {
     pub(super) mnemon: &'a Launch,
     pub(super) peer: Option<Peer<'a>>,
     /// The number of runs per server.
@@ -21,7 +21,7 @@ pub(super) struct Sides<'a> {
     pub(super) names: &'a [[&'static str; 2]],
 }
 
-impl Sides<'_> {
+impl Comparison<'_> {
     /// Starts and prepares both servers, measures them in turn, and adds the medians to `record`. `measure`
     /// returns one value per name.
     ///
@@ -47,11 +47,11 @@ impl Sides<'_> {
             }
         }
         let sides: Vec<Vec<Vec<f64>>> = servers.into_iter().map(|(_, runs)| runs).collect();
-        report.add(self.summed(record, &sides))
+        report.add(self.with_medians(record, &sides))
     }
 
     /// Adds the results of both sides to the record. Each side is a list of runs.
-    fn summed(&self, record: Record, sides: &[Vec<Vec<f64>>]) -> Record {
+    fn with_medians(&self, record: Record, sides: &[Vec<Vec<f64>>]) -> Record {
         let figures = |side: usize, place: usize| -> Vec<f64> {
             let runs = sides.get(side).map_or(&[][..], Vec::as_slice);
             runs.iter().filter_map(|run| run.get(place).copied()).collect()

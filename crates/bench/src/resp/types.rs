@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::peer::redis::{Load, LoadGenerator};
 use crate::report::{Record, Report};
-use crate::resp::sides::Sides;
+use crate::resp::sides::Comparison;
 use crate::resp::{CLIENTS, KEY, Peer, Plan, RANGE, Side};
 use crate::server::{Launch, Server};
 
@@ -46,8 +46,8 @@ pub(crate) fn run(
         let range = if before.is_empty() { RANGE } else { requests };
         let load = Load { command, words, range, clients: CLIENTS, pipeline: PIPELINE, requests };
         let record = Record::new("types").with("command", command).with("pipeline", PIPELINE);
-        let sides = Sides { mnemon, peer, runs: plan.runs, names: &NAMES };
-        sides.compare(report, record, learn, |server| {
+        let sides = Comparison { mnemon, peer, runs: plan.runs, names: &NAMES };
+        sides.compare(report, record, load_script, |server| {
             if !before.is_empty() {
                 generator.run(server.port(), Load { words: before, ..load })?;
             }
@@ -60,6 +60,6 @@ pub(crate) fn run(
 }
 
 /// Loads the script into a server.
-fn learn(server: &Server) -> Result<(), Error> {
+fn load_script(server: &Server) -> Result<(), Error> {
     Client::connect(server.port())?.ask_bulk(&["SCRIPT", "LOAD", RELEASE]).map(drop)
 }

@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::clock;
 use crate::error::Error;
 use crate::report::{Record, Report};
-use crate::resp::sides::Sides;
+use crate::resp::sides::Comparison;
 use crate::resp::{Peer, Plan};
 use crate::server::{Launch, Server};
 
@@ -28,7 +28,7 @@ pub(crate) fn run(
     let keys = if plan.quick { KEYS / 10 } else { KEYS };
     for step in STEPS {
         let record = Record::new("walk").with("command", "scan").with("keys", keys).with("count", step);
-        let sides = Sides { mnemon, peer, runs: plan.runs, names: &NAMES };
+        let sides = Comparison { mnemon, peer, runs: plan.runs, names: &NAMES };
         let prepare = |server: &Server| Client::connect(server.port())?.fill(0..keys);
         sides.compare(report, record, prepare, |server| walk(server, keys, step))?;
     }

@@ -54,7 +54,7 @@ fn every_command_and_pipeline_is_measured_on_both_sides() {
 }
 
 #[test]
-fn commands_that_take_something_away_find_something() {
+fn removing_commands_have_data_to_remove() {
     let Some(stand_in) = StandIn::make("types", "") else {
         return;
     };
@@ -96,7 +96,7 @@ fn the_same_server_on_both_sides_costs_the_same_memory() {
 }
 
 #[test]
-fn absent_peers_are_results_and_no_failure() {
+fn missing_peers_are_reported_without_failing_the_run() {
     let Some(stand_in) = StandIn::make("absent", "") else {
         return;
     };
@@ -131,7 +131,7 @@ fn a_server_that_does_not_serve_is_reported_and_fails_the_run() {
 }
 
 #[test]
-fn embedded_figures_stand_beside_the_peers_where_erlang_is_installed() {
+fn embedded_results_include_peers_if_erlang_is_installed() {
     let output = bench().args(["--only", "embedded"]).output().unwrap();
     let records = records(&output);
     assert!(output.status.success(), "{records:?}");
@@ -164,7 +164,7 @@ fn embedded_figures_stand_beside_the_peers_where_erlang_is_installed() {
 }
 
 #[test]
-fn hashes_are_measured_large_beside_small() {
+fn large_hashes_are_compared_with_small_ones() {
     let Some(stand_in) = StandIn::make("hash", "") else {
         return;
     };

@@ -24,7 +24,7 @@ enum Link {
 /// A client's connection.
 pub(super) struct Connection {
     link: Link,
-    answers: Answers,
+    answers: ReplyReader,
     address: String,
 }
 
@@ -47,7 +47,7 @@ impl Connection {
                 Link::Secure(Box::new(secured))
             }
         };
-        let answers = Answers { decoder: Decoder::new(DecodeLimits::default()), unread: Vec::new() };
+        let answers = ReplyReader { decoder: Decoder::new(DecodeLimits::default()), unread: Vec::new() };
         let mut connection = Self { link, answers, address };
         if let Some(password) = &bench.server.password {
             let mut auth = Vec::new();
@@ -83,7 +83,7 @@ impl Connection {
 async fn exchange(
     reader: impl AsyncRead + Unpin,
     writer: impl AsyncWrite + Unpin,
-    answers: &mut Answers,
+    answers: &mut ReplyReader,
     address: &str,
     requests: &[u8],
     count: u64,
@@ -103,12 +103,12 @@ async fn exchange(
 }
 
 /// Received bytes that have not been decoded yet.
-struct Answers {
+struct ReplyReader {
     decoder: Decoder,
     unread: Vec<u8>,
 }
 
-impl Answers {
+impl ReplyReader {
     /// Reads `count` replies, even after an error reply, so that no request is in flight on return.
     async fn read(
         &mut self,

@@ -14,13 +14,13 @@ use tokio_rustls::rustls::ClientConfig;
 
 use crate::bench::connection::Connection;
 use crate::bench::workload::{Test, Workload};
-use crate::bench::{Bench, Measured};
+use crate::bench::{Bench, Measurements};
 use crate::client::Client;
 use crate::error::CliError;
 use crate::stop::Stop;
 
 /// The histogram records latencies of up to an hour, with three significant digits.
-const LONGEST_NS: u64 = 3_600_000_000_000;
+const MAX_LATENCY_NS: u64 = 3_600_000_000_000;
 
 /// The request budget of a test: how many remain, and how many each client has claimed.
 pub(super) struct Requests {
@@ -63,7 +63,7 @@ impl Requests {
 ///
 /// # Errors
 /// The error of the first client that fails.
-pub(super) fn run(bench: &Bench, test: Test, requests: &Arc<Requests>) -> Result<Measured, CliError> {
+pub(super) fn run(bench: &Bench, test: Test, requests: &Arc<Requests>) -> Result<Measurements, CliError> {
     // Report a wrong address or password once, before the clients start.
     drop(Client::connect(&bench.server)?);
     let tls = bench.server.is_secure().then(|| bench.server.trust.config()).transpose()?;
@@ -92,10 +92,10 @@ pub(super) fn run(bench: &Bench, test: Test, requests: &Arc<Requests>) -> Result
         last = Some(last.map_or(part.ended, |last| last.max(part.ended)));
     }
     let took = first.zip(last).map_or(Duration::ZERO, |(first, last)| last - first);
-    Ok(Measured { latencies, took })
+    Ok(Measurements { latencies, took })
 }
 
-struct Part {
+struct ClientResult {
     latencies: Histogram<u64>,
     began: Instant,
     ended: Instant,
@@ -109,7 +109,7 @@ fn run_thread(
     tls: Option<&Arc<ClientConfig>>,
     requests: &Arc<Requests>,
     start: &Arc<Barrier>,
-) -> Result<Part, CliError> {
+) -> Result<ClientResult, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let mut clients = JoinSet::new();
@@ -119,7 +119,7 @@ fn run_thread(
             let (tls, requests) = (tls.cloned(), requests.clone());
             clients.spawn(run_client(bench.clone(), number, workload, tls, requests, start.clone()));
         }
-        let (mut whole, mut failure) = (None::<Part>, None);
+        let (mut whole, mut failure) = (None::<ClientResult>, None);
         while let Some(ended) = clients.join_next().await {
             let part = match ended.unwrap_or_else(|stopped| Err(lost(bench, &stopped.to_string()))) {
                 Ok(part) => part,
@@ -133,7 +133,7 @@ fn run_thread(
                 None => part,
                 Some(mut sum) => {
                     let _ = sum.latencies.add(&part.latencies);
-                    Part { began: sum.began.min(part.began), ended: sum.ended.max(part.ended), ..sum }
+                    ClientResult { began: sum.began.min(part.began), ended: sum.ended.max(part.ended), ..sum }
                 }
             });
         }
@@ -151,7 +151,7 @@ async fn run_client(
     tls: Option<Arc<ClientConfig>>,
     requests: Arc<Requests>,
     start: Arc<Barrier>,
-) -> Result<Part, CliError> {
+) -> Result<ClientResult, CliError> {
     let within = Duration::from_secs(bench.server.timeout);
     let timed = |cause: std::io::Error| CliError::Lost { url: bench.server.connect.clone(), cause };
     let connected = tokio::time::timeout(within, Connection::open(&bench, tls)).await;
@@ -165,7 +165,7 @@ async fn run_client(
     loop {
         let count = requests.take(number, bench.pipeline.into());
         if count == 0 {
-            return Ok(Part { latencies, began, ended: Instant::now() });
+            return Ok(ClientResult { latencies, began, ended: Instant::now() });
         }
         out.clear();
         (0..count).for_each(|_| workload.write(&mut out));
@@ -173,13 +173,13 @@ async fn run_client(
         let exchange = connection.exchange(&out, count);
         let answered = tokio::time::timeout(within, exchange).await;
         answered.map_err(|_| timed(std::io::ErrorKind::TimedOut.into()))??;
-        let took_ns = u64::try_from(sent.elapsed().as_nanos()).unwrap_or(LONGEST_NS);
-        latencies.saturating_record(took_ns.clamp(1, LONGEST_NS));
+        let took_ns = u64::try_from(sent.elapsed().as_nanos()).unwrap_or(MAX_LATENCY_NS);
+        latencies.saturating_record(took_ns.clamp(1, MAX_LATENCY_NS));
     }
 }
 
 fn histogram() -> Result<Histogram<u64>, CliError> {
-    Histogram::new_with_bounds(1, LONGEST_NS, 3).map_err(|cause| CliError::Usage(cause.to_string()))
+    Histogram::new_with_bounds(1, MAX_LATENCY_NS, 3).map_err(|cause| CliError::Usage(cause.to_string()))
 }
 
 fn lost(bench: &Bench, cause: &str) -> CliError {
@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_request_is_made_twice_or_left_out() {
+    fn each_request_is_claimed_exactly_once() {
         let requests = Requests::new(10, 2, Stop::default());
         let taken: Vec<u64> = (0..5).map(|turn| requests.take(turn % 2, 4)).collect();
         assert_eq!(taken, [4, 4, 2, 0, 0]);

@@ -9,7 +9,7 @@ use crate::output::{human_seconds, printable, table};
 
 /// The options of `ctl alarms`.
 #[derive(Debug, Args)]
-pub(super) struct Listing {
+pub(super) struct ListOptions {
     /// Shows the alarm history of all nodes, including cleared alarms, newest last.
     #[arg(long)]
     history: bool,
@@ -23,15 +23,15 @@ pub(super) struct Listing {
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
     /// Acknowledges an alarm. It stays active until its cause is resolved.
-    Acknowledge(Meant),
+    Acknowledge(AlarmSelector),
     /// Clears an alarm manually, for example for a node that is gone. It is raised again if its cause recurs
     /// or gets worse.
-    Clear(Meant),
+    Clear(AlarmSelector),
 }
 
 /// Identifies an active alarm.
 #[derive(Debug, Args)]
-pub(super) struct Meant {
+pub(super) struct AlarmSelector {
     /// The name of the alarm, such as node_down.
     name: String,
     /// The subject of the alarm, such as a node name, if `ctl alarms` shows one.
@@ -48,14 +48,14 @@ pub(super) struct Meant {
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
-pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
+pub(super) fn list(listing: &ListOptions) -> Result<(), CliError> {
     let Options { output, target } = &listing.options;
     if listing.history {
         let found: AlarmHistory = target.read(&format!("/api/v1/alarms/history?limit={}", listing.limit))?;
-        show(*output, &found.entries, |entries| past(entries));
+        show(*output, &found.entries, |entries| format_history(entries));
     } else {
         let found: Alarms = target.read("/api/v1/alarms")?;
-        show(*output, &found.alarms, |alarms| present(alarms));
+        show(*output, &found.alarms, |alarms| format_active(alarms));
     }
     Ok(())
 }
@@ -72,14 +72,15 @@ pub(super) fn act(action: &Action) -> Result<(), CliError> {
     let Options { output, target } = &meant.options;
     let (name, subject, comment) = (meant.name.clone(), meant.subject.clone(), meant.comment.clone());
     let body = serde_json::to_vec(&AlarmAction { name, subject, comment }).unwrap_or_default();
-    let answer: AlarmAction = target.understand(&target.post(&format!("/api/v1/alarms/{verb}"), &body)?)?;
+    let answer: AlarmAction =
+        target.decode_response(&target.post(&format!("/api/v1/alarms/{verb}"), &body)?)?;
     show(*output, &answer, |answer| {
         format!("{done}: {}\n", printable(format!("{} {}", answer.name, answer.subject).trim_end()))
     });
     Ok(())
 }
 
-fn present(alarms: &[Alarm]) -> String {
+fn format_active(alarms: &[Alarm]) -> String {
     if alarms.is_empty() {
         return "no active alarms\n".to_owned();
     }
@@ -108,7 +109,7 @@ fn present(alarms: &[Alarm]) -> String {
         + &words.collect::<String>()
 }
 
-fn past(entries: &[AlarmEntry]) -> String {
+fn format_history(entries: &[AlarmEntry]) -> String {
     if entries.is_empty() {
         return "no alarms have been raised\n".to_owned();
     }
@@ -141,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alarm_is_shown_with_what_to_do_and_who_sees_to_it() {
+    fn an_alarm_shows_its_remedy_and_acknowledgement() {
         let word = Acknowledgement { user: "ada".to_owned(), comment: "on my way".to_owned(), time_ms: 1 };
         let alarm = Alarm {
             name: "node_down".to_owned(),
@@ -151,17 +152,17 @@ mod tests {
             acknowledged: Some(word),
             ..Alarm::default()
         };
-        let text = present(&[alarm]);
+        let text = format_active(&[alarm]);
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("critical") && lines[1].contains("node_down"), "{text}");
         assert_eq!(lines[2..], ["node_down n2: Start it.", "node_down n2: acknowledged by ada. on my way"]);
-        assert_eq!(present(&[]), "no active alarms\n");
+        assert_eq!(format_active(&[]), "no active alarms\n");
     }
 
     #[test]
-    fn the_past_says_how_long_each_alarm_lasted() {
+    fn the_history_shows_the_duration_of_each_alarm() {
         let entry = |cleared_ms| AlarmEntry { raised_ms: 1_000, cleared_ms, ..AlarmEntry::default() };
-        let text = past(&[entry(Some(66_000)), entry(None)]);
+        let text = format_history(&[entry(Some(66_000)), entry(None)]);
         assert!(text.contains("1m 5s") && text.contains("ongoing"), "{text}");
     }
 }

@@ -9,13 +9,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Options, escaped, facts, show};
+use super::{Options, format_fields, percent_encode, show};
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{Form, human_bytes, print, table};
+use crate::output::{OutputFormat, human_bytes, print, table};
 
 #[derive(Debug, Subcommand)]
-pub(super) enum BackupQuestion {
+pub(super) enum BackupCommand {
     /// Takes an online backup and waits for it to finish.
     Create {
         /// The name of the backup [default: the node name and the time].
@@ -43,7 +43,7 @@ pub(super) enum BackupQuestion {
 
 /// The options of `ctl restore`.
 #[derive(Debug, Args)]
-pub(super) struct Restoring {
+pub(super) struct RestoreArgs {
     /// The name of a backup in the node's backup directory.
     #[arg(required_unless_present = "cancel")]
     name: Option<String>,
@@ -54,7 +54,7 @@ pub(super) struct Restoring {
     #[arg(long, value_name = "MODE", default_value = "clear", value_parser = mode)]
     mode: Mode,
     /// Overrides the mode for one table; may be repeated.
-    #[arg(long, value_name = "TABLE=MODE", value_parser = one)]
+    #[arg(long, value_name = "TABLE=MODE", value_parser = parse_table_mode)]
     table: Vec<(String, Mode)>,
     /// Restores when the node next starts, before it serves clients.
     #[arg(long)]
@@ -70,7 +70,7 @@ fn mode(text: &str) -> Result<Mode, String> {
     text.parse().map_err(|error: mnemon_backup::BackupError| error.to_string())
 }
 
-fn one(text: &str) -> Result<(String, Mode), String> {
+fn parse_table_mode(text: &str) -> Result<(String, Mode), String> {
     let (table, way) = text.split_once('=').ok_or("expected TABLE=MODE")?;
     Ok((table.to_owned(), mode(way)?))
 }
@@ -79,25 +79,25 @@ fn one(text: &str) -> Result<(String, Mode), String> {
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
-pub(super) fn run(question: &BackupQuestion) -> Result<(), CliError> {
+pub(super) fn run(question: &BackupCommand) -> Result<(), CliError> {
     match question {
-        BackupQuestion::Create { name, tables, options } => {
+        BackupCommand::Create { name, tables, options } => {
             let wanted = NewBackup { name: name.clone(), tables: tables.clone() };
             let report: BackupReport = done(&options.target, "/api/v1/backups", &wanted)?;
-            show(options.output, &report, facts_of_report);
+            show(options.output, &report, format_backup_report);
         }
-        BackupQuestion::Verify { name: Some(name), options, .. } => {
-            let path = format!("/api/v1/backups/{}/verify", escaped(name));
+        BackupCommand::Verify { name: Some(name), options, .. } => {
+            let path = format!("/api/v1/backups/{}/verify", percent_encode(name));
             let summary: Summary = done(&options.target, &path, &Value::Null)?;
-            show(options.output, &summary, facts_of_summary);
+            show(options.output, &summary, format_backup_summary);
         }
-        BackupQuestion::Verify { name: None, file, options } => {
+        BackupCommand::Verify { name: None, file, options } => {
             let refused = |cause: mnemon_backup::BackupError| CliError::Refused(cause.to_string());
             let file = file.clone().unwrap_or_default();
             let summary = open_file(&file).and_then(|reader| reader.verify(|_| ())).map_err(refused)?;
-            show(options.output, &summary, facts_of_summary);
+            show(options.output, &summary, format_backup_summary);
         }
-        BackupQuestion::List(Options { output, target }) => {
+        BackupCommand::List(Options { output, target }) => {
             let found: BackupList = target.read("/api/v1/backups")?;
             show(*output, &found, |found| list(&found.backups));
         }
@@ -109,11 +109,11 @@ pub(super) fn run(question: &BackupQuestion) -> Result<(), CliError> {
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
-pub(super) fn restore(wanted: &Restoring) -> Result<(), CliError> {
+pub(super) fn restore(wanted: &RestoreArgs) -> Result<(), CliError> {
     let Options { output, target } = &wanted.options;
     let Some(name) = wanted.name.as_ref().filter(|_| !wanted.cancel) else {
-        let _: Imported = target.understand(&target.post("/api/v1/cancel-restore", b"")?)?;
-        return say(*output, "no restore is scheduled for the next start");
+        let _: Imported = target.decode_response(&target.post("/api/v1/cancel-restore", b"")?)?;
+        return print_success(*output, "no restore is scheduled for the next start");
     };
     let plan = match &wanted.tables {
         Some(tables) => RestorePlan::only(tables, wanted.mode),
@@ -121,21 +121,21 @@ pub(super) fn restore(wanted: &Restoring) -> Result<(), CliError> {
     };
     let ways = wanted.table.iter().cloned();
     let plan = ways.fold(plan, |plan, (table, mode)| plan.with(table, mode));
-    let path = format!("/api/v1/backups/{}/restore", escaped(name));
+    let path = format!("/api/v1/backups/{}/restore", percent_encode(name));
     let request = RestoreRequest { plan, at_next_start: wanted.at_next_start };
     if wanted.at_next_start {
         let _: bool = done(target, &path, &request)?;
-        return say(*output, "the backup is valid; the node will restore it at its next start");
+        return print_success(*output, "the backup is valid; the node will restore it at its next start");
     }
     let restored: Restored = done(target, &path, &request)?;
     show(*output, &restored, |restored| list_restored(restored, wanted.tables.as_deref()));
     Ok(())
 }
 
-fn say(form: Form, text: &str) -> Result<(), CliError> {
+fn print_success(form: OutputFormat, text: &str) -> Result<(), CliError> {
     match form {
-        Form::Table => print(&format!("{text}\n")),
-        Form::Json => print("true\n"),
+        OutputFormat::Table => print(&format!("{text}\n")),
+        OutputFormat::Json => print("true\n"),
     }
     Ok(())
 }
@@ -143,7 +143,7 @@ fn say(form: Form, text: &str) -> Result<(), CliError> {
 /// Starts a job and waits for it to finish.
 fn done<T: DeserializeOwned>(target: &Target, path: &str, request: &impl Serialize) -> Result<T, CliError> {
     let body = serde_json::to_vec(request).map_err(|cause| CliError::Refused(cause.to_string()))?;
-    let mut job: Job = target.understand(&target.post(path, &body)?)?;
+    let mut job: Job = target.decode_response(&target.post(path, &body)?)?;
     while job.state == JobState::Running {
         job = target.read(&format!("/api/v1/jobs/{}?wait", job.id))?;
     }
@@ -159,7 +159,7 @@ fn done<T: DeserializeOwned>(target: &Target, path: &str, request: &impl Seriali
     }
 }
 
-fn facts_of_report(report: &BackupReport) -> String {
+fn format_backup_report(report: &BackupReport) -> String {
     let mut pairs = vec![
         ("backup", report.name.clone()),
         ("tables", report.tables.to_string()),
@@ -172,10 +172,10 @@ fn facts_of_report(report: &BackupReport) -> String {
     if !report.left_out.is_empty() {
         pairs.push(("left out", format!("{}: this node has no copy", report.left_out.join(", "))));
     }
-    facts(pairs)
+    format_fields(pairs)
 }
 
-fn facts_of_summary(summary: &Summary) -> String {
+fn format_backup_summary(summary: &Summary) -> String {
     let mut pairs = vec![
         ("damage", "none".to_owned()),
         ("rows", summary.rows.to_string()),
@@ -183,7 +183,7 @@ fn facts_of_summary(summary: &Summary) -> String {
     ];
     let table = |(name, rows): &(String, u64)| ("table", format!("{name}, {rows} rows"));
     pairs.extend(summary.tables.iter().map(table));
-    facts(pairs)
+    format_fields(pairs)
 }
 
 fn list(backups: &[Backup]) -> String {

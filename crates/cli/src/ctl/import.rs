@@ -14,10 +14,10 @@ use mnemon_http::api::{BODY_BYTES_MAX, Imported, Table};
 use mnemon_table::database_number;
 use mnemon_table::schema::{Schema, parse_attributes};
 
-use super::escaped;
 use super::mnesia::MnesiaImport;
-use super::redis::{self, Present};
-use super::transfer::{format, format_by_name, of_file};
+use super::percent_encode;
+use super::redis::{self, OnExistingKeys};
+use super::transfer::{file_error, format, format_from_extension};
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{human_bytes, print};
@@ -27,7 +27,7 @@ const BATCH_RECORDS: usize = 2_000;
 /// Maximum bytes per batch. A batch always has at least one record.
 const BATCH_BYTES: usize = 1 << 20;
 /// Bytes inspected to detect the format of a file.
-const BEGINNING_BYTES: u64 = 1_024;
+const SNIFF_BYTES: u64 = 1_024;
 
 /// The options of `ctl import`.
 #[derive(Debug, Args)]
@@ -82,8 +82,10 @@ pub(super) struct Import {
 
 impl Import {
     fn options(&self, file: &Path, beginning: &[u8]) -> ImportOptions {
-        let format =
-            self.format.or_else(|| format_by_name(file)).unwrap_or_else(|| format_by_text(beginning));
+        let format = self
+            .format
+            .or_else(|| format_from_extension(file))
+            .unwrap_or_else(|| format_from_content(beginning));
         let mut options = ImportOptions::from(format);
         options.keeps_quotes = self.keep_quotes;
         options.delimiter = self.delimiter;
@@ -96,7 +98,7 @@ impl Import {
 
 /// Detects the format: JSON starts with a bracket and a CSV header does not. Works for UTF-8 and UTF-16, with
 /// or without a byte order mark.
-fn format_by_text(beginning: &[u8]) -> TextFormat {
+fn format_from_content(beginning: &[u8]) -> TextFormat {
     match beginning.iter().find(|byte| byte.is_ascii_graphic()) {
         Some(b'{' | b'[') | None => TextFormat::Jsonl,
         Some(_) => TextFormat::Csv,
@@ -122,8 +124,8 @@ fn delimiter(text: &str) -> Result<u8, String> {
 /// `Unreachable`, `System`; `Refused`, naming the invalid line or record; `Source` if the Redis server cannot
 /// be read; `ErlangNode` if the Erlang node is unreachable.
 pub(super) fn import(wanted: &Import) -> Result<(), CliError> {
-    let present = if wanted.replace { Present::Replaced } else { Present::Refused };
-    if wanted.mnesia.is_wanted() {
+    let present = if wanted.replace { OnExistingKeys::Replaced } else { OnExistingKeys::Refused };
+    if wanted.mnesia.is_requested() {
         return wanted.mnesia.import(&wanted.target, wanted.replace, wanted.once);
     }
     match (&wanted.from, &wanted.table, &wanted.file) {
@@ -143,14 +145,14 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
     let mut input: Box<dyn Read> = if file.as_os_str() == "-" {
         Box::new(io::stdin().lock())
     } else {
-        Box::new(File::open(file).map_err(of_file(file))?)
+        Box::new(File::open(file).map_err(file_error(file))?)
     };
     let mut beginning = Vec::new();
-    input.by_ref().take(BEGINNING_BYTES).read_to_end(&mut beginning).map_err(of_file(file))?;
+    input.by_ref().take(SNIFF_BYTES).read_to_end(&mut beginning).map_err(file_error(file))?;
     let input = BufReader::with_capacity(256 << 10, beginning.as_slice().chain(input));
     let mut lines =
         records(wanted.options(file, &beginning), &schema, is_database, input).map_err(refused)?;
-    let path = format!("/api/v1/tables/{}/import", escaped(table));
+    let path = format!("/api/v1/tables/{}/import", percent_encode(table));
     let (mut batch, mut count, mut done) = (Vec::new(), 0, Imported::default());
     let mut record = Vec::new();
     loop {
@@ -162,7 +164,7 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
         });
         let ends = !matches!(next, Some(Ok(())));
         if count > 0 && (ends || count >= BATCH_RECORDS || batch.len() + record.len() > BATCH_BYTES) {
-            let taken: Imported = target.understand(&target.post(&path, &batch)?).map_err(|cause| {
+            let taken: Imported = target.decode_response(&target.post(&path, &batch)?).map_err(|cause| {
                 CliError::Refused(format!("the import failed after {}: {cause}", counted(done.records)))
             })?;
             done.records += taken.records;
@@ -211,7 +213,7 @@ pub(super) fn text_schema(target: &Target, table: &str) -> Result<Schema, CliErr
     if database_number(table).is_some() {
         return Ok(database_schema(table));
     }
-    let found: Table = target.read(&format!("/api/v1/tables/{}", escaped(table)))?;
+    let found: Table = target.read(&format!("/api/v1/tables/{}", percent_encode(table)))?;
     schema_of(&found).map_err(|cause| CliError::Refused(cause.to_string()))
 }
 

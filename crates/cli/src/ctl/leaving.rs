@@ -12,12 +12,12 @@ use crate::error::CliError;
 use crate::operator::Target;
 
 /// How long a scaled-down pod waits for the cluster to accept its removal. Moving its data may take longer.
-const AGREED_WITHIN: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A node that does not leave the cluster, and the reason.
 #[derive(Debug, Serialize)]
-struct Stays {
+struct NotLeaving {
     name: String,
     why: String,
 }
@@ -47,7 +47,7 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
         let Some(moving) =
             serde_json::from_str::<Failure>(&said.text).ok().filter(|refused| refused.error == "MOVING")
         else {
-            return target.understand(&said);
+            return target.decode_response(&said);
         };
         if std::mem::replace(&mut told, moving.message) != told {
             crate::output::note(told.trim_end_matches("; retry shortly"));
@@ -58,8 +58,8 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
 /// Makes the node leave if its pod was scaled down. No operator is there to retry, so transient errors are
 /// retried for a while: the node may still be joining, several nodes may be leaving at once, and Kubernetes
 /// may be busy.
-fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, Stays>, CliError> {
-    let until = Instant::now() + AGREED_WITHIN;
+fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, NotLeaving>, CliError> {
+    let until = Instant::now() + LEAVE_TIMEOUT;
     // Honour the pod's stop delay: services keep routing clients to it briefly, and a node that has left
     // cannot serve them.
     let mut stop_delay_s = std::env::var("MNEMON_STOP_DELAY").ok().and_then(|seconds| seconds.parse().ok());
@@ -69,18 +69,19 @@ fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, Stays>, CliErro
         _ => false,
     };
     loop {
-        let left =
-            target.read::<Status>("/api/v1/status").and_then(
-                |Status { name, .. }| match StatefulSet::of_pod(&name)?.keeps(&name) {
-                    Some(why) => Ok(Err(Stays { name, why })),
-                    None => {
-                        std::thread::park_timeout(Duration::from_secs(stop_delay_s.take().unwrap_or(0)));
-                        leave(target).map(Ok)
-                    }
-                },
-            );
+        let left = target.read::<Status>("/api/v1/status").and_then(|Status { name, .. }| {
+            match StatefulSet::fetch_for_pod(&name)?.reason_to_stay(&name) {
+                Some(why) => Ok(Err(NotLeaving { name, why })),
+                None => {
+                    std::thread::park_timeout(Duration::from_secs(stop_delay_s.take().unwrap_or(0)));
+                    leave(target).map(Ok)
+                }
+            }
+        });
         match left {
-            Err(cause) if passes(&cause) && Instant::now() < until => std::thread::park_timeout(ASK_EVERY),
+            Err(cause) if passes(&cause) && Instant::now() < until => {
+                std::thread::park_timeout(POLL_INTERVAL)
+            }
             ended => return ended,
         }
     }

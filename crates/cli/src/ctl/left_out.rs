@@ -7,9 +7,9 @@ use crate::output::{note, printable};
 
 /// For each reason, the count and the first affected item.
 #[derive(Default)]
-pub(super) struct LeftOut(BTreeMap<String, (u64, Option<String>)>);
+pub(super) struct SkippedItems(BTreeMap<String, (u64, Option<String>)>);
 
-impl LeftOut {
+impl SkippedItems {
     /// Records a skipped item. `about` identifies the item if the reason does not.
     pub(super) fn add(&mut self, reason: String, about: Option<&str>) {
         if !self.0.contains_key(&reason) {

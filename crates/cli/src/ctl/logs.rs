@@ -5,16 +5,16 @@ use std::time::Duration;
 use clap::Args;
 use mnemon_http::api::{LogLine, Logs, MissingNode};
 
-use super::{Options, escaped};
+use super::{Options, percent_encode};
 use crate::error::CliError;
-use crate::output::{Form, note, print, printable};
+use crate::output::{OutputFormat, note, print, printable};
 
 /// The polling interval of `--follow`.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The options of `ctl logs`.
 #[derive(Debug, Args)]
-pub(super) struct Listing {
+pub(super) struct ListOptions {
     /// Minimum level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL", default_value = "trace", value_parser = ["error", "warn", "info", "debug", "trace"])]
     level: String,
@@ -38,10 +38,13 @@ pub(super) struct Listing {
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
-pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
-    let Listing { level, node, text, limit, follow, options: Options { output, target } } = listing;
-    let path =
-        format!("/api/v1/logs?level={level}&node={}&text={}&limit={limit}", escaped(node), escaped(text));
+pub(super) fn list(listing: &ListOptions) -> Result<(), CliError> {
+    let ListOptions { level, node, text, limit, follow, options: Options { output, target } } = listing;
+    let path = format!(
+        "/api/v1/logs?level={level}&node={}&text={}&limit={limit}",
+        percent_encode(node),
+        percent_encode(text)
+    );
     let mut found: Logs = target.read(&path)?;
     let mut missing = Vec::new();
     loop {
@@ -54,18 +57,18 @@ pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
             });
         }
         let Some(newer) = found.newer.filter(|_| *follow) else { return Ok(()) };
-        std::thread::park_timeout(ASK_EVERY);
+        std::thread::park_timeout(POLL_INTERVAL);
         // `--limit` applies only to the first request. Later polls use the maximum, so that they keep up with
         // the log.
         found = target.read(&format!("{path}&limit=1000&after={newer}"))?;
     }
 }
 
-fn shown(form: Form, line: &LogLine) -> String {
+fn shown(form: OutputFormat, line: &LogLine) -> String {
     match form {
         // Serializing strings and a number cannot fail.
-        Form::Json => serde_json::to_string(line).unwrap_or_default() + "\n",
-        Form::Table => {
+        OutputFormat::Json => serde_json::to_string(line).unwrap_or_default() + "\n",
+        OutputFormat::Table => {
             let LogLine { node, time_ms, level, target, text } = line;
             let (time, level) = (mnemon_backup::moment_text(*time_ms), level.to_uppercase());
             printable(&format!("{time} {level:>5} {node} {target}: {text}")) + "\n"
@@ -78,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_stays_one_line_and_moves_no_cursor() {
+    fn control_characters_in_log_lines_are_replaced() {
         let line = LogLine {
             node: "n1".to_owned(),
             time_ms: 1_767_225_600_000,
@@ -86,8 +89,8 @@ mod tests {
             target: "shop".to_owned(),
             text: "a\n\u{1b}[2Jb".to_owned(),
         };
-        let text = shown(Form::Table, &line);
+        let text = shown(OutputFormat::Table, &line);
         assert_eq!(text, "2026-01-01 00:00:00  WARN n1 shop: a\u{fffd}\u{fffd}[2Jb\n");
-        assert_eq!(shown(Form::Json, &line).lines().count(), 1);
+        assert_eq!(shown(OutputFormat::Json, &line).lines().count(), 1);
     }
 }

@@ -19,7 +19,7 @@ use mnemon_erlang::NodeName;
 use mnemon_http::api::{Command, CommandAnswer, Status};
 use mnemon_mnesia::Definition;
 
-use self::counts::{Count, records_of};
+use self::counts::{Count, count_records};
 use self::plan::{Plan, TablePlan};
 use self::reading::{BackupFile, Source};
 use super::all_tables;
@@ -69,7 +69,7 @@ fn renaming(text: &str) -> Result<(String, String), String> {
 
 impl MnesiaImport {
     /// Whether tables are to be imported from Mnesia.
-    pub(super) fn is_wanted(&self) -> bool {
+    pub(super) fn is_requested(&self) -> bool {
         self.file.is_some() || self.node.is_some()
     }
 
@@ -109,11 +109,11 @@ impl MnesiaImport {
         make_read_only(target, &plan)?;
         let mut counted = Vec::new();
         for (planned, done) in plan.tables.iter().zip(done) {
-            let (there, here) = (done.records, records_of(target, planned)?);
-            let reason = (here < there && planned.deletions > 0).then_some(
+            let (source_count, target_count) = (done.records, count_records(target, planned)?);
+            let reason = (target_count < source_count && planned.deletions > 0).then_some(
                 "the table was written to during the backup, so the backup has several versions of some records",
             );
-            counted.push(Count { table: planned.schema.name(), there, here, reason });
+            counted.push(Count { table: planned.schema.name(), source_count, target_count, reason });
         }
         counts::report(&["imported", "records read", "records now"], &counted)
     }
@@ -185,7 +185,7 @@ fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliEr
     let exists = |planned: &&TablePlan| existing.iter().any(|name| name == planned.schema.name());
     let (old, new): (Vec<&TablePlan>, Vec<&TablePlan>) = plan.tables.iter().partition(exists);
     for (place, planned) in new.iter().enumerate() {
-        if let Err(cause) = run(target, planned.creation()) {
+        if let Err(cause) = run(target, planned.create_command()) {
             for created in new.iter().take(place) {
                 // Ignore a failed drop: the creation error matters more, and a leftover empty table is
                 // harmless.
@@ -196,7 +196,7 @@ fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliEr
     }
     for planned in old {
         drop_table(planned.schema.name())?;
-        run(target, planned.creation())?;
+        run(target, planned.create_command())?;
     }
     Ok(())
 }
@@ -206,5 +206,5 @@ fn run(target: &Target, words: impl IntoIterator<Item = impl Into<String>>) -> R
     let words = words.into_iter().map(Into::into).collect();
     let body = serde_json::to_vec(&Command { database: 0, words });
     let body = body.map_err(|cause| CliError::Refused(cause.to_string()))?;
-    target.understand::<CommandAnswer>(&target.post("/api/v1/command", &body)?).map(drop)
+    target.decode_response::<CommandAnswer>(&target.post("/api/v1/command", &body)?).map(drop)
 }

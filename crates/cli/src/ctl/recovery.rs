@@ -10,7 +10,7 @@ use crate::operator::Target;
 use crate::output::{print, table};
 
 #[derive(Debug, Args)]
-pub(super) struct Recovering {
+pub(super) struct RecoverArgs {
     /// The name of the node to keep, which must be the connected node.
     #[arg(long, value_name = "NODE")]
     keep: String,
@@ -21,7 +21,7 @@ pub(super) struct Recovering {
     target: Target,
 }
 
-impl Recovering {
+impl RecoverArgs {
     /// Shows the state of the members, asks for confirmation and recovers the cluster.
     ///
     /// # Errors
@@ -38,7 +38,7 @@ impl Recovering {
             }
         }
         let wanted = serde_json::to_vec(&Recover { keep: self.keep.clone() }).unwrap_or_default();
-        let _: Recover = self.target.understand(&self.target.post("/api/v1/recover", &wanted)?)?;
+        let _: Recover = self.target.decode_response(&self.target.post("/api/v1/recover", &wanted)?)?;
         print(&format!("{} is now the only member of the cluster. New nodes can join it.\n", self.keep));
         Ok(())
     }
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_survivor_that_has_the_most_is_recommended() {
+    fn the_survivor_with_the_newest_log_is_recommended() {
         let survivor =
             |name: &str, last_entry| Survivor { name: name.to_owned(), is_this: name == "n1", last_entry };
         let members =

@@ -16,7 +16,7 @@ use mnemon_rdb::{Item, RdbError, Snapshot};
 
 use self::counts::Sizes;
 use self::sink::Sink;
-use super::transfer::of_file;
+use super::transfer::file_error;
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::print;
@@ -25,13 +25,13 @@ use crate::progress::bar;
 pub(super) use self::following::follow;
 
 /// The size of one read, in bytes.
-const PIECE: usize = 256 << 10;
+const READ_CHUNK_BYTES: usize = 256 << 10;
 /// Keys between updates of the progress bar.
-const BAR_EVERY: u64 = 1_024;
+const PROGRESS_STEP: u64 = 1_024;
 
 /// How to treat keys that already exist on the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Present {
+pub(super) enum OnExistingKeys {
     /// Existing keys are overwritten.
     Replaced,
     /// The import fails if the node has any keys.
@@ -43,11 +43,11 @@ pub(super) enum Present {
 /// # Errors
 /// `Unreachable`; `Refused` if the file is not an RDB file, the node already has keys, anything was skipped,
 /// or the final counts differ.
-pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Result<(), CliError> {
+pub(super) fn import_file(target: &Target, file: &Path, present: OnExistingKeys) -> Result<(), CliError> {
     let (input, length): (Box<dyn Read>, u64) = if file.as_os_str() == "-" {
         (Box::new(io::stdin().lock()), 0)
     } else {
-        let opened = File::open(file).map_err(of_file(file))?;
+        let opened = File::open(file).map_err(file_error(file))?;
         let length = opened.metadata().map_or(0, |facts| facts.len());
         (Box::new(opened), length)
     };
@@ -58,10 +58,10 @@ pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Res
         )),
         cause => CliError::Refused(format!("{}: {cause}", file.display())),
     };
-    let mut snapshot = Snapshot::open(BufReader::with_capacity(PIECE, input)).map_err(refused)?;
+    let mut snapshot = Snapshot::open(BufReader::with_capacity(READ_CHUNK_BYTES, input)).map_err(refused)?;
     let mut sink = Sink::open(target, present, 0)?;
-    let bar = drawn(length);
-    let taken = take_over(&mut snapshot, &mut sink, &bar);
+    let bar = progress_bar(length);
+    let taken = import_snapshot(&mut snapshot, &mut sink, &bar);
     bar.finish_and_clear();
     let there = taken.map_err(|failed| match failed {
         Failed::Reading(cause) => CliError::Refused(format!(
@@ -94,7 +94,7 @@ impl From<CliError> for Failed {
 }
 
 /// Sends all keys of a snapshot to the node, and returns how many each database has.
-fn take_over<R: Read>(
+fn import_snapshot<R: Read>(
     snapshot: &mut Snapshot<R>,
     sink: &mut Sink,
     bar: &ProgressBar,
@@ -109,26 +109,26 @@ fn take_over<R: Read>(
             Item::Key { key, expires_at_ms, payload } => {
                 sink.restore(&key, expires_at_ms, &payload)?;
                 *sizes.entry(database).or_default() += 1;
-                if sink.keys().is_multiple_of(BAR_EVERY) {
+                if sink.keys().is_multiple_of(PROGRESS_STEP) {
                     bar.set_position(snapshot.position());
                     bar.set_message(format!("{} keys", sink.keys()));
                 }
             }
             Item::StreamDatabase(number) => stream_database = Some(number),
-            Item::Functions => sink.leave_out("Redis functions are not supported", "a function library"),
-            Item::Module => sink.leave_out("Redis modules are not supported", "auxiliary module data"),
+            Item::Functions => sink.skip_item("Redis functions are not supported", "a function library"),
+            Item::Module => sink.skip_item("Redis modules are not supported", "auxiliary module data"),
             _ => {}
         }
     }
     if let Some(number) = stream_database {
         sink.select(number)?;
     }
-    sink.settle()?;
+    sink.flush_and_wait()?;
     Ok(sizes)
 }
 
 /// A progress bar for `length` bytes; 0 means that the length is unknown.
-fn drawn(length: u64) -> ProgressBar {
+fn progress_bar(length: u64) -> ProgressBar {
     let template = match length {
         0 => "{spinner} {bytes}, {msg}",
         _ => "{bar:32} {bytes} of {total_bytes}, {msg}, {eta} left",

@@ -11,7 +11,7 @@ use crate::trust::Trust;
 
 /// The directory with the pod's token, namespace and CA certificate.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The fields of a StatefulSet that are used here.
 #[derive(Debug, Deserialize)]
@@ -77,7 +77,7 @@ impl StatefulSet {
     ///
     /// # Errors
     /// `Refused` if this is not such a pod or its account lacks permission; `Unreachable`.
-    pub(super) fn of_pod(pod: &str) -> Result<Self, CliError> {
+    pub(super) fn fetch_for_pod(pod: &str) -> Result<Self, CliError> {
         let Some((name, _)) = parts(pod) else {
             return refuse(format!("the node name {pod:?} is not a pod name such as mnemon-0"));
         };
@@ -87,7 +87,7 @@ impl StatefulSet {
         let (token, namespace) = (read("token")?, read("namespace")?);
         let trust = Trust { ca: Some(Path::new(ACCOUNT).join("ca.crt")) };
         let config = Agent::config_builder()
-            .timeout_global(Some(ANSWER_WITHIN))
+            .timeout_global(Some(REPLY_TIMEOUT))
             .http_status_as_error(false)
             .proxy(None)
             .tls_config(trust.for_http()?);
@@ -110,7 +110,7 @@ impl StatefulSet {
     }
 
     /// The reason why this pod will restart or keep its data, or `None` if it was scaled down.
-    pub(super) fn keeps(&self, pod: &str) -> Option<String> {
+    pub(super) fn reason_to_stay(&self, pod: &str) -> Option<String> {
         let Spec { replicas, ordinals } = &self.spec;
         let is_kept = parts(pod).is_none_or(|(_, number)| number < ordinals.start.saturating_add(*replicas));
         if self.metadata.deletion_timestamp.is_some() {
@@ -127,27 +127,31 @@ impl StatefulSet {
 mod tests {
     use super::*;
 
-    fn keeps(set: serde_json::Value, pod: &str) -> bool {
-        serde_json::from_value::<StatefulSet>(set).unwrap().keeps(pod).is_some()
+    fn reason_to_stay(set: serde_json::Value, pod: &str) -> bool {
+        serde_json::from_value::<StatefulSet>(set).unwrap().reason_to_stay(pod).is_some()
     }
 
     #[test]
-    fn a_pod_beyond_the_replicas_is_one_too_many() {
+    fn a_pod_beyond_the_replica_count_is_scaled_down() {
         let set = |replicas: u64| serde_json::json!({ "metadata": {}, "spec": { "replicas": replicas } });
-        assert!(keeps(set(3), "mnemon-2") && !keeps(set(3), "mnemon-3") && !keeps(set(3), "a-b-10"));
+        assert!(
+            reason_to_stay(set(3), "mnemon-2")
+                && !reason_to_stay(set(3), "mnemon-3")
+                && !reason_to_stay(set(3), "a-b-10")
+        );
         let from_five = serde_json::json!({ "spec": { "replicas": 3, "ordinals": { "start": 5 } } });
-        assert!(keeps(from_five.clone(), "mnemon-7") && !keeps(from_five, "mnemon-8"));
+        assert!(reason_to_stay(from_five.clone(), "mnemon-7") && !reason_to_stay(from_five, "mnemon-8"));
     }
 
     #[test]
-    fn who_stops_all_nodes_wants_them_back_with_their_data() {
-        assert!(keeps(serde_json::json!({ "spec": { "replicas": 0 } }), "mnemon-0"));
+    fn scaling_to_zero_or_deleting_the_set_keeps_membership() {
+        assert!(reason_to_stay(serde_json::json!({ "spec": { "replicas": 0 } }), "mnemon-0"));
         let deleted = serde_json::json!({ "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" }, "spec": { "replicas": 1 } });
-        assert!(keeps(deleted, "mnemon-2"));
+        assert!(reason_to_stay(deleted, "mnemon-2"));
     }
 
     #[test]
-    fn the_number_of_a_pod_stands_at_the_end_of_its_name() {
+    fn the_ordinal_is_parsed_from_the_pod_name() {
         assert_eq!(parts("my-cache-12"), Some(("my-cache", 12)));
         assert_eq!([parts("mnemon"), parts("mnemon-x")], [None, None]);
     }

@@ -10,7 +10,7 @@ use clap::Args;
 use mnemon_backup::BackupError;
 use mnemon_backup::text::TextFormat;
 
-use super::escaped;
+use super::percent_encode;
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{human_bytes, print};
@@ -18,7 +18,7 @@ use size_check::SizeCheck;
 
 /// The options of `ctl export`.
 #[derive(Debug, Args)]
-pub(super) struct Transfer {
+pub(super) struct ExportArgs {
     /// The table's name.
     table: String,
     /// The file; - is standard output.
@@ -33,15 +33,15 @@ pub(super) struct Transfer {
     target: Target,
 }
 
-impl Transfer {
+impl ExportArgs {
     /// The URL path of the export.
     fn path(&self) -> String {
         let expiry = if self.expiry { "&expiry" } else { "" };
-        format!("/api/v1/tables/{}/export?format={}{expiry}", escaped(&self.table), self.format())
+        format!("/api/v1/tables/{}/export?format={}{expiry}", percent_encode(&self.table), self.format())
     }
 
     fn format(&self) -> TextFormat {
-        self.format.or_else(|| format_by_name(&self.file)).unwrap_or_default()
+        self.format.or_else(|| format_from_extension(&self.file)).unwrap_or_default()
     }
 
     /// Writes the export and warns about records that an import would reject. Returns the size in bytes.
@@ -51,7 +51,7 @@ impl Transfer {
 }
 
 /// The format implied by the file extension.
-pub(super) fn format_by_name(file: &Path) -> Option<TextFormat> {
+pub(super) fn format_from_extension(file: &Path) -> Option<TextFormat> {
     match file.extension()?.to_str()?.to_ascii_lowercase().as_str() {
         "json" => Some(TextFormat::Jsonl),
         ending => ending.parse().ok(),
@@ -66,13 +66,13 @@ pub(super) fn format(text: &str) -> Result<TextFormat, String> {
 ///
 /// # Errors
 /// `Unreachable`, `Refused`, `System`.
-pub(super) fn export(wanted: &Transfer) -> Result<(), CliError> {
+pub(super) fn export(wanted: &ExportArgs) -> Result<(), CliError> {
     if wanted.file.as_os_str() == "-" {
         return wanted.download(io::stdout().lock()).map(drop);
     }
-    let draft = draft_of(&wanted.file);
+    let draft = temporary_path(&wanted.file);
     let written = write(wanted, &draft).and_then(|bytes| {
-        fs::rename(&draft, &wanted.file).map_err(of_file(&wanted.file))?;
+        fs::rename(&draft, &wanted.file).map_err(file_error(&wanted.file))?;
         Ok(bytes)
     });
     match written {
@@ -90,8 +90,8 @@ pub(super) fn export(wanted: &Transfer) -> Result<(), CliError> {
     }
 }
 
-fn write(wanted: &Transfer, draft: &Path) -> Result<u64, CliError> {
-    let mut out = BufWriter::new(File::create(draft).map_err(of_file(&wanted.file))?);
+fn write(wanted: &ExportArgs, draft: &Path) -> Result<u64, CliError> {
+    let mut out = BufWriter::new(File::create(draft).map_err(file_error(&wanted.file))?);
     let bytes = wanted.download(&mut out)?;
     out.flush()?;
     out.get_ref().sync_all()?;
@@ -99,11 +99,11 @@ fn write(wanted: &Transfer, draft: &Path) -> Result<u64, CliError> {
 }
 
 /// Wraps an I/O error with the file name.
-pub(super) fn of_file(file: &Path) -> impl Fn(io::Error) -> CliError {
+pub(super) fn file_error(file: &Path) -> impl Fn(io::Error) -> CliError {
     move |cause| CliError::Refused(format!("{}: {cause}", file.display()))
 }
 
-fn draft_of(file: &Path) -> PathBuf {
+fn temporary_path(file: &Path) -> PathBuf {
     let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(".draft");
     file.with_file_name(name)

@@ -5,7 +5,7 @@ use mnemon_http::api::{Process, Tree};
 use crate::output::{human_bytes, human_seconds, printable, table};
 
 /// The maximum depth drawn. Deeper processes are only counted at their parent.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// The number of columns per process.
 const COLUMNS: usize = 11;
@@ -43,7 +43,7 @@ pub(super) fn draw(tree: &Tree) -> String {
 }
 
 /// Adds rows for a process and its descendants. `own` is the prefix of its name, and `below` that of its
-/// children. Recurses no deeper than [`DEEPEST`].
+/// children. Recurses no deeper than [`MAX_DEPTH`].
 fn push(rows: &mut Vec<Vec<String>>, process: &Process, own: &str, below: &str, depth: usize) {
     let name = process.child.as_ref().or(process.name.as_ref()).unwrap_or(&process.module);
     let last_exit = process.last_exit.as_deref().unwrap_or("-");
@@ -60,7 +60,7 @@ fn push(rows: &mut Vec<Vec<String>>, process: &Process, own: &str, below: &str, 
         human_seconds(process.uptime_ms / 1_000),
         printable(last_exit),
     ]);
-    let shown = if depth < DEEPEST { process.children.as_slice() } else { &[] };
+    let shown = if depth < MAX_DEPTH { process.children.as_slice() } else { &[] };
     let hidden = process.hidden + (process.children.len() - shown.len()) as u64;
     for (place, child) in shown.iter().enumerate() {
         let is_last = place + 1 == shown.len() && hidden == 0;
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn each_process_stands_below_the_one_that_started_it() {
+    fn each_process_is_drawn_below_its_parent() {
         let workers = vec![process("worker-0", Vec::new()), process("door-0", Vec::new())];
         let mut resp = process("resp", workers);
         resp.hidden = 3;

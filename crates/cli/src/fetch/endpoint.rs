@@ -11,12 +11,12 @@ use mnemon_node::{Failure, Fetched, Fetcher, Fetching, Node, NotFetched};
 use mnemon_resp::Host;
 
 use crate::error::CliError;
-use crate::fetch::late_store::LateStore;
+use crate::fetch::deferred_store::DeferredStore;
 use crate::fetch::node_store::NodeStore;
 use crate::fetch::store_kind;
 
 /// The fetch timeout. It is shorter than the HTTP server's own timeout, so that the client sees the real cause.
-const WITHIN: Duration = Duration::from_secs(9);
+const TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Settings of the fetch endpoint, including the allowed hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
@@ -56,7 +56,7 @@ pub(crate) struct Endpoint {
 enum Store {
     /// In the node's database db0.
     Database(Arc<OnceLock<Arc<Host>>>),
-    Named(LateStore, Box<Builder>),
+    Named(DeferredStore, Box<Builder>),
 }
 
 impl FetchHosts {
@@ -96,16 +96,16 @@ impl FetchHosts {
         let name = self.fetch_channel.as_deref().unwrap_or("http_cache");
         let channel = self.fetch_follow.as_ref().map(|url| Channel::new(url, name)).transpose();
         let channel = channel.map_err(|cause| CliError::Usage(format!("--fetch-follow: {cause}")))?;
-        let settings = HttpCache::builder().deadline(WITHIN);
+        let settings = HttpCache::builder().deadline(TIMEOUT);
         let settings = settings.only_hosts(&self.fetch_host, &self.fetch_private_host);
         let (store, cache) = match self.fetch_store {
             None => {
                 let databases = Arc::default();
-                let cache = settings.over(Arc::new(NodeStore::of_this(Arc::clone(&databases))));
+                let cache = settings.over(Arc::new(NodeStore::embedded(Arc::clone(&databases))));
                 (Store::Database(databases), cache)
             }
             Some(kind) => {
-                let (store, settings) = (LateStore::default(), settings.store(kind));
+                let (store, settings) = (DeferredStore::default(), settings.store(kind));
                 let cache = settings.clone().over(Arc::new(store.clone()));
                 (Store::Named(store, Box::new(settings)), cache)
             }
@@ -117,7 +117,7 @@ impl FetchHosts {
 
 impl Endpoint {
     /// Starts caching responses on the node and following the invalidation channel.
-    pub(crate) fn keep_on(&self, node: &Node) {
+    pub(crate) fn attach_to(&self, node: &Node) {
         match &self.store {
             Store::Database(databases) => {
                 if let Some(host) = node.databases() {

@@ -15,9 +15,9 @@ use crate::error::CliError;
 /// Precedes the URL in the key of a response.
 const PREFIX: &str = "http:";
 /// The prefixes of all response keys. Other keys that start with `http:` belong to users of the database.
-const ANSWERS: [&[u8]; 2] = [b"http:http://", b"http:https://"];
+const RESPONSE_PREFIXES: [&[u8]; 2] = [b"http:http://", b"http:https://"];
 /// A `SCAN` pattern that matches all response keys and few others.
-const ANSWERS_PATTERN: &[u8] = b"http:http*://*";
+const RESPONSE_PATTERN: &[u8] = b"http:http*://*";
 /// The key prefix of the entries that record tag invalidations. It cannot collide with a response key, because
 /// every cached URL has a host.
 const TAGS: &str = "http:http://?tag=";
@@ -47,7 +47,7 @@ pub(crate) struct Connection {
 }
 
 impl NodeStore {
-    pub(crate) fn of_this(databases: Arc<OnceLock<Arc<Host>>>) -> Self {
+    pub(crate) fn embedded(databases: Arc<OnceLock<Arc<Host>>>) -> Self {
         Self::This(databases)
     }
 
@@ -116,8 +116,8 @@ fn key(url: &str) -> Vec<u8> {
     }
 }
 
-fn is_of_cache(key: &[u8]) -> bool {
-    ANSWERS.iter().any(|beginning| key.starts_with(beginning))
+fn is_cache_key(key: &[u8]) -> bool {
+    RESPONSE_PREFIXES.iter().any(|beginning| key.starts_with(beginning))
 }
 
 impl AnswerStore for NodeStore {
@@ -157,9 +157,9 @@ impl AnswerStore for NodeStore {
         Box::pin(async move {
             let mut cursor = b"0".to_vec();
             loop {
-                let scan = [&b"SCAN"[..], &cursor, b"MATCH", ANSWERS_PATTERN, b"COUNT", b"1000"];
+                let scan = [&b"SCAN"[..], &cursor, b"MATCH", RESPONSE_PATTERN, b"COUNT", b"1000"];
                 let (next, mut keys) = page(self.ask(scan.map(<[u8]>::to_vec).into()).await?)?;
-                keys.retain(|key| is_of_cache(key));
+                keys.retain(|key| is_cache_key(key));
                 if !keys.is_empty() {
                     self.ask([vec![b"UNLINK".to_vec()], keys].concat()).await?;
                 }
@@ -231,10 +231,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn dropping_all_answers_leaves_the_keys_of_other_programs() {
+    async fn clearing_the_cache_leaves_unrelated_keys() {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         let store =
-            NodeStore::of_this(Arc::new(OnceLock::from(Arc::new(Host::new(catalog, Settings::default())))));
+            NodeStore::embedded(Arc::new(OnceLock::from(Arc::new(Host::new(catalog, Settings::default())))));
         let ask = |words: &[&str]| store.ask(words.iter().map(|word| word.as_bytes().to_vec()).collect());
         let others = [
             "http:ratelimit:10.0.0.1",

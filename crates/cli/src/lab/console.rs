@@ -20,20 +20,20 @@ use crate::error::CliError;
 /// The maximum size of a request head, in bytes.
 const HEAD_MAX: u64 = 64 << 10;
 /// The timeout for a browser to send its request, and for a node to start its response.
-const WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The path prefix that the lab handles itself.
-const OWN: &str = "/api/v1/lab";
+const LAB_PATH: &str = "/api/v1/lab";
 
 /// The state of the nodes, which the console can read while a command is running.
 #[derive(Default)]
-pub(super) struct Board {
-    pub(super) nodes: Vec<Seen>,
+pub(super) struct ConsoleState {
+    pub(super) nodes: Vec<NodeView>,
     /// The running command, or empty if there is none.
     pub(super) busy: String,
 }
 
 /// A node of the lab.
-pub(super) struct Seen {
+pub(super) struct NodeView {
     pub(super) name: String,
     pub(super) state: State,
     pub(super) http: Option<SocketAddr>,
@@ -88,7 +88,7 @@ impl Head {
     }
 
     /// The request's method and path.
-    fn asked(&self) -> (&str, &str) {
+    fn method_and_path(&self) -> (&str, &str) {
         let mut words = self.lines.first().map_or("", String::as_str).split(' ');
         (words.next().unwrap_or_default(), words.next().unwrap_or_default())
     }
@@ -100,7 +100,7 @@ impl Head {
 
     /// Whether the request comes from the console's own origin. Other origins cannot set the custom header,
     /// and the host check prevents DNS rebinding.
-    fn is_own(&self) -> bool {
+    fn is_same_origin(&self) -> bool {
         let host = self.value("host").unwrap_or_default();
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
         let is_here = name.eq_ignore_ascii_case("localhost")
@@ -119,40 +119,44 @@ impl Head {
     }
 }
 
-fn answer(client: TcpStream, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>>) -> io::Result<()> {
-    client.set_read_timeout(Some(WITHIN))?;
+fn answer(client: TcpStream, board: &Mutex<ConsoleState>, cluster: &Weak<Mutex<Cluster>>) -> io::Result<()> {
+    client.set_read_timeout(Some(TIMEOUT))?;
     let mut from = BufReader::new(client.try_clone()?);
     let head = Head::read(&mut from)?;
-    let (_, path) = head.asked();
-    if path == OWN || path.starts_with("/api/v1/lab/") {
+    let (_, path) = head.method_and_path();
+    if path == LAB_PATH || path.starts_with("/api/v1/lab/") {
         // Closing with unread data would reset the connection.
         let length = head.value("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
         io::copy(&mut from.take(length), &mut io::sink())?;
         let (status, body) = lab(&head, board, cluster);
-        return say(&client, status, &body);
+        return send_json(&client, status, &body);
     }
     let running =
         board.lock().nodes.iter().find(|node| node.state == State::Running).and_then(|node| node.http);
-    let node = running.map(|http| TcpStream::connect_timeout(&http, WITHIN));
+    let node = running.map(|http| TcpStream::connect_timeout(&http, TIMEOUT));
     let Some(Ok(node)) = node else {
         // Serve the console's files even without a node, so that the user can start one.
         if let Some((kind, text)) = console_file(path) {
             return send(&client, "200 OK", kind, text);
         }
         let message = "no node of the lab is running; start one";
-        return say(&client, "503 Service Unavailable", &json!({ "error": "NONODE", "message": message }));
+        return send_json(
+            &client,
+            "503 Service Unavailable",
+            &json!({ "error": "NONODE", "message": message }),
+        );
     };
-    hand_on(client, from, &head, node)
+    proxy_request(client, from, &head, node)
 }
 
 /// Proxies the request to a node.
-fn hand_on(
+fn proxy_request(
     mut client: TcpStream,
     mut from: BufReader<TcpStream>,
     head: &Head,
     mut node: TcpStream,
 ) -> io::Result<()> {
-    node.set_read_timeout(Some(WITHIN))?;
+    node.set_read_timeout(Some(TIMEOUT))?;
     node.write_all(head.for_node().as_bytes())?;
     let mut to = node.try_clone()?;
     let body = std::thread::spawn(move || io::copy(&mut from, &mut to));
@@ -168,7 +172,7 @@ fn hand_on(
     answered.and(ended)
 }
 
-fn say(client: &TcpStream, status: &str, body: &Value) -> io::Result<()> {
+fn send_json(client: &TcpStream, status: &str, body: &Value) -> io::Result<()> {
     send(client, status, "application/json", &body.to_string())
 }
 
@@ -181,13 +185,13 @@ fn send(mut client: &TcpStream, status: &str, kind: &str, body: &str) -> io::Res
 }
 
 /// `GET /api/v1/lab`, and `POST /api/v1/lab/nodes/NAME/kill`, `start` or `restart`.
-fn lab(head: &Head, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>>) -> (&'static str, Value) {
+fn lab(head: &Head, board: &Mutex<ConsoleState>, cluster: &Weak<Mutex<Cluster>>) -> (&'static str, Value) {
     let refuse = |status, error: &str, message: &str| (status, json!({ "error": error, "message": message }));
-    if !head.is_own() {
+    if !head.is_same_origin() {
         return refuse("403 Forbidden", "NOPERM", "only this lab's console may send this request");
     }
-    let (method, path) = head.asked();
-    if (method, path) == ("GET", OWN) {
+    let (method, path) = head.method_and_path();
+    if (method, path) == ("GET", LAB_PATH) {
         let board = board.lock();
         let nodes =
             board.nodes.iter().map(|node| json!({ "name": node.name, "state": node.state.to_string() }));
@@ -220,9 +224,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_page_of_the_lab_may_kill() {
+    fn only_same_origin_requests_may_control_nodes() {
         let from = |host: &str, more: &str| {
-            head(&format!("POST /x HTTP/1.1\r\nhost: {host}\r\n{more}\r\n")).is_own()
+            head(&format!("POST /x HTTP/1.1\r\nhost: {host}\r\n{more}\r\n")).is_same_origin()
         };
         let asking = "X-Mnemon-Console: 1\r\n";
         assert!(from("127.0.0.1:7", asking) && from("localhost:7", asking));
@@ -230,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_handed_on_for_itself_alone() {
+    fn proxied_requests_disable_keep_alive() {
         let head = head("GET / HTTP/1.1\r\nHost: a\r\nConnection: keep-alive\r\n\r\nbody");
         assert_eq!(head.for_node(), "GET / HTTP/1.1\r\nHost: a\r\nconnection: close\r\n\r\n");
         assert!(Head::read(&mut &b"GET / HTTP/1.1\r\nHost: a"[..]).is_err(), "it broke off");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mnemon_resp::protocol::Reply;
 use tokio::time::Instant;
 
-use super::LOOK_EVERY;
+use super::POLL_INTERVAL;
 use super::machine::{Machine, NodeAddress};
 use crate::error::CliError;
 use crate::output::print;
@@ -70,7 +70,7 @@ pub(super) fn watch(running: &[NodeAddress], seconds: u64) -> Result<(), CliErro
                 std::thread::park_timeout(rest);
             }
             let line: Vec<String> =
-                running.iter().zip(&tallies).map(|(machine, tally)| told(machine, tally)).collect();
+                running.iter().zip(&tallies).map(|(machine, tally)| format_tally(machine, tally)).collect();
             print(&format!("{}\n", line.join("   ")));
         }
         is_over.store(true, Relaxed);
@@ -78,7 +78,7 @@ pub(super) fn watch(running: &[NodeAddress], seconds: u64) -> Result<(), CliErro
     Ok(())
 }
 
-fn told(machine: &NodeAddress, tally: &Tally) -> String {
+fn format_tally(machine: &NodeAddress, tally: &Tally) -> String {
     let (written, refused) = (tally.written.swap(0, Relaxed), tally.refused.swap(0, Relaxed));
     let longest_ms = tally.longest_ms.swap(0, Relaxed);
     let refused = if refused > 0 { format!(", {refused} refused") } else { String::new() };
@@ -90,7 +90,7 @@ fn write_until(machine: &NodeAddress, tally: &Tally, is_over: &AtomicBool) {
     while !is_over.load(Relaxed) {
         let Ok(mut client) = machine.client() else {
             // Keep trying, because the user may restart the node.
-            std::thread::park_timeout(LOOK_EVERY);
+            std::thread::park_timeout(POLL_INTERVAL);
             continue;
         };
         while !is_over.load(Relaxed) {

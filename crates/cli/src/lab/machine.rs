@@ -131,7 +131,7 @@ impl Machine {
                 "stop" => {
                     self.process = Some(process);
                     self.state = State::Running;
-                    return if self.cut_off.is_empty() { Ok(()) } else { self.tell_cut() };
+                    return if self.cut_off.is_empty() { Ok(()) } else { self.send_cut_list() };
                 }
                 _ => {}
             }
@@ -188,11 +188,11 @@ impl Machine {
     }
 
     /// Sends the node the current list of nodes that it is cut off from.
-    pub(super) fn tell_cut(&self) -> Result<(), CliError> {
+    pub(super) fn send_cut_list(&self) -> Result<(), CliError> {
         let Some(target) = self.target() else { return Ok(()) };
         let nodes = CutOff { nodes: self.cut_off.clone(), one_way: false };
         let body = serde_json::to_vec(&nodes).unwrap_or_default();
-        target.understand::<CutOff>(&target.post("/api/v1/cut-off", &body)?).map(drop)
+        target.decode_response::<CutOff>(&target.post("/api/v1/cut-off", &body)?).map(drop)
     }
 
     fn target(&self) -> Option<Target> {

@@ -36,16 +36,16 @@ pub(super) struct Guide {
 
 impl Guide {
     /// Fetches the server's commands and tables. Information that it does not provide is omitted.
-    pub(super) fn learn(client: &mut Client) -> io::Result<Self> {
+    pub(super) fn load_guide(client: &mut Client) -> io::Result<Self> {
         let docs = client.ask(&["COMMAND", "DOCS"])?;
         let infos = client.ask(&["COMMAND"])?;
         let mut guide = Self { commands: commands(docs, &infos), tables: Vec::new() };
-        guide.learn_tables(client)?;
+        guide.load_tables(client)?;
         Ok(guide)
     }
 
     /// Fetches the table names.
-    pub(super) fn learn_tables(&mut self, client: &mut Client) -> io::Result<()> {
+    pub(super) fn load_tables(&mut self, client: &mut Client) -> io::Result<()> {
         if self.command("T.LIST").is_some() {
             let tables = client.ask(&["T.LIST"])?;
             self.tables = items(&tables).iter().map(text).collect();
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_completed_first_and_tables_behind_them() {
+    fn completion_offers_commands_then_table_names() {
         let guide = guide();
         assert_eq!(guide.complete("t.", 2), (0, vec!["T.LIST".into(), "T.READ".into()]));
         assert_eq!(guide.complete("T.READ us", 9), (7, vec!["users".into()]));
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn help_tells_of_one_command_or_of_those_that_begin_so() {
+    fn help_matches_a_command_or_a_prefix() {
         let guide = guide();
         let entry = guide.commands.first().expect("a command");
         assert!(guide.help(None).contains("help COMMAND"), "{}", guide.help(None));
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_tell_what_is_still_missing() {
+    fn hints_show_the_remaining_arguments() {
         let guide = guide();
         assert_eq!(guide.hint("set").unwrap(), " key value [PX milliseconds] — Set a key");
         assert_eq!(guide.hint("SET ").unwrap(), "key value [PX milliseconds] — Set a key");

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use crate::signals::Signals;
 
 /// Not listening: Ctrl-C exits the shell.
-const ENDS: u8 = 0;
+const IDLE: u8 = 0;
 /// A command is listening for messages.
-const LISTENS: u8 = 1;
+const LISTENING: u8 = 1;
 /// The listening command has been asked to stop.
-const ASKED: u8 = 2;
+const STOP_REQUESTED: u8 = 2;
 
 /// Shared state that determines whether Ctrl-C stops a listening command or exits the shell.
 pub(super) struct Interrupt(Arc<AtomicU8>);
@@ -25,14 +25,18 @@ impl Interrupt {
     /// # Errors
     /// If the thread or the handlers cannot be created.
     pub(super) fn new() -> io::Result<Self> {
-        let state = Arc::new(AtomicU8::new(ENDS));
+        let state = Arc::new(AtomicU8::new(IDLE));
         let meaning = state.clone();
-        Signals::handle_aside(async move |mut signals| {
+        Signals::spawn_handler(async move |mut signals| {
             loop {
                 let (name, status) = signals.next().await;
                 let asks = name != "SIGTERM"
-                    && meaning.compare_exchange(LISTENS, ASKED, Ordering::SeqCst, Ordering::SeqCst)
-                        != Err(ENDS);
+                    && meaning.compare_exchange(
+                        LISTENING,
+                        STOP_REQUESTED,
+                        Ordering::SeqCst,
+                        Ordering::SeqCst,
+                    ) != Err(IDLE);
                 if !asks {
                     // Behave as if no handler were installed.
                     std::process::exit(status);
@@ -44,16 +48,16 @@ impl Interrupt {
 
     /// Makes Ctrl-C stop the listening command.
     pub(super) fn begin(&self) {
-        self.0.store(LISTENS, Ordering::SeqCst);
+        self.0.store(LISTENING, Ordering::SeqCst);
     }
 
     /// Whether the listening command should stop.
-    pub(super) fn is_asked(&self) -> bool {
-        self.0.load(Ordering::SeqCst) == ASKED
+    pub(super) fn is_stop_requested(&self) -> bool {
+        self.0.load(Ordering::SeqCst) == STOP_REQUESTED
     }
 
     /// Makes Ctrl-C exit the shell.
     pub(super) fn end(&self) {
-        self.0.store(ENDS, Ordering::SeqCst);
+        self.0.store(IDLE, Ordering::SeqCst);
     }
 }

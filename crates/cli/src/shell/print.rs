@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn raw_is_the_data_alone_and_json_one_line() {
+    fn raw_output_is_undecorated_and_json_is_one_line() {
         let reply = Reply::Array(vec![
             Reply::bulk("a b"),
             Reply::Int(7),

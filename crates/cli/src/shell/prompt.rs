@@ -14,7 +14,7 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use crate::client::Client;
 use crate::error::CliError;
 use crate::output::print;
-use crate::shell::Talk;
+use crate::shell::Session;
 use crate::shell::guide::Guide;
 
 /// Lines of history that are kept.
@@ -22,18 +22,18 @@ const HISTORY_MAX: usize = 10_000;
 
 /// Adapts the guide to the line editor's traits.
 #[derive(Default)]
-struct Advice(Guide);
+struct EditorHelper(Guide);
 
-impl Helper for Advice {}
-impl Validator for Advice {}
+impl Helper for EditorHelper {}
+impl Validator for EditorHelper {}
 
-impl Highlighter for Advice {
+impl Highlighter for EditorHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         Cow::Owned(format!("\x1b[2m{hint}\x1b[0m"))
     }
 }
 
-impl Hinter for Advice {
+impl Hinter for EditorHelper {
     type Hint = String;
 
     fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<String> {
@@ -41,7 +41,7 @@ impl Hinter for Advice {
     }
 }
 
-impl Completer for Advice {
+impl Completer for EditorHelper {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
@@ -52,7 +52,7 @@ impl Completer for Advice {
 }
 
 /// Reads and runs lines until the end of input, `exit` or `quit`; `help` is handled locally.
-pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
+pub(super) fn run(talk: &mut Session) -> Result<(), CliError> {
     let failed = |cause: ReadlineError| CliError::Terminal(cause.to_string());
     let config = Config::builder()
         .completion_type(CompletionType::List)
@@ -60,14 +60,14 @@ pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
         .max_history_size(HISTORY_MAX)
         .map_err(failed)?
         .build();
-    let mut editor: Editor<Advice, DefaultHistory> = Editor::with_config(config).map_err(failed)?;
-    editor.set_helper(Some(Advice::default()));
+    let mut editor: Editor<EditorHelper, DefaultHistory> = Editor::with_config(config).map_err(failed)?;
+    editor.set_helper(Some(EditorHelper::default()));
     let history = history_file();
     if let Some(file) = &history {
         // The file does not exist on first use.
         drop(editor.load_history(file));
     }
-    learn(talk, &mut editor);
+    load_guide(talk, &mut editor);
     print("type help for help, Tab to complete, exit to quit\n");
     let prompt = format!("{}> ", crate::output::printable(talk.client.address()));
     loop {
@@ -89,11 +89,11 @@ pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
             print(&advice.0.help(line.split_whitespace().nth(1)));
             continue;
         }
-        answer(talk, &line);
+        run_with_reconnect(talk, &line);
         if ["t.create", "t.drop", "select"].contains(&name.as_str())
             && let Some(advice) = editor.helper_mut()
         {
-            drop(advice.0.learn_tables(&mut talk.client));
+            drop(advice.0.load_tables(&mut talk.client));
         }
     }
     if let Some(file) = &history {
@@ -101,35 +101,35 @@ pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
             drop(std::fs::create_dir_all(directory));
         }
         if let Err(cause) = editor.save_history(file) {
-            talk.complain(&format!("the history could not be saved in {}: {cause}", file.display()));
+            talk.report_error(&format!("the history could not be saved in {}: {cause}", file.display()));
         }
     }
     Ok(())
 }
 
-fn learn(talk: &mut Talk, editor: &mut Editor<Advice, DefaultHistory>) {
+fn load_guide(talk: &mut Session, editor: &mut Editor<EditorHelper, DefaultHistory>) {
     // Hints are optional, so ignore a server that cannot provide them yet.
-    if let Ok(guide) = Guide::learn(&mut talk.client) {
-        editor.set_helper(Some(Advice(guide)));
+    if let Ok(guide) = Guide::load_guide(&mut talk.client) {
+        editor.set_helper(Some(EditorHelper(guide)));
     }
 }
 
 /// Runs a line, reconnecting first if the connection was closed.
-fn answer(talk: &mut Talk, line: &str) {
-    if talk.client.is_gone() {
+fn run_with_reconnect(talk: &mut Session, line: &str) {
+    if talk.client.is_disconnected() {
         match Client::connect(&talk.server) {
             Ok(client) => {
                 talk.client = client;
                 print("(reconnected; MULTI, WATCH, SELECT and subscriptions were reset)\n");
             }
             Err(cause) => {
-                talk.complain(&cause.to_string());
+                talk.report_error(&cause.to_string());
                 return;
             }
         }
     }
     if let Err(cause) = talk.run_line(line.as_bytes()) {
-        talk.complain(&cause.to_string());
+        talk.report_error(&cause.to_string());
     }
 }
 
@@ -152,12 +152,12 @@ fn history_file() -> Option<PathBuf> {
     path("MNEMON_HISTORY")
         .or_else(|| path("XDG_STATE_HOME").map(|state| state.join("mnemon/history")))
         .or_else(|| path("HOME").map(|home| home.join(".local/state/mnemon/history")))
-        .filter(|path| may_keep(path))
+        .filter(|path| can_save_history(path))
 }
 
 /// Whether the history may be saved at this path. A device such as `/dev/null` disables the history, as in
 /// `redis-cli`. Saving to it would change the device's permissions to owner-only.
-fn may_keep(path: &Path) -> bool {
+fn can_save_history(path: &Path) -> bool {
     path.metadata().map_or(true, |found| found.is_file() || found.is_dir())
 }
 
@@ -185,7 +185,9 @@ mod tests {
     #[test]
     fn a_history_in_dev_null_leaves_the_device_alone() {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        assert!(may_keep(&here.join("no such history")) && may_keep(&here.join("Cargo.toml")));
-        assert!(!may_keep(Path::new("/dev/null")));
+        assert!(
+            can_save_history(&here.join("no such history")) && can_save_history(&here.join("Cargo.toml"))
+        );
+        assert!(!can_save_history(Path::new("/dev/null")));
     }
 }

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn records_stand_in_columns_in_their_own_order() {
+    fn columns_follow_the_field_order_of_the_records() {
         let reply = list(&[r#"{"id":1,"name":"Ada","tags":["x"]}"#, r#"{"id":2,"age":36,"name":null}"#]);
         let table = table(&reply, None).unwrap();
         let lines: Vec<Vec<&str>> =
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_of_records_is_no_table() {
+    fn only_lists_of_records_are_formatted_as_tables() {
         for reply in [
             list(&[]),
             list(&["a"]),

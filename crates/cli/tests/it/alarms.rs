@@ -74,7 +74,7 @@ impl Drop for Lab {
 }
 
 #[test]
-fn a_user_of_the_lab_kills_a_node_sees_what_that_means_starts_it_and_finds_it_in_the_history_later() {
+fn killing_a_lab_node_raises_an_alarm_that_stays_in_the_history() {
     let mut lab = Lab::start();
     assert_eq!(lab.states(), ["running"; 3]);
     // Kill the node that has served the page so far.
@@ -182,7 +182,7 @@ fn operators_acknowledge_and_clear_alarms_and_scripts_get_their_severity_as_a_st
 }
 
 #[test]
-fn a_webhook_is_told_of_alarms_that_are_raised_and_cleared() {
+fn a_webhook_receives_raised_and_cleared_alarms() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
     listener.set_nonblocking(true).expect("it can be asked");

@@ -104,7 +104,7 @@ fn a_restore_at_the_next_start_is_done_before_anybody_is_served() {
 }
 
 #[test]
-fn a_start_that_cannot_do_its_restore_serves_nobody() {
+fn a_node_does_not_serve_if_its_startup_restore_fails() {
     let data = place("ctl-restore-damaged");
     let node = start(&data);
     node.connect().ask("SET k v", "+OK\r\n");
@@ -127,7 +127,7 @@ fn a_start_that_cannot_do_its_restore_serves_nobody() {
 }
 
 #[test]
-fn a_table_goes_out_as_text_and_comes_back() {
+fn a_table_survives_export_and_import() {
     let data = place("ctl-export");
     let node = start(&data);
     let mut client = node.connect();
@@ -233,7 +233,7 @@ fn a_table_with_an_index_on_every_type_of_attribute_is_imported() {
 }
 
 #[test]
-fn backups_are_taken_by_schedule_and_old_ones_go() {
+fn scheduled_backups_are_taken_and_pruned() {
     let data = place("ctl-schedule");
     let words = ["--http", "127.0.0.1:0", "--backup-every", "1", "--backup-keep", "2"];
     let node = Running::start(binary_on(&data).args(words));
@@ -255,7 +255,7 @@ fn backups_are_taken_by_schedule_and_old_ones_go() {
 /// whole backup.
 #[cfg(unix)]
 #[test]
-fn a_node_that_is_killed_in_a_restore_has_all_of_it_or_nothing() {
+fn a_restore_is_atomic_when_the_node_is_killed() {
     use std::fmt::Write as _;
     const ROWS: usize = 60_000;
     let data = place("ctl-restore-killed");
@@ -281,7 +281,7 @@ fn a_node_that_is_killed_in_a_restore_has_all_of_it_or_nothing() {
             .stderr(std::process::Stdio::null())
             .spawn()
             .expect("the binary can be started");
-        node.hears_nothing_for(wait_ms);
+        node.idle_for_ms(wait_ms);
         node.signal("KILL");
         node.end();
         restoring.wait().expect("it ends when the node does");

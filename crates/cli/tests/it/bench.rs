@@ -9,7 +9,7 @@ fn said(address: &str, command: &str) -> String {
 }
 
 #[test]
-fn it_measures_what_it_is_told_to() {
+fn bench_runs_the_requested_tests() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));
     let address = node.address().to_string();
     let output = finished(binary().args([
@@ -57,7 +57,7 @@ fn it_measures_what_it_is_told_to() {
 }
 
 #[test]
-fn results_stand_in_a_table_and_failures_in_one_line() {
+fn results_are_a_table_and_errors_are_one_line() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));
     let address = node.address().to_string();
     let output =
@@ -98,7 +98,7 @@ fn it_removes_the_keys_that_it_wrote_and_no_others() {
 
 #[cfg(unix)]
 #[test]
-fn it_removes_them_after_ctrl_c_too() {
+fn bench_removes_its_keys_after_ctrl_c() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));
     let address = node.address().to_string();
     let endless = ["-n", "10000000000", "-c", "3", "-r", "500", "-t", "set,get"];

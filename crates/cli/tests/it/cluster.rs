@@ -88,14 +88,14 @@ impl Cluster {
 
     /// Restarts several nodes that need each other for a quorum.
     pub(crate) fn restart_all(&mut self, all: &[usize]) {
-        all.iter().for_each(|at| self.begin_again(*at));
+        all.iter().for_each(|at| self.restart_without_waiting(*at));
         for at in all {
             wait_until(|| is_ready(self.node(*at)));
         }
     }
 
     /// Starts a killed node without waiting until it is ready.
-    pub(crate) fn begin_again(&mut self, at: usize) {
+    pub(crate) fn restart_without_waiting(&mut self, at: usize) {
         let name = format!("n{}", at + 1);
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         // Keep the client address too.
@@ -218,7 +218,7 @@ fn any_of_three_nodes_may_be_killed_and_has_everything_when_it_is_back() {
 }
 
 #[test]
-fn a_database_is_given_to_all_nodes_and_no_other_rows_are_hidden_for_it() {
+fn replicating_a_database_never_hides_local_rows() {
     let mut cluster = Cluster::found("placed_database", &[]);
     cluster.join();
     let (mut one, mut other) = (cluster.client(0), cluster.client(1));
@@ -260,7 +260,7 @@ fn a_database_is_given_to_all_nodes_and_no_other_rows_are_hidden_for_it() {
 }
 
 #[test]
-fn a_node_with_another_secret_is_told_so_and_does_not_join() {
+fn a_node_with_the_wrong_secret_is_rejected() {
     let cluster = Cluster::found("other_secret", &[]);
     let mut stranger = binary_on(&cluster.place.join("stranger"));
     stranger.env("MNEMON_SECRET", "another one").args(["--name", "stranger", "--cluster", "127.0.0.1:0"]);
@@ -270,7 +270,7 @@ fn a_node_with_another_secret_is_told_so_and_does_not_join() {
 }
 
 #[test]
-fn a_node_leaves_in_good_order_and_one_that_is_gone_is_forgotten() {
+fn a_node_leaves_gracefully_and_a_lost_node_is_forgotten() {
     let mut cluster = Cluster::found("left_nodes", &[]);
     cluster.join();
     cluster.join();
@@ -442,7 +442,7 @@ fn nodes_of_one_network_find_each_other_without_any_address() {
 }
 
 #[test]
-fn clients_hear_of_nodes_that_come_and_go() {
+fn clients_receive_node_up_and_down_events() {
     let mut cluster = Cluster::found("node_events", &[]);
     cluster.join();
     let mut listener = cluster.client(0);

@@ -18,7 +18,7 @@ fn start(name: &str, password: Option<&str>) -> Running {
 }
 
 #[test]
-fn a_browser_logs_in_and_no_other_page_acts_for_it() {
+fn a_browser_session_cannot_be_used_by_other_origins() {
     let node = start("console-login", Some("s3cret"));
     let asking = vec!["x-mnemon-console: 1".to_owned()];
     let refused = request(&node, "GET /api/v1/status", &asking, "");
@@ -53,7 +53,7 @@ fn a_browser_logs_in_and_no_other_page_acts_for_it() {
 }
 
 #[test]
-fn the_page_has_all_that_it_names_and_nothing_from_elsewhere() {
+fn the_console_serves_all_its_assets_itself() {
     let node = start("console-page", None);
     let page = request(&node, "GET /", &[], "");
     assert!(page.contains("content-security-policy: default-src 'none'; script-src 'self'"), "{page}");
@@ -114,7 +114,7 @@ fn a_chart_has_live_values_and_those_from_before_a_restart() {
 }
 
 #[test]
-fn any_node_of_a_cluster_tells_the_metrics_of_the_others() {
+fn any_node_reports_the_metrics_of_other_nodes() {
     let mut cluster = Cluster::found("console-metrics-of-others", &[]);
     let other = cluster.join();
     let asked = cluster.node(0);
@@ -130,7 +130,7 @@ fn any_node_of_a_cluster_tells_the_metrics_of_the_others() {
 }
 
 #[test]
-fn without_a_password_no_page_from_elsewhere_gets_in_by_logging_in() {
+fn login_without_a_password_rejects_other_origins() {
     let node = start("console-open", None);
     // DNS rebinding: a page whose domain resolves to this machine sends the same headers as the node's own page.
     let port = node.http().rsplit(':').next().expect("a port").to_owned();

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, ask, refusal};
 use crate::process::{binary, finished, wait_until};
 
 #[test]
-fn tables_of_some_nodes_are_used_from_all() {
+fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
     let mut cluster = Cluster::found("some_nodes", &[]);
     cluster.join();
     cluster.join();
@@ -113,7 +113,7 @@ fn a_table_with_two_copies_survives_the_loss_of_either() {
 }
 
 #[test]
-fn tables_go_from_nodes_to_others_while_they_are_used() {
+fn tables_move_between_nodes_while_in_use() {
     let mut cluster = Cluster::found("moved_copies", &[]);
     cluster.join();
     cluster.join();
@@ -201,7 +201,7 @@ fn a_node_that_leaves_gives_its_tables_to_others_first() {
 }
 
 #[test]
-fn a_cluster_that_has_lost_its_majority_goes_on_with_one_node() {
+fn a_cluster_without_a_quorum_is_recovered_from_one_node() {
     let mut cluster = Cluster::found("lost_majority", &[]);
     cluster.join();
     cluster.join();
@@ -218,7 +218,7 @@ fn a_cluster_that_has_lost_its_majority_goes_on_with_one_node() {
         (recovered.status.success(), String::from_utf8_lossy(&said).into_owned())
     };
     // Recovery is still refused after the cluster has been idle.
-    cluster.node(0).hears_nothing_for(1_500);
+    cluster.node(0).idle_for_ms(1_500);
     assert!(recover("n1").1.contains("HASQUORUM"));
     cluster.kill(1);
     cluster.kill(2);
@@ -267,7 +267,7 @@ fn the_only_copy_stays_until_another_node_has_it_also_over_a_restart() {
 /// Each node sees the changes that other nodes have just committed, even while replicas are still being added
 /// and removed.
 #[test]
-fn copies_change_by_one_node_right_after_another() {
+fn consecutive_replica_changes_work_through_different_nodes() {
     let mut cluster = Cluster::found("copies_in_turn", &[]);
     cluster.join();
     cluster.join();
@@ -321,7 +321,7 @@ fn a_node_without_a_copy_of_a_database_is_ready_after_a_restart() {
 }
 
 #[test]
-fn a_leader_that_is_back_before_the_next_election_founds_no_second_table_in_ram() {
+fn a_quickly_restarted_leader_does_not_recreate_a_ram_table() {
     let mut cluster = Cluster::found("quick_restart", &[]);
     cluster.join();
     cluster.join();
@@ -339,7 +339,7 @@ fn a_leader_that_is_back_before_the_next_election_founds_no_second_table_in_ram(
 }
 
 #[test]
-fn a_node_that_stops_in_order_fails_no_write_that_was_forwarded_to_it() {
+fn a_graceful_stop_fails_no_forwarded_write() {
     let mut cluster = Cluster::found("stop_while_forwarding", &[]);
     (0..3).for_each(|_| _ = cluster.join());
     let create = ["T.CREATE", "hits", "ATTRS", "id:string,n:int", "COPIES", "n1,n2,n3"];

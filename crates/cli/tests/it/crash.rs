@@ -202,7 +202,7 @@ fn check(client: &mut redis::Connection, known: &[Known], rows_may_be_gone: bool
 fn kill_while_starting(data: &Path, wait_ms: u64) {
     let mut command = binary_on(data);
     let node = Running::spawn(command.args(["--default-durability", "commit"]));
-    node.hears_nothing_for(wait_ms);
+    node.idle_for_ms(wait_ms);
     drop(node);
 }
 
@@ -248,7 +248,7 @@ fn nothing_acknowledged_is_lost_however_often_the_node_is_killed() {
         match end {
             End::Kill { .. } => drop(node),
             End::KillInStop { wait_ms, .. } => {
-                node.hears_nothing_for(wait_ms);
+                node.idle_for_ms(wait_ms);
                 drop(node);
             }
             End::Stop { .. } => {

@@ -32,7 +32,7 @@ fn ready(node: &Running, tables: &str) -> Client {
 }
 
 #[test]
-fn without_other_words_data_is_kept_in_the_working_directory() {
+fn the_default_data_directory_is_in_the_working_directory() {
     let here = place("default-data");
     std::fs::create_dir_all(&here).expect("the tests' directory can be written");
     let start = |words: &[&str]| {
@@ -57,7 +57,7 @@ fn without_other_words_data_is_kept_in_the_working_directory() {
 /// Pausing a container or machine interrupts the blocking calls of its processes.
 #[cfg(unix)]
 #[test]
-fn a_node_that_is_paused_again_and_again_serves_on_and_loses_nothing() {
+fn a_repeatedly_paused_node_keeps_serving_and_loses_nothing() {
     const CLIENTS: usize = 4;
     let data = place("paused");
     let start = || {
@@ -83,7 +83,7 @@ fn a_node_that_is_paused_again_and_again_serves_on_and_loses_nothing() {
         for wait_ms in 0..30 {
             (0..20).for_each(|_| progress.recv_timeout(DEADLINE).expect("they get on"));
             node.signal("STOP");
-            node.hears_nothing_for(wait_ms % 7);
+            node.idle_for_ms(wait_ms % 7);
             node.signal("CONT");
             progress.try_iter().for_each(drop);
         }
@@ -110,7 +110,7 @@ fn kept(node: &Running, table: &str) -> (String, Option<String>) {
 }
 
 #[test]
-fn a_table_made_without_a_storage_is_kept_as_the_node_is_told() {
+fn a_table_without_a_storage_option_uses_the_node_default() {
     let data = place("default-storage");
     let start = |words: &[&str]| Running::start(binary_on(&data).args(words));
     let on_disc = |durability: &str| ("disc".to_owned(), Some(durability.to_owned()));
@@ -176,7 +176,7 @@ fn a_second_node_on_a_directory_is_refused_in_one_line() {
 }
 
 #[test]
-fn what_stands_in_the_log_or_in_a_checkpoint_is_there_again() {
+fn data_is_recovered_from_the_log_and_from_checkpoints() {
     let data = place("log-and-checkpoint");
     let start =
         || Running::start(binary_on(&data).args(["--default-durability", "commit", "--log-format", "json"]));
@@ -221,7 +221,7 @@ fn waiting_for_a_table_that_is_not_there_is_refused() {
 /// without the capability that lets root list any directory.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_directory_below_one_that_cannot_be_listed_will_do() {
+fn the_parent_of_the_data_directory_need_not_be_listable() {
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
     let above = place("unlisted");

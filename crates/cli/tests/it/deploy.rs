@@ -68,7 +68,7 @@ fn the_service_starts_reloads_and_stops_as_its_unit_says() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn systemd_hears_when_the_service_takes_clients() {
+fn systemd_is_notified_when_the_node_accepts_clients() {
     use std::os::linux::net::SocketAddrExt as _;
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     assert_eq!(values(&text("mnemon.service"), "Type"), ["notify"]);
@@ -122,7 +122,7 @@ fn a_container_serves_others_only_with_a_password() {
 
 /// Only a pod of a StatefulSet can be scaled down.
 #[test]
-fn a_node_that_is_no_pod_does_not_leave_because_of_a_scale() {
+fn leave_if_scaled_down_does_not_remove_a_node_outside_a_pod() {
     let mut command = binary();
     let node = Running::start(command.args(["--resp", "127.0.0.1:0", "--http", "127.0.0.1:0"]));
     let mut leave = binary();
@@ -158,7 +158,7 @@ fn kubernetes_knows_every_field_of_the_manifests() {
 /// The program is a wrapper script for the real binary, because only the packaging is tested.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_release_has_a_package_with_all_that_belongs_to_the_service_and_is_the_same_each_time() {
+fn the_release_package_is_complete_and_reproducible() {
     use std::os::unix::fs::PermissionsExt as _;
     if Command::new("dpkg-deb").arg("--version").output().is_err() {
         println!("skipped: dpkg-deb is missing");

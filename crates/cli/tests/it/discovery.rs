@@ -9,7 +9,7 @@ use crate::operator::get;
 use crate::process::wait_until;
 
 #[test]
-fn founders_look_for_a_cluster_among_all_that_can_be_found() {
+fn founding_nodes_check_discovered_addresses_for_a_cluster() {
     let place = place("founders");
     let found = place.join("found");
     std::fs::create_dir_all(&place).unwrap();

@@ -11,9 +11,9 @@ use crate::data::place;
 use crate::process::{DEADLINE, binary, finished, wait_until};
 
 /// A child process that is killed when the test ends.
-struct Beside(Child);
+struct ChildGuard(Child);
 
-impl Drop for Beside {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         drop(self.0.kill());
         drop(self.0.wait());
@@ -59,7 +59,7 @@ fn sessions(page: &str) -> Vec<Vec<Typed>> {
 struct Elixir {
     input: ChildStdin,
     printed: Receiver<String>,
-    _process: Beside,
+    _process: ChildGuard,
 }
 
 impl Elixir {
@@ -81,7 +81,7 @@ impl Elixir {
         std::thread::spawn(move || {
             BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| lines.send(line))
         });
-        Self { input, printed, _process: Beside(process) }
+        Self { input, printed, _process: ChildGuard(process) }
     }
 
     fn type_in(&mut self, session: &[Typed]) {
@@ -117,7 +117,7 @@ fn write_cookie(place: &Path) {
 }
 
 #[test]
-fn the_session_of_the_manual_goes_on_when_a_node_is_killed() {
+fn the_documented_elixir_session_survives_a_node_kill() {
     if !has_elixir() {
         return;
     }
@@ -128,7 +128,7 @@ fn the_session_of_the_manual_goes_on_when_a_node_is_killed() {
     std::fs::write(place.join("epmd"), format!("127.0.0.1:{port}")).expect("it can be written");
     let mut epmd = Command::new("epmd");
     epmd.args(["-port", &port.to_string(), "-address", "127.0.0.1"]).stderr(Stdio::null());
-    let _epmd = Beside(epmd.spawn().expect("Erlang has it"));
+    let _epmd = ChildGuard(epmd.spawn().expect("Erlang has it"));
     wait_until(|| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
 
     let mut cluster = Cluster::found_in(place.clone(), &[], environment);

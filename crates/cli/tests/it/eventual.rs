@@ -112,7 +112,7 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
 }
 
 #[test]
-fn a_table_that_every_node_writes_is_made_dropped_and_restored_everywhere() {
+fn an_eventual_table_is_created_dropped_and_restored_on_all_nodes() {
     let mut cluster = Cluster::found("eventual-table", &[]);
     cluster.join();
     let mut clients: Vec<Connection> = (0..2).map(|at| cluster.client(at)).collect();
@@ -149,7 +149,7 @@ fn a_table_that_every_node_writes_is_made_dropped_and_restored_everywhere() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_node_whose_clock_is_an_hour_ahead_dates_its_writes_by_the_time_of_the_cluster() {
+fn a_node_with_a_skewed_clock_timestamps_writes_with_cluster_time() {
     let place = place("eventual-clock");
     std::fs::create_dir_all(&place).unwrap();
     faults::build(&place);

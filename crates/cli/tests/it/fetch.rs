@@ -59,7 +59,7 @@ fn count(output: &Output, what: &str) -> usize {
 }
 
 #[test]
-fn what_was_fetched_is_there_when_the_program_runs_again() {
+fn cached_responses_persist_across_runs() {
     let (address, hits) = origin();
     let place = place("fetch");
     let list = place.join("list");
@@ -95,7 +95,7 @@ fn a_stale_answer_is_refreshed_before_the_command_ends() {
 }
 
 #[test]
-fn one_node_has_what_was_fetched_through_another() {
+fn cached_responses_are_shared_between_nodes() {
     let (address, hits) = origin();
     let mut cluster = Cluster::found("fetch-cluster", &["--default-copies", "all"]);
     let second = cluster.join();
@@ -113,7 +113,7 @@ fn one_node_has_what_was_fetched_through_another() {
 }
 
 #[test]
-fn answers_are_kept_in_the_store_that_is_named() {
+fn responses_are_cached_in_the_selected_store() {
     let (address, hits) = origin();
     let place = place("fetch-stores");
     let url = format!("http://{address}/a");
@@ -210,7 +210,7 @@ fn http_clients_fetch_through_a_node_from_the_hosts_that_it_allows() {
 }
 
 #[test]
-fn another_node_fetches_when_the_one_that_did_is_killed() {
+fn another_node_takes_over_a_fetch_from_a_killed_node() {
     let (address, hits) = origin();
     let flags = ["--fetch-private-host", "127.0.0.1"];
     let mut cluster = Cluster::found("fetch-dies", &[&flags[..], &["--default-copies", "all"]].concat());
@@ -237,7 +237,7 @@ fn another_node_fetches_when_the_one_that_did_is_killed() {
 }
 
 #[test]
-fn a_node_drops_what_a_channel_of_redis_names() {
+fn a_redis_channel_invalidates_cached_responses() {
     let (address, hits) = origin();
     let port =
         TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port").port();
@@ -278,7 +278,7 @@ fn a_node_drops_what_a_channel_of_redis_names() {
 }
 
 #[test]
-fn a_node_that_cannot_keep_answers_fails_the_command() {
+fn fetch_fails_if_the_node_cannot_cache_responses() {
     let url = format!("http://{}/a", origin().0);
     let node = Running::start(binary().args([
         "--resp",
@@ -305,7 +305,7 @@ fn a_node_that_cannot_keep_answers_fails_the_command() {
 }
 
 #[test]
-fn a_second_fetch_at_once_says_that_the_first_one_has_the_cache() {
+fn a_concurrent_fetch_reports_that_the_cache_is_in_use() {
     let (address, hits) = origin();
     let place = place("fetch-twice");
     let _first = Running::spawn(&mut fetch(&place, &[&format!("http://{address}/silent-once")]));

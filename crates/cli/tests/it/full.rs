@@ -99,7 +99,7 @@ fn exists(client: &mut Connection, key: &str) -> bool {
 }
 
 #[test]
-fn a_full_disc_refuses_writes_and_nothing_else_until_there_is_room() {
+fn a_full_disc_rejects_only_writes_until_space_is_freed() {
     let mounted = match Mounted::make("full") {
         Ok(mounted) => mounted,
         Err(cause) => {
@@ -260,7 +260,7 @@ fn check_rows(client: &mut Connection, count: u64) {
 }
 
 #[test]
-fn a_full_disc_refuses_writes_of_rows_on_disc_only_and_loses_none_that_it_took() {
+fn a_full_disc_rejects_disc_only_writes_and_keeps_acknowledged_rows() {
     let mounted = match Mounted::at(place("full-rows"), ROWS_SIZE_MB) {
         Ok(mounted) => mounted,
         Err(cause) => {

@@ -17,7 +17,7 @@ fn use_tables(cluster: &Cluster, at: usize, what: &str) {
 }
 
 #[test]
-fn a_cluster_that_nobody_has_used_serves_though_a_node_was_killed_frozen_or_started_anew() {
+fn an_idle_cluster_serves_after_a_node_is_killed_frozen_or_restarted() {
     let mut cluster = Cluster::found("idle_cluster", &[]);
     cluster.join();
     cluster.join();
@@ -29,7 +29,7 @@ fn a_cluster_that_nobody_has_used_serves_though_a_node_was_killed_frozen_or_star
     }
     for at in 0..3 {
         let others = [(at + 1) % 3, (at + 2) % 3];
-        let idle = |cluster: &Cluster| cluster.node(others[0]).hears_nothing_for(IDLE_MS);
+        let idle = |cluster: &Cluster| cluster.node(others[0]).idle_for_ms(IDLE_MS);
         idle(&cluster);
         use_tables(&cluster, others[0], "all are there");
         idle(&cluster);

@@ -2,7 +2,7 @@
 
 use crate::backup::{done, refused, start};
 use crate::data::place;
-use crate::process::{Running, binary, fed};
+use crate::process::{Running, binary, run_with_stdin};
 
 /// A file, its destination table, and the expected records.
 struct Case {
@@ -101,7 +101,7 @@ fn cases() -> Vec<Case> {
 }
 
 #[test]
-fn files_of_spreadsheets_are_read_as_they_are_meant() {
+fn spreadsheet_exports_are_imported_correctly() {
     let data = place("ctl-import-files");
     let node = start(&data);
     let mut client = node.connect();
@@ -125,7 +125,7 @@ fn files_of_spreadsheets_are_read_as_they_are_meant() {
 }
 
 #[test]
-fn what_a_file_does_not_decide_is_an_error_with_line_value_and_option() {
+fn ambiguous_input_is_an_error_naming_the_line_value_and_option() {
     let data = place("ctl-import-errors");
     let node = start(&data);
     node.connect().ask("T.CREATE t ATTRS id:int,name:string,price:float,open:bool", "+OK\r\n");
@@ -168,7 +168,7 @@ fn an_import_says_what_it_replaced_and_reads_standard_input() {
     let piped = |table: &str, text: &str| {
         let mut import = binary();
         import.args(["ctl", "import", table, "-", "--format", "csv", "--connect", &node.http()]);
-        let output = fed(import, text);
+        let output = run_with_stdin(import, text);
         assert_eq!(output.status.code(), Some(0));
         String::from_utf8(output.stdout).expect("UTF-8")
     };
@@ -185,7 +185,7 @@ fn imported(name_type: &str, text: &str, flags: &[&str]) -> Result<Vec<String>, 
     node.connect().ask(&format!("T.CREATE t ATTRS id:int,name:{name_type}"), "+OK\r\n");
     let mut import = binary();
     import.args(["ctl", "import", "t", "-", "--connect", &node.http()]).args(flags);
-    let output = fed(import, text);
+    let output = run_with_stdin(import, text);
     if output.status.success() {
         Ok(records(&node, "t"))
     } else {
@@ -239,7 +239,7 @@ fn the_option_that_an_error_names_makes_the_file_readable() {
 }
 
 #[test]
-fn the_text_shows_the_format_where_the_name_does_not() {
+fn the_format_is_detected_from_content_without_an_extension() {
     for text in ["id,name\n1,a\n", "\u{feff}\n {\"id\":1,\"name\":\"a\"}", "[1,\"a\"]\n"] {
         assert_eq!(imported("string", text, &[]), Ok(named("\"a\"")));
     }

@@ -15,10 +15,10 @@ use crate::process::{Running, binary_on};
 const MEMORY_BYTES: u64 = 16 << 20;
 const BODY_BYTES: usize = 4 << 10;
 const ROWS: u64 = 8 * MEMORY_BYTES / BODY_BYTES as u64;
-const A_PIPELINE: u64 = 64;
+const PIPELINE_DEPTH: u64 = 64;
 /// The additional memory that `docs/limits.md` allows: allocator caches, buffers for flushes, compactions and
 /// the log, and replies in flight.
-const BESIDE_BYTES: u64 = 48 << 20;
+const OVERHEAD_BYTES: u64 = 48 << 20;
 /// The memory of a running transformation: pages of both schemas, and their log entries.
 const MOVE_BYTES: u64 = 20 << 20;
 /// The allowed growth in memory use when the table doubles. Peak use varies by half of this between identical
@@ -83,9 +83,9 @@ fn read(client: &mut Connection, all: u64) {
 }
 
 fn write(client: &mut Connection, ids: Range<u64>) {
-    for first in ids.clone().step_by(A_PIPELINE as usize) {
+    for first in ids.clone().step_by(PIPELINE_DEPTH as usize) {
         let mut writes = pipe();
-        for id in first..(first + A_PIPELINE).min(ids.end) {
+        for id in first..(first + PIPELINE_DEPTH).min(ids.end) {
             writes.cmd("T.WRITE").arg("large").arg(record(id)).ignore();
         }
         writes.query::<()>(client).expect("writes");
@@ -93,7 +93,7 @@ fn write(client: &mut Connection, ids: Range<u64>) {
 }
 
 #[test]
-fn a_table_of_eight_times_its_memory_stays_within_it_and_twice_as_large_a_one_as_well() {
+fn a_disc_only_table_stays_within_its_memory_budget_as_it_grows() {
     let data = place("larger");
     let (node, mut client) = start(&data);
     let mut create = cmd("T.CREATE");
@@ -101,7 +101,7 @@ fn a_table_of_eight_times_its_memory_stays_within_it_and_twice_as_large_a_one_as
     create.arg("STORAGE").arg("disc_only").arg("DURABILITY").arg("none");
     create.query::<()>(&mut client).expect("a new table");
     let before = resident_bytes(&node, "VmRSS");
-    let bound = before + MEMORY_BYTES + BESIDE_BYTES;
+    let bound = before + MEMORY_BYTES + OVERHEAD_BYTES;
     write(&mut client, 0..ROWS);
     read(&mut client, ROWS);
     // This fills the block cache, and unflushed changes use memory on top of it.

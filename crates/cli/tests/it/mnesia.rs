@@ -110,7 +110,7 @@ fn import<'a>(file: &'a Path, words: &[&'a str]) -> Vec<&'a str> {
 }
 
 #[test]
-fn tables_of_a_mnesia_arrive_whole() {
+fn mnesia_tables_are_imported_completely() {
     let data = place("mnesia-fixture");
     let file = fixture("tables.backup");
     let node = start(&data);
@@ -170,12 +170,12 @@ fn tables_of_a_mnesia_arrive_whole() {
     drop(client);
     node.signal("TERM");
     assert_eq!(node.end().0.code(), Some(0));
-    read_in_a_program(&data);
+    read_through_library(&data);
 }
 
 /// Reads the imported records as Rust types.
 #[tokio::main(flavor = "current_thread")]
-async fn read_in_a_program(data: &Path) {
+async fn read_through_library(data: &Path) {
     use mnemon::{Node, Term};
     #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
     struct User {
@@ -205,7 +205,7 @@ fn a_ram_table_in_a_backup_gets_a_warning_that_it_may_be_an_old_dump() {
 }
 
 #[test]
-fn a_dry_run_asks_no_node() {
+fn a_dry_run_does_not_contact_a_node() {
     let file = fixture("tables.backup");
     let words = import(&file, &["--dry-run", "--tables", "users,orders", "--connect", "http://127.0.0.1:1"]);
     let output = finished(binary().args(&words));
@@ -260,7 +260,7 @@ fn what_cannot_be_imported_is_refused_before_anything_is_changed() {
 }
 
 #[test]
-fn a_backup_that_was_just_made_arrives_whole() {
+fn a_fresh_backup_is_imported_completely() {
     let data = place("mnesia-made");
     let node = start(&data);
     // More records than fit in one batch.
@@ -276,7 +276,7 @@ fn a_backup_that_was_just_made_arrives_whole() {
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "takes minutes; `just all` runs it"]
-fn a_million_records_arrive_whole() {
+fn a_million_records_are_imported_completely() {
     use mnemon::{Clock, SystemClock};
     const USERS: usize = 600_000;
     const VISITS: usize = 400_000;
@@ -294,9 +294,9 @@ fn a_million_records_arrive_whole() {
     let running = Running::spawn(&mut command);
     let status = format!("/proc/{}/status", running.id());
     let mut most_bytes = 0;
-    while let Some(bytes) = highest_bytes(&status) {
+    while let Some(bytes) = peak_memory_bytes(&status) {
         most_bytes = bytes.max(most_bytes);
-        running.hears_nothing_for(20);
+        running.idle_for_ms(20);
         assert!((now() - began).as_secs() < 300, "it takes too long");
     }
     let (status, log) = running.end();
@@ -310,7 +310,7 @@ fn a_million_records_arrive_whole() {
 
 /// The peak memory use of a process, or `None` if it has exited.
 #[cfg(target_os = "linux")]
-fn highest_bytes(status: &str) -> Option<u64> {
+fn peak_memory_bytes(status: &str) -> Option<u64> {
     let text = std::fs::read_to_string(status).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     line.trim().trim_end_matches(" kB").parse::<u64>().ok().map(|kilobytes| kilobytes << 10)

@@ -13,9 +13,9 @@ use crate::process::{DEADLINE, Running, binary, finished, wait_until};
 const TABLES: [&str; 6] = ["users", "ranks", "visits", "prices", "orders", "marks"];
 
 /// A child process that is killed when the test ends.
-struct Beside(Child);
+struct ChildGuard(Child);
 
-impl Drop for Beside {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         drop(self.0.kill());
         drop(self.0.wait());
@@ -26,7 +26,7 @@ impl Drop for Beside {
 struct Erlang {
     port: u16,
     place: PathBuf,
-    _epmd: Beside,
+    _epmd: ChildGuard,
 }
 
 impl Erlang {
@@ -43,7 +43,7 @@ impl Erlang {
             assert!(std::env::var_os("MNEMON_REQUIRE_PEERS").is_none(), "Erlang is required here");
             return None;
         };
-        let erlang = Self { port, place, _epmd: Beside(epmd) };
+        let erlang = Self { port, place, _epmd: ChildGuard(epmd) };
         wait_until(|| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
         erlang.write_cookie("cookie", "secret");
         Some(erlang)
@@ -67,7 +67,7 @@ impl Erlang {
         std::thread::spawn(move || {
             BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| lines.send(line))
         });
-        Node { input, printed, process: Beside(process) }
+        Node { input, printed, process: ChildGuard(process) }
     }
 
     fn import(&self, node: &str, words: &[&str]) -> Vec<String> {
@@ -82,7 +82,7 @@ impl Erlang {
 struct Node {
     input: ChildStdin,
     printed: Receiver<String>,
-    process: Beside,
+    process: ChildGuard,
 }
 
 impl Node {
@@ -232,7 +232,7 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
 }
 
 #[test]
-fn a_copy_that_cannot_go_on_says_so() {
+fn a_live_import_reports_why_it_cannot_continue() {
     let Some(erlang) = Erlang::start("mnesia-node-lost") else { return };
     let mut theirs = erlang.node("shop");
     theirs.does("fill()");

@@ -243,7 +243,7 @@ impl Storm {
     fn act(&mut self, act: Act, at: usize, lasts_ms: u64) {
         let others = [(at + 1) % NODES, (at + 2) % NODES];
         let cluster = &mut self.cluster;
-        let pause = |cluster: &Cluster| cluster.node(others[0]).hears_nothing_for(lasts_ms);
+        let pause = |cluster: &Cluster| cluster.node(others[0]).idle_for_ms(lasts_ms);
         match act {
             Act::Kill => {
                 cluster.kill(at);
@@ -317,7 +317,7 @@ fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
         let lasts_ms = roll_duration(&mut rng, rounds);
         println!("n{}: {act:?} for {lasts_ms} ms", at + 1);
         storm.act(act, at, lasts_ms);
-        storm.cluster.node(0).hears_nothing_for(rng.below(1_500));
+        storm.cluster.node(0).idle_for_ms(rng.below(1_500));
     }
     let acknowledged = || world.registers.each_ref().map(|register| register.acknowledged());
     let before = acknowledged();

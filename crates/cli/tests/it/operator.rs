@@ -97,7 +97,7 @@ fn ctl_shows_the_node_its_tables_and_clients() {
 }
 
 #[test]
-fn what_cannot_be_answered_is_one_line_and_a_status() {
+fn ctl_errors_print_one_line_and_set_the_exit_status() {
     let node = node();
     let output = ask(&node, &["ctl", "table", "nosuch"]);
     assert_eq!((output.status.code(), text(&output).as_str()), (Some(1), ""));
@@ -114,7 +114,7 @@ fn what_cannot_be_answered_is_one_line_and_a_status() {
 }
 
 #[test]
-fn check_ready_speaks_by_its_status() {
+fn check_ready_reports_through_its_exit_status() {
     let node = node();
     let output = ask(&node, &["check", "ready"]);
     assert_eq!((output.status.code(), text(&output).as_str()), (Some(0), "ready\n"));
@@ -127,7 +127,7 @@ fn check_ready_speaks_by_its_status() {
 }
 
 #[test]
-fn a_password_keeps_strangers_out_and_the_tools_bring_it() {
+fn the_tools_authenticate_to_a_password_protected_node() {
     let node = Running::start(
         binary().args(["--resp", "127.0.0.1:0", "--http", "127.0.0.1:0"]).env("MNEMON_PASSWORD", "s3cret"),
     );
@@ -154,7 +154,7 @@ fn a_password_keeps_strangers_out_and_the_tools_bring_it() {
 }
 
 #[test]
-fn the_http_door_can_be_closed_and_must_be_wanted_by_others() {
+fn http_can_be_disabled_and_needs_protection_on_public_addresses() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0", "--http", "off"]));
     assert!(!node.banner().contains("HTTP"), "{}", node.banner());
     let output = finished(binary().args(["--resp", "127.0.0.1:0", "--http", "0.0.0.0:0"]));

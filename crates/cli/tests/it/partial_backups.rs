@@ -40,7 +40,7 @@ fn scheduled_backups_that_lack_a_table_count_as_failed_and_displace_no_complete_
     cluster.kill(1);
     cluster.kill(0);
     cluster.flags = flags.map(str::to_owned).into();
-    cluster.begin_again(0);
+    cluster.restart_without_waiting(0);
     wait_until(|| done(cluster.node(0), &["ctl", "status"]).contains("-partial "));
     assert!(backups(&data).iter().any(|(_, has_orders)| *has_orders));
 }

@@ -51,7 +51,7 @@ pub(crate) fn loads(cluster: &Cluster, asked: usize, table: &str) -> BTreeMap<St
 }
 
 #[test]
-fn a_divided_table_is_one_table_from_every_node_and_outlives_one() {
+fn a_partitioned_table_works_from_every_node_and_survives_a_kill() {
     let mut cluster = three("divided_table");
     let create = ["T.CREATE", "carts", "ATTRS", "id:int,user:string,seen:int", "INDEX", "user"];
     let create = [&create[..], &["KIND", "ordered_set", "PARTITIONS", "12", "COPIES", "2"]].concat();
@@ -125,7 +125,7 @@ fn a_divided_table_is_one_table_from_every_node_and_outlives_one() {
 }
 
 #[test]
-fn records_of_a_divided_table_expire_and_are_there_after_a_restart_of_all_nodes() {
+fn partitioned_records_expire_and_survive_a_full_restart() {
     let mut cluster = three("divided_table_on_disc");
     let mut client = cluster.client(2);
     let create = [
@@ -156,7 +156,7 @@ fn records_of_a_divided_table_expire_and_are_there_after_a_restart_of_all_nodes(
 }
 
 #[test]
-fn partitions_evict_within_their_share_and_two_nodes_are_told_their_risk() {
+fn partitions_evict_within_their_share_and_two_nodes_get_a_warning() {
     let mut cluster = Cluster::found("divided_table_bounded", &[]);
     cluster.join();
     let mut client = cluster.client(1);

@@ -10,7 +10,7 @@ use crate::process::wait_until;
 
 const ROWS: usize = 2_000;
 /// The maximum number of writes of a client while it waits for the table.
-const MOST: usize = 20_000;
+const MAX_WRITES: usize = 20_000;
 
 fn record(id: usize) -> String {
     format!(r#"{{"id":{id},"user":"u{}","seen":0}}"#, id % 10)
@@ -33,7 +33,7 @@ fn table(cluster: &Cluster, name: &str, options: &[&str]) {
 /// Writes, reads and deletes its own records, and no operation may fail. Returns the number of remaining records.
 fn use_table(client: &mut Connection, name: &str, first: usize, end: &AtomicBool) -> usize {
     let (mut left, mut more) = (0, 30);
-    for id in first..first + MOST {
+    for id in first..first + MAX_WRITES {
         if end.load(Ordering::SeqCst) {
             more -= 1;
         }
@@ -106,7 +106,7 @@ fn a_table_with_records_is_partitioned_while_clients_of_all_nodes_use_it() {
 }
 
 #[test]
-fn what_a_killed_node_has_begun_to_partition_is_partitioned_by_another_or_dropped() {
+fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
     let mut cluster = Cluster::found("partitioning_killed", &[]);
     cluster.join();
     cluster.join();

@@ -49,7 +49,7 @@ fn scanned(client: &mut Connection) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
+fn a_partitioned_database_works_from_all_nodes_and_rebalances() {
     let mut cluster = Cluster::found("divided", &["--replace-after", "2"]);
     cluster.flags = vec!["--replace-after".to_owned(), "2".to_owned()];
     cluster.join();
@@ -217,7 +217,7 @@ fn a_node_makes_checkpoints_beside_a_partitioned_database() {
 }
 
 #[test]
-fn keyspace_events_go_on_when_their_database_is_partitioned() {
+fn keyspace_events_continue_after_partitioning() {
     let cluster = Cluster::found("divided_events", &[]);
     let (mut writer, mut listener) = (client(&cluster, 0), cluster.client(0));
     ask::<()>(&mut writer, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).unwrap();
@@ -324,7 +324,7 @@ fn partitions_on_disc_are_there_after_a_restart_of_all_nodes_and_leave_with_a_no
 }
 
 #[test]
-fn databases_that_are_divided_at_the_same_time_stay_apart() {
+fn concurrently_partitioned_databases_stay_separate() {
     let mut cluster = Cluster::found("divided_together", &[]);
     cluster.join();
     std::thread::scope(|scope| {

@@ -70,7 +70,7 @@ pub(crate) fn finished(command: &mut Command) -> Output {
 }
 
 /// The output of a run that reads `text` from standard input.
-pub(crate) fn fed(mut command: Command, text: &str) -> Output {
+pub(crate) fn run_with_stdin(mut command: Command, text: &str) -> Output {
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -152,7 +152,7 @@ impl Running {
 
     /// Waits this long, unless the process exits or prints more. For tests that act at a random time.
     #[cfg(unix)]
-    pub(crate) fn hears_nothing_for(&self, wait_ms: u64) {
+    pub(crate) fn idle_for_ms(&self, wait_ms: u64) {
         drop(self.stdout.recv_timeout(Duration::from_millis(wait_ms)));
     }
 

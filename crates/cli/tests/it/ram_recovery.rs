@@ -91,10 +91,10 @@ fn a_ram_table_does_not_continue_from_a_removed_replica() {
     cluster.node(3).signal("STOP");
     (0..2).for_each(|at| cluster.kill(at));
     cluster.cut(2, &[], false);
-    (0..2).for_each(|at| cluster.begin_again(at));
+    (0..2).for_each(|at| cluster.restart_without_waiting(at));
     wait_until(|| ask::<()>(&mut cluster.client(2), &["T.CREATE", "main", "COPIES", "n3"]).is_ok());
     for _ in 0..4 {
-        cluster.node(2).hears_nothing_for(500);
+        cluster.node(2).idle_for_ms(500);
         assert_eq!(try_count(&cluster, 2, "t").ok(), None);
     }
     cluster.node(3).signal("CONT");
@@ -127,10 +127,10 @@ fn a_restarted_node_is_not_ready_until_it_has_the_rows_of_a_ram_table() {
     wait_for_voters(&cluster, 1, "t", &["n1", "n2", "n3"]);
     cluster.kill(2);
     cluster.cut(1, &[2], false);
-    cluster.begin_again(2);
+    cluster.restart_without_waiting(2);
     // Wait longer than the timeout after which a node stops waiting for a replica that no other node can
     // supply.
-    cluster.node(2).hears_nothing_for(12_000);
+    cluster.node(2).idle_for_ms(12_000);
     let is_led_by_n2 = || {
         let info: HashMap<String, Value> = ask(&mut cluster.client(1), &["T.INFO", "t"]).unwrap();
         info["leader"] == Value::BulkString(b"n2".to_vec())

@@ -69,7 +69,7 @@ fn finish(mut client: Child) {
 }
 
 #[test]
-fn clients_of_redis_cluster_go_on_through_a_kill_and_a_join() {
+fn redis_cluster_clients_survive_a_kill_and_a_join() {
     let ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
     let flags = |at: usize| {
         let address = format!("127.0.0.1:{}", ports[at]);

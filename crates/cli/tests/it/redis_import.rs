@@ -138,7 +138,7 @@ fn a_running_redis_server_is_copied_and_followed() {
 }
 
 #[test]
-fn what_has_no_counterpart_is_told() {
+fn unsupported_redis_data_is_reported() {
     let Some(redis) = Redis::start() else { return };
     let (mut theirs, data) = (redis.client(), place("redis-left-out"));
     let node = start(&data);

@@ -46,7 +46,7 @@ fn the_manual_page_has_the_flags_of_each_command() {
 }
 
 #[test]
-fn every_shell_is_told_every_command_and_flag() {
+fn completions_of_every_shell_list_every_command_and_flag() {
     let page = printed(&["man"]).replace("\\-", "-");
     for shell in ["bash", "zsh", "fish"] {
         let script = printed(&["completions", shell]);

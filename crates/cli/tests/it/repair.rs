@@ -33,7 +33,7 @@ pub(crate) fn damage(data: &Path) -> String {
 
 #[cfg(unix)]
 #[test]
-fn a_damaged_table_is_told_of_beside_those_that_serve_and_repaired() {
+fn a_damaged_table_is_reported_and_repaired_while_others_serve() {
     let data = place("repaired");
     let node = Running::start(&mut binary_on(&data));
     let mut client = node.connect();
@@ -84,7 +84,7 @@ fn a_damaged_table_is_told_of_beside_those_that_serve_and_repaired() {
 }
 
 #[test]
-fn what_is_no_data_directory_is_refused() {
+fn repair_rejects_a_path_that_is_not_a_data_directory() {
     let missing = repair(&place("no-such"), &["--dry-run"]);
     assert_eq!(missing.status.code(), Some(2));
     let empty = place("empty");

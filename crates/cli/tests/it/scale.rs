@@ -13,7 +13,7 @@ fn start() -> (Running, Connection) {
 }
 
 /// The node's CPU time during `work`, in milliseconds.
-fn processor_ms(node: &Running, work: impl FnOnce()) -> u64 {
+fn cpu_ms(node: &Running, work: impl FnOnce()) -> u64 {
     let so_far = || -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/stat", node.id())).expect("the process runs");
         let (_, fields) = status.rsplit_once(')').expect("its name ends");
@@ -35,13 +35,13 @@ fn processor_ms(node: &Running, work: impl FnOnce()) -> u64 {
 fn ten_thousand_tables_are_made_in_linear_time_and_cost_little_while_idle() {
     let (node, mut client) = start();
     let mut create = |numbers: std::ops::Range<u32>| {
-        processor_ms(&node, || {
+        cpu_ms(&node, || {
             numbers.for_each(|number| cmd("T.CREATE").arg(format!("t{number}")).exec(&mut client).unwrap())
         })
     };
     let (first_ms, _, last_ms) = (create(0..2_000), create(2_000..8_000), create(8_000..10_000));
     assert!(last_ms < 4 * first_ms + 200, "the first 2,000 took {first_ms} ms, the last {last_ms} ms");
-    let idle_ms = processor_ms(&node, || node.hears_nothing_for(10_000));
+    let idle_ms = cpu_ms(&node, || node.idle_for_ms(10_000));
     assert!(idle_ms < 1_000, "{idle_ms} ms in 10 s");
 }
 
@@ -51,9 +51,7 @@ fn a_value_eight_times_as_long_is_sent_in_about_eight_times_the_time() {
     let (node, mut client) = start();
     let mut get_ms = |bytes: usize| {
         cmd("SET").arg("k").arg(vec![b'x'; bytes]).exec(&mut client).unwrap();
-        processor_ms(&node, || {
-            assert_eq!(cmd("GET").arg("k").query::<Vec<u8>>(&mut client).unwrap().len(), bytes)
-        })
+        cpu_ms(&node, || assert_eq!(cmd("GET").arg("k").query::<Vec<u8>>(&mut client).unwrap().len(), bytes))
     };
     let (short_ms, long_ms) = (get_ms(50 << 20), get_ms(400 << 20));
     assert!(long_ms < 24 * short_ms.max(50), "50 MiB took {short_ms} ms, 400 MiB {long_ms} ms");

@@ -40,7 +40,7 @@ fn told(output: &Output) -> [String; 2] {
 }
 
 #[test]
-fn every_tool_speaks_tls_to_a_node_that_speaks_nothing_else() {
+fn every_tool_connects_to_a_tls_only_node() {
     let (node, ca) = start("all", &[]);
     let (http, resp) = (node.http(), node.address().to_string());
     assert!(http.starts_with("https://"), "{}", node.banner());
@@ -72,7 +72,7 @@ fn every_tool_speaks_tls_to_a_node_that_speaks_nothing_else() {
 }
 
 #[test]
-fn whom_the_tools_do_not_trust_they_tell_nothing() {
+fn the_tools_refuse_an_untrusted_certificate() {
     let (node, _) = start("untrusted", &[]);
     let [other, _] = identity("other");
     let (http, resp) = (node.http(), node.address().to_string());
@@ -96,7 +96,7 @@ fn whom_the_tools_do_not_trust_they_tell_nothing() {
 }
 
 #[test]
-fn http_may_stay_plain_or_stand_beside_https() {
+fn plain_http_can_run_alone_or_alongside_https() {
     let (node, ca) = start("beside", &["--http-tls", "127.0.0.1:0", "--resp-tls", "127.0.0.1:0"]);
     let urls: Vec<&str> =
         node.banner().lines().filter_map(|line| line.trim().strip_prefix("HTTP ")).map(str::trim).collect();
@@ -113,7 +113,7 @@ fn http_may_stay_plain_or_stand_beside_https() {
 }
 
 #[test]
-fn https_needs_a_certificate_and_protection_as_every_address() {
+fn https_needs_a_certificate_and_a_password_on_public_addresses() {
     for (flags, part) in [
         (&["--http-tls", "127.0.0.1:0"][..], "--tls-cert"),
         (&["--http-tls", "0.0.0.0:0", "--tls-cert", "a", "--tls-key", "b"], "--unprotected"),

@@ -58,7 +58,7 @@ fn the_line_protocol_is_served_and_its_processes_are_shown() {
 }
 
 #[test]
-fn serve_is_the_default_command_and_the_banner_tells_all_one_needs() {
+fn serve_is_the_default_command_and_prints_a_complete_banner() {
     let node =
         Running::start(binary().args(["--resp", "127.0.0.1:0", "--name", "shop1", "--resp-threads", "1"]));
     let port = node.address().port();
@@ -98,7 +98,7 @@ fn an_address_in_use_is_refused() {
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn invalid_settings_are_rejected() {
     refused(binary().arg("--frobnicate"), &["--frobnicate", "try 'mnemon --help'"]);
     refused(binary().args(["serve", "--resp", "nonsense"]), &["nonsense", "HOST:PORT"]);
     refused(binary().args(["--resp", "127.0.0.1:0", "--name", "a b"]), &["name", "a b"]);
@@ -122,7 +122,7 @@ fn an_address_that_others_reach_is_refused_unless_unprotected() {
 }
 
 #[test]
-fn flags_beat_the_environment_and_that_beats_the_default() {
+fn flags_override_the_environment_which_overrides_defaults() {
     let from_environment =
         Running::start(binary().env("MNEMON_RESP", "127.0.0.1:0").env("MNEMON_NAME", "env"));
     assert_ne!(from_environment.address().port(), 7070);
@@ -196,7 +196,7 @@ fn a_password_opens_the_node_to_other_machines_and_keeps_strangers_out() {
 }
 
 #[test]
-fn limits_and_users_that_cannot_be_are_refused() {
+fn invalid_limits_and_users_are_rejected() {
     for (flags, parts) in [
         (&["--max-memory", "much"][..], &["--max-memory", "memory value"][..]),
         (&["--client-output-limit", "normal 1"], &["--client-output-limit", "Wrong number"]),
@@ -231,7 +231,7 @@ fn a_second_signal_ends_it_at_once() {
 
 #[cfg(unix)]
 #[test]
-fn a_stop_answers_what_has_arrived() {
+fn a_graceful_stop_replies_to_received_commands() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));
     let mut client = node.connect();
     client.ask("PING", "+PONG\r\n");
@@ -324,7 +324,7 @@ fn the_version_names_the_commit_of_a_checkout() {
 
 #[cfg(unix)]
 #[test]
-fn clients_leave_the_node_descriptors_for_its_own_work() {
+fn clients_cannot_use_the_reserved_file_descriptors() {
     let serve = crate::process::binary_on(&crate::data::place("few-descriptors"));
     let mut limited = Command::new("/bin/sh");
     limited.env_clear().args(["-c", "ulimit -n 200 && exec \"$0\" \"$@\""]);

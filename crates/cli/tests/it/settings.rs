@@ -65,7 +65,7 @@ fn a_node_starts_with_its_file() {
 }
 
 #[test]
-fn a_file_that_cannot_be_is_refused_with_the_line() {
+fn an_invalid_config_file_is_rejected_with_the_line_number() {
     for (number, (text, causes)) in [
         ("name = \"a\"\n\nrsp = \"x\"\n", &["line 3", "no setting \"rsp\"", "resp,"][..]),
         ("[resp]\naddress = 1\n", &["line 1", "resp", "a string or a number"]),
@@ -122,7 +122,7 @@ fn a_bad_variable_of_the_environment_is_named_and_a_bad_flag_too() {
 
 /// Containers and systemd units often define empty variables, and set switches to 1 or 0.
 #[test]
-fn an_empty_variable_says_nothing_and_a_switch_may_be_a_number() {
+fn an_empty_variable_is_ignored_and_a_switch_may_be_a_number() {
     let mut command = binary();
     command.env("MNEMON_HTTP", "").env("MNEMON_MAX_CLIENTS", "").env("MNEMON_RAM", "1");
     let all = effective(command.args(["config", "effective"]));
@@ -137,7 +137,7 @@ fn an_empty_variable_says_nothing_and_a_switch_may_be_a_number() {
 
 #[cfg(unix)]
 #[test]
-fn a_hangup_reads_the_level_of_the_log_again_and_ends_nothing() {
+fn sighup_reloads_the_log_level_without_stopping_the_node() {
     let path = file("hangup.toml", "log = \"off\"\n");
     let node = Running::start(binary().env("MNEMON_CONFIG", &path).args(["--resp", "127.0.0.1:0"]));
     std::fs::write(&path, "log = \"perhaps\"\n").expect("the file is writable");
@@ -159,7 +159,7 @@ fn a_bad_amount_of_memory_is_refused_with_an_example() {
 }
 
 #[test]
-fn a_number_below_zero_is_a_value() {
+fn a_negative_number_is_parsed_as_a_value() {
     let all = effective(binary().args(["config", "effective", "--slowlog-slower-than", "-1"]));
     assert_eq!(of(&all, "slowlog_slower_than").0, "-1");
     let said = refusal(&finished(binary().args(["config", "check", "--max-clients", "-1"])));
@@ -189,7 +189,7 @@ fn settings_that_need_each_other_may_come_from_different_places() {
 }
 
 #[test]
-fn settings_that_can_be_are_told_so() {
+fn config_check_accepts_valid_settings() {
     let output = finished(binary().args(["config", "check"]));
     assert!(output.status.success());
     assert!(String::from_utf8_lossy(&output.stdout).starts_with("ok"));
@@ -201,7 +201,7 @@ fn settings_that_can_be_are_told_so() {
 
 /// Clients such as Prometheus address the node by its host name.
 #[test]
-fn http_may_be_asked_by_the_names_that_are_set() {
+fn http_accepts_the_configured_host_names() {
     let path = file("hosts.toml", "http_host = [\"shop1.internal\", \"shop1\"]\n");
     let mut command = binary();
     command.env("MNEMON_CONFIG", &path).args(["--resp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);

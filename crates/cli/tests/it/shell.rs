@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output, Stdio};
 
-use crate::process::{Running, binary, fed, finished};
+use crate::process::{Running, binary, finished, run_with_stdin};
 
 fn node() -> Running {
     Running::start(binary().args(["--resp", "127.0.0.1:0"]))
@@ -34,7 +34,7 @@ fn commands_of_the_command_line_run_in_order() {
 #[test]
 fn a_script_runs_on_past_an_error_and_ends_with_status_1() {
     let node = node();
-    let output = fed(shell(&node), "# a comment\nSET k v\n\nINCR k\nGET k\nGET 'open\n");
+    let output = run_with_stdin(shell(&node), "# a comment\nSET k v\n\nINCR k\nGET k\nGET 'open\n");
     assert_eq!((output.status.code(), out(&output).as_str()), (Some(1), "OK\nv\n"));
     let log = err(&output);
     assert!(log.contains("ERR value is not an integer") && log.contains("quotes"), "{log}");
@@ -42,7 +42,7 @@ fn a_script_runs_on_past_an_error_and_ends_with_status_1() {
 }
 
 #[test]
-fn answers_have_three_forms() {
+fn replies_have_three_output_formats() {
     let node = node();
     let run = |form: &str, commands: &[&str]| {
         let mut command = shell(&node);
@@ -66,12 +66,12 @@ fn answers_have_three_forms() {
 #[test]
 fn transactions_keep_their_connection() {
     let node = node();
-    let output = fed(shell(&node), "SELECT 3\nMULTI\nSET a 1\nINCR a\nEXEC\nSELECT 0\nEXISTS a\n");
+    let output = run_with_stdin(shell(&node), "SELECT 3\nMULTI\nSET a 1\nINCR a\nEXEC\nSELECT 0\nEXISTS a\n");
     assert_eq!(out(&output), "OK\nOK\nQUEUED\nQUEUED\nOK\n2\nOK\n0\n");
 }
 
 #[test]
-fn a_server_that_is_not_there_is_told_in_one_line() {
+fn an_unreachable_server_is_reported_in_one_line() {
     let node = node();
     let address = node.address().to_string();
     drop(node);
@@ -81,7 +81,7 @@ fn a_server_that_is_not_there_is_told_in_one_line() {
 }
 
 #[test]
-fn a_connection_that_is_lost_is_told_and_nothing_is_repeated() {
+fn a_lost_connection_is_reported_and_nothing_is_retried() {
     let node = node();
     let output = finished(shell(&node).args([
         "-c",
@@ -160,7 +160,7 @@ mod terminal {
         }
 
         /// Waits until this text appears.
-        fn sees(&mut self, text: &str) {
+        fn wait_for_text(&mut self, text: &str) {
             loop {
                 if let Some(at) = self.unread.find(text) {
                     self.unread.drain(..at + text.len());
@@ -191,27 +191,27 @@ mod terminal {
     fn ctrl_c_ends_listening_and_gives_the_prompt_back() {
         let node = node();
         let mut shell = Terminal::shell(&node);
-        shell.sees("> ");
+        shell.wait_for_text("> ");
         shell.press("SELECT 3\r");
-        shell.sees("OK");
+        shell.wait_for_text("OK");
         shell.press("T.CREATE users\r");
-        shell.sees("OK");
+        shell.wait_for_text("OK");
         for (command, answer) in
             [("SUBSCRIBE news", "news"), ("PSUBSCRIBE n*", "n*"), ("T.SUBSCRIBE users", "users")]
         {
             shell.press(&format!("{command}\r"));
-            shell.sees("(listening; press Ctrl-C to stop)");
-            shell.sees(answer);
+            shell.wait_for_text("(listening; press Ctrl-C to stop)");
+            shell.wait_for_text(answer);
             shell.press(CTRL_C);
             // The connection is the same, so the selected database is unchanged.
-            shell.sees("> ");
+            shell.wait_for_text("> ");
             shell.press("CLIENT INFO\r");
-            shell.sees("db=3");
-            shell.sees("sub=0");
+            shell.wait_for_text("db=3");
+            shell.wait_for_text("sub=0");
         }
         shell.press("SET k v\r");
-        shell.sees("OK");
-        shell.sees("> ");
+        shell.wait_for_text("OK");
+        shell.wait_for_text("> ");
         shell.press(CTRL_D);
         shell.ends();
         node.connect().ask("SELECT 3", "+OK\r\n");
@@ -221,15 +221,15 @@ mod terminal {
     fn ctrl_c_at_the_prompt_clears_the_line_and_ctrl_d_ends_the_shell() {
         let node = node();
         let mut shell = Terminal::shell(&node);
-        shell.sees("> ");
+        shell.wait_for_text("> ");
         shell.press("SET half");
         // A hint appears after the first letters and disappears when it no longer matches.
-        shell.sees("alf");
+        shell.wait_for_text("alf");
         shell.press(CTRL_C);
-        shell.sees("> ");
+        shell.wait_for_text("> ");
         shell.press("PING whole\r");
-        shell.sees("\"whole\"");
-        shell.sees("> ");
+        shell.wait_for_text("\"whole\"");
+        shell.wait_for_text("> ");
         shell.press(CTRL_D);
         shell.ends();
     }
@@ -238,13 +238,13 @@ mod terminal {
 #[test]
 fn piped_help_shows_the_full_syntax_of_every_command_on_tables() {
     let node = node();
-    assert!(out(&fed(shell(&node), "help\n")).contains("help COMMAND"));
-    let all = out(&fed(shell(&node), "help T.\n"));
+    assert!(out(&run_with_stdin(shell(&node), "help\n")).contains("help COMMAND"));
+    let all = out(&run_with_stdin(shell(&node), "help T.\n"));
     assert!(all.lines().count() > 25 && !all.contains(" arg ") && !all.contains('…'), "{all}");
     node.connect().ask("T.CREATE t ATTRS id,name KIND ordered_set", "+OK\r\n");
     // The server lists the valid options when it gets an unknown one.
     for start in ["T.CREATE u", "T.PLACE t", "T.TRANSFORM t", "T.RANGE t", "T.STORAGE t ram"] {
-        let output = fed(shell(&node), &format!("help {start}\n{start} what else\n"));
+        let output = run_with_stdin(shell(&node), &format!("help {start}\n{start} what else\n"));
         let (help, refusal) = (out(&output), err(&output));
         let (_, usage) = refusal.split_once(" takes ").expect(start);
         for option in usage.split(|sign: char| !sign.is_ascii_uppercase()) {

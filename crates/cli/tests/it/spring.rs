@@ -16,7 +16,7 @@ fn python(script: &str) -> Command {
 }
 
 #[test]
-fn spring_hears_of_objects_and_sessions_that_expire() {
+fn spring_receives_expiry_events_for_objects_and_sessions() {
     let found = python("import redis; redis.Redis(protocol=3)").output();
     if !found.is_ok_and(|output| output.status.success()) {
         let are_required = std::env::var_os("MNEMON_REQUIRE_CLIENTS").is_some_and(|value| value == "1");

@@ -92,7 +92,7 @@ const SIDEWAYS_IN_TESTS: &[(&str, &str)] = &[
 const ABOVE_TABLES: &[&str] = &["backup", "cli", "erlang", "http", "line", "mnemon", "resp"];
 
 /// The internals below the tables: types of the `store` crate, and calls that return them.
-const BEHIND_TABLES: (&[&str], &[&str]) =
+const STORE_INTERNALS: (&[&str], &[&str]) =
     (&["Store", "TableReplica", "Replica"], &[".local_store(", ".store()", ".copy()"]);
 
 /// The files of `node` that may use the local store, because they manage the data directory.
@@ -106,12 +106,12 @@ const MAX_LINES: usize = 500;
 const LONG_FILES: &[(&str, &str)] = &[];
 
 /// The call that makes a test slow and flaky. It is split in two so that this file passes its own check.
-const BLIND_WAIT: &str = concat!("sle", "ep(");
+const SLEEP_CALL: &str = concat!("sle", "ep(");
 
-/// Whether a line calls `BLIND_WAIT`, as opposed to a function whose name only ends the same way.
+/// Whether a line calls `SLEEP_CALL`, as opposed to a function whose name only ends the same way.
 fn waits_blindly(code: &str) -> bool {
     let is_name = |before: char| before.is_alphanumeric() || before == '_';
-    code.match_indices(BLIND_WAIT).any(|(at, _)| !code[..at].ends_with(is_name))
+    code.match_indices(SLEEP_CALL).any(|(at, _)| !code[..at].ends_with(is_name))
 }
 
 /// Violations of the rules on one source file; `path` is relative to the workspace and uses `/`.
@@ -155,7 +155,7 @@ fn check_boundary(path: &str, text: &str) -> Vec<String> {
     };
     let code: String =
         text.lines().flat_map(|line| [line.split("//").next().unwrap_or(line), "\n"]).collect();
-    let (names, calls) = BEHIND_TABLES;
+    let (names, calls) = STORE_INTERNALS;
     let mut found: Vec<&str> = Vec::new();
     if ABOVE_TABLES.contains(&name) {
         found.extend(calls.iter().filter(|call| code.contains(**call)));
@@ -294,7 +294,7 @@ fn every_crate_keeps_to_its_layer() {
 }
 
 #[test]
-fn each_rule_on_files_refuses_what_breaks_it() {
+fn each_file_rule_detects_a_violation() {
     let good = "//! Owns rows.\nfn f() {}\n";
     assert_eq!(check_source("crates/store/src/rows.rs", good), Vec::<String>::new());
     for name in BANNED_NAMES {
@@ -303,17 +303,17 @@ fn each_rule_on_files_refuses_what_breaks_it() {
     assert_eq!(check_source("crates/store/src/rows.rs", "use std::fs;\n//! Late.\n").len(), 1);
     assert_eq!(check_source("crates/store/src/rows.rs", &"//! Long.\n".repeat(MAX_LINES)).len(), 0);
     assert_eq!(check_source("crates/store/src/rows.rs", &"//! Long.\n".repeat(MAX_LINES + 1)).len(), 1);
-    let wait = format!("//! Rows.\nfn f() {{ {BLIND_WAIT}1) }}\n");
+    let wait = format!("//! Rows.\nfn f() {{ {SLEEP_CALL}1) }}\n");
     assert_eq!(check_source("crates/store/src/rows.rs", &wait).len(), 0);
     assert_eq!(check_source("crates/store/tests/it/rows.rs", &wait).len(), 1);
-    let other = format!("//! Rows.\nfn f() {{ self.offer_{BLIND_WAIT}1) }}\n");
+    let other = format!("//! Rows.\nfn f() {{ self.offer_{SLEEP_CALL}1) }}\n");
     assert_eq!(check_source("crates/store/tests/it/rows.rs", &other).len(), 0);
-    let inline = format!("//! Rows.\n#[cfg(test)]\nmod tests {{\n    fn f() {{ {BLIND_WAIT}1) }}\n}}\n");
+    let inline = format!("//! Rows.\n#[cfg(test)]\nmod tests {{\n    fn f() {{ {SLEEP_CALL}1) }}\n}}\n");
     assert_eq!(check_source("crates/store/src/rows.rs", &inline).len(), 1);
 }
 
 #[test]
-fn what_is_behind_the_tables_is_refused_above_them_however_it_is_reached() {
+fn store_internals_are_rejected_above_the_table_layer() {
     let listen_address = "crates/resp/src/session.rs";
     for reach in [
         "use mnemon_store::Store;",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mnemon_cluster::{ClusterError, NodeId};
 
-use crate::nodes::{Node, SOON};
+use crate::nodes::{Node, TEST_TIMEOUT};
 
 #[tokio::test]
 async fn request_is_answered_whether_the_node_or_its_address_is_known() {
@@ -13,8 +13,8 @@ async fn request_is_answered_whether_the_node_or_its_address_is_known() {
     for length in [0, 1_000, 1_000_000] {
         let request = vec![b'x'; length];
         let expected = [b"n1: ", &request[..]].concat();
-        assert_eq!(one.links.call(NodeId(2), request.clone(), SOON).await.unwrap(), expected);
-        let (peer, reply) = one.links.call_address(&two.address(), request, SOON).await.unwrap();
+        assert_eq!(one.links.call(NodeId(2), request.clone(), TEST_TIMEOUT).await.unwrap(), expected);
+        let (peer, reply) = one.links.call_address(&two.address(), request, TEST_TIMEOUT).await.unwrap();
         assert_eq!((peer.node, &peer.name[..], reply), (NodeId(2), "n2", expected));
     }
 }
@@ -28,10 +28,10 @@ async fn call_without_a_reply_ends_with_its_reason() {
     assert!(
         matches!(ask("wait", short).await, Err(ClusterError::TimedOut { within, .. }) if within == short)
     );
-    assert!(matches!(ask("panic", SOON).await, Err(ClusterError::NoReply { .. })));
-    assert_eq!(ask("again", SOON).await.unwrap(), b"n1: again");
-    let unknown = one.links.call(NodeId(9), Vec::new(), SOON).await;
+    assert!(matches!(ask("panic", TEST_TIMEOUT).await, Err(ClusterError::NoReply { .. })));
+    assert_eq!(ask("again", TEST_TIMEOUT).await.unwrap(), b"n1: again");
+    let unknown = one.links.call(NodeId(9), Vec::new(), TEST_TIMEOUT).await;
     assert_eq!(unknown, Err(ClusterError::Unknown { node: NodeId(9) }));
-    let own = one.links.call_address(&one.address(), Vec::new(), SOON).await;
+    let own = one.links.call_address(&one.address(), Vec::new(), TEST_TIMEOUT).await;
     assert!(matches!(own, Err(ClusterError::Itself { .. })), "{own:?}");
 }

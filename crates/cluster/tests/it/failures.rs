@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::nodes::{Node, SOON, config};
+use crate::nodes::{Node, TEST_TIMEOUT, config};
 
 #[tokio::test]
-async fn node_that_starts_anew_at_its_port_is_reached_again() {
+async fn a_restarted_node_is_reconnected() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     let address = two.links.local_addr();
     one.links.know(NodeId(2), &address.to_string());
@@ -33,8 +33,8 @@ async fn cut_cable_loses_nothing_if_it_is_short_and_is_noticed_if_it_is_long() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     one.links.know(NodeId(2), &two.address());
     two.links.know(NodeId(1), &one.address());
-    one.links.call(NodeId(2), Vec::new(), SOON).await.unwrap();
-    two.links.call(NodeId(1), Vec::new(), SOON).await.unwrap();
+    one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await.unwrap();
+    two.links.call(NodeId(1), Vec::new(), TEST_TIMEOUT).await.unwrap();
 
     one.links.cut_off(&[NodeId(2)]);
     assert!(one.links.send(NodeId(2), Class::Consensus, b"out".to_vec()));
@@ -55,14 +55,14 @@ async fn cut_cable_loses_nothing_if_it_is_short_and_is_noticed_if_it_is_long() {
 }
 
 #[tokio::test]
-async fn a_node_that_hears_nothing_is_heard() {
+async fn a_one_way_partition_blocks_only_inbound_messages() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     one.links.know(NodeId(2), &two.address());
     two.links.know(NodeId(1), &one.address());
-    one.links.call(NodeId(2), Vec::new(), SOON).await.unwrap();
-    two.links.call(NodeId(1), Vec::new(), SOON).await.unwrap();
+    one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await.unwrap();
+    two.links.call(NodeId(1), Vec::new(), TEST_TIMEOUT).await.unwrap();
 
-    one.links.deafen_to(&[NodeId(2)]);
+    one.links.cut_off_inbound(&[NodeId(2)]);
     assert!(two.links.send(NodeId(1), Class::Consensus, b"in".to_vec()));
     assert!(one.links.send(NodeId(2), Class::Consensus, b"out".to_vec()));
     two.until("the message out", |notes| notes.messages.lock().len() == 1).await;
@@ -87,7 +87,7 @@ impl Handler for Freezing {
 }
 
 #[tokio::test]
-async fn frozen_node_is_given_up_and_holds_up_nobody() {
+async fn a_frozen_node_is_disconnected_without_blocking_others() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     let (thaw, frozen) = mpsc::channel();
     let (tell_address, address) = tokio::sync::oneshot::channel();
@@ -103,11 +103,11 @@ async fn frozen_node_is_given_up_and_holds_up_nobody() {
     });
     one.links.know(NodeId(2), &two.address());
     one.links.know(NodeId(3), &address.await.unwrap());
-    one.links.call(NodeId(3), Vec::new(), SOON).await.unwrap();
+    one.links.call(NodeId(3), Vec::new(), TEST_TIMEOUT).await.unwrap();
 
     // Send more than the socket buffers hold.
     while one.links.send(NodeId(3), Class::Consensus, vec![0; 1 << 20]) {}
-    assert_eq!(one.links.call(NodeId(2), b"hi".to_vec(), SOON).await.unwrap(), b"n1: hi");
+    assert_eq!(one.links.call(NodeId(2), b"hi".to_vec(), TEST_TIMEOUT).await.unwrap(), b"n1: hi");
     one.until("the end of the connection", |notes| *notes.lost.lock() == [NodeId(3)]).await;
     assert_eq!(one.links.connected(), [NodeId(2)]);
 
@@ -134,10 +134,10 @@ async fn nonsense_at_the_port_is_closed_and_does_no_harm() {
     for _ in 0..30 {
         others.push(TcpStream::connect(two.links.local_addr()).await.unwrap());
     }
-    assert_eq!(one.links.call(NodeId(2), b"hi".to_vec(), SOON).await.unwrap(), b"n1: hi");
+    assert_eq!(one.links.call(NodeId(2), b"hi".to_vec(), TEST_TIMEOUT).await.unwrap(), b"n1: hi");
     for mut stream in others {
         let mut said = Vec::new();
-        let end = tokio::time::timeout(SOON, stream.read_to_end(&mut said)).await;
+        let end = tokio::time::timeout(TEST_TIMEOUT, stream.read_to_end(&mut said)).await;
         assert!(end.is_ok() && said.len() < 100, "an alert at most: {said:?}");
     }
 }

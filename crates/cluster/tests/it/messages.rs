@@ -6,7 +6,7 @@ use std::time::Duration;
 use mnemon_cluster::{Class, ClusterError, Links, NodeId};
 use tokio::time::timeout;
 
-use crate::nodes::{Node, Notes, SOON, config};
+use crate::nodes::{Node, Recorder, TEST_TIMEOUT, config};
 
 #[tokio::test]
 async fn messages_of_a_class_arrive_in_order() {
@@ -46,7 +46,7 @@ async fn messages_for_a_node_that_does_not_accept_yet_wait_up_to_the_bound() {
     assert!(one.links.send(NodeId(2), Class::Bulk, vec![0; MIB]), "the other class has a queue of its own");
     assert!(!one.links.send(NodeId(3), Class::Bulk, Vec::new()), "nobody knows this node");
 
-    let notes = Arc::new(Notes::default());
+    let notes = Arc::new(Recorder::default());
     two.serve(notes.clone());
     let two = Node { links: two, notes };
     two.until("all that was taken", |notes| notes.messages.lock().len() == usize::from(taken) + 1).await;
@@ -57,10 +57,10 @@ async fn messages_for_a_node_that_does_not_accept_yet_wait_up_to_the_bound() {
 }
 
 #[tokio::test]
-async fn node_that_shuts_down_sends_first_what_waits() {
+async fn shutdown_flushes_queued_messages() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     one.links.know(NodeId(2), &two.address());
-    one.links.call(NodeId(2), Vec::new(), SOON).await.unwrap();
+    one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await.unwrap();
     for number in 0..1_000_u32 {
         assert!(one.links.send(NodeId(2), Class::Consensus, vec![0; number as usize]));
     }
@@ -71,7 +71,7 @@ async fn node_that_shuts_down_sends_first_what_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_for_a_node_that_stays_away_are_dropped_and_told_lost() {
+async fn messages_for_an_unreachable_node_are_dropped_and_reported_lost() {
     let one = Node::with_secret(1).await;
     // Accepts connections but never responds.
     let absent = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
@@ -86,9 +86,9 @@ async fn forgotten_node_gets_nothing_until_it_is_known_again() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     one.links.know(NodeId(2), &two.address());
     two.links.know(NodeId(1), &one.address());
-    one.links.call(NodeId(2), Vec::new(), SOON).await.unwrap();
-    two.links.call(NodeId(1), Vec::new(), SOON).await.unwrap();
-    let (waiting, ()) = tokio::join!(one.links.call(NodeId(2), b"wait".to_vec(), SOON), async {
+    one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await.unwrap();
+    two.links.call(NodeId(1), Vec::new(), TEST_TIMEOUT).await.unwrap();
+    let (waiting, ()) = tokio::join!(one.links.call(NodeId(2), b"wait".to_vec(), TEST_TIMEOUT), async {
         one.links.forget(NodeId(2));
     });
     assert!(matches!(waiting, Err(ClusterError::Closed { .. })), "{waiting:?}");
@@ -106,7 +106,7 @@ async fn messages_never_come_twice_nor_out_of_order_when_connections_break() {
     let mut sent = 0_u32;
     for _ in 0..5 {
         // Calls in flight on the broken connection fail until a new connection is open.
-        while one.links.call(NodeId(2), Vec::new(), SOON).await.is_err() {}
+        while one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await.is_err() {}
         for _ in 0..20_000 {
             assert!(one.links.send(NodeId(2), Class::Consensus, sent.to_be_bytes().to_vec()));
             sent += 1;
@@ -114,7 +114,7 @@ async fn messages_never_come_twice_nor_out_of_order_when_connections_break() {
         two.links.forget(NodeId(1));
     }
     // A message sent now may still use the old connection and be lost with it.
-    let (first, until) = (sent, tokio::time::Instant::now() + SOON);
+    let (first, until) = (sent, tokio::time::Instant::now() + TEST_TIMEOUT);
     let last = || {
         let messages = two.notes.messages.lock();
         messages.last().map(|(_, message)| message.clone()).unwrap_or_default()
@@ -168,7 +168,7 @@ async fn ten_nodes_of_one_process_talk_to_each_other_and_leave_nothing_behind() 
     assert!(nodes.iter().all(|node| node.links.connected().len() == 9));
     drop(nodes);
     let tasks = tokio::runtime::Handle::current().metrics();
-    let until = tokio::time::Instant::now() + SOON;
+    let until = tokio::time::Instant::now() + TEST_TIMEOUT;
     while tasks.num_alive_tasks() > 0 {
         assert!(tokio::time::Instant::now() < until, "{} tasks are left", tasks.num_alive_tasks());
         tokio::task::yield_now().await;

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 /// A timeout that is long enough even on a busy machine.
-pub(crate) const SOON: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(crate) struct Notes {
+pub(crate) struct Recorder {
     pub(crate) messages: Mutex<Vec<(NodeId, Vec<u8>)>>,
     pub(crate) lost: Mutex<Vec<NodeId>>,
     pub(crate) changed: tokio::sync::Notify,
@@ -19,10 +19,10 @@ pub(crate) struct Notes {
 
 pub(crate) struct Node {
     pub(crate) links: Links,
-    pub(crate) notes: Arc<Notes>,
+    pub(crate) notes: Arc<Recorder>,
 }
 
-impl Handler for Notes {
+impl Handler for Recorder {
     fn receive(&self, from: &Peer, message: Vec<u8>) {
         self.messages.lock().push((from.node, message));
         self.changed.notify_one();
@@ -70,8 +70,8 @@ impl Node {
     }
 
     /// Waits until `is_so` holds.
-    pub(crate) async fn until(&self, what: &str, is_so: impl Fn(&Notes) -> bool) {
-        let until = Instant::now() + SOON;
+    pub(crate) async fn until(&self, what: &str, is_so: impl Fn(&Recorder) -> bool) {
+        let until = Instant::now() + TEST_TIMEOUT;
         while !is_so(&self.notes) {
             // Also poll periodically, for conditions that do not depend on the recorded events.
             let next = Instant::now() + Duration::from_millis(10);

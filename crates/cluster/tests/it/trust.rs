@@ -9,7 +9,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::nodes::{Node, SOON, config};
+use crate::nodes::{Node, TEST_TIMEOUT, config};
 
 #[tokio::test]
 async fn secrets_must_be_the_same_or_absent_on_both_sides() {
@@ -17,7 +17,7 @@ async fn secrets_must_be_the_same_or_absent_on_both_sides() {
     let (cobalt, nickel) = (node(1, Some("cobalt")).await, node(2, Some("nickel")).await);
     let (none, neither) = (node(3, None).await, node(4, None).await);
     let ask = async |from: &Node, to: &Node| {
-        let reply = from.links.call_address(&to.address(), b"hi".to_vec(), SOON).await;
+        let reply = from.links.call_address(&to.address(), b"hi".to_vec(), TEST_TIMEOUT).await;
         reply.map(|(peer, _)| peer.node)
     };
     assert!(matches!(ask(&cobalt, &nickel).await, Err(ClusterError::WrongSecret { .. })));
@@ -39,30 +39,30 @@ async fn node_of_another_cluster_is_refused_and_one_without_may_call() {
         (Node::with_secret(1).await, Node::with_secret(2).await, Node::with_secret(3).await);
     one.links.join_cluster(10);
     two.links.join_cluster(20);
-    let refused = one.links.call_address(&two.address(), Vec::new(), SOON).await;
+    let refused = one.links.call_address(&two.address(), Vec::new(), TEST_TIMEOUT).await;
     let expected =
         ClusterError::OtherCluster { address: two.address(), ours: NodeId(10), theirs: NodeId(20) };
     assert_eq!(refused, Err(expected));
-    assert!(new.links.call_address(&one.address(), Vec::new(), SOON).await.is_ok());
+    assert!(new.links.call_address(&one.address(), Vec::new(), TEST_TIMEOUT).await.is_ok());
 }
 
 #[tokio::test]
-async fn nodes_that_join_two_clusters_part() {
+async fn nodes_that_join_different_clusters_disconnect() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     one.links.know(NodeId(2), &two.address());
-    one.links.call(NodeId(2), Vec::new(), SOON).await.unwrap();
+    one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await.unwrap();
     one.links.join_cluster(10);
     two.links.join_cluster(20);
     one.until("the end of the connection", |_| one.links.connected().is_empty()).await;
-    let refused = one.links.call(NodeId(2), Vec::new(), SOON).await;
+    let refused = one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await;
     assert!(matches!(refused, Err(ClusterError::OtherCluster { .. })), "{refused:?}");
 }
 
 #[tokio::test]
-async fn address_that_belongs_to_another_node_now_is_no_way_to_the_one_before() {
+async fn a_call_fails_if_another_node_has_taken_the_address() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     one.links.know(NodeId(3), &two.address());
-    let refused = one.links.call(NodeId(3), Vec::new(), SOON).await;
+    let refused = one.links.call(NodeId(3), Vec::new(), TEST_TIMEOUT).await;
     let expected = ClusterError::OtherNode { address: two.address(), expected: NodeId(3), found: NodeId(2) };
     assert_eq!(refused, Err(expected));
 }
@@ -109,7 +109,7 @@ async fn wrong_secret_is_one_line_in_each_log_however_often_it_is_tried() {
     for _ in 0..4 {
         // Each call waits for a separate dial attempt.
         for (from, to) in [(&one, 2), (&two, 1)] {
-            let refused = from.links.call(NodeId(to), Vec::new(), SOON).await;
+            let refused = from.links.call(NodeId(to), Vec::new(), TEST_TIMEOUT).await;
             assert!(matches!(refused, Err(ClusterError::WrongSecret { .. })), "{refused:?}");
         }
     }

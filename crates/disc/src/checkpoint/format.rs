@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_tells_table_and_clock() {
+    fn checkpoint_names_round_trip() {
         assert_eq!(parse_checkpoint_name(&checkpoint_name(3, u64::MAX)), Some((3, u64::MAX)));
         assert_eq!(parse_checkpoint_name("table-3-4.ckp"), None);
     }

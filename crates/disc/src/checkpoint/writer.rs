@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::format::{BlockHeader, INDEX_ENTRY, Trailer, checkpoint_name, encode_header};
 use super::{CheckpointHeader, CheckpointOptions, MAX_ENTRY_BYTES};
-use crate::disc::{DRAFT_SUFFIX, Disc, DiscFile};
+use crate::disc::{Disc, DiscFile, TEMP_SUFFIX};
 use crate::error::DiscError;
 use crate::fields::put_length;
 
@@ -54,7 +54,7 @@ impl CheckpointWriter {
     ) -> Result<Self, DiscError> {
         let (bytes, salt) = encode_header(header)?;
         let name = checkpoint_name(header.table, header.clock);
-        let draft = format!("{name}{DRAFT_SUFFIX}");
+        let draft = format!("{name}{TEMP_SUFFIX}");
         let file = disc.create(&draft, 0).map_err(DiscError::io("create", &draft))?;
         let mut writer = Self {
             disc,

@@ -46,14 +46,14 @@ pub(crate) struct Batch {
     pub(crate) bytes: u64,
     pub(crate) entries: u64,
     /// An empty buffer kept for reuse.
-    pub(crate) scrap: Vec<u8>,
+    pub(crate) spare_buffer: Vec<u8>,
 }
 
 impl Batch {
     /// Returns the buffer for appending to the current segment, which ends at `offset`.
     pub(crate) fn tail(&mut self, offset: u64) -> &mut Vec<u8> {
         if self.pieces.is_empty() {
-            let bytes = std::mem::take(&mut self.scrap);
+            let bytes = std::mem::take(&mut self.spare_buffer);
             self.pieces.push(Piece { opens: None, offset, bytes });
         }
         let last = self.pieces.len() - 1;
@@ -62,7 +62,7 @@ impl Batch {
 
     /// Directs subsequent bytes to a new segment.
     pub(crate) fn open(&mut self, opening: Opening) {
-        let bytes = if self.pieces.is_empty() { std::mem::take(&mut self.scrap) } else { Vec::new() };
+        let bytes = if self.pieces.is_empty() { std::mem::take(&mut self.spare_buffer) } else { Vec::new() };
         self.pieces.push(Piece { opens: Some(opening), offset: segment::HEADER as u64, bytes });
     }
 }

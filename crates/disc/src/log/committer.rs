@@ -47,10 +47,10 @@ pub(crate) enum End {
 }
 
 /// The committer's next action.
-enum Call {
+enum NextAction {
     Work,
-    Rest,
-    Leave,
+    Exit,
+    LeaveThread,
 }
 
 /// The work for one step.
@@ -82,7 +82,7 @@ impl Committer {
         let Some(mut plan) = halted.map_or_else(|| self.plan(), |plan| Ok(Some(plan)))? else {
             return Ok(false);
         };
-        match self.carry_out(&mut plan) {
+        match self.execute_plan(&mut plan) {
             Ok(()) => {
                 if was_halted {
                     self.shared.state.lock().halted = None;
@@ -141,7 +141,7 @@ impl Committer {
     }
 
     /// Executes the remaining part of a plan.
-    fn carry_out(&mut self, plan: &mut Plan) -> Result<(), DiscError> {
+    fn execute_plan(&mut self, plan: &mut Plan) -> Result<(), DiscError> {
         while let Some(piece) = plan.batch.pieces.get_mut(plan.written) {
             if let Some(opening) = &piece.opens {
                 self.change_segment(opening)?;
@@ -166,8 +166,8 @@ impl Committer {
     fn finish(&mut self, plan: Plan) {
         let mut state = self.shared.state.lock();
         state.in_flight = 0;
-        if state.batch.scrap.capacity() == 0 {
-            state.batch.scrap = std::mem::take(&mut self.unsynced.scrap);
+        if state.batch.spare_buffer.capacity() == 0 {
+            state.batch.spare_buffer = std::mem::take(&mut self.unsynced.spare_buffer);
         }
         drop(state);
         self.shared.room.notify_all();
@@ -212,23 +212,23 @@ impl Committer {
         let _guard = FailOnPanic(self.shared.clone());
         loop {
             match self.await_work() {
-                Call::Work => {
+                NextAction::Work => {
                     if let Err(cause) = self.step()
-                        && !(self.halted.is_some() && self.awaits_room())
+                        && !(self.halted.is_some() && self.wait_for_disc_space())
                     {
                         self.shared.fail(&cause);
                         return End::Done(Err(cause));
                     }
                 }
-                Call::Rest => return End::Done(Ok(())),
-                Call::Leave => return End::Recalled(Box::new(self)),
+                NextAction::Exit => return End::Done(Ok(())),
+                NextAction::LeaveThread => return End::Recalled(Box::new(self)),
             }
         }
     }
 
     /// Waits for the retry interval after the disk was full. Returns `false` if the log is closing and the
     /// final retry has been made.
-    fn awaits_room(&self) -> bool {
+    fn wait_for_disc_space(&self) -> bool {
         let mut state = self.shared.state.lock();
         let was_closing = state.closing;
         if !was_closing {
@@ -239,24 +239,28 @@ impl Committer {
     }
 
     /// Waits until there is work, the log has stopped, or the committer is recalled.
-    fn await_work(&self) -> Call {
+    fn await_work(&self) -> NextAction {
         let durable = self.shared.durable.until();
         let delay = Duration::from_millis(self.shared.config.write_delay_ms);
         let mut state = self.shared.state.lock();
         loop {
             if state.failure.is_some() {
-                return Call::Rest;
+                return NextAction::Exit;
             }
             if state.committer.recalled {
                 // No wakeup is needed: the committer checks for work when it starts on its next thread.
                 state.committer_state = CommitterState::Busy;
-                return Call::Leave;
+                return NextAction::LeaveThread;
             }
             if self.halted.is_some() {
-                return Call::Work;
+                return NextAction::Work;
             }
             if state.closing {
-                return if !state.marked || state.next > durable { Call::Work } else { Call::Rest };
+                return if !state.marked || state.next > durable {
+                    NextAction::Work
+                } else {
+                    NextAction::Exit
+                };
             }
             if state.awaited > durable || state.batch.bytes >= WRITE_AT_BYTES {
                 break;
@@ -275,7 +279,7 @@ impl Committer {
                     state.committer_state = if state.batch.pieces.is_empty() {
                         CommitterState::Asleep
                     } else {
-                        CommitterState::Napping
+                        CommitterState::BriefWait
                     };
                     if !self.shared.work.wait_for(&mut state, nap) {
                         break;
@@ -288,7 +292,7 @@ impl Committer {
             }
         }
         state.committer_state = CommitterState::Busy;
-        Call::Work
+        NextAction::Work
     }
 }
 

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn zeroes_are_no_frame() {
+    fn zeroes_are_not_a_valid_frame() {
         assert!(Frame::decode(&[0; 64], 0).is_none());
     }
 }

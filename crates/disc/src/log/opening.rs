@@ -30,7 +30,7 @@ use crate::time::MonotonicClock;
 
 /// The location and environment of a log.
 #[derive(Debug)]
-pub struct LogPlace {
+pub struct LogEnvironment {
     /// The directory.
     pub disc: Arc<dyn Disc>,
     /// The node that owns the log.
@@ -61,7 +61,7 @@ impl Opened {
     ///
     /// # Errors
     /// `Io` if a thread cannot be spawned.
-    pub fn start_beside(self) -> Result<(Log, Committer, Workers, Found), DiscError> {
+    pub fn start_preparer_only(self) -> Result<(Log, Committer, Workers, Found), DiscError> {
         let workers = Workers::beside(self.log.shared.clone(), self.preparer)?;
         Ok((self.log, self.committer, workers, self.found))
     }
@@ -113,17 +113,17 @@ pub struct Torn {
 /// `Corrupt`, `Missing`, `Foreign`, `UnknownFormat`, `Io`, or any error from `replay`. The files are
 /// unchanged.
 pub fn open<E: From<DiscError>>(
-    place: LogPlace,
+    place: LogEnvironment,
     from: u64,
     mut replay: impl FnMut(Record<'_>) -> Result<(), E>,
 ) -> Result<Opened, E> {
-    let LogPlace { disc, node, monotonic_clock, config } = place;
+    let LogEnvironment { disc, node, monotonic_clock, config } = place;
     let config = config.within_limits();
     let names = disc.list().map_err(DiscError::io("list", "the data directory"))?;
     let firsts = segments(&names);
     let begin = first_needed(&firsts, from)?;
     let mut walk =
-        Walk { disc: &*disc, node, from, found: Found::default(), assembler: Assembler::default() };
+        SegmentReplay { disc: &*disc, node, from, found: Found::default(), assembler: Assembler::default() };
     let mut state = LogState::new(node, config.segment_bytes, from.max(1));
     let mut releases = Vec::new();
     let mut last = None;
@@ -150,7 +150,7 @@ pub fn open<E: From<DiscError>>(
     // Sync the last segment even if it has a clean-shutdown mark, because the mark may have been read from
     // the page cache.
     if let Some((first, good)) = last {
-        settle(&*disc, first, &good)?;
+        make_durable(&*disc, first, &good)?;
     }
     for (stream, below) in releases {
         state.release(stream, below);
@@ -161,7 +161,7 @@ pub fn open<E: From<DiscError>>(
 /// Makes the replayed data durable, because a killed process may have left it unsynced. The data is rewritten
 /// as well as synced: after a failed sync, the page cache can hold bytes that the operating system will never
 /// write back.
-fn settle(disc: &dyn Disc, first: u64, good: &[u8]) -> Result<(), DiscError> {
+fn make_durable(disc: &dyn Disc, first: u64, good: &[u8]) -> Result<(), DiscError> {
     let name = segment_name(first);
     let file = disc.open(&name).map_err(DiscError::io("open", &name))?;
     file.write_at(0, good).map_err(DiscError::io("write", &name))?;
@@ -243,7 +243,7 @@ pub(crate) fn load(disc: &dyn Disc, first: u64, node: NodeId) -> Result<(Vec<u8>
 }
 
 /// Reads segments in order.
-struct Walk<'d> {
+struct SegmentReplay<'d> {
     disc: &'d dyn Disc,
     node: NodeId,
     from: u64,
@@ -251,7 +251,7 @@ struct Walk<'d> {
     assembler: Assembler,
 }
 
-impl Walk<'_> {
+impl SegmentReplay<'_> {
     /// Reads one segment and returns its bytes up to the end of the valid frames. `followed_by` is the first
     /// sequence number of the next segment.
     fn segment<E: From<DiscError>>(
@@ -304,7 +304,7 @@ impl Walk<'_> {
                 );
                 Err(DiscError::corrupt(name, offset, what))
             }
-            None => match scan.judge() {
+            None => match scan.classify_end() {
                 End::Clean => Ok(()),
                 End::Torn { frames } => {
                     self.found.torn = Some(Torn { file: name.to_owned(), offset, frames });
@@ -329,7 +329,7 @@ pub(crate) fn read_prefix<E: From<DiscError>>(
     let from = from.or(firsts.first().copied()).unwrap_or(1);
     let begin = first_needed(&firsts, from)?;
     let (found, assembler) = (Found::default(), Assembler::default());
-    let mut walk = Walk { disc, node, from, found, assembler };
+    let mut walk = SegmentReplay { disc, node, from, found, assembler };
     for (place, first) in firsts.iter().enumerate().skip(begin) {
         walk.segment(*first, firsts.get(place + 1).copied(), &mut Vec::new(), &mut replay)?;
     }
@@ -352,7 +352,7 @@ pub(crate) fn survey_segment(
     let mut scan = Scan::new(&bytes, salt, first);
     while scan.next_frame().is_some() {}
     let (found, assembler) = (Found::default(), Assembler::default());
-    let mut walk = Walk { disc, node, from: 0, found, assembler };
+    let mut walk = SegmentReplay { disc, node, from: 0, found, assembler };
     let ended = walk.finish(&name, &scan, followed_by);
     (scan.expected() - first, scan.offset() as u64, ended.map(|()| walk.found.torn))
 }

@@ -16,7 +16,7 @@ use super::worker_run::WorkerKind;
 use crate::error::DiscError;
 
 /// The number of segments reserved for entries that free space.
-const KEPT_SEGMENTS: usize = 1;
+const RESERVED_SEGMENTS: usize = 1;
 
 /// Preallocates and removes segments.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ impl Preparer {
 
     fn job(&self) -> Option<Job> {
         let mut state = self.shared.state.lock();
-        let short = is_short(&mut state, self.shared.config.spares);
+        let short = needs_spares(&mut state, self.shared.config.spares);
         match state.retired.pop_front() {
             Some(name) if short => Some(Job::Recycle(name)),
             Some(name) => Some(Job::Remove(name)),
@@ -121,7 +121,7 @@ impl Preparer {
 
     /// Runs until the log is closed or fails, or the preparer is recalled. Call this on a dedicated thread.
     pub fn run(mut self) {
-        let _guard = TellOnPanic(self.shared.clone());
+        let _guard = NotifyOnPanic(self.shared.clone());
         let retry = Duration::from_millis(self.shared.config.retry_ms);
         loop {
             let outcome = self.step();
@@ -132,7 +132,7 @@ impl Preparer {
             if state.closing || state.failure.is_some() || state.preparer.recalled {
                 return;
             }
-            let more = !state.retired.is_empty() || is_short(&mut state, self.shared.config.spares);
+            let more = !state.retired.is_empty() || needs_spares(&mut state, self.shared.config.spares);
             if outcome.is_err() {
                 // Wait before retrying, so that a full disk does not cause a busy loop.
                 self.shared.prepare.wait_for(&mut state, retry);
@@ -144,20 +144,20 @@ impl Preparer {
 }
 
 /// Notifies the preparer's monitor if the preparer panics.
-struct TellOnPanic(Arc<Shared>);
+struct NotifyOnPanic(Arc<Shared>);
 
-impl Drop for TellOnPanic {
+impl Drop for NotifyOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.note_crash(WorkerKind::Preparer);
+            self.0.record_crash(WorkerKind::Preparer);
         }
     }
 }
 
 /// Whether more spare segments are needed.
-fn is_short(state: &mut LogState, spares: usize) -> bool {
+fn needs_spares(state: &mut LogState, spares: usize) -> bool {
     if state.room() >= state.demand {
         state.demand = 0;
     }
-    state.spares.len() < spares + KEPT_SEGMENTS || state.demand > 0
+    state.spares.len() < spares + RESERVED_SEGMENTS || state.demand > 0
 }

@@ -20,13 +20,13 @@ pub struct Reader {
     from: u64,
     /// The frame to be read next.
     expected: u64,
-    image: Option<Image>,
+    image: Option<LoadedSegment>,
     assembler: Assembler,
 }
 
 /// A segment in memory.
 #[derive(Debug)]
-struct Image {
+struct LoadedSegment {
     first: u64,
     bytes: Vec<u8>,
     salt: u32,
@@ -76,9 +76,9 @@ impl Reader {
         // When rereading a segment, resume at the previous offset.
         let again = self.image.as_ref().filter(|image| image.first == first).map(|image| image.offset);
         let (bytes, salt) =
-            load(&*self.shared.disc, first, self.shared.node).map_err(|cause| self.explain(cause))?;
+            load(&*self.shared.disc, first, self.shared.node).map_err(|cause| self.purged_or(cause))?;
         let offset = again.unwrap_or(super::segment::HEADER);
-        self.image = Some(Image { first, bytes, salt, offset, until: durable });
+        self.image = Some(LoadedSegment { first, bytes, salt, offset, until: durable });
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl Reader {
                 Ok(Step::End)
             } else {
                 let what = format!("entry {sequence} is corrupt");
-                Err(self.explain(DiscError::corrupt(&segment_name(first), offset, what)))
+                Err(self.purged_or(DiscError::corrupt(&segment_name(first), offset, what)))
             };
         };
         image.offset = scan.offset();
@@ -109,7 +109,7 @@ impl Reader {
     }
 
     /// Reports `Purged` instead of damage if the segment was freed concurrently.
-    fn explain(&self, cause: DiscError) -> DiscError {
+    fn purged_or(&self, cause: DiscError) -> DiscError {
         let sequence = self.expected.max(self.from);
         let oldest = self.shared.state.lock().segments().first().copied();
         if oldest.is_none_or(|oldest| oldest > sequence) { DiscError::Purged { sequence } } else { cause }

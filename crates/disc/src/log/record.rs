@@ -78,7 +78,7 @@ impl Assembler {
         let header = frame.header;
         let (sequence, stream) = (header.sequence, header.stream);
         if matches!(header.kind, FrameKind::Middle | FrameKind::Last) {
-            return self.go_on(frame);
+            return self.append_part(frame);
         }
         self.begun = true;
         if self.partial.take().is_some() && !leads {
@@ -97,7 +97,7 @@ impl Assembler {
         Ok(Some(Record { sequence, last: sequence, stream, content }))
     }
 
-    fn go_on<'a>(&mut self, frame: Frame<'a>) -> Result<Option<Record<'a>>, &'static str> {
+    fn append_part<'a>(&mut self, frame: Frame<'a>) -> Result<Option<Record<'a>>, &'static str> {
         let stream = frame.header.stream;
         let Some(partial) = &mut self.partial else {
             return if self.begun { Err("the first part of a split log entry is missing") } else { Ok(None) };

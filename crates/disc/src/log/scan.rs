@@ -64,7 +64,7 @@ impl<'a> Scan<'a> {
     }
 
     /// Determines why there is no valid frame at this offset in the log's last segment. O(remaining bytes).
-    pub(crate) fn judge(&self) -> End {
+    pub(crate) fn classify_end(&self) -> End {
         let rest = self.bytes.get(self.offset..).unwrap_or(&[]);
         if is_zero(rest) {
             return End::Clean;
@@ -73,7 +73,7 @@ impl<'a> Scan<'a> {
         let mut first_good = None;
         let mut place = 0;
         while let Some(at) = rest.get(place..).filter(|at| at.len() >= HEADER) {
-            let Some(header) = self.plausible(at) else {
+            let Some(header) = self.decode_candidate_header(at) else {
                 place += ALIGN;
                 continue;
             };
@@ -94,7 +94,7 @@ impl<'a> Scan<'a> {
             }
         }
         match first_good {
-            Some((until, sequence)) if !self.lacks_a_sector(until) => End::Corrupt {
+            Some((until, sequence)) if !self.has_zeroed_sector(until) => End::Corrupt {
                 what: format!("entry {} is corrupt, but valid entry {sequence} follows it", self.expected),
             },
             _ => End::Torn { frames: good },
@@ -103,7 +103,7 @@ impl<'a> Scan<'a> {
 
     /// Decodes a frame header whose sequence number could follow this position. Checking the sequence number
     /// first keeps the search cheap.
-    fn plausible(&self, bytes: &[u8]) -> Option<FrameHeader> {
+    fn decode_candidate_header(&self, bytes: &[u8]) -> Option<FrameHeader> {
         let sequence = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
         let reach = (self.bytes.len() / HEADER) as u64;
         if sequence < self.expected || sequence - self.expected > reach {
@@ -114,7 +114,7 @@ impl<'a> Scan<'a> {
 
     /// Whether the next `len` bytes contain an all-zero sector, as a torn write leaves. The first sector is
     /// checked only from the end of the valid frames.
-    fn lacks_a_sector(&self, len: usize) -> bool {
+    fn has_zeroed_sector(&self, len: usize) -> bool {
         let end = self.offset + len;
         let mut from = self.offset;
         while from < end {

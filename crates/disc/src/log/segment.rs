@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_tells_its_number_and_nothing_else_does() {
+    fn only_valid_segment_names_are_parsed() {
         assert_eq!(parse_segment_name(&segment_name(77)), Some(77));
         assert_eq!(parse_spare_name(&spare_name(u64::MAX)), Some(u64::MAX));
         for name in

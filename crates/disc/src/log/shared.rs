@@ -67,7 +67,7 @@ impl Shared {
     }
 
     /// Records that the worker's thread panicked.
-    pub(crate) fn note_crash(&self, worker_kind: WorkerKind) {
+    pub(crate) fn record_crash(&self, worker_kind: WorkerKind) {
         let mut state = self.state.lock();
         let watch = state.watch(worker_kind);
         watch.crashed = true;
@@ -77,7 +77,7 @@ impl Shared {
     }
 
     /// Asks the committer to sync all entries up to and including `sequence` now.
-    pub(crate) fn ask_for_sync(&self, sequence: u64) {
+    pub(crate) fn request_sync(&self, sequence: u64) {
         let mut state = self.state.lock();
         if state.awaited > sequence {
             return;

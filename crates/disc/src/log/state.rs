@@ -18,7 +18,7 @@ use crate::identity::NodeId;
 /// entry, and a remainder too short for a frame.
 const MARGIN: u64 = 64;
 /// A part of a split entry is written to a segment only if at least this many bytes remain.
-const SHORTEST_PART: u64 = frame::HEADER as u64 + 4;
+const MIN_PART_BYTES: u64 = frame::HEADER as u64 + 4;
 
 /// The last sequence number of each stream that has entries in a segment.
 pub(crate) type Streams = BTreeMap<StreamId, u64>;
@@ -95,7 +95,7 @@ pub(crate) enum CommitterState {
     /// The committer is working and will check the batch without being woken.
     Busy,
     /// The committer will check the batch within a few milliseconds. Wake it only for urgent work.
-    Napping,
+    BriefWait,
     /// The committer is waiting for a wakeup or for a distant sync deadline.
     Asleep,
 }
@@ -143,7 +143,7 @@ impl LogState {
     }
 
     /// The guaranteed capacity of an empty segment.
-    pub(crate) fn segment_room(&self) -> u64 {
+    pub(crate) fn segment_capacity(&self) -> u64 {
         self.segment_bytes.saturating_sub(segment::HEADER as u64 + MARGIN)
     }
 
@@ -158,19 +158,19 @@ impl LogState {
 
     /// Bytes of frames that are guaranteed to fit, including reserved ones.
     pub(crate) fn room(&self) -> u64 {
-        self.left().saturating_sub(MARGIN) + self.spares.len() as u64 * self.segment_room()
+        self.left().saturating_sub(MARGIN) + self.spares.len() as u64 * self.segment_capacity()
     }
 
     /// Like `room`, but excludes the space that is held back from entries with this `purpose` so that
     /// deletions still fit on a full disk.
-    pub(crate) fn room_for(&self, purpose: Purpose) -> u64 {
-        self.room().saturating_sub(self.kept_from(purpose))
+    pub(crate) fn free_bytes_for(&self, purpose: Purpose) -> u64 {
+        self.room().saturating_sub(self.reserved_against(purpose))
     }
 
-    pub(crate) fn kept_from(&self, purpose: Purpose) -> u64 {
+    pub(crate) fn reserved_against(&self, purpose: Purpose) -> u64 {
         match purpose {
-            Purpose::Write => self.segment_room(),
-            Purpose::Delete => self.segment_room() / 16,
+            Purpose::Write => self.segment_capacity(),
+            Purpose::Delete => self.segment_capacity() / 16,
             Purpose::Clear => 0,
         }
     }
@@ -197,7 +197,7 @@ impl LogState {
         let mut rest = payload;
         let mut begun = false;
         loop {
-            if self.left() < SHORTEST_PART {
+            if self.left() < MIN_PART_BYTES {
                 self.roll();
             }
             let space = usize::try_from(self.left()).unwrap_or(usize::MAX) - frame::HEADER;
@@ -283,7 +283,7 @@ impl LogState {
     /// that extends past the next startup's replay position stays even if it has only control frames there,
     /// because recovery could not tell that the missing frames held no data.
     fn retire(&mut self) {
-        let read_from = self.next_start_reads_from();
+        let read_from = self.next_replay_start();
         while let Some(oldest) = self.sealed.front()
             && oldest.first < self.placed
             && self.first_after_oldest().is_some_and(|next| next <= read_from)
@@ -300,7 +300,7 @@ impl LogState {
     /// Returns the sequence number from which the next startup replays the log. This is the purge position of
     /// the local stream or, if it has none, the highest purge position of any stream. Before any purge, it is
     /// the position at which the last replay started.
-    fn next_start_reads_from(&self) -> u64 {
+    fn next_replay_start(&self) -> u64 {
         let floor = self.floors.get(&StreamId::LOCAL).or_else(|| self.floors.values().max());
         floor.map_or(self.opened_from, |floor| self.opened_from.max(*floor))
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The number of buckets in the latency histogram. Bucket `n` counts latencies below 2ⁿ µs.
-pub const LATENCY_CLASSES: usize = 32;
+pub const LATENCY_BUCKETS: usize = 32;
 
 /// Counters since the log was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct LogStatistics {
     /// The longest sync in microseconds.
     pub longest_sync_us: u64,
     /// Histogram of sync latency. Bucket `n` counts syncs that took at least 2ⁿ⁻¹ µs and less than 2ⁿ µs.
-    pub sync_classes: [u64; LATENCY_CLASSES],
+    pub sync_classes: [u64; LATENCY_BUCKETS],
     /// Segments opened.
     pub segments_opened: u64,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Counters {
     largest_group: AtomicU64,
     sync_us: AtomicU64,
     longest_sync_us: AtomicU64,
-    sync_classes: [AtomicU64; LATENCY_CLASSES],
+    sync_classes: [AtomicU64; LATENCY_BUCKETS],
     segments_opened: AtomicU64,
 }
 
@@ -59,7 +59,7 @@ impl Counters {
         self.sync_us.fetch_add(took_us, Ordering::Relaxed);
         self.longest_sync_us.fetch_max(took_us, Ordering::Relaxed);
         let class = (u64::BITS - took_us.leading_zeros()) as usize;
-        if let Some(count) = self.sync_classes.get(class.min(LATENCY_CLASSES - 1)) {
+        if let Some(count) = self.sync_classes.get(class.min(LATENCY_BUCKETS - 1)) {
             count.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_latency_falls_into_the_class_it_is_below() {
+    fn a_latency_is_counted_in_the_right_bucket() {
         let counters = Counters::default();
         for us in [0, 1, 130, u64::MAX] {
             counters.synced(3, us);
@@ -98,7 +98,7 @@ mod tests {
         let read = counters.read();
         assert_eq!((read.syncs, read.synced_entries, read.largest_group), (4, 12, 3));
         for (class, count) in read.sync_classes.into_iter().enumerate() {
-            assert_eq!(count, u64::from([0, 1, 8, LATENCY_CLASSES - 1].contains(&class)), "class {class}");
+            assert_eq!(count, u64::from([0, 1, 8, LATENCY_BUCKETS - 1].contains(&class)), "class {class}");
         }
     }
 }

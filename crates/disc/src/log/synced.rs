@@ -127,7 +127,7 @@ impl Synced {
     /// Asks the committer to sync now. Only the first call has an effect.
     fn ask(&mut self) {
         if !std::mem::replace(&mut self.asked, true) && !self.is_durable() {
-            self.shared.ask_for_sync(self.sequence);
+            self.shared.request_sync(self.sequence);
         }
     }
 

@@ -14,10 +14,10 @@ pub(crate) struct Unsynced {
     written: Vec<(u64, Vec<u8>)>,
     bytes: u64,
     /// Whether a sync has failed since the data was written.
-    is_dropped: bool,
+    needs_rewrite: bool,
     pub(crate) entries: u64,
     /// An empty buffer kept for reuse.
-    pub(crate) scrap: Vec<u8>,
+    pub(crate) spare_buffer: Vec<u8>,
 }
 
 impl Unsynced {
@@ -35,20 +35,20 @@ impl Unsynced {
     /// # Errors
     /// Any operating system error. All data is retained for a retry.
     pub(crate) fn sync(&mut self, file: &dyn DiscFile, name: &str) -> Result<(), DiscError> {
-        if self.is_dropped {
+        if self.needs_rewrite {
             for (offset, bytes) in &self.written {
                 file.write_at(*offset, bytes).map_err(DiscError::io("write", name))?;
             }
         }
-        self.is_dropped = true;
+        self.needs_rewrite = true;
         file.sync().map_err(DiscError::io("sync", name))?;
-        self.is_dropped = false;
+        self.needs_rewrite = false;
         self.bytes = 0;
         let buffers = self.written.drain(..).map(|(_, bytes)| bytes);
         let largest = buffers.filter(|bytes| bytes.capacity() <= KEEP_BYTES).max_by_key(Vec::capacity);
-        if let Some(mut largest) = largest.filter(|bytes| bytes.capacity() > self.scrap.capacity()) {
+        if let Some(mut largest) = largest.filter(|bytes| bytes.capacity() > self.spare_buffer.capacity()) {
             largest.clear();
-            self.scrap = largest;
+            self.spare_buffer = largest;
         }
         Ok(())
     }

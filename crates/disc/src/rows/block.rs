@@ -22,7 +22,7 @@ pub(super) struct Entry {
 
 impl Entry {
     /// Returns the entry with `by` added to its sequence number.
-    pub(super) fn raised(self, by: u64) -> Self {
+    pub(super) fn with_seqno_offset(self, by: u64) -> Self {
         Self { seqno: self.seqno.saturating_add(by), ..self }
     }
 }

@@ -48,7 +48,7 @@ pub struct LsmTrees {
     cache: Arc<Cache>,
     descriptors: Arc<DescriptorTable>,
     open: Mutex<HashMap<(u64, u64), Weak<LsmTree>>>,
-    keeps_all: bool,
+    skip_cleanup: bool,
 }
 
 impl LsmTrees {
@@ -61,14 +61,14 @@ impl LsmTrees {
             cache: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
             descriptors: Arc::new(DescriptorTable::new(DESCRIPTORS)),
             open: Mutex::default(),
-            keeps_all: false,
+            skip_cleanup: false,
         }
     }
 
     /// Disables the removal of obsolete trees, for use during repair.
     #[must_use]
-    pub fn keeping_all(self) -> Self {
-        Self { keeps_all: true, ..self }
+    pub fn without_cleanup(self) -> Self {
+        Self { skip_cleanup: true, ..self }
     }
 
     fn make_directory(&self) -> io::Result<()> {
@@ -94,7 +94,7 @@ impl LsmTrees {
             .index_block_partitioning_policy(PartitioningPolicy::all(true))
             .filter_block_partitioning_policy(PartitioningPolicy::all(true))
             .with_compaction_filter_factory(Some(Arc::new(interrupt.clone())));
-        let tree = guarded("open", &name, || {
+        let tree = call_lsm("open", &name, || {
             let tree = config.open()?;
             let newest = tree.get_highest_persisted_seqno();
             seqno.fetch_max(newest.map_or(1, |newest| newest + 1));
@@ -142,7 +142,7 @@ impl RowTrees for LsmTrees {
     }
 
     fn retain(&self, kept: &[(u64, u64)]) -> Result<(), DiscError> {
-        if self.keeps_all {
+        if self.skip_cleanup {
             return Ok(());
         }
         let mut open = self.open.lock();
@@ -196,9 +196,9 @@ impl LsmTree {
     }
 
     /// Whether enough entries were deleted to justify rewriting the whole tree.
-    fn is_worth_merging(&self) -> bool {
+    fn needs_major_compaction(&self) -> bool {
         let entries = self.entries();
-        entries.is_compaction_due() && entries.have_room(self.bytes(), &self.path)
+        entries.is_compaction_due() && entries.has_space_for_rewrite(self.bytes(), &self.path)
     }
 
     /// Removes unlisted runs numbered `from` or higher, which a failed write left behind. There must be no
@@ -224,16 +224,16 @@ impl RowTree for LsmTree {
         if key.len() > MAX_ROW_KEY_BYTES {
             return Ok(None);
         }
-        guarded("read", &self.name, || Ok(tree.get(key, NEWEST)?.map(|value| Box::from(&*value))))
+        call_lsm("read", &self.name, || Ok(tree.get(key, NEWEST)?.map(|value| Box::from(&*value))))
     }
 
     fn walk_all(&self, span: RowSpan<'_>, visit: &mut VisitKey<'_>) -> Result<(), DiscError> {
-        let span = span.within_keys();
+        let span = span.clamp_to_key_limit();
         if span.is_empty() {
             return Ok(());
         }
         let tree = self.tree()?;
-        guarded("read", &self.name, || {
+        call_lsm("read", &self.name, || {
             let mut rows = merged(tree, (span.from.map(UserKey::from), span.to.map(UserKey::from)));
             loop {
                 let row = if span.reverse { rows.next_back() } else { rows.next() };
@@ -251,7 +251,7 @@ impl RowTree for LsmTree {
         let _changing = self.changing.lock();
         let first_new = tree.next_table_id();
         let mut too_large = None;
-        let written = guarded("write", &self.name, || {
+        let written = call_lsm("write", &self.name, || {
             let mut ingestion = tree.ingestion()?;
             for (key, value) in changes {
                 if key.len() > MAX_ROW_KEY_BYTES {
@@ -285,10 +285,10 @@ impl RowTree for LsmTree {
         let has_ended = || ended.load(Ordering::SeqCst) || self.discarded.load(Ordering::SeqCst);
         while !has_ended() {
             let before = tree.current_version().id();
-            let done = guarded("compact", &self.name, || {
+            let done = call_lsm("compact", &self.name, || {
                 tree.compact(strategy.clone(), NEWEST)?;
                 let is_in_order = tree.current_version().id() == before;
-                if is_in_order && self.is_worth_merging() {
+                if is_in_order && self.needs_major_compaction() {
                     tree.major_compact(RUN_BYTES, NEWEST)?;
                 }
                 Ok(())
@@ -390,7 +390,7 @@ pub(super) fn check_current(path: &Path, name: &str) -> Result<String, DiscError
 }
 
 /// Calls into the library and converts its errors and panics to `DiscError`.
-pub(super) fn guarded<T>(
+pub(super) fn call_lsm<T>(
     operation: &'static str,
     name: &str,
     work: impl FnOnce() -> lsm_tree::Result<T>,

@@ -13,29 +13,30 @@ use super::Entries;
 
 /// A tree is rewritten when one in this many entries is a tombstone. Each deletion then costs at most a few
 /// row writes, amortized.
-const TOMBSTONES_PART: u64 = 4;
+const TOMBSTONE_RATIO: u64 = 4;
 
 impl Entries {
     /// Whether enough entries were deleted to justify rewriting the rest.
     #[must_use]
     pub fn is_compaction_due(self) -> bool {
-        self.tombstones > 0 && self.tombstones.saturating_mul(TOMBSTONES_PART) >= self.all
+        self.tombstones > 0 && self.tombstones.saturating_mul(TOMBSTONE_RATIO) >= self.all
     }
 
     /// Estimates how many of `bytes` remain after a rewrite. Each tombstone is dropped along with the row it
     /// shadows.
-    fn staying(self, bytes: u64) -> u64 {
-        let staying = self.all.saturating_sub(self.tombstones.saturating_mul(2));
-        let part = u128::from(bytes) * u128::from(staying) / u128::from(self.all.max(1));
+    fn remaining_after_rewrite(self, bytes: u64) -> u64 {
+        let remaining_after_rewrite = self.all.saturating_sub(self.tombstones.saturating_mul(2));
+        let part = u128::from(bytes) * u128::from(remaining_after_rewrite) / u128::from(self.all.max(1));
         u64::try_from(part).unwrap_or(u64::MAX)
     }
 
     /// Whether the disk has space for the new files, which are written before the old ones are removed. Half
     /// of the free space is left for the log.
-    pub(super) fn have_room(self, bytes: u64, directory: &Path) -> bool {
+    pub(super) fn has_space_for_rewrite(self, bytes: u64, directory: &Path) -> bool {
         // If the free space is unknown, try anyway.
-        rustix::fs::statvfs(directory)
-            .map_or(true, |disc| disc.f_bavail.saturating_mul(disc.f_frsize) / 2 >= self.staying(bytes))
+        rustix::fs::statvfs(directory).map_or(true, |disc| {
+            disc.f_bavail.saturating_mul(disc.f_frsize) / 2 >= self.remaining_after_rewrite(bytes)
+        })
     }
 }
 
@@ -59,13 +60,13 @@ impl Factory for Interrupt {
     }
 
     fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(Ended(self.0.lock().clone()))
+        Box::new(InterruptFilter(self.0.lock().clone()))
     }
 }
 
-struct Ended(Arc<AtomicBool>);
+struct InterruptFilter(Arc<AtomicBool>);
 
-impl CompactionFilter for Ended {
+impl CompactionFilter for InterruptFilter {
     fn filter_item(&mut self, _: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
         if self.0.load(Ordering::Relaxed) {
             return Err(std::io::Error::from(std::io::ErrorKind::Interrupted).into());
@@ -79,12 +80,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_is_needed_for_what_stays() {
+    fn a_rewrite_needs_space_only_for_live_rows() {
         let of = |all, tombstones| Entries { all, tombstones };
-        assert_eq!(of(100, 0).staying(1 << 40), 1 << 40);
-        assert_eq!(of(100, 25).staying(1 << 40), 1 << 39);
-        assert_eq!(of(100, 50).staying(1 << 40), 0);
-        assert_eq!(of(100, 100).staying(1 << 40), 0);
-        assert_eq!(of(0, 0).staying(0), 0);
+        assert_eq!(of(100, 0).remaining_after_rewrite(1 << 40), 1 << 40);
+        assert_eq!(of(100, 25).remaining_after_rewrite(1 << 40), 1 << 39);
+        assert_eq!(of(100, 50).remaining_after_rewrite(1 << 40), 0);
+        assert_eq!(of(100, 100).remaining_after_rewrite(1 << 40), 0);
+        assert_eq!(of(0, 0).remaining_after_rewrite(0), 0);
     }
 }

@@ -20,11 +20,11 @@ use lsm_tree::{CompressionType, SeqNo};
 
 use super::block::{self, Entry};
 use super::contents::{self, Section};
-use super::lsm::{RUNS_NAME, check_current, guarded};
+use super::lsm::{RUNS_NAME, call_lsm, check_current};
 use crate::error::DiscError;
 
 /// An entry in the list of runs.
-struct Listed {
+struct RunListEntry {
     number: u64,
     /// The offset added to the sequence numbers of the run's entries.
     seqno: SeqNo,
@@ -51,7 +51,7 @@ pub(super) fn salvage(path: &Path, name: &str, visit: &mut dyn FnMut(&[u8], &[u8
         while let Some(place) = pop_if_same(&mut heads, &key) {
             places.push(place);
         }
-        let is_known = runs.iter().all(|run| run.is_sure_of(&key));
+        let is_known = runs.iter().all(|run| run.has_complete_data_for(&key));
         let mut newest: Option<Entry> = None;
         for place in places {
             let run = &mut runs[place];
@@ -77,7 +77,7 @@ fn pop_if_same(heads: &mut BinaryHeap<Reverse<(Vec<u8>, usize)>>, key: &[u8]) ->
 }
 
 /// Reads the current runs from a list whose checksum has been verified.
-fn listed(path: &Path, name: &str, list: &str) -> Result<Vec<Listed>, DiscError> {
+fn listed(path: &Path, name: &str, list: &str) -> Result<Vec<RunListEntry>, DiscError> {
     let file = path.join(list);
     let shown = format!("rows/{name}/{list}");
     let bad = || DiscError::corrupt(&shown, 0, "its list of data files is invalid");
@@ -90,7 +90,7 @@ fn listed(path: &Path, name: &str, list: &str) -> Result<Vec<Listed>, DiscError>
     parse_list(listed).ok_or_else(bad)
 }
 
-fn parse_list(bytes: &[u8]) -> Option<Vec<Listed>> {
+fn parse_list(bytes: &[u8]) -> Option<Vec<RunListEntry>> {
     /// The size of one list entry: file number, checksum type, checksum and sequence number.
     const LISTED: usize = 8 + 1 + 16 + 8;
     let mut runs = Vec::new();
@@ -104,7 +104,7 @@ fn parse_list(bytes: &[u8]) -> Option<Vec<Listed>> {
                 let (of, next) = behind.split_first_chunk::<LISTED>()?;
                 let number = u64::from_le_bytes(*of.first_chunk()?);
                 let seqno = u64::from_le_bytes(*of.last_chunk()?);
-                runs.push(Listed { number, seqno });
+                runs.push(RunListEntry { number, seqno });
                 behind = next;
             }
             rest = behind;
@@ -118,7 +118,7 @@ fn parse_list(bytes: &[u8]) -> Option<Vec<Listed>> {
 /// # Errors
 /// `Corrupt`, `Missing`, `Io`.
 pub(super) fn check_runs(path: &Path, name: &str, list: &str) -> Result<(), DiscError> {
-    for Listed { number, .. } in listed(path, name, list)? {
+    for RunListEntry { number, .. } in listed(path, name, list)? {
         let shown = format!("rows/{name}/{RUNS_NAME}/{number}");
         contents::sections(&path.join(RUNS_NAME).join(number.to_string()), &shown)?;
     }
@@ -140,13 +140,13 @@ struct Run {
 }
 
 /// The result of reading at an offset in a run.
-enum Found {
+enum BlockRead {
     Entries(Vec<Entry>),
     /// A block of rows that cannot be read.
     Lost,
     End,
     /// The start of the next block cannot be determined.
-    Lead,
+    LostPosition,
 }
 
 impl Run {
@@ -158,7 +158,7 @@ impl Run {
     }
 
     /// Whether all of the run's entries for `key` are known. `key` must not precede the keys already read.
-    fn is_sure_of(&self, key: &[u8]) -> bool {
+    fn has_complete_data_for(&self, key: &[u8]) -> bool {
         !self.has_gap || self.next.as_ref().is_some_and(|next| &*next.key <= key)
     }
 
@@ -172,7 +172,7 @@ impl Run {
         self.has_gap = false;
         loop {
             match self.read_block() {
-                Found::Entries(entries) => {
+                BlockRead::Entries(entries) => {
                     self.block = entries;
                     self.block.reverse();
                     self.next = self.block.pop();
@@ -180,9 +180,9 @@ impl Run {
                         return;
                     }
                 }
-                Found::Lost => self.has_gap = true,
-                Found::End => return,
-                Found::Lead => {
+                BlockRead::Lost => self.has_gap = true,
+                BlockRead::End => return,
+                BlockRead::LostPosition => {
                     self.has_gap = true;
                     self.file = None;
                     return;
@@ -191,31 +191,31 @@ impl Run {
         }
     }
 
-    fn read_block(&mut self) -> Found {
+    fn read_block(&mut self) -> BlockRead {
         if self.end == Some(self.at) {
-            return Found::End;
+            return BlockRead::End;
         }
-        let Some(file) = &mut self.file else { return Found::Lead };
+        let Some(file) = &mut self.file else { return BlockRead::LostPosition };
         let mut head = vec![0; Header::serialized_len()];
         if file.seek(SeekFrom::Start(self.at)).and_then(|_| file.read_exact(&mut head)).is_err() {
-            return Found::Lead;
+            return BlockRead::LostPosition;
         }
         // The block header has a separate checksum.
-        let Ok(header) = Header::decode_from(&mut &*head) else { return Found::Lead };
+        let Ok(header) = Header::decode_from(&mut &*head) else { return BlockRead::LostPosition };
         if header.block_type != BlockType::Data {
-            return if self.end.is_none() { Found::End } else { Found::Lead };
+            return if self.end.is_none() { BlockRead::End } else { BlockRead::LostPosition };
         }
         let mut bytes = head;
         let len = u64::from(header.data_length);
         match file.take(len).read_to_end(&mut bytes) {
             Ok(read) if read as u64 == len => {}
-            _ => return Found::Lead,
+            _ => return BlockRead::LostPosition,
         }
         self.at += bytes.len() as u64;
-        let block = guarded("read", "a run", || Block::from_reader(&mut &*bytes, CompressionType::None));
+        let block = call_lsm("read", "a run", || Block::from_reader(&mut &*bytes, CompressionType::None));
         let entries = block.ok().and_then(|block| block::entries(&block.data));
-        entries.map_or(Found::Lost, |entries| {
-            Found::Entries(entries.into_iter().map(|entry| entry.raised(self.seqno)).collect())
+        entries.map_or(BlockRead::Lost, |entries| {
+            BlockRead::Entries(entries.into_iter().map(|entry| entry.with_seqno_offset(self.seqno)).collect())
         })
     }
 }

@@ -57,13 +57,13 @@ struct State {
     faults: BTreeMap<u64, Fault>,
     stopped: bool,
     /// The directory change that was in progress when the power failed.
-    halfway: Option<Naming>,
+    interrupted_change: Option<DirectoryChange>,
     capacity: Option<u64>,
 }
 
 /// A change to the directory. A new file is zero-filled and durable before the call returns.
 #[derive(Clone, Debug)]
-enum Naming {
+enum DirectoryChange {
     Create(String, usize),
     Rename(String, String),
     Remove(String),
@@ -110,7 +110,7 @@ impl FaultyDisc {
     #[must_use]
     pub fn restart(&self, fate: Fate) -> Self {
         let state = self.0.lock();
-        let mut keep = Keep::new(fate);
+        let mut keep = CrashOutcome::new(fate);
         let mut files: BTreeMap<String, Bytes> = state
             .files
             .iter()
@@ -121,11 +121,11 @@ impl FaultyDisc {
             Fate::Kept => true,
             Fate::Torn(_) => keep.coin(),
         };
-        if let (Some(naming), true) = (&state.halfway, done) {
+        if let (Some(naming), true) = (&state.interrupted_change, done) {
             match naming {
-                Naming::Create(name, len) => drop(files.insert(name.clone(), Bytes::zeros(*len))),
-                Naming::Remove(name) => drop(files.remove(name)),
-                Naming::Rename(from, to) => {
+                DirectoryChange::Create(name, len) => drop(files.insert(name.clone(), Bytes::zeros(*len))),
+                DirectoryChange::Remove(name) => drop(files.remove(name)),
+                DirectoryChange::Rename(from, to) => {
                     if let Some(bytes) = files.remove(from) {
                         files.insert(to.clone(), bytes);
                     }
@@ -174,7 +174,7 @@ impl FaultyDisc {
     }
 
     /// Counts a step. `grows` is the number of bytes that it adds to the files.
-    fn step(&self, naming: Option<Naming>, grows: u64) -> StepOutcome {
+    fn step(&self, naming: Option<DirectoryChange>, grows: u64) -> StepOutcome {
         let mut state = self.0.lock();
         if state.stopped {
             return StepOutcome::Fail(stopped());
@@ -184,7 +184,7 @@ impl FaultyDisc {
         match state.faults.remove(&step) {
             Some(Fault::Stop) => {
                 state.stopped = true;
-                state.halfway = naming;
+                state.interrupted_change = naming;
                 StepOutcome::Fail(stopped())
             }
             Some(Fault::Error(kind)) => StepOutcome::Fail(io::Error::new(kind, "injected")),
@@ -213,7 +213,8 @@ impl State {
 impl Disc for FaultyDisc {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
         let size = usize::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::StorageFull))?;
-        if let StepOutcome::Fail(cause) = self.step(Some(Naming::Create(name.to_owned(), size)), len) {
+        if let StepOutcome::Fail(cause) = self.step(Some(DirectoryChange::Create(name.to_owned(), size)), len)
+        {
             return Err(cause);
         }
         self.store(name, Bytes::zeros(size));
@@ -230,7 +231,9 @@ impl Disc for FaultyDisc {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        if let StepOutcome::Fail(cause) = self.step(Some(Naming::Rename(from.to_owned(), to.to_owned())), 0) {
+        if let StepOutcome::Fail(cause) =
+            self.step(Some(DirectoryChange::Rename(from.to_owned(), to.to_owned())), 0)
+        {
             return Err(cause);
         }
         let mut state = self.0.lock();
@@ -240,7 +243,7 @@ impl Disc for FaultyDisc {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        if let StepOutcome::Fail(cause) = self.step(Some(Naming::Remove(name.to_owned())), 0) {
+        if let StepOutcome::Fail(cause) = self.step(Some(DirectoryChange::Remove(name.to_owned())), 0) {
             return Err(cause);
         }
         self.0.lock().files.remove(name).map(drop).ok_or_else(missing)
@@ -270,7 +273,7 @@ impl FaultyFile {
                 if self.disc.is_stopped() {
                     self.content.lock().change(change);
                 } else if cause.kind() != io::ErrorKind::StorageFull {
-                    self.content.lock().change_in_part(&change);
+                    self.content.lock().apply_partially(&change);
                 }
                 Err(cause)
             }
@@ -332,12 +335,12 @@ impl DiscFile for FaultyFile {
 
 /// Decides which changes survive a power failure.
 #[derive(Debug)]
-pub(super) struct Keep {
+pub(super) struct CrashOutcome {
     fate: Fate,
     random: u64,
 }
 
-impl Keep {
+impl CrashOutcome {
     fn new(fate: Fate) -> Self {
         let seed = if let Fate::Torn(seed) = fate { seed } else { 0 };
         Self { fate, random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x2545_f491_4f6c_dd1d }

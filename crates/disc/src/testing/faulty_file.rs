@@ -120,7 +120,7 @@ impl Content {
     }
 
     /// Simulates a write that fails midway by applying only its first half.
-    pub(super) fn change_in_part(&mut self, change: &Change) {
+    pub(super) fn apply_partially(&mut self, change: &Change) {
         if let Change::Write { offset, bytes } = change {
             let half = bytes[..bytes.len() / 2].to_vec();
             self.change(Change::Write { offset: *offset, bytes: half });
@@ -140,7 +140,7 @@ impl Content {
     }
 
     /// Returns the contents after a power failure. `keep` decides which unsynced changes survive.
-    pub(super) fn after_crash(&self, keep: &mut super::faulty_disc::Keep) -> Bytes {
+    pub(super) fn after_crash(&self, keep: &mut super::faulty_disc::CrashOutcome) -> Bytes {
         let mut bytes = self.durable.clone();
         let mut missed = BTreeSet::new();
         for change in &self.pending {

@@ -16,17 +16,17 @@ type Rows = Arc<Mutex<BTreeMap<Vec<u8>, Option<Vec<u8>>>>>;
 
 /// In-memory trees that treat ingested data as durable. Clones refer to the same trees.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryTrees(Arc<Mutex<State>>, Arc<Walks>);
+pub struct MemoryTrees(Arc<Mutex<State>>, Arc<ScanGate>);
 
 /// A gate for pausing scans.
 #[derive(Debug, Default)]
-struct Walks {
+struct ScanGate {
     /// Whether scans are paused, and how many are waiting.
     held: Mutex<(bool, usize)>,
     changed: Condvar,
 }
 
-impl Walks {
+impl ScanGate {
     fn pass(&self) {
         let mut held = self.held.lock();
         held.1 += 1;

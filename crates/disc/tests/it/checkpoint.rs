@@ -51,7 +51,7 @@ fn sample() -> Vec<Vec<u8>> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(
+    fn checkpoints_round_trip(
         entries in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..80),
         long in 0..5000_usize,
         compress in any::<bool>(),
@@ -66,7 +66,7 @@ proptest! {
 }
 
 #[test]
-fn an_empty_checkpoint_is_one() {
+fn an_empty_checkpoint_is_valid() {
     let disc = FaultyDisc::new();
     let written = write(&disc, &[], true).unwrap();
     assert_eq!(read(&disc, &written.file).unwrap(), Vec::<Vec<u8>>::new());
@@ -115,7 +115,7 @@ fn a_file_cut_off_anywhere_is_found() {
 }
 
 #[test]
-fn whatever_fails_there_is_a_whole_checkpoint_or_none() {
+fn a_failed_write_leaves_a_complete_checkpoint_or_none() {
     let disc = FaultyDisc::new();
     let name = write(&disc, &sample(), true).unwrap().file;
     for step in 0..disc.steps() {

@@ -67,7 +67,7 @@ fn recover(disc: &FaultyDisc) -> Result<Vec<u8>, DiscError> {
 }
 
 #[test]
-fn whatever_step_the_power_goes_at_the_node_comes_back() {
+fn the_directory_recovers_from_power_loss_at_any_step() {
     let disc = FaultyDisc::new();
     let mut all = 0;
     fill(&disc, 14, &mut all).unwrap();
@@ -93,7 +93,7 @@ fn whatever_step_the_power_goes_at_the_node_comes_back() {
 }
 
 #[test]
-fn every_flipped_byte_that_counts_is_named_or_harmless() {
+fn every_flipped_byte_is_reported_or_harmless() {
     let disc = FaultyDisc::new();
     fill(&disc, 11, &mut 0).unwrap();
     let whole = recover(&disc).unwrap();
@@ -137,7 +137,7 @@ fn is_in_last_entry(disc: &FaultyDisc, name: &str, place: usize) -> bool {
 }
 
 #[test]
-fn every_missing_file_that_counts_is_missed() {
+fn every_missing_required_file_is_reported() {
     let disc = FaultyDisc::new();
     fill(&disc, 11, &mut 0).unwrap();
     for gone in disc.names() {
@@ -155,7 +155,7 @@ fn every_missing_file_that_counts_is_missed() {
 }
 
 #[test]
-fn a_survey_tells_what_can_be_saved_of_a_damaged_table() {
+fn the_report_shows_what_is_intact_in_a_damaged_table() {
     let disc = FaultyDisc::new();
     let directory = DataDirectory::on(Arc::new(disc.clone()), RANDOM).unwrap();
     let options = CheckpointOptions { block_bytes: 1 << 10, compress: false, ..CheckpointOptions::default() };

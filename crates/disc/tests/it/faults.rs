@@ -90,13 +90,13 @@ fn try_every_step(script: &[Step], faults: &[Fault], fates: &[Fate]) -> u64 {
 }
 
 #[test]
-fn whatever_step_the_power_goes_at_the_acknowledged_is_there() {
+fn acknowledged_entries_survive_power_loss_at_any_step() {
     let steps = try_every_step(SCRIPT, &[Fault::Stop], &FATES);
     assert!(steps > 60, "the script takes only {steps} steps");
 }
 
 #[test]
-fn whatever_call_fails_the_acknowledged_is_there() {
+fn acknowledged_entries_survive_any_failed_call() {
     let faults = [Fault::Error(ErrorKind::Other), Fault::Error(ErrorKind::StorageFull)];
     try_every_step(SCRIPT, &faults, &FATES);
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_disc::checkpoint::CheckpointOptions;
-use mnemon_disc::log::{Content, LogPlace, Record, open};
+use mnemon_disc::log::{Content, LogEnvironment, Record, open};
 use mnemon_disc::testing::FaultyDisc;
 use mnemon_disc::time::ManualMonotonicClock;
 use mnemon_disc::{
@@ -92,7 +92,7 @@ fn check(disc: &FaultyDisc, format: &str) {
         assert!(entries.into_iter().eq((0..100_u8).map(|number| vec![number; 20])), "{format}");
     }
     let mut records: Vec<Record<'static>> = Vec::new();
-    let place = LogPlace {
+    let place = LogEnvironment {
         disc: directory.disc().clone(),
         node: directory.node(),
         monotonic_clock: Box::new(ManualMonotonicClock::default()),

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_disc::log::{LogPlace, Opened, open};
+use mnemon_disc::log::{LogEnvironment, Opened, open};
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc};
 use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{DiscError, Durability, Log, LogConfig, Position, StreamId};
@@ -24,7 +24,7 @@ fn after_power_cut(disc: &FaultyDisc) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn a_disc_that_is_full_at_any_step_of_a_commit_takes_all_of_it_when_there_is_room() {
+fn a_commit_interrupted_by_a_full_disc_completes_later() {
     // The entry spans two segments, and an earlier entry is waiting for the same sync.
     let (early, late) = (vec![1; 300], vec![2; 1500]);
     for step in 0.. {
@@ -63,9 +63,9 @@ fn a_disc_that_is_full_at_any_step_of_a_commit_takes_all_of_it_when_there_is_roo
 }
 
 #[test]
-fn who_waits_for_a_sync_on_a_full_disc_is_answered_when_there_is_room() {
+fn a_sync_on_a_full_disc_completes_when_space_is_freed() {
     let disc = FaultyDisc::new();
-    let place = LogPlace {
+    let place = LogEnvironment {
         disc: Arc::new(disc.clone()),
         node: NODE,
         monotonic_clock: Box::new(SystemMonotonicClock::new()),

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_disc::log::{Content, LogPlace, Opened, open};
+use mnemon_disc::log::{Content, LogEnvironment, Opened, open};
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc};
 use mnemon_disc::time::ManualMonotonicClock;
 use mnemon_disc::{DiscError, Durability, Log, LogConfig, NodeId, Position, Purpose, StreamId};
@@ -46,7 +46,7 @@ fn entries_of_every_size_come_back() {
     let mut config = small();
     config.segment_bytes = 4096;
     let disc = FaultyDisc::new();
-    let place = || LogPlace {
+    let place = || LogEnvironment {
         disc: Arc::new(disc.clone()),
         node: NODE,
         monotonic_clock: Box::new(ManualMonotonicClock::default()),
@@ -70,7 +70,7 @@ fn entries_of_every_size_come_back() {
 }
 
 #[test]
-fn an_entry_longer_than_many_segments_is_taken_when_room_was_made_for_it() {
+fn a_multi_segment_entry_is_accepted_after_preallocation() {
     let (disc, mut opened, mut entries) = filled(&[vec![1; 10]]);
     let large = vec![7; 50_000];
     assert!(matches!(append(&opened.log, &large, Durability::Commit), Err(DiscError::Busy { .. })));
@@ -112,7 +112,7 @@ fn use_up(log: &Log, purpose: Purpose) -> usize {
 }
 
 #[test]
-fn on_a_full_disc_entries_that_free_room_still_find_some_and_so_they_do_after_a_crash() {
+fn deletions_fit_on_a_full_disc_even_after_a_crash() {
     let (disc, mut opened, _) = filled(&[vec![1; 10]]);
     prepare(&mut opened);
     disc.set_capacity(Some(0));
@@ -151,10 +151,10 @@ fn more_than_was_reserved_is_refused() {
 }
 
 #[test]
-fn whoever_may_wait_is_not_synced_for_until_the_interval_is_over() {
+fn an_interval_entry_is_synced_only_after_its_interval() {
     let disc = FaultyDisc::new();
     let monotonic_clock = Arc::new(ManualMonotonicClock::default());
-    let place = LogPlace {
+    let place = LogEnvironment {
         disc: Arc::new(disc.clone()),
         node: NODE,
         monotonic_clock: Box::new(monotonic_clock.clone()),
@@ -209,8 +209,12 @@ fn a_stream_is_truncated_and_purged_without_the_others() {
     let mut records = Vec::new();
     let from = positions[11].sequence;
     let monotonic_clock = Box::new(ManualMonotonicClock::default());
-    let place =
-        LogPlace { disc: Arc::new(disc.restart(Fate::Lost)), node: NODE, monotonic_clock, config: small() };
+    let place = LogEnvironment {
+        disc: Arc::new(disc.restart(Fate::Lost)),
+        node: NODE,
+        monotonic_clock,
+        config: small(),
+    };
     open(place, from, |record| {
         records.push(record.into_owned());
         Ok::<(), DiscError>(())
@@ -287,7 +291,7 @@ fn a_full_disc_refuses_and_writes_go_on_when_there_is_room() {
 }
 
 #[test]
-fn a_full_disc_goes_on_with_what_a_purge_frees() {
+fn a_full_disc_reuses_purged_segments() {
     let disc = FaultyDisc::new();
     disc.set_capacity(Some(4 << 10));
     let (mut opened, _) = open_log(Arc::new(disc.clone()), 1).unwrap();
@@ -356,7 +360,7 @@ fn every_flipped_byte_of_the_log_is_found_and_nothing_wrong_is_read() {
 }
 
 #[test]
-fn a_flip_in_the_last_group_is_damage_and_no_torn_write() {
+fn a_flipped_bit_in_the_last_batch_is_corruption() {
     let (disc, mut opened, _) = filled(&[vec![1; 10]]);
     for number in 2..6 {
         append(&opened.log, &[number; 60], Durability::Commit).unwrap();
@@ -372,9 +376,9 @@ fn a_flip_in_the_last_group_is_damage_and_no_torn_write() {
 }
 
 #[test]
-fn damage_that_looks_like_a_torn_write_is_told_by_what_was_written_after_its_sync() {
+fn later_frames_distinguish_corruption_from_a_torn_write() {
     let disc = FaultyDisc::new();
-    let place = |disc: &FaultyDisc| LogPlace {
+    let place = |disc: &FaultyDisc| LogEnvironment {
         disc: Arc::new(disc.clone()),
         node: NODE,
         monotonic_clock: Box::new(ManualMonotonicClock::default()),
@@ -403,7 +407,7 @@ fn damage_that_looks_like_a_torn_write_is_told_by_what_was_written_after_its_syn
 }
 
 #[test]
-fn a_lost_segment_is_missed() {
+fn a_missing_segment_is_reported() {
     let payloads: Vec<Vec<u8>> = (1..40_u8).map(|number| vec![number; 100]).collect();
     let (disc, opened, _) = filled(&payloads);
     let names: Vec<String> = disc.names().into_iter().filter(|name| name.starts_with("log-")).collect();
@@ -433,7 +437,7 @@ fn a_segment_cut_off_anywhere_is_found() {
 #[test]
 fn the_log_of_another_node_is_refused() {
     let (disc, _opened, _) = filled(&[vec![1; 10]]);
-    let place = LogPlace {
+    let place = LogEnvironment {
         disc: Arc::new(disc),
         node: NodeId([9; 16]),
         monotonic_clock: Box::new(ManualMonotonicClock::default()),
@@ -444,12 +448,16 @@ fn the_log_of_another_node_is_refused() {
 }
 
 #[test]
-fn a_large_entry_finds_room_while_others_write_and_they_are_told_to_wait() {
+fn a_large_entry_is_not_starved_by_other_writers() {
     const MOST: u64 = 10_000;
     let disc = Arc::new(FaultyDisc::new());
     let config = LogConfig { max_buffered_bytes: MOST, ..small() };
-    let place =
-        LogPlace { disc, node: NODE, monotonic_clock: Box::new(ManualMonotonicClock::default()), config };
+    let place = LogEnvironment {
+        disc,
+        node: NODE,
+        monotonic_clock: Box::new(ManualMonotonicClock::default()),
+        config,
+    };
     let mut opened = open(place, 1, |_| Ok::<(), DiscError>(())).unwrap();
     let log = opened.log.clone();
     prepare(&mut opened);

@@ -8,7 +8,7 @@ use crate::log::{append, filled, prepare, reopened};
 use crate::script::open_log;
 
 #[test]
-fn a_log_that_was_purged_to_its_end_opens_from_there_after_it_has_gone_on() {
+fn a_fully_purged_log_reopens_after_further_writes() {
     let (disc, mut opened, _) = filled(&[vec![1; 10], vec![2; 10]]);
     let from = opened.log.next();
     opened.log.purge(StreamId::LOCAL, from).unwrap();
@@ -28,7 +28,7 @@ fn a_log_that_was_purged_to_its_end_opens_from_there_after_it_has_gone_on() {
 }
 
 #[test]
-fn the_segment_where_reading_begins_stays_though_it_has_only_marks() {
+fn the_first_replay_segment_is_kept_even_without_entries() {
     // Cover three cases: the local stream is purged, a Raft group's stream is purged, or the purge record is
     // lost.
     for purged in [Some(StreamId::LOCAL), StreamId::new(2), None] {

@@ -20,9 +20,9 @@ type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// A temporary directory that is removed on drop.
-struct Place(PathBuf);
+struct TempDirectory(PathBuf);
 
-impl Place {
+impl TempDirectory {
     fn new() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -36,7 +36,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for TempDirectory {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -156,7 +156,7 @@ proptest! {
 
     #[test]
     fn a_tree_is_a_sorted_map(steps in prop::collection::vec(step(), 1..24)) {
-        let place = Place::new();
+        let place = TempDirectory::new();
         run(&steps, |tree| {
             let is_new = tree.is_none();
             drop(tree);
@@ -181,7 +181,7 @@ fn many(from: u32, count: u32, value: &str) -> BTreeMap<Vec<u8>, Option<Vec<u8>>
 
 #[test]
 fn a_batch_that_fails_leaves_nothing_and_no_file() {
-    let place = Place::new();
+    let place = TempDirectory::new();
     let trees = place.trees();
     let tree = trees.create(1, 1).unwrap();
     ingest(&*tree, &many(0, 1_000, "first ")).unwrap();
@@ -200,8 +200,8 @@ fn a_batch_that_fails_leaves_nothing_and_no_file() {
 }
 
 #[test]
-fn keys_that_are_too_long_are_in_no_tree_and_bound_what_they_are_between() {
-    let place = Place::new();
+fn overlong_keys_are_absent_but_work_as_range_bounds() {
+    let place = TempDirectory::new();
     let (on_disc, in_memory) =
         (place.trees().create(1, 1).unwrap(), MemoryTrees::default().create(1, 1).unwrap());
     let bytes = |byte: u8, len: usize| vec![byte; len];
@@ -237,8 +237,8 @@ fn keys_that_are_too_long_are_in_no_tree_and_bound_what_they_are_between() {
 }
 
 #[test]
-fn trees_that_do_not_count_go_when_nobody_reads_them() {
-    let place = Place::new();
+fn obsolete_trees_are_removed_after_their_last_reader() {
+    let place = TempDirectory::new();
     let trees = place.trees();
     let (old, new) = (trees.create(1, 1).unwrap(), trees.create(1, 2).unwrap());
     ingest(&*old, &many(0, 10, "old ")).unwrap();
@@ -259,7 +259,7 @@ fn trees_that_do_not_count_go_when_nobody_reads_them() {
 
 #[test]
 fn a_new_tree_that_is_not_named_yet_outlives_its_reader() {
-    let place = Place::new();
+    let place = TempDirectory::new();
     let trees = place.trees();
     drop(trees.create(1, 1).unwrap());
     for new in [(1, 2), (2, 1)] {
@@ -294,7 +294,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Reads a damaged tree in several ways. Returns `Err` if any read detects the damage.
-fn read_all(place: &Place, model: &Model) -> Result<(), DiscError> {
+fn read_all(place: &TempDirectory, model: &Model) -> Result<(), DiscError> {
     let trees = place.trees();
     let tree = trees.open(1, 1)?;
     let right: Vec<_> = model.clone().into_iter().collect();
@@ -321,7 +321,7 @@ fn read_all(place: &Place, model: &Model) -> Result<(), DiscError> {
 
 #[test]
 fn a_flipped_byte_is_found_and_never_served() {
-    let place = Place::new();
+    let place = TempDirectory::new();
     let mut model = Model::new();
     {
         let trees = place.trees();
@@ -338,8 +338,8 @@ fn a_flipped_byte_is_found_and_never_served() {
 }
 
 #[test]
-fn a_tree_that_is_being_made_is_not_taken_for_one_that_nobody_needs() {
-    let place = Place::new();
+fn cleanup_keeps_a_tree_that_is_being_created() {
+    let place = TempDirectory::new();
     let trees = place.trees();
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -363,7 +363,7 @@ fn a_tree_that_is_being_made_is_not_taken_for_one_that_nobody_needs() {
 #[test]
 #[ignore = "takes a minute"]
 fn every_flipped_byte_of_a_small_tree_is_found_or_harmless() {
-    let place = Place::new();
+    let place = TempDirectory::new();
     let mut model = Model::new();
     {
         let trees = place.trees();
@@ -381,13 +381,13 @@ fn every_flipped_byte_of_a_small_tree_is_found_or_harmless() {
 
 /// For each offset that `chosen` picks in each file, flips one bit and reads the whole tree. Returns the
 /// number of flips that were detected and the number that were never read.
-fn flip(place: &Place, model: &Model, chosen: impl Fn(usize) -> Vec<usize>) -> (usize, usize) {
+fn flip(place: &TempDirectory, model: &Model, chosen: impl Fn(usize) -> Vec<usize>) -> (usize, usize) {
     assert!(read_all(place, model).is_ok());
     let (mut found, mut harmless) = (0, 0);
     for file in files(&place.0.join("1.1")) {
         let bytes = fs::read(&file).unwrap();
         for at in chosen(bytes.len()) {
-            let damaged = Place::new();
+            let damaged = TempDirectory::new();
             copy(&place.0, &damaged.0).unwrap();
             let mut flipped = bytes.clone();
             flipped[at] ^= 0x10;

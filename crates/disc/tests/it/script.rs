@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_disc::log::{Content, LogPlace, Opened, open};
+use mnemon_disc::log::{Content, LogEnvironment, Opened, open};
 use mnemon_disc::testing::FaultyDisc;
 use mnemon_disc::time::ManualMonotonicClock;
 use mnemon_disc::{Disc, DiscError, Durability, LogConfig, NodeId, StreamId};
@@ -22,7 +22,7 @@ pub(crate) type Entries = Vec<(u64, Vec<u8>)>;
 pub(crate) fn open_log(disc: Arc<dyn Disc>, from: u64) -> Result<(Opened, Entries), DiscError> {
     let mut entries = Vec::new();
     let monotonic_clock = Box::new(ManualMonotonicClock::default());
-    let place = LogPlace { disc, node: NODE, monotonic_clock, config: small() };
+    let place = LogEnvironment { disc, node: NODE, monotonic_clock, config: small() };
     let opened = open(place, from, |record| {
         if let Content::Entry(bytes) = record.content {
             entries.push((record.sequence, bytes.into_owned()));

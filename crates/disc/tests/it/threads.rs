@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use mnemon_disc::log::{Content, LogPlace, WorkerExit, Workers, open};
+use mnemon_disc::log::{Content, LogEnvironment, WorkerExit, Workers, open};
 use mnemon_disc::testing::{Fault, FaultyDisc};
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_disc::{Disc, DiscError, Durability, FsDisc, Log, LogConfig, StreamId};
@@ -23,7 +23,7 @@ fn config() -> LogConfig {
 
 fn start(disc: Arc<dyn Disc>) -> (Log, Workers, Vec<Vec<u8>>) {
     let mut entries = Vec::new();
-    let place = LogPlace {
+    let place = LogEnvironment {
         disc,
         node: NODE,
         monotonic_clock: Box::new(SystemMonotonicClock::new()),
@@ -140,7 +140,7 @@ fn an_entry_that_nobody_waits_for_is_synced_soon() {
 #[test]
 fn a_wait_has_a_deadline_and_a_dropped_one_leaves_nothing() {
     let disc = Arc::new(FaultyDisc::new());
-    let place = LogPlace {
+    let place = LogEnvironment {
         disc: disc.clone(),
         node: NODE,
         monotonic_clock: Box::new(SystemMonotonicClock::new()),
@@ -212,7 +212,7 @@ fn writers_wait_for_room_and_go_on_by_themselves() {
 }
 
 #[test]
-fn an_orderly_end_keeps_what_nobody_waited_for() {
+fn a_clean_close_syncs_unawaited_entries() {
     let disc = FaultyDisc::new();
     let (log, workers, _) = start(Arc::new(disc.clone()));
     for number in 0..50 {
@@ -228,7 +228,7 @@ fn an_orderly_end_keeps_what_nobody_waited_for() {
 }
 
 #[test]
-fn the_real_disc_keeps_its_promises_as_far_as_can_be_seen() {
+fn the_file_system_disc_follows_the_trait_contract() {
     let path = directory("files");
     let disc = FsDisc::open(&path).unwrap();
     let file = disc.create("a", 10_000).unwrap();
@@ -306,7 +306,7 @@ fn writers_lose_nothing_while_the_committer_changes_its_thread() {
 }
 
 #[test]
-fn the_end_of_an_older_shift_calls_nobody_off() {
+fn dropping_an_older_handle_does_not_stop_the_worker() {
     let (log, workers, _) = start(Arc::new(FaultyDisc::new()));
     let older = workers.take_committer().unwrap();
     let newer = workers.take_committer().unwrap();
@@ -317,7 +317,7 @@ fn the_end_of_an_older_shift_calls_nobody_off() {
 }
 
 #[test]
-fn a_shift_ends_with_the_log_and_says_why() {
+fn a_worker_handle_reports_why_the_log_stopped() {
     let disc = FaultyDisc::new();
     let (log, workers, _) = start(Arc::new(disc.clone()));
     log.synced(append(&log, b"first", Durability::Commit)).wait(WAIT).unwrap();

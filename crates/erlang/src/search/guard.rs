@@ -39,7 +39,7 @@ impl Variables {
             (comparison, [left, right]) => {
                 let (place, comparison, value) = match (self.place(left)?, self.place(right)?) {
                     (Some(place), None) => (place, comparison, right),
-                    (None, Some(place)) => (place, turned(comparison), left),
+                    (None, Some(place)) => (place, swap_comparison(comparison), left),
                     _ => return Err(refused()),
                 };
                 test(place, comparison, constant(value)?).ok_or_else(refused)
@@ -59,7 +59,7 @@ impl Variables {
     }
 }
 
-fn turned(comparison: &str) -> &str {
+fn swap_comparison(comparison: &str) -> &str {
     match comparison {
         "<" => ">",
         "=<" => ">=",

@@ -69,7 +69,7 @@ async fn a_slow_call_delays_no_other_process() {
 
 /// The limit is 10,000 requests per node.
 #[tokio::test]
-async fn who_asks_while_nothing_ends_is_told_so_and_a_flood_is_not() {
+async fn a_stuck_queue_rejects_calls_and_a_busy_one_does_not() {
     let functions = Functions::default().add("gate", "wait", |_| std::future::pending());
     let with_functions = |config| ErlangConfig { functions, ..config };
     let Some(server) = Server::start_with(Arc::new(Everything), with_functions).await else { return };

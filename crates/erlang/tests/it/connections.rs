@@ -51,12 +51,12 @@ async fn a_name_is_registered_again_after_a_restart_of_epmd() {
     let taken = std::mem::replace(&mut server.epmd, Epmd::start().await.unwrap());
     drop(taken);
     server.epmd = Epmd::start_at(port).await.unwrap();
-    server.is_known().await;
+    server.wait_until_registered().await;
     server.run("pong = net_adm:ping(Node)").await;
 }
 
 #[tokio::test]
-async fn the_server_connects_with_nodes_that_are_to_hear_of_it() {
+async fn the_server_connects_to_configured_nodes() {
     let Some(server) = Server::start_with(Arc::new(Everything), |config| {
         let app = format!("t{}@127.0.0.1", config.epmd.port());
         ErlangConfig { connect: vec![app.parse().unwrap()], ..config }
@@ -93,7 +93,7 @@ async fn a_node_without_a_name_gets_one() {
 }
 
 #[tokio::test]
-async fn who_monitors_a_table_hears_when_it_is_dropped() {
+async fn dropping_a_table_fires_its_monitors() {
     let Some(server) = Server::start().await else { return };
     server
         .run(

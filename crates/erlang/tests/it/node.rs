@@ -122,12 +122,12 @@ impl Server {
         let server = ErlangServer::bind(config, catalog.clone(), rights).expect("the address is free");
         let tree = server.start(&system).await.expect("it starts");
         let server = Self { epmd, catalog, _system: system, _tree: tree };
-        server.is_known().await;
+        server.wait_until_registered().await;
         Some(server)
     }
 
     /// Waits until EPMD lists the server.
-    pub(crate) async fn is_known(&self) {
+    pub(crate) async fn wait_until_registered(&self) {
         wait_until(async || {
             let names = Command::new("epmd")
                 .args(["-port", &self.epmd.address.port().to_string(), "-names"])

@@ -51,7 +51,7 @@ async fn counters_and_bags_are_as_in_mnesia() {
 }
 
 #[tokio::test]
-async fn match_specifications_say_what_is_told() {
+async fn match_specifications_shape_the_results() {
     let Some(server) = Server::start().await else { return };
     server
         .run(
@@ -129,7 +129,7 @@ async fn a_term_without_a_type_in_mnemon_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn what_is_no_request_is_told_what_there_is() {
+async fn an_unknown_request_lists_the_supported_ones() {
     let Some(server) = Server::start().await else { return };
     server
         .run(

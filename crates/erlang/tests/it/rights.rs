@@ -44,7 +44,7 @@ async fn start() -> Option<(Server, Arc<AtomicBool>)> {
 }
 
 #[tokio::test]
-async fn each_table_is_used_as_it_may_be() {
+async fn table_permissions_are_enforced() {
     let Some((server, _)) = start().await else { return };
     server
         .run(

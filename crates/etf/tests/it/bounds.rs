@@ -11,7 +11,7 @@ fn refused(body: &[u8], limits: Limits) -> Error {
 }
 
 #[test]
-fn count_beyond_the_bytes_is_refused_before_anything_is_made() {
+fn a_count_larger_than_the_input_is_rejected_before_allocation() {
     let all = u32::MAX.to_be_bytes();
     for tag in [105, 108, 109, 116, 111] {
         let bytes = [&[tag], &all[..], &[106, 106]].concat();
@@ -30,7 +30,7 @@ fn terms_are_counted_over_all_containers() {
 }
 
 #[test]
-fn nesting_ends_where_that_of_terms_ends() {
+fn nesting_is_limited_to_the_maximum_term_depth() {
     let nested = |levels: usize| [&[131][..], &[104, 1].repeat(levels - 1), &[104, 0]].concat();
     let deepest = decode(&nested(MAX_DEPTH), Limits::default()).unwrap();
     assert_eq!(decode(&nested(MAX_DEPTH + 1), Limits::default()), Err(Error::TooDeep));
@@ -69,7 +69,7 @@ fn elements_of_a_list_are_given_as_their_bytes() {
 }
 
 #[test]
-fn bytes_that_are_no_term_are_told_with_their_place() {
+fn malformed_input_is_reported_with_its_offset() {
     let malformed = |body: &[u8]| match refused(body, Limits::default()) {
         Error::Malformed { offset, reason } => (offset, reason),
         other => panic!("{other}"),
@@ -90,7 +90,7 @@ fn bytes_that_are_no_term_are_told_with_their_place() {
 }
 
 #[test]
-fn what_follows_a_term_is_given_back() {
+fn bytes_after_a_term_are_returned() {
     let bytes = [131, 97, 7, 131, 106];
     assert_eq!(decode_prefix(&bytes, SMALL), Ok((Term::from(7), &bytes[3..])));
     assert_eq!(decode(&bytes, SMALL), Err(Error::Trailing { offset: 3 }));

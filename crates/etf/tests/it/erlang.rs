@@ -87,7 +87,7 @@ fn terms_that_mnemon_has_are_read() {
 }
 
 #[test]
-fn what_has_one_form_is_written_as_erlang_writes_it() {
+fn canonical_terms_encode_as_in_erlang() {
     for hex in [
         "836100",
         "8361ff",
@@ -114,7 +114,7 @@ fn what_has_one_form_is_written_as_erlang_writes_it() {
 }
 
 #[test]
-fn terms_without_a_type_are_refused_by_name_and_passed_over() {
+fn unsupported_terms_are_named_in_the_error_and_can_be_skipped() {
     let big = format!("836f0000010700{}10", "00".repeat(262));
     let cases = [
         ("836e08000000000000000080", Foreign::BigInteger),

@@ -25,7 +25,7 @@ fn terms() -> impl Strategy<Value = Term> {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_and_passed_over(term in terms(), behind in prop::collection::vec(any::<u8>(), 0..4)) {
+    fn encoded_terms_can_be_decoded_and_skipped(term in terms(), behind in prop::collection::vec(any::<u8>(), 0..4)) {
         let mut bytes = Vec::new();
         encode(&term, &mut bytes).unwrap();
         let length = bytes.len();

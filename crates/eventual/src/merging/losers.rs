@@ -4,38 +4,49 @@ use mnemon_store::Row;
 
 use super::{Merging, Shape};
 use crate::change::{Change, Element, value_of};
-use crate::conflicts::Lost;
+use crate::conflicts::LostWrite;
 use crate::hybrid_clock::HybridTimestamp;
 
 impl Merging<'_> {
     /// The parts of a change that lose to later concurrent writes by this node. Parts up to `heard` are
     /// skipped: this node had them when it wrote, or has already counted them.
-    pub(super) fn lost_to(&self, node: u64, change: &Change<'_>, heard: HybridTimestamp) -> Vec<Lost> {
+    pub(super) fn incoming_losers(
+        &self,
+        node: u64,
+        change: &Change<'_>,
+        heard: HybridTimestamp,
+    ) -> Vec<LostWrite> {
         let is_lost = |timestamp: HybridTimestamp, own: HybridTimestamp| {
             timestamp > heard && timestamp < own && own.is_of(node)
         };
         let whole = change.whole.iter().filter(|whole| is_lost(whole.timestamp, self.parts.whole));
-        let whole = whole.map(|whole| Lost::new(None, whole.body.as_deref(), whole.timestamp));
+        let whole = whole.map(|whole| LostWrite::new(None, whole.body.as_deref(), whole.timestamp));
         let elements = change.elements.iter();
         let elements = elements.filter(|element| is_lost(element.timestamp, self.written(&element.name)));
         let lost = |element: &Element<'_>| {
-            Lost::new(Some(&element.name), element.value.as_deref(), element.timestamp)
+            LostWrite::new(Some(&element.name), element.value.as_deref(), element.timestamp)
         };
         whole.chain(elements.map(lost)).collect()
     }
 
     /// The local writes that a change replaces before they were sent to its node, which therefore cannot
     /// detect the conflict.
-    pub(super) fn lost_unsent(&self, node: u64, change: &Change<'_>, sent: HybridTimestamp) -> Vec<Lost> {
+    pub(super) fn unsent_losers(
+        &self,
+        node: u64,
+        change: &Change<'_>,
+        sent: HybridTimestamp,
+    ) -> Vec<LostWrite> {
         let is_lost = |own: HybridTimestamp, theirs| own > sent && own < theirs && own.is_of(node);
         let body = self.row.as_ref().filter(|_| self.shape == Shape::Plain).map(Row::body);
         let whole = change.whole.iter().filter(|whole| is_lost(self.parts.whole, whole.timestamp));
         let lost = |Element { name, timestamp, .. }: &Element<'_>| {
             let own = self.written(name);
-            is_lost(own, *timestamp).then(|| Lost::new(Some(name), value_of(self.row.as_ref(), name), own))
+            is_lost(own, *timestamp)
+                .then(|| LostWrite::new(Some(name), value_of(self.row.as_ref(), name), own))
         };
         whole
-            .map(|_| Lost::new(None, body, self.parts.whole))
+            .map(|_| LostWrite::new(None, body, self.parts.whole))
             .chain(change.elements.iter().filter_map(lost))
             .collect()
     }

@@ -11,7 +11,7 @@ fn news(timestamp: HybridTimestamp) -> LocalWrite {
 }
 
 #[test]
-fn who_misses_a_stretch_gets_it_again() {
+fn a_missed_batch_is_resent() {
     let peers = Peers::new(1);
     peers.set(vec![(2, "n2".to_owned())]);
     peers.add(vec![news(at(1)), news(at(2))], at(3));
@@ -48,19 +48,21 @@ fn a_node_that_was_away_for_too_long_notices_the_gap() {
 fn a_gap_is_noticed_and_closed() {
     let peers = Peers::new(1);
     peers.set(vec![(2, "n2".to_owned()), (3, "n3".to_owned())]);
-    peers.caught_up(2, at(10), &[(3, at(8))], peers.suspicions(2));
+    peers.caught_up(2, at(10), &[(3, at(8))], peers.repairs_scheduled(2));
     assert_eq!(peers.with_gaps(), [3]);
-    assert_eq!(peers.hear(2, (at(10), at(20)), at(1), false), at(20));
-    assert_eq!(peers.hear(2, (at(30), at(40)), at(1), false), at(20));
-    assert_eq!(peers.hear(2, (at(40), at(50)), at(1), false), at(20));
+    assert_eq!(peers.receive_batch(2, (at(10), at(20)), at(1), false), at(20));
+    assert_eq!(peers.receive_batch(2, (at(30), at(40)), at(1), false), at(20));
+    assert_eq!(peers.receive_batch(2, (at(40), at(50)), at(1), false), at(20));
     assert_eq!(peers.with_gaps(), [2, 3]);
-    peers.caught_up(2, at(35), &[], peers.suspicions(2));
+    peers.caught_up(2, at(35), &[], peers.repairs_scheduled(2));
     assert_eq!(peers.heard(), [(2, at(50)), (3, at(8))]);
     assert_eq!(peers.knows(), HybridTimestamp::ZERO, "nobody has been asked for what the third node had");
-    let before = peers.suspicions(3);
-    peers.suspect_all();
+    let before = peers.repairs_scheduled(3);
+    peers.schedule_repair_with_all();
     peers.caught_up(3, at(9), &[], before);
     assert_eq!(peers.with_gaps(), [2, 3], "something came up while the third node was asked");
-    [2, 3].into_iter().for_each(|number| peers.caught_up(number, at(9), &[], peers.suspicions(number)));
-    assert_eq!((peers.knows(), peers.known_to_all()), (at(9), HybridTimestamp::ZERO));
+    [2, 3]
+        .into_iter()
+        .for_each(|number| peers.caught_up(number, at(9), &[], peers.repairs_scheduled(number)));
+    assert_eq!((peers.knows(), peers.global_watermark()), (at(9), HybridTimestamp::ZERO));
 }

@@ -81,7 +81,7 @@ impl History {
                 self.has_written = [false; 3];
             }
             16..34 => {
-                self.cluster.tell(place, other, true);
+                self.cluster.send_batch(place, other, true);
                 self.cluster.history.push(format!("{place} sends to {other}"));
             }
             _ => {
@@ -124,10 +124,10 @@ fn a_record_counter_survives_a_tombstone_that_only_its_own_node_has_collected() 
     first.run(RECORDS, &put_record("k", 7)).unwrap();
     first.run(RECORDS, &delete("k")).unwrap();
     for (from, to) in [(0, 1), (1, 0)].repeat(3) {
-        cluster.tell(from, to, true);
+        cluster.send_batch(from, to, true);
     }
     first.engine.forget();
-    assert_eq!([0, 1].map(|place| cluster.nodes[place].engine.remembered()), [0, 1]);
+    assert_eq!([0, 1].map(|place| cluster.nodes[place].engine.tombstone_count()), [0, 1]);
     first.run(RECORDS, &count_in_record("k", 5, None)).unwrap();
     cluster.settle();
     assert_all_have_record(&cluster, 5, None);

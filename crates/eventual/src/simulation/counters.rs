@@ -14,7 +14,7 @@ fn assert_all_show(cluster: &Cluster, sum: i64) {
 }
 
 #[test]
-fn no_count_is_lost_when_a_node_counts_again_before_it_has_the_rows_of_all() {
+fn no_increment_is_lost_when_a_restarted_node_increments_before_repair() {
     let seed = Seed::of("no_count_is_lost_when_a_node_counts_again");
     for round in 0..100 {
         let (mut cluster, mut sum) = (Cluster::new(3, seed.random(round)), 1);
@@ -29,7 +29,7 @@ fn no_count_is_lost_when_a_node_counts_again_before_it_has_the_rows_of_all() {
                     cluster.nodes[place].run(STRINGS, &increment(1)).unwrap();
                     sum += 1;
                 }
-                5..7 => drop(cluster.tell(place, other, true)),
+                5..7 => drop(cluster.send_batch(place, other, true)),
                 7..9 => cluster.repair(place, other),
                 _ => {
                     // Before the restart, only one other replica receives this node's latest increments.
@@ -83,15 +83,15 @@ fn a_node_that_has_started_again_lags_until_it_has_the_rows() {
     cluster.settle();
     assert!(cluster.nodes[0].engine.lagging().is_empty());
     cluster.restart(1);
-    cluster.tell(1, 0, true);
-    cluster.tell(0, 1, true);
+    cluster.send_batch(1, 0, true);
+    cluster.send_batch(0, 1, true);
     assert_eq!(cluster.nodes[0].engine.lagging(), [number(1)]);
     cluster.settle();
     assert!(cluster.nodes[0].engine.lagging().is_empty());
 }
 
 #[test]
-fn a_deletion_that_settles_a_conflict_of_types_is_not_taken_for_the_write_of_another_node() {
+fn a_derived_deletion_is_not_attributed_to_another_node() {
     let seed = Seed::of("a_deletion_that_settles_a_conflict_of_types");
     let cluster = Cluster::new(3, seed.random(0));
     let add = Op::ChangeSet { key: b"k"[..].into(), step: SetStep::Add(vec![b"m"[..].into()]) };
@@ -99,7 +99,7 @@ fn a_deletion_that_settles_a_conflict_of_types_is_not_taken_for_the_write_of_ano
     cluster.nodes[2].run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
     cluster.nodes.iter().for_each(|node| node.clock.advance(1));
     cluster.nodes[0].run(STRINGS, &increment(2)).unwrap();
-    cluster.tell(1, 0, true);
+    cluster.send_batch(1, 0, true);
     cluster.settle();
     assert_all_show(&cluster, 3);
 }

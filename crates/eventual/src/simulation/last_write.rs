@@ -59,7 +59,7 @@ impl History {
 
     fn send(&mut self, from: usize, to: usize) {
         let (one, other) = (&self.cluster.nodes[from].engine, &self.cluster.nodes[to].engine);
-        let Some(mut message) = one.news_for(number(to), true) else { return };
+        let Some(mut message) = one.next_message_for(number(to), true) else { return };
         if self.bug == Some(Bug::CutBatch) {
             let items = postcard::take_from_bytes::<Message>(&message).unwrap().1.len();
             message.truncate(message.len() - items);
@@ -67,7 +67,7 @@ impl History {
         if self.cluster.random.chance(70) {
             one.told(number(to), &other.answer(number(from), &message));
         } else {
-            one.not_told(number(to));
+            one.mark_unanswered(number(to));
         }
         self.sent.push((from, to, message));
     }
@@ -109,7 +109,7 @@ impl History {
             49..52 => self.cluster.repair(place, other),
             52 => self.replace(place),
             _ if self.bug == Some(Bug::EarlyForgetting) => {
-                engine.table_numbered(STRINGS).unwrap().forget_gone(HybridTimestamp::LAST);
+                engine.table_numbered(STRINGS).unwrap().purge_tombstones(HybridTimestamp::LAST);
             }
             _ => engine.forget(),
         }
@@ -144,7 +144,7 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
-fn a_copy_that_was_replaced_while_cut_off_brings_its_writes_and_no_deleted_row() {
+fn a_replaced_replica_hands_over_its_writes_but_no_deleted_rows() {
     let seed = Seed::of("a_copy_that_was_replaced_while_cut_off");
     let cluster = Cluster::new(3, seed.random(0));
     let put = |key| cluster.nodes[0].run(STRINGS, &put_until(key, "1", Expiry::Never));
@@ -154,11 +154,15 @@ fn a_copy_that_was_replaced_while_cut_off_brings_its_writes_and_no_deleted_row()
     let others = cluster.remove(0);
     cluster.nodes[1].run(STRINGS, &delete("old")).unwrap();
     for (one, other) in [(1, 2), (2, 1)].repeat(4) {
-        cluster.tell(one, other, true);
+        cluster.send_batch(one, other, true);
         cluster.repair(one, other);
         cluster.nodes[one].engine.forget();
     }
-    assert_eq!(others.map(|other| cluster.nodes[other].engine.remembered()), [0, 0], "no tombstone is left");
+    assert_eq!(
+        others.map(|other| cluster.nodes[other].engine.tombstone_count()),
+        [0, 0],
+        "no tombstone is left"
+    );
     cluster.hand_over(0, others);
     for other in others {
         assert_eq!(Vec::from_iter(cluster.nodes[other].rows().into_keys()), [(STRINGS, b"new".to_vec())]);
@@ -167,7 +171,7 @@ fn a_copy_that_was_replaced_while_cut_off_brings_its_writes_and_no_deleted_row()
 }
 
 #[test]
-fn a_write_that_only_one_copy_has_confirmed_reaches_the_one_that_learnt_of_the_removal_first() {
+fn a_write_confirmed_by_one_replica_reaches_the_other_after_a_removal() {
     let seed = Seed::of("a_write_that_only_one_copy_has_confirmed");
     let cluster = Cluster::new(3, seed.random(0));
     let [removed, slow, quick] = &cluster.nodes[..] else { unreachable!("there are three") };
@@ -176,7 +180,7 @@ fn a_write_that_only_one_copy_has_confirmed_reaches_the_one_that_learnt_of_the_r
     quick.engine.set_peers(vec![(number(1), String::new())]);
     cluster.repair(2, 1);
     removed.run(STRINGS, &delete("k")).unwrap();
-    cluster.tell(0, 1, true);
+    cluster.send_batch(0, 1, true);
     slow.engine.set_peers(vec![(number(2), String::new())]);
     cluster.hand_over(0, [1, 2]);
     if quick.engine.repair().is_some() {
@@ -193,7 +197,7 @@ fn writes_that_are_over_a_minute_ahead_are_refused_until_their_time_has_come() {
     cluster.settle();
     ahead.clock.advance(100_000);
     ahead.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
-    let answer = other.engine.answer(number(0), &ahead.engine.news_for(number(1), true).unwrap());
+    let answer = other.engine.answer(number(0), &ahead.engine.next_message_for(number(1), true).unwrap());
     assert!(matches!(ahead.engine.told(number(1), &answer), Told::Ahead(60_001..)));
     assert!(!other.engine.rejects_rows_of(number(0)));
     let mut repair = other.engine.repair_from(number(0));
@@ -213,8 +217,8 @@ fn a_batch_that_arrives_again_after_its_key_was_deleted_and_forgotten_changes_no
     let cluster = Cluster::new(2, seed.random(0));
     let [one, other] = &cluster.nodes[..] else { unreachable!("there are two") };
     one.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
-    let batch = one.engine.news_for(2, true).unwrap();
-    one.engine.not_told(2);
+    let batch = one.engine.next_message_for(2, true).unwrap();
+    one.engine.mark_unanswered(2);
     one.run(STRINGS, &delete("k")).unwrap();
     cluster.settle();
     drop(other.engine.answer(1, &batch));
@@ -231,7 +235,7 @@ fn the_loser_of_a_conflict_is_listed_once_whichever_node_sends_first() {
             cluster.nodes.iter().for_each(|node| node.clock.advance(1));
             node.run(STRINGS, &put_until("k", value, Expiry::Never)).unwrap();
         }
-        cluster.tell(first, 1 - first, true);
+        cluster.send_batch(first, 1 - first, true);
         cluster.settle();
         cluster.nodes[0].run(STRINGS, &put_until("k", "no conflict", Expiry::Never)).unwrap();
         cluster.settle();

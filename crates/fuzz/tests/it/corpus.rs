@@ -36,19 +36,19 @@ fn corpus(target: Target) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Runs a target on `bytes`. Returns the panic message on failure.
-fn hold(target: Target, bytes: &[u8]) -> Result<(), String> {
-    catch_unwind(AssertUnwindSafe(|| (target.hold)(bytes))).map_err(|panic| {
+fn check_input(target: Target, bytes: &[u8]) -> Result<(), String> {
+    catch_unwind(AssertUnwindSafe(|| (target.check_input)(bytes))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
     })
 }
 
 #[test]
-fn every_file_of_the_corpora_holds() {
+fn every_corpus_file_passes() {
     let mut broken = Vec::new();
     for target in TARGETS {
         for (name, bytes) in corpus(target) {
-            if let Err(what) = hold(target, &bytes) {
+            if let Err(what) = check_input(target, &bytes) {
                 broken.push(format!("{}/{name}: {what}", target.name));
             }
         }
@@ -57,12 +57,12 @@ fn every_file_of_the_corpora_holds() {
 }
 
 #[test]
-fn every_file_of_the_corpora_holds_when_it_is_cut_short() {
+fn every_truncated_corpus_file_passes() {
     for target in TARGETS {
         for (name, bytes) in corpus(target) {
             let step = bytes.len().div_ceil(CUTS).max(1);
             for end in (0..bytes.len()).step_by(step) {
-                if let Err(what) = hold(target, &bytes[..end]) {
+                if let Err(what) = check_input(target, &bytes[..end]) {
                     panic!("the first {end} bytes of {}/{name}: {what}", target.name);
                 }
             }
@@ -100,20 +100,20 @@ fn every_target_is_driven_by_its_file() {
 
 proptest! {
     #[test]
-    fn random_bytes_hold(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_pass(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         for target in TARGETS {
-            prop_assert_eq!(hold(target, &bytes), Ok(()), "{}", target.name);
+            prop_assert_eq!(check_input(target, &bytes), Ok(()), "{}", target.name);
         }
     }
 
     /// Splicing two files reaches code paths that neither reaches alone.
     #[test]
-    fn spliced_files_hold(one in any::<prop::sample::Index>(), other in any::<prop::sample::Index>(), cut in 0..64_usize) {
+    fn spliced_files_pass(one in any::<prop::sample::Index>(), other in any::<prop::sample::Index>(), cut in 0..64_usize) {
         for target in TARGETS {
             let files = corpus(target);
             let (one, other) = (&one.get(&files).1, &other.get(&files).1);
             let spliced = [&one[..cut.min(one.len())], &other[cut.min(other.len())..]].concat();
-            prop_assert_eq!(hold(target, &spliced), Ok(()), "{}: {}", target.name, spliced.escape_ascii());
+            prop_assert_eq!(check_input(target, &spliced), Ok(()), "{}: {}", target.name, spliced.escape_ascii());
         }
     }
 }

@@ -23,7 +23,7 @@ struct Responses {
     /// Each entry with its expiry time.
     by_url: HashMap<Arc<str>, (Kept, u64)>,
     /// The eviction order: when the store is full, the entry that expires first is evicted.
-    by_end: BTreeSet<(u64, Arc<str>)>,
+    by_expiry: BTreeSet<(u64, Arc<str>)>,
     bytes: u64,
 }
 
@@ -32,10 +32,10 @@ impl Responses {
         self.remove(&kept.url);
         self.bytes += size_of(&kept);
         let url: Arc<str> = kept.url.as_str().into();
-        self.by_end.insert((until_ms, Arc::clone(&url)));
+        self.by_expiry.insert((until_ms, Arc::clone(&url)));
         self.by_url.insert(url, (kept, until_ms));
         while self.bytes > max_bytes
-            && let Some((_, first)) = self.by_end.first().cloned()
+            && let Some((_, first)) = self.by_expiry.first().cloned()
         {
             self.remove(&first);
         }
@@ -44,7 +44,7 @@ impl Responses {
     fn remove(&mut self, url: &str) {
         if let Some((url, (kept, until_ms))) = self.by_url.remove_entry(url) {
             self.bytes -= size_of(&kept);
-            self.by_end.remove(&(until_ms, url));
+            self.by_expiry.remove(&(until_ms, url));
         }
     }
 }
@@ -54,10 +54,10 @@ fn size_of(kept: &Kept) -> u64 {
 }
 
 /// The responses shared with readers, or `None` after the server has exited.
-type Shown = Arc<RwLock<Option<Responses>>>;
+type SharedResponses = Arc<RwLock<Option<Responses>>>;
 
 /// The server's state.
-struct State(Shown);
+struct State(SharedResponses);
 
 impl State {
     fn change<R>(&self, change: impl FnOnce(&mut Responses) -> R) -> Option<R> {
@@ -76,14 +76,14 @@ impl Drop for State {
 pub(crate) struct ProcessStore {
     system: System,
     server: Agent<State>,
-    shown: Shown,
+    shown: SharedResponses,
     max_bytes: u64,
     clock: Time,
 }
 
 impl ProcessStore {
     pub(crate) async fn start(node: &Node, max_bytes: u64, clock: Time) -> Result<Self, FetchError> {
-        let shown = Shown::new(RwLock::new(Some(Responses::default())));
+        let shown = SharedResponses::new(RwLock::new(Some(Responses::default())));
         let state = Arc::clone(&shown);
         let server = Agent::start(node.system(), move || State(state)).await.map_err(failed)?;
         Ok(Self { system: node.system().clone(), server, shown, max_bytes, clock })
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_store_drops_what_ends_first() {
+    async fn a_full_store_evicts_the_entry_that_expires_first() {
         let node = Node::builder().start().await.unwrap();
         let clock = Arc::new(ManualClock::at(1_000));
         let store = ProcessStore::start(&node, 10_000, Time(clock.clone())).await.unwrap();

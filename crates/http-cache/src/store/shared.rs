@@ -6,7 +6,7 @@ use mnemon::{Node, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::error::FetchError;
-use crate::store::{AnswerStore, CLAIM_TIME, Claim, Kept, StoreFuture, StoreKind, failed, placed};
+use crate::store::{AnswerStore, CLAIM_TIME, Claim, Kept, StoreFuture, StoreKind, failed, with_placement};
 
 /// A claim on a request that is in flight or has just completed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ impl SharedStore {
         // Claims need not survive a restart of all nodes.
         let kind = if kind == StoreKind::ReplicatedDisc { StoreKind::Replicated } else { kind };
         let claims = node.open_or_create::<Claimed>(format!("{}_requests", answers.name()));
-        let claims = placed(claims.ttl(CLAIM_TIME), kind).await.map_err(failed)?;
+        let claims = with_placement(claims.ttl(CLAIM_TIME), kind).await.map_err(failed)?;
         Ok(Self { answers, claims })
     }
 }

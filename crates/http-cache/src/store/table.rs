@@ -15,7 +15,7 @@ const SYNC_EVERY: Durability = Durability::Interval(1_000);
 const PARTITIONS: u32 = 64;
 
 /// Applies the storage and placement options of a store kind.
-pub(crate) fn placed<T>(table: TableBuilder<T>, kind: StoreKind) -> TableBuilder<T> {
+pub(crate) fn with_placement<T>(table: TableBuilder<T>, kind: StoreKind) -> TableBuilder<T> {
     match kind {
         StoreKind::Disc => table.disc(SYNC_EVERY),
         StoreKind::Replicated => table.copies(Placement::All).ram(),
@@ -33,7 +33,7 @@ pub(crate) async fn open_table(
     kind: StoreKind,
     max_bytes: u64,
 ) -> Result<Table<Kept>, FetchError> {
-    placed(node.open_or_create::<Kept>(name).max_bytes(max_bytes), kind).await.map_err(failed)
+    with_placement(node.open_or_create::<Kept>(name).max_bytes(max_bytes), kind).await.map_err(failed)
 }
 
 /// Keeps the bytes of a record alive while any slice refers to them.
@@ -47,7 +47,7 @@ impl AsRef<[u8]> for Owner {
 
 /// Decodes a record without copying its policy or body. Returns `None` unless its attributes are the fields
 /// of [`Kept`] in declaration order.
-fn in_place(object: Object) -> Option<Kept> {
+fn decode_zero_copy(object: Object) -> Option<Kept> {
     let record = object.record();
     let start = record.as_bytes().as_ptr().addr();
     let place = |part: &[u8]| -> Range<usize> {
@@ -69,7 +69,7 @@ impl AnswerStore for Table<Kept> {
             let Some(object) = self.untyped().read(&Term::from(url)).await.map_err(failed)? else {
                 return Ok(None);
             };
-            match in_place(object) {
+            match decode_zero_copy(object) {
                 Some(kept) => Ok(Some(kept)),
                 // The table's attributes are in a different order, so fall back to decoding by name.
                 None => Table::read(self, url).await.map_err(failed),

@@ -48,7 +48,7 @@ async fn ask_together(caches: &[HttpCache]) {
     while origin.hits() == 0 || calls.load(Ordering::SeqCst) < 3 * CALLERS {
         tokio::task::yield_now().await;
     }
-    origin.go_on.notify_one();
+    origin.release_responses.notify_one();
     for answer in waiting {
         assert_eq!(answer.await.unwrap().body(), b"late");
     }
@@ -64,6 +64,6 @@ async fn ask_together(caches: &[HttpCache]) {
     while origin.hits() == 4 {
         tokio::task::yield_now().await;
     }
-    origin.go_on.notify_one();
+    origin.release_responses.notify_one();
     assert_eq!(again.await.unwrap().source(), Source::Origin, "what one drops all have dropped");
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use mnemon::Node;
 use mnemon_http_cache::{AnswerStore, HttpCache, Kept, Source, StoreFuture};
 
-use crate::origin::{Origin, head, said};
-use crate::variants::says;
+use crate::origin::{Origin, head, request_header};
+use crate::variants::single_header;
 
 /// Records the keys that a store receives, and the policies written to it.
 struct Recording {
@@ -49,7 +49,7 @@ async fn recording_cache() -> (HttpCache, Arc<Recording>, Node) {
 async fn a_password_in_a_url_is_not_stored_and_still_separates_entries() {
     let origin = Origin::scripted(|request| {
         // The credentials are ada:s3cret.
-        if said(request, "authorization").eq_ignore_ascii_case("Basic YWRhOnMzY3JldA==") {
+        if request_header(request, "authorization").eq_ignore_ascii_case("Basic YWRhOnMzY3JldA==") {
             return head("200 OK", "cache-control: max-age=600\r\n", b"private");
         }
         head("401 Unauthorized", "", b"")
@@ -78,13 +78,14 @@ async fn a_password_in_a_url_is_not_stored_and_still_separates_entries() {
 async fn the_key_of_a_variant_does_not_contain_a_secret_header() {
     let origin = Origin::scripted(|request| {
         let fields = "cache-control: public, max-age=600\r\nvary: authorization\r\n";
-        head("200 OK", fields, said(request, "authorization").as_bytes())
+        head("200 OK", fields, request_header(request, "authorization").as_bytes())
     })
     .await;
     let (cache, recording, _node) = recording_cache().await;
     for source in [Source::Origin, Source::Cache] {
         for secret in ["s3cret-1", "s3cret-2"] {
-            let answer = cache.get_with(&origin.url("/"), &says("authorization", secret)).await.unwrap();
+            let answer =
+                cache.get_with(&origin.url("/"), &single_header("authorization", secret)).await.unwrap();
             assert_eq!((answer.source(), answer.body()), (source, secret.as_bytes()));
         }
     }

@@ -34,7 +34,7 @@ async fn broken_answers_are_errors_that_say_what_was_wrong() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hosts_that_may_not_be_asked_are_not_however_an_address_leads_there() {
+async fn forbidden_hosts_are_never_contacted() {
     let origin = Origin::start().await;
     let none: [&str; 0] = [];
     let by_name = origin.url("/fresh").replace("127.0.0.1", "localhost");
@@ -57,7 +57,7 @@ async fn hosts_that_may_not_be_asked_are_not_however_an_address_leads_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_listen_is_named() {
+async fn an_unreachable_origin_is_named_in_the_error() {
     let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let (cache, _node) = cache(HttpCache::builder()).await;
     let failed = cache.get(&format!("http://{closed}/")).await.unwrap_err();
@@ -92,7 +92,7 @@ async fn requests_past_the_limit_of_a_host_wait_and_those_to_another_do_not() {
         cache.get(&other.url(&format!("/{number}")).replace("127.0.0.1", "localhost")).await.unwrap();
     }
     assert_eq!(busy.hits(), 1);
-    busy.go_on.notify_one();
+    busy.release_responses.notify_one();
     assert!(first.await.unwrap().is_ok() && second.await.unwrap().is_ok());
 }
 
@@ -109,7 +109,7 @@ async fn slow_origins_are_given_up_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_callers_are_one_request_also_when_the_first_goes_away() {
+async fn concurrent_callers_share_one_request_even_if_the_first_cancels() {
     let origin = Origin::start().await;
     let (cache, _node) = cache(HttpCache::builder()).await;
     let url = origin.url("/waits");
@@ -124,7 +124,7 @@ async fn a_thousand_callers_are_one_request_also_when_the_first_goes_away() {
     let others: Vec<_> = (0..1_000).map(|_| ask()).collect();
     first.abort();
     assert!(first.await.unwrap_err().is_cancelled());
-    origin.go_on.notify_one();
+    origin.release_responses.notify_one();
     for other in others {
         assert_eq!(other.await.unwrap().unwrap().body(), b"late");
     }

@@ -3,14 +3,16 @@
 use mnemon_http_cache::{Answer, HttpCache, Kept, Source};
 
 use crate::cache;
-use crate::origin::{Origin, head, said};
-use crate::variants::says;
+use crate::origin::{Origin, head, request_header};
+use crate::variants::single_header;
 
 #[tokio::test]
 async fn directives_are_case_insensitive() {
     let origin = Origin::scripted(|request| {
-        let fields =
-            format!("last-modified: Mon, 01 Jan 2001 00:00:00 GMT\r\n{}\r\n", said(request, "x-reply"));
+        let fields = format!(
+            "last-modified: Mon, 01 Jan 2001 00:00:00 GMT\r\n{}\r\n",
+            request_header(request, "x-reply")
+        );
         head("200 OK", &fields.to_ascii_uppercase(), b"")
     })
     .await;
@@ -28,15 +30,15 @@ async fn directives_are_case_insensitive() {
     for (field, second) in table {
         for source in [Source::Origin, second] {
             assert_eq!(
-                cache.get_with(&url, &says("x-reply", field)).await.unwrap().source(),
+                cache.get_with(&url, &single_header("x-reply", field)).await.unwrap().source(),
                 source,
                 "{field}"
             );
         }
     }
     for name in ["cache-control", "pragma"] {
-        let mut headers = says("x-reply", "cache-control: max-age=600");
-        headers.extend(says(name, "No-Cache"));
+        let mut headers = single_header("x-reply", "cache-control: max-age=600");
+        headers.extend(single_header(name, "No-Cache"));
         assert_eq!(cache.get_with(&url, &headers).await.unwrap().source(), Source::Origin, "{name}");
     }
 }
@@ -70,12 +72,12 @@ async fn repeated_header_lines_survive_a_304() {
         match (request.contains("if-none-match"), request.starts_with("get /bare")) {
             (true, true) => head("304 Not Modified", "", b""),
             (true, false) => head("304 Not Modified", fields, b""),
-            (false, _) => head("200 OK", fields, said(request, "accept-language").as_bytes()),
+            (false, _) => head("200 OK", fields, request_header(request, "accept-language").as_bytes()),
         }
     })
     .await;
     let (cache, _node) = cache(HttpCache::builder()).await;
-    let (german, english) = (says("accept-language", "de"), says("accept-language", "en"));
+    let (german, english) = (single_header("accept-language", "de"), single_header("accept-language", "en"));
     let mut revalidate = german.clone();
     revalidate.insert("cache-control", "no-cache".parse().unwrap());
     for url in [origin.url("/repeats"), origin.url("/bare")] {
@@ -104,7 +106,7 @@ async fn a_304_with_no_store_removes_the_stored_response() {
     let (cache, _node) = cache(HttpCache::builder()).await;
     let url = origin.url("/");
     assert_eq!(cache.get(&url).await.unwrap().source(), Source::Origin);
-    let answer = cache.get_with(&url, &says("cache-control", "no-cache")).await.unwrap();
+    let answer = cache.get_with(&url, &single_header("cache-control", "no-cache")).await.unwrap();
     assert_eq!((answer.source(), answer.body()), (Source::Revalidated, &b"body"[..]));
     assert_eq!(lines(&answer, "content-length"), ["4"]);
     assert_eq!(cache.get(&url).await.unwrap().source(), Source::Origin);

@@ -27,7 +27,7 @@ pub(crate) async fn cache(settings: Builder) -> (HttpCache, Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_longer_fresh_is_asked_for_by_its_tag() {
+async fn a_stale_response_is_revalidated_by_its_etag() {
     let origin = Origin::start().await;
     let (cache, _node) = cache(HttpCache::builder()).await;
     let url = origin.url("/tagged");
@@ -55,7 +55,7 @@ async fn a_stale_answer_is_given_while_the_next_one_is_on_its_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn redirects_are_followed_and_kept_by_themselves() {
+async fn redirects_are_followed_and_cached_separately() {
     let origin = Origin::start().await;
     let (cache, _node) = cache(HttpCache::builder()).await;
     let answer = cache.get(&origin.url("/moved")).await.unwrap();
@@ -65,7 +65,7 @@ async fn redirects_are_followed_and_kept_by_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn failures_are_told_and_not_kept_unless_that_is_asked_for() {
+async fn failures_are_cached_only_if_configured() {
     let origin = Origin::start().await;
     let url = origin.url("/missing");
     let missing = FetchError::Status { url: url.clone(), status: 404 };
@@ -107,7 +107,7 @@ async fn lists_are_fetched_as_their_strategy_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_varies_by_what_the_cache_says_itself_is_one_for_all() {
+async fn varying_by_a_reserved_header_creates_no_variants() {
     let origin = Origin::start().await;
     let (cache, _node) = cache(HttpCache::builder()).await;
     let mut headers = HeaderMap::new();
@@ -118,7 +118,7 @@ async fn an_answer_that_varies_by_what_the_cache_says_itself_is_one_for_all() {
 }
 
 #[tokio::test]
-async fn what_is_no_address_is_refused_by_name() {
+async fn an_invalid_url_is_named_in_the_error() {
     let (cache, _node) = cache(HttpCache::builder()).await;
     for url in ["", "example.com", "file:///etc/passwd", "ftp://example.com/", "http://"] {
         let refused = cache.get(url).await.unwrap_err();

@@ -18,7 +18,7 @@ pub(crate) struct Origin {
     /// While set, the server responds with errors.
     pub(crate) is_down: Arc<AtomicBool>,
     /// Notifying this releases the responses that the server is holding back.
-    pub(crate) go_on: Arc<Notify>,
+    pub(crate) release_responses: Arc<Notify>,
 }
 
 /// Computes the response to a request, which is given in lower case.
@@ -31,7 +31,7 @@ struct Shared {
     now: Arc<AtomicUsize>,
     most: Arc<AtomicUsize>,
     is_down: Arc<AtomicBool>,
-    go_on: Arc<Notify>,
+    release_responses: Arc<Notify>,
 }
 
 impl Origin {
@@ -53,15 +53,15 @@ impl Origin {
             now: Arc::default(),
             most: Arc::default(),
             is_down: Arc::default(),
-            go_on: Arc::default(),
+            release_responses: Arc::default(),
         };
-        let Shared { hits, most, is_down, go_on, .. } = shared.clone();
+        let Shared { hits, most, is_down, release_responses, .. } = shared.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 tokio::spawn(serve(socket, shared.clone()));
             }
         });
-        Self { address, hits, most, is_down, go_on }
+        Self { address, hits, most, is_down, release_responses }
     }
 
     pub(crate) fn url(&self, path: &str) -> String {
@@ -99,7 +99,7 @@ async fn serve(mut socket: TcpStream, shared: Shared) {
     }
     match path.as_str() {
         "/silent" | "/stops" | "/waits" => {
-            shared.go_on.notified().await;
+            shared.release_responses.notified().await;
             let body = head("200 OK", "cache-control: max-age=60\r\n", b"late");
             drop(socket.write_all(&body).await);
         }
@@ -171,11 +171,11 @@ fn answer(path: &str, request: &str, hit: usize, shared: &Shared) -> Vec<u8> {
         "/drips" => b"HTTP/1.1 200 OK\r\ncontent-length: 1000000\r\n\r\n".to_vec(),
         "/language" => {
             let kept = "cache-control: max-age=60\r\nvary: Accept-Language, X-Plan\r\n";
-            ok(kept, said(request, "accept-language").as_bytes())
+            ok(kept, request_header(request, "accept-language").as_bytes())
         }
-        "/secret" => ok("cache-control: no-store\r\n", said(request, "authorization").as_bytes()),
+        "/secret" => ok("cache-control: no-store\r\n", request_header(request, "authorization").as_bytes()),
         "/leads-on" => {
-            let port = said(request, "host").rsplit(':').next().unwrap().to_owned();
+            let port = request_header(request, "host").rsplit(':').next().unwrap().to_owned();
             head("302 Found", &format!("location: http://localhost:{port}/secret\r\n"), b"")
         }
         "/news" | "/weather" => {
@@ -197,7 +197,7 @@ fn answer(path: &str, request: &str, hit: usize, shared: &Shared) -> Vec<u8> {
 }
 
 /// Returns the value of a request header.
-pub(crate) fn said<'r>(request: &'r str, header: &str) -> &'r str {
+pub(crate) fn request_header<'r>(request: &'r str, header: &str) -> &'r str {
     let value = request.lines().find_map(|line| line.strip_prefix(header)?.strip_prefix(": "));
     value.unwrap_or("nothing")
 }

@@ -14,14 +14,14 @@ const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A store that records the TTL of each key.
-struct Noting {
+struct TtlRecordingStore {
     answers: Table<Kept>,
     written: Arc<Mutex<Vec<(String, Duration)>>>,
     /// Makes the next read behave as if it had happened before the last write.
     is_late: AtomicBool,
 }
 
-impl AnswerStore for Noting {
+impl AnswerStore for TtlRecordingStore {
     fn read<'s>(&'s self, url: &'s str) -> StoreFuture<'s, Option<Kept>> {
         if self.is_late.swap(false, Ordering::SeqCst) {
             return Box::pin(async { Ok(None) });
@@ -48,7 +48,7 @@ async fn a_caller_that_missed_just_before_the_answer_was_kept_makes_no_second_re
     let origin = Origin::start().await;
     let node = Node::builder().start().await.unwrap();
     let answers = node.open_or_create::<Kept>("answers").ram().await.unwrap();
-    let store = Arc::new(Noting { answers, written: Arc::default(), is_late: false.into() });
+    let store = Arc::new(TtlRecordingStore { answers, written: Arc::default(), is_late: false.into() });
     let cache = HttpCache::builder().over(store.clone()).unwrap();
     cache.get(&origin.url("/fresh")).await.unwrap();
     store.is_late.store(true, Ordering::SeqCst);
@@ -61,11 +61,11 @@ async fn a_caller_that_missed_just_before_the_answer_was_kept_makes_no_second_re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tags_take_room_for_days_and_not_for_a_year() {
+async fn tag_marks_expire_after_days() {
     let origin = Origin::start().await;
     let node = Node::builder().start().await.unwrap();
     let (answers, written) = (node.open_or_create::<Kept>("answers").ram().await.unwrap(), Arc::default());
-    let store = Arc::new(Noting { answers, written: Arc::clone(&written), is_late: false.into() });
+    let store = Arc::new(TtlRecordingStore { answers, written: Arc::clone(&written), is_late: false.into() });
     let cache = HttpCache::builder().over(store).unwrap();
     for path in ["/news", "/weather"] {
         cache.get(&origin.url(path)).await.unwrap();

@@ -5,17 +5,17 @@ use mnemon_http_cache::{FetchError, HeaderMap, HttpCache, Source};
 use crate::cache;
 use crate::origin::Origin;
 
-pub(crate) fn says(name: &'static str, value: &str) -> HeaderMap {
+pub(crate) fn single_header(name: &'static str, value: &str) -> HeaderMap {
     HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_variant_of_an_address_is_kept_and_all_go_together() {
+async fn variants_are_cached_separately_and_invalidated_together() {
     let origin = Origin::start().await;
     let (cache, _node) = cache(HttpCache::builder()).await;
     let url = origin.url("/language");
     let get = async |language: &str| {
-        let answer = cache.get_with(&url, &says("accept-language", language)).await.unwrap();
+        let answer = cache.get_with(&url, &single_header("accept-language", language)).await.unwrap();
         assert_eq!(answer.body(), language.as_bytes());
         answer.source()
     };
@@ -37,12 +37,14 @@ async fn each_variant_of_an_address_is_kept_and_all_go_together() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn headers_reach_the_host_that_they_are_for_and_no_other() {
     let origin = Origin::start().await;
-    let (cache, _node) = cache(HttpCache::builder().headers(says("authorization", "mine"))).await;
+    let (cache, _node) = cache(HttpCache::builder().headers(single_header("authorization", "mine"))).await;
     assert_eq!(cache.get(&origin.url("/secret")).await.unwrap().body(), b"mine");
-    let other = cache.get_with(&origin.url("/secret"), &says("authorization", "yours")).await.unwrap();
+    let other =
+        cache.get_with(&origin.url("/secret"), &single_header("authorization", "yours")).await.unwrap();
     assert_eq!(other.body(), b"yours");
     assert_eq!(cache.get(&origin.url("/leads-on")).await.unwrap().body(), b"nothing");
-    let refused = cache.get_with(&origin.url("/fresh"), &says("range", "bytes=0-1")).await.unwrap_err();
+    let refused =
+        cache.get_with(&origin.url("/fresh"), &single_header("range", "bytes=0-1")).await.unwrap_err();
     assert_eq!(refused, FetchError::BadHeader { name: "range".to_owned() });
 }
 
@@ -86,10 +88,10 @@ async fn an_answer_that_was_asked_for_before_a_drop_is_neither_kept_nor_given_to
     hits(1).await;
     cache.forget(&url).await.unwrap();
     let second = ask();
-    origin.go_on.notify_one();
+    origin.release_responses.notify_one();
     assert_eq!(first.await.unwrap(), Source::Origin);
     hits(2).await;
-    origin.go_on.notify_one();
+    origin.release_responses.notify_one();
     assert_eq!(second.await.unwrap(), Source::Origin);
     assert_eq!(ask().await.unwrap(), Source::Cache);
 }

@@ -78,7 +78,7 @@ impl AlarmLimits {
 
     /// The thresholds for a certificate with a total validity of `days`. They are scaled down for short-lived
     /// certificates, because a one-week certificate is renewed in its last days.
-    pub(super) fn of_certificate(&self, days: f64) -> AlarmLimit {
+    pub(super) fn certificate_limit(&self, days: f64) -> AlarmLimit {
         let limit = self.of("certificate");
         if self.is_set("certificate") {
             return limit;
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_read_and_what_cannot_be_is_named() {
+    fn limits_are_parsed_and_invalid_ones_reported() {
         let read = |text: &str| text.parse::<AlarmLimit>().map(|limit| limit.to_string());
         assert_eq!(read("disc_full=70:80.5").unwrap(), "disc_full=70:80.5");
         assert_eq!(read("cpu=off").unwrap(), "cpu=off:off");
@@ -162,8 +162,8 @@ mod tests {
     }
 
     #[test]
-    fn short_lived_certificates_may_have_less_left() {
-        let of = |limits: &AlarmLimits, days| limits.of_certificate(days).to_string();
+    fn short_lived_certificates_have_lower_thresholds() {
+        let of = |limits: &AlarmLimits, days| limits.certificate_limit(days).to_string();
         let limits = AlarmLimits::default();
         assert_eq!(of(&limits, 90.0), "certificate=14:3");
         assert_eq!(of(&limits, 6.0), "certificate=2:0.6");

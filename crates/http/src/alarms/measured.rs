@@ -17,13 +17,13 @@ use crate::process;
 /// than the other checks.
 const MEASURE_EVERY_MS: u64 = 10_000;
 /// Hysteresis: the fraction of its threshold that a value must fall below to end the alarm.
-const CALM: f64 = 0.95;
+const HYSTERESIS_FACTOR: f64 = 0.95;
 /// The minimum share of the machine's CPU usage that this process must cause for a CPU alarm.
-const OWN_PART: f64 = 0.25;
+const MIN_OWN_CPU_SHARE: f64 = 0.25;
 /// Linux counts CPU time in hundredths of a second.
 const TICKS_PER_SECOND: f64 = 100.0;
 /// A disk with this many free bytes is not considered full, regardless of the percentage.
-const ROOM: f64 = 20e9;
+const AMPLE_FREE_BYTES: f64 = 20e9;
 const HOUR_MS: f64 = 3_600_000.0;
 const DAY_MS: f64 = 24.0 * HOUR_MS;
 
@@ -73,16 +73,16 @@ impl Measured {
             let now = Totals::read(node, limits, clock_ms, &machine);
             let mut readings = levels(node, limits);
             let was_full = self.alarms.iter().any(|alarm| alarm.name == "disc_full");
-            readings.extend(machine.disc.and_then(|disc| fullness(disc, was_full, limits)));
+            readings.extend(machine.disc.and_then(|disc| disc_usage_reading(disc, was_full, limits)));
             readings.extend(self.before.iter().flat_map(|before| now.since(before)));
             self.before = Some(now);
-            self.judge(readings, limits);
+            self.apply_thresholds(readings, limits);
             self.alarms.extend(failed_backup(node));
         }
         self.alarms.clone()
     }
 
-    fn judge(&mut self, readings: Vec<Reading>, limits: &AlarmLimits) {
+    fn apply_thresholds(&mut self, readings: Vec<Reading>, limits: &AlarmLimits) {
         let before: BTreeMap<(String, String), Severity> = std::mem::take(&mut self.alarms)
             .into_iter()
             .map(|alarm| ((alarm.name, alarm.subject), alarm.severity))
@@ -121,7 +121,7 @@ fn severity(
             if is_falling {
                 value <= limit
             } else if raised >= Some(severity) {
-                value >= limit * CALM
+                value >= limit * HYSTERESIS_FACTOR
             } else {
                 value >= limit
             }
@@ -166,7 +166,7 @@ impl Totals {
         if let Some(((worked, all), (worked_before, all_before))) = self.processors.zip(before.processors)
             && all > all_before
             // Load from other programs does not raise an alarm for this node.
-            && TICKS_PER_SECOND * (self.own_seconds - before.own_seconds) >= OWN_PART * (worked - worked_before)
+            && TICKS_PER_SECOND * (self.own_seconds - before.own_seconds) >= MIN_OWN_CPU_SHARE * (worked - worked_before)
         {
             let percent = 100.0 * (worked - worked_before) / (all - all_before);
             let text = format!("the machine's CPU usage is {percent:.0} %, which increases latency");
@@ -295,8 +295,8 @@ fn log_length(bytes: u64) -> Reading {
 
 /// The disk usage reading for `used` of `all` bytes. Returns `None` if there is ample free space and the
 /// thresholds are the defaults.
-fn fullness((used, all): (f64, f64), was_full: bool, limits: &AlarmLimits) -> Option<Reading> {
-    let room = if was_full { ROOM / CALM } else { ROOM };
+fn disc_usage_reading((used, all): (f64, f64), was_full: bool, limits: &AlarmLimits) -> Option<Reading> {
+    let room = if was_full { AMPLE_FREE_BYTES / HYSTERESIS_FACTOR } else { AMPLE_FREE_BYTES };
     if all - used >= room && !limits.is_set("disc_full") {
         return None;
     }
@@ -316,7 +316,7 @@ fn fullness((used, all): (f64, f64), was_full: bool, limits: &AlarmLimits) -> Op
 /// for an alarm.
 fn queue(node: &dyn MonitoredNode, load: Load, limits: &AlarmLimits) -> Option<Reading> {
     let limit = limits.of("queue");
-    let least = limit.warning.or(limit.critical)? * CALM;
+    let least = limit.warning.or(limit.critical)? * HYSTERESIS_FACTOR;
     if (load.longest_mailbox as f64) < least {
         return None;
     }
@@ -353,7 +353,7 @@ fn certificates(
             ),
             subject,
             cure: "Replace it with a renewed certificate. The node reloads it without a restart.",
-            limit: Some(limits.of_certificate(valid.end.saturating_sub(valid.start) as f64 / DAY_MS)),
+            limit: Some(limits.certificate_limit(valid.end.saturating_sub(valid.start) as f64 / DAY_MS)),
         }
     })
 }
@@ -374,7 +374,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_about_its_limit_does_not_raise_an_alarm_again_and_again() {
+    fn a_value_near_its_threshold_does_not_flap() {
         let limits = (Some(80.0), Some(95.0));
         let told = |value, raised| severity(value, limits, raised, false);
         assert_eq!(
@@ -391,13 +391,13 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_worse_the_less_is_left() {
+    fn certificate_severity_rises_towards_expiry() {
         let day = 86_400_000;
         let all = [1, 10, 30].map(|days| (PathBuf::from(format!("{days}.pem")), 0..(100 + days) * day));
         let week = (PathBuf::from("week.pem"), 99 * day..106 * day);
         let (mut measured, limits) = (Measured::default(), AlarmLimits::default());
         let all = all.into_iter().chain([week]).collect();
-        measured.judge(certificates(all, 100 * day, &limits).collect(), &limits);
+        measured.apply_thresholds(certificates(all, 100 * day, &limits).collect(), &limits);
         let told: Vec<_> =
             measured.alarms.iter().map(|alarm| (alarm.subject.as_str(), alarm.severity)).collect();
         assert_eq!(told, [("1.pem", Severity::Critical), ("10.pem", Severity::Warning)]);
@@ -414,7 +414,7 @@ mod tests {
     fn a_large_disc_with_room_is_not_full() {
         let limits = AlarmLimits::default();
         let told = |free: f64, was_full, limits: &AlarmLimits| {
-            fullness((1e12 - free, 1e12), was_full, limits).map(|of| of.value.round())
+            disc_usage_reading((1e12 - free, 1e12), was_full, limits).map(|of| of.value.round())
         };
         assert_eq!([140e9, 20.5e9, 19e9].map(|free| told(free, false, &limits)), [None, None, Some(98.0)]);
         assert_eq!([22e9, 20.5e9].map(|free| told(free, true, &limits)), [None, Some(98.0)]);
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn syncs_and_processors_are_judged_by_what_they_did_lately() {
+    fn sync_and_cpu_readings_cover_the_last_interval() {
         let before =
             Totals { processors: Some((10.0, 100.0)), syncs: 10, sync_seconds: 50.0, ..Totals::default() };
         let now =

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Acknowledgement, Alarm, AlarmEntry, Severity};
-use crate::journal::line_of;
+use crate::journal::to_json_line;
 
 /// The maximum number of characters in a text field.
 const TEXT_MAX: usize = 1_000;
 /// Alarms that different nodes raise within this window are treated as one event.
-const TOGETHER_MS: u64 = 15_000;
+const GROUPING_WINDOW_MS: u64 = 15_000;
 
 /// An alarm that a node has raised. Unknown fields are ignored when it is deserialised.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ impl AlarmRecord {
 
     /// Whether this version supersedes `other`. Concurrent changes resolve the same way on every node.
     pub(super) fn wins_over(&self, other: &Self) -> bool {
-        (self.revision, line_of(self)) > (other.revision, line_of(other))
+        (self.revision, to_json_line(self)) > (other.revision, to_json_line(other))
     }
 
     /// Truncates long text fields.
@@ -140,7 +140,7 @@ pub(super) fn grouped<'r>(records: impl Iterator<Item = &'r AlarmRecord>) -> Vec
         };
         let before = entries.iter_mut().rev().find(is_same);
         let together = before.filter(|entry| {
-            record.raised_ms.saturating_sub(entry.raised_ms) <= TOGETHER_MS
+            record.raised_ms.saturating_sub(entry.raised_ms) <= GROUPING_WINDOW_MS
                 && !entry.nodes.contains(&record.node)
         });
         let Some(entry) = together else {

@@ -13,12 +13,12 @@ use crate::api::{Alarm, AlarmAction, AlarmHistory, Alarms, Failure};
 use crate::audit::AuditedAction;
 use crate::backups::{bad_body, parsed};
 use crate::monitored_node::MonitoredNode;
-use crate::route::{Shared, aside, json};
-use crate::show::limit_of;
+use crate::route::{Shared, json, run_blocking};
+use crate::show::parse_limit;
 
 /// `GET /api/v1/alarms`
 pub(crate) async fn list(State(shared): State<Shared>) -> Response {
-    aside(shared.node, |node| json(StatusCode::OK, &Alarms { alarms: current(node) })).await
+    run_blocking(shared.node, |node| json(StatusCode::OK, &Alarms { alarms: current(node) })).await
 }
 
 /// The active alarms. O(tables).
@@ -28,7 +28,7 @@ pub(crate) fn current(node: &dyn MonitoredNode) -> Vec<Alarm> {
 
 /// `GET /api/v1/alarms/history?limit=N`
 pub(crate) async fn history(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
-    match limit_of(&query.unwrap_or_default()) {
+    match parse_limit(&query.unwrap_or_default()) {
         Ok(limit) => {
             let entries = shared.node.alarm_log().map(|log| log.history(limit)).unwrap_or_default();
             json(StatusCode::OK, &AlarmHistory { entries })

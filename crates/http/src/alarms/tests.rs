@@ -37,7 +37,7 @@ impl Node {
             let name = format!("{} {}", entry.name, entry.subject);
             (name, entry.raised_ms / SECOND, entry.cleared_ms.map(|ms| ms / SECOND))
         };
-        self.log.history(KEPT).into_iter().map(shown).collect()
+        self.log.history(RETAINED_MAX).into_iter().map(shown).collect()
     }
 
     fn current(&self, conditions: &[Alarm]) -> Vec<Alarm> {
@@ -65,7 +65,7 @@ fn place(name: &str) -> PathBuf {
 }
 
 #[test]
-fn what_lasts_is_raised_and_what_has_ended_is_cleared() {
+fn lasting_conditions_raise_alarms_and_ended_ones_clear_them() {
     let mut node = Node::new("n1");
     node.pass(20, &[]);
     node.pass(1, &[down()]);
@@ -99,7 +99,7 @@ fn an_alarm_that_goes_on_outlives_the_node_and_is_cleared_by_the_next_start() {
 }
 
 #[test]
-fn a_node_that_has_just_started_clears_what_it_knows_to_be_over() {
+fn a_restarted_node_clears_alarms_known_to_have_ended() {
     let directory = place("just-started");
     let mut node = Node::open("n1", &directory, 0);
     node.pass(3, &[down()]);
@@ -119,7 +119,7 @@ fn an_alarm_that_gets_worse_while_the_node_is_down_is_worse_in_the_record() {
     Node::open("n1", &directory, 0).pass(5, &[down()]);
     let mut node = Node::open("n1", &directory, 100 * SECOND);
     node.pass(5, &[Alarm { severity: Severity::Critical, ..down() }]);
-    let entries = node.log.history(KEPT);
+    let entries = node.log.history(RETAINED_MAX);
     assert_eq!((entries.len(), entries[0].severity), (1, Severity::Critical));
 }
 
@@ -143,17 +143,17 @@ fn only_the_user_of_the_node_can_read_the_file() {
 }
 
 #[test]
-fn one_that_gets_worse_stays_one_alarm() {
+fn an_escalated_alarm_keeps_its_record() {
     let mut node = Node::new("n1");
     node.pass(3, &[alarm("disc", "", Severity::Warning)]);
     node.pass(3, &[alarm("disc", "", Severity::Critical)]);
     node.pass(3, &[alarm("disc", "", Severity::Warning)]);
-    let entries = node.log.history(KEPT);
+    let entries = node.log.history(RETAINED_MAX);
     assert_eq!((entries.len(), entries[0].severity), (1, Severity::Critical));
 }
 
 #[test]
-fn what_was_cleared_by_hand_comes_back_only_after_it_has_ended_or_got_worse() {
+fn a_manually_cleared_alarm_returns_only_on_recurrence_or_escalation() {
     let mut node = Node::new("n1");
     node.pass(5, &[down()]);
     assert!(node.log.acknowledge(&action("on it"), "otto", 7));
@@ -173,7 +173,7 @@ fn what_was_cleared_by_hand_comes_back_only_after_it_has_ended_or_got_worse() {
 }
 
 #[test]
-fn nodes_come_to_know_the_same_and_show_what_several_have_raised_once() {
+fn nodes_converge_and_group_duplicate_alarms() {
     let [mut one, mut other] = ["n1", "n3"].map(Node::new);
     for node in [&mut one, &mut other] {
         node.pass(20, &[down()]);
@@ -212,7 +212,7 @@ fn alarms_of_other_nodes_are_shown_while_those_are_up() {
 }
 
 #[test]
-fn what_has_to_last_long_is_not_shown_before() {
+fn a_condition_with_a_long_hold_time_is_hidden_until_raised() {
     let mut node = Node::new("n1");
     let busy = [alarm("cpu", "", Severity::Warning)];
     node.pass(50, &busy);
@@ -222,7 +222,7 @@ fn what_has_to_last_long_is_not_shown_before() {
 }
 
 #[test]
-fn memory_and_file_are_bounded_and_what_goes_on_stays() {
+fn memory_and_file_are_bounded_and_active_alarms_are_retained() {
     let directory = place("bounded");
     let mut node = Node::open("n1", &directory, 0);
     node.pass(2, &[down()]);
@@ -237,19 +237,19 @@ fn memory_and_file_are_bounded_and_what_goes_on_stays() {
         node.log.merge((0..900).map(|at| record(10_000 + round * 900 + at)).collect());
     }
     let past = node.past();
-    assert_eq!((past.len(), past[0].0.as_str()), (KEPT, "node_down n2"));
+    assert_eq!((past.len(), past[0].0.as_str()), (RETAINED_MAX, "node_down n2"));
     assert!(node.log.history(1)[0].text.chars().count() <= 1_000);
     assert!(std::fs::metadata(directory.join(FILE)).unwrap().len() < 12 << 20);
     assert_eq!(Node::open("n1", &directory, 0).past(), past);
 }
 
 #[test]
-fn warnings_make_room_before_what_is_critical() {
+fn warnings_are_evicted_before_critical_alarms() {
     let mut node = Node::new("n1");
     node.pass(2, &[alarm("disc", "", Severity::Critical)]);
     let warnings: Vec<Alarm> =
-        (0..KEPT + 50).map(|number| alarm("queue", &number.to_string(), Severity::Warning)).collect();
+        (0..RETAINED_MAX + 50).map(|number| alarm("queue", &number.to_string(), Severity::Warning)).collect();
     node.pass(3, &warnings);
     let past = node.past();
-    assert_eq!((past.len(), past[0].0.as_str()), (KEPT, "disc "));
+    assert_eq!((past.len(), past[0].0.as_str()), (RETAINED_MAX, "disc "));
 }

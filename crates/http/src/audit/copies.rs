@@ -5,10 +5,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{AuditLog, FILE_MAX, KEPT};
+use super::{AuditLog, FILE_MAX, RETAINED_MAX};
 use crate::api::{AuditEntry, Failure};
 use crate::draft;
-use crate::journal::{Journal, line_of};
+use crate::journal::{Journal, to_json_line};
 use crate::monitored_node::MonitoredNode;
 use crate::peers::{self, ANSWER_WITHIN};
 
@@ -38,12 +38,12 @@ impl Copies {
         let end = self.entries.partition_point(|known| known.time_ms <= entry.time_ms);
         let mut same_time =
             self.entries[..end].iter_mut().rev().take_while(|known| known.time_ms == entry.time_ms);
-        match same_time.find(|known| known.node == entry.node && known.is_like(entry)) {
+        match same_time.find(|known| known.node == entry.node && known.is_same_action(entry)) {
             Some(known) if known.repeats >= entry.repeats => return false,
             Some(known) => known.clone_from(entry),
             None => self.entries.insert(end, entry.clone()),
         }
-        if self.entries.len() > KEPT {
+        if self.entries.len() > RETAINED_MAX {
             self.entries.remove(0);
             return end > 0;
         }
@@ -51,9 +51,10 @@ impl Copies {
     }
 
     fn merge(&mut self, entries: &[AuditEntry]) {
-        let lines: Vec<String> = entries.iter().filter(|entry| self.insert(entry)).map(line_of).collect();
+        let lines: Vec<String> =
+            entries.iter().filter(|entry| self.insert(entry)).map(to_json_line).collect();
         if let Some(journal) = self.file.as_mut().filter(|_| !lines.is_empty()) {
-            journal.add(&lines, || self.entries.iter().map(line_of).collect());
+            journal.add(&lines, || self.entries.iter().map(to_json_line).collect());
         }
     }
 }
@@ -76,7 +77,7 @@ impl AuditLog {
 
 /// Sends audit entries to the node `to`. Returns `false` if they have to be sent again.
 async fn send(node: &Arc<dyn MonitoredNode>, to: &str, entries: &[AuditEntry]) -> bool {
-    let sending = peers::ask(node.clone(), to, format!("audit?{}", line_of(&entries)));
+    let sending = peers::ask(node.clone(), to, format!("audit?{}", to_json_line(&entries)));
     let answer = tokio::time::timeout(ANSWER_WITHIN, sending).await;
     // A node that runs an older version always rejects the entries, so retry only if the node was
     // unreachable.
@@ -114,7 +115,7 @@ mod tests {
             entry("n3", 1, 0),
         ]);
         assert_eq!(copies.entries, [entry("n3", 1, 0), entry("n2", 5, 2), entry("n3", 5, 0)]);
-        let later: Vec<_> = (10..).take(KEPT).map(|time_ms| entry("n2", time_ms, 0)).collect();
+        let later: Vec<_> = (10..).take(RETAINED_MAX).map(|time_ms| entry("n2", time_ms, 0)).collect();
         copies.merge(&later);
         assert!(!copies.insert(&entry("n3", 1, 0)));
         assert_eq!(copies.entries, later);

@@ -8,7 +8,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
-use super::{Via, page};
+use super::{ConnectionOrigin, page};
 use crate::access::Caller;
 use crate::api::{Alarm, ClusterTableSummary, Logs, Node, Status};
 use crate::cluster_tables::Reports;
@@ -21,7 +21,7 @@ const LINES: usize = 50;
 /// `GET /console/plain`
 pub(crate) async fn plain(
     State(shared): State<Shared>,
-    Extension(via): Extension<Via>,
+    Extension(via): Extension<ConnectionOrigin>,
     Extension(caller): Extension<Caller>,
 ) -> Response {
     if let Err(refused) = via.check_console(shared.node.is_protected()) {
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_shown_stays_text() {
+    fn displayed_text_is_html_escaped() {
         let mut page = Page::new("<a'\"&>");
         page.list(&["<script>alert(1)</script>".to_owned()]);
         page.table(&["T"], [[&"</td><img src=x>".to_owned()]].into_iter());

@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_and_what_is_damaged_is_not() {
+    fn the_file_round_trips_and_damage_is_detected() {
         let rows = vec![(7, vec![1.5, -2.0]), (9, vec![0.0, f32::MAX])];
         let saved =
             Saved { names: vec!["a".into(), "é".into()], tiers: vec![(60_000, rows), (5, Vec::new())] };
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_that_lie_allocate_nothing() {
+    fn corrupt_lengths_cause_no_allocation() {
         let mut bytes = MAGIC.to_vec();
         bytes.extend(FORMAT.to_le_bytes());
         bytes.extend([0xff; 12]);

@@ -12,7 +12,7 @@ pub(super) struct Histogram {
 
 impl Histogram {
     /// Merges the histograms of all command families.
-    pub(super) fn of_commands(latencies: &[Latency]) -> Self {
+    pub(super) fn merge_families(latencies: &[Latency]) -> Self {
         let mut all = Self::default();
         for latency in latencies {
             all.longer += latency.longer;
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentile_is_that_of_what_came_since() {
+    fn a_percentile_covers_only_new_durations() {
         let before = Histogram::new(vec![bucket(1.0, 1_000), bucket(2.0, 0), bucket(4.0, 0)], 1_000);
         let now = Histogram::new(vec![bucket(1.0, 1_000), bucket(2.0, 50), bucket(4.0, 40)], 1_100);
         assert_eq!(now.quantile_since(&before, 0.5), Some(2.0));
@@ -93,7 +93,7 @@ mod tests {
     fn families_are_counted_together() {
         let family = |buckets, longer| Latency { buckets, longer, ..Latency::default() };
         let all = [family(vec![bucket(1.0, 3), bucket(2.0, 1)], 1), family(vec![bucket(1.0, 5)], 0)];
-        let all = Histogram::of_commands(&all);
+        let all = Histogram::merge_families(&all);
         assert_eq!((all.buckets, all.longer), (vec![bucket(1.0, 8), bucket(2.0, 1)], 1));
     }
 }

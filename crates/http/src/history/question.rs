@@ -4,23 +4,23 @@ use crate::api::Failure;
 use crate::show::decoded;
 
 /// The default range: the last hour.
-const BACK_MS: i64 = 3_600_000;
+const DEFAULT_RANGE_MS: i64 = 3_600_000;
 /// The maximum number of series per response.
 pub(super) const SERIES_MAX: usize = 32;
 
 /// The requested series and time range.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Question {
+pub(super) struct HistoryQuery {
     pub(super) series: Vec<String>,
     pub(super) from_ms: u64,
     pub(super) to_ms: u64,
 }
 
-impl Question {
+impl HistoryQuery {
     /// # Errors
     /// Fails if the query is invalid.
     pub(super) fn read(query: &str, now_ms: u64) -> Result<Self, Failure> {
-        let (mut series, mut from, mut to) = (Vec::new(), -BACK_MS, 0);
+        let (mut series, mut from, mut to) = (Vec::new(), -DEFAULT_RANGE_MS, 0);
         for word in query.split('&').filter(|word| !word.is_empty()) {
             match word.split_once('=') {
                 Some(("series", name)) => {
@@ -65,8 +65,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_absolute_or_so_long_ago() {
-        let read = |query: &str| Question::read(query, 10_000_000);
+    fn times_are_absolute_or_relative_to_now() {
+        let read = |query: &str| HistoryQuery::read(query, 10_000_000);
         let found = read("series=a&series=table_bytes%3Ax%26y&from=-5000").expect("a question");
         assert_eq!(found.series, ["a", "table_bytes:x&y"]);
         assert_eq!((found.from_ms, found.to_ms), (9_995_000, 10_000_000));

@@ -81,7 +81,7 @@ impl Sample {
         let latencies = counts.as_mut().map(|counts| std::mem::take(&mut counts.latencies));
         let syncs = disc.as_mut().map(|disc| (std::mem::take(&mut disc.sync_buckets), disc.syncs));
         let families = latencies.iter().flatten().map(|of| {
-            let durations = Histogram::of_commands(std::slice::from_ref(of));
+            let durations = Histogram::merge_families(std::slice::from_ref(of));
             (of.family, Family { durations, seconds: of.sum_seconds })
         });
         let sample = Self {
@@ -89,7 +89,7 @@ impl Sample {
             snapshots: catalog.open_snapshots(),
             unreachable: node.nodes().iter().filter(|of| of.state != "up").count(),
             monotonic_ms: catalog.monotonic_ms(),
-            latencies: Histogram::of_commands(&latencies.unwrap_or_default()),
+            latencies: Histogram::merge_families(&latencies.unwrap_or_default()),
             syncs: syncs.map(|(buckets, all)| Histogram::new(buckets, all)).unwrap_or_default(),
             machine: Machine::read(disc.as_ref().map(|disc| disc.directory.as_str())),
             counts,

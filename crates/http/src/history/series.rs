@@ -53,7 +53,7 @@ impl Series {
     }
 
     /// Whether downsampling takes the maximum instead of the mean. A mean of percentiles is meaningless.
-    pub(super) fn is_highest_kept(&self) -> bool {
+    pub(super) fn downsamples_by_max(&self) -> bool {
         matches!(self.measure, Measure::Quantile(..))
     }
 }

@@ -12,7 +12,7 @@ use super::sample::TableSize;
 /// The number of tables with separate series.
 pub(super) const TABLES_MAX: usize = 32;
 /// The number of values recorded per table: its size in bytes and its row count.
-pub(super) const OF_EACH: usize = 2;
+pub(super) const SERIES_PER_TABLE: usize = 2;
 /// The name for all other tables together. It is not a valid table name.
 pub(super) const OTHER: &str = "(other)";
 
@@ -80,7 +80,7 @@ impl Slots {
         let others = Some((all.0 - shown.0, all.1 - shown.1));
         let value = |size: Option<(u64, u64)>| match size {
             Some((bytes, rows)) => [bytes as f32, rows as f32],
-            None => [f32::NAN; OF_EACH],
+            None => [f32::NAN; SERIES_PER_TABLE],
         };
         sizes.into_iter().chain([others]).flat_map(value).collect()
     }
@@ -88,8 +88,8 @@ impl Slots {
 
 /// The index range of a slot's values in a row. `first` is the index at which the per-table values begin.
 pub(super) fn range(first: usize, slot: usize) -> Range<usize> {
-    let from = first + slot * OF_EACH;
-    from..from + OF_EACH
+    let from = first + slot * SERIES_PER_TABLE;
+    from..from + SERIES_PER_TABLE
 }
 
 #[cfg(test)]
@@ -104,14 +104,14 @@ mod tests {
     fn look(slots: &mut Slots, mut tables: Vec<TableSize>) -> (HashMap<String, f32>, usize) {
         let mut vacated = 0;
         let values = slots.values(&mut tables, |_| vacated += 1);
-        assert_eq!(values.len(), (TABLES_MAX + 1) * OF_EACH);
-        let bytes = values.chunks(OF_EACH).filter_map(|of| of.first().copied());
+        assert_eq!(values.len(), (TABLES_MAX + 1) * SERIES_PER_TABLE);
+        let bytes = values.chunks(SERIES_PER_TABLE).filter_map(|of| of.first().copied());
         let named = slots.names().zip(bytes).filter_map(|(name, bytes)| Some((name?.to_owned(), bytes)));
         (named.collect(), vacated)
     }
 
     #[test]
-    fn of_ten_thousand_tables_the_largest_have_names() {
+    fn only_the_largest_tables_get_their_own_series() {
         let mut slots = Slots::default();
         let tables = || (1..=10_000).map(|number| table(&format!("t{number}"), number));
         let (found, vacated) = look(&mut slots, tables().collect());

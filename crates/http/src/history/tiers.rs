@@ -13,7 +13,7 @@ const SIZES: [(u64, usize); 4] = [(5_000, 120), (MINUTE_MS, 60), (5 * MINUTE_MS,
 /// The total capacity of all rings.
 pub(super) const ROWS_MAX: usize = SIZES[0].1 + SIZES[1].1 + SIZES[2].1 + SIZES[3].1;
 /// The rings that are persisted.
-const LASTING: std::ops::Range<usize> = 1..4;
+const PERSISTED: std::ops::Range<usize> = 1..4;
 
 /// The values of all series at one moment; NaN where there is none.
 #[derive(Clone, Debug)]
@@ -70,13 +70,13 @@ impl Tiers {
     }
 
     /// The rings that are persisted.
-    pub(super) fn lasting(&self) -> &[Tier] {
-        self.0.get(LASTING).unwrap_or_default()
+    pub(super) fn persisted(&self) -> &[Tier] {
+        self.0.get(PERSISTED).unwrap_or_default()
     }
 
     /// The persisted ring with this step.
-    pub(super) fn lasting_of(&mut self, step_ms: u64) -> Option<&mut Tier> {
-        self.0.get_mut(LASTING)?.iter_mut().find(|tier| tier.step_ms == step_ms)
+    pub(super) fn persisted_with_step(&mut self, step_ms: u64) -> Option<&mut Tier> {
+        self.0.get_mut(PERSISTED)?.iter_mut().find(|tier| tier.step_ms == step_ms)
     }
 
     /// Whether the finest ring has no row yet for the step that contains `time_ms`.
@@ -103,9 +103,9 @@ impl Tiers {
     pub(super) fn push_minute(&mut self, row: Row, is_highest: &dyn Fn(usize) -> bool) -> bool {
         let [_, minutes, fives, quarters] = &mut self.0;
         minutes.push(row);
-        let has_grown = thin(minutes, fives, is_highest);
+        let has_grown = downsample(minutes, fives, is_highest);
         if has_grown {
-            thin(fives, quarters, is_highest);
+            downsample(fives, quarters, is_highest);
         }
         has_grown
     }
@@ -169,7 +169,7 @@ impl Tiers {
 /// Downsamples `fine` into `coarse` after a row was added to `fine`. Up to two coarse intervals are now
 /// complete: the previous row's interval, if the new row lies in a different one, and the new row's interval,
 /// if the row is exactly at its end. Returns whether `coarse` gained a row.
-fn thin(fine: &Tier, coarse: &mut Tier, is_highest: &dyn Fn(usize) -> bool) -> bool {
+fn downsample(fine: &Tier, coarse: &mut Tier, is_highest: &dyn Fn(usize) -> bool) -> bool {
     let end_of = |time_ms: u64| time_ms.div_ceil(coarse.step_ms) * coarse.step_ms;
     let mut latest = fine.rows.iter().rev().map(|row| row.time_ms);
     let (Some(last), before) = (latest.next(), latest.next()) else { return false };
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_has_looked_at_live_is_told_by_minutes() {
+    fn minute_rows_fill_periods_without_live_samples() {
         let mut tiers = Tiers::new();
         for minute in 1..=5 {
             push(&mut tiers, START_MS + minute * MINUTE_MS, minute as f32);

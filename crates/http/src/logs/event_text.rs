@@ -43,7 +43,7 @@ impl Visit for EventText {
         let mut written = Bounded::default();
         // Truncation is not an error.
         let _ = write!(written, "{value:?}");
-        let value = without_logins(&written.0);
+        let value = redact_urls(&written.0);
         let is_secret = SECRETS.iter().any(|secret| name.to_ascii_lowercase().contains(secret));
         let _ = match name {
             "message" => self.message.write_str(&value),
@@ -73,7 +73,7 @@ impl Write for Bounded {
 }
 
 /// Removes the credentials and the query, which may contain API keys, from each URL in a text.
-fn without_logins(text: &str) -> String {
+fn redact_urls(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("://") {

@@ -11,7 +11,7 @@ use crate::api::{LogLine, Logs};
 
 /// How far a line's timestamp may be off before its age is used instead. This allows for the latency of
 /// replies.
-const TRUSTED_MS: u64 = 5_000;
+const MAX_TIMESTAMP_ERROR_MS: u64 = 5_000;
 
 /// A node's reply.
 pub(super) struct Reply {
@@ -36,7 +36,7 @@ impl Source {
     fn time_ms(&self) -> Option<u64> {
         let line = self.lines.front()?;
         let by_age = self.now_ms.saturating_sub(line.age_ms);
-        Some(if by_age.abs_diff(line.time_ms) <= TRUSTED_MS { line.time_ms } else { by_age })
+        Some(if by_age.abs_diff(line.time_ms) <= MAX_TIMESTAMP_ERROR_MS { line.time_ms } else { by_age })
     }
 }
 
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn who_follows_gets_each_line_once_also_those_of_a_node_that_was_silent() {
+    fn tailing_returns_each_line_once_even_after_a_node_was_silent() {
         let nodes = Nodes::new(2);
         nodes.log(0, "old");
         let mut newer = nodes.ask("", &[1]).newer.expect("a position");

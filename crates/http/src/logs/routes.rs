@@ -11,7 +11,7 @@ use super::filter::{Filter, Query};
 use super::merge::{Reply, merge};
 use crate::api::{Failure, Logs, MissingNode};
 use crate::monitored_node::MonitoredNode;
-use crate::peers::{self, Asked};
+use crate::peers::{self, NodeReply};
 use crate::route::{Shared, json};
 
 /// Handles a query from the merging node. O(retained lines).
@@ -65,7 +65,7 @@ async fn collect(node: Arc<dyn MonitoredNode>, query: Query) -> Result<Logs, Fai
     let question =
         |name: &str| format!("logs?{}", serde_json::to_string(&query.of(name)).unwrap_or_default());
     let (mut replies, mut missing) = (Vec::new(), Vec::new());
-    for Asked { node, now_ms, answer } in peers::ask_all(&node, names, question).await {
+    for NodeReply { node, now_ms, answer } in peers::ask_all(&node, names, question).await {
         let lines = answer
             .and_then(|text| serde_json::from_str::<NodeLines>(&text).map_err(|cause| cause.to_string()));
         match lines {

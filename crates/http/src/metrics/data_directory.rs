@@ -39,11 +39,11 @@ const SINGLES: [Single; 8] = [
     }),
 ];
 
-pub(super) fn about_disc(facts: &DiscStatistics, text: &mut Exposition) {
+pub(super) fn write_disc_metrics(facts: &DiscStatistics, text: &mut Exposition) {
     for (name, kind, help, value) in SINGLES {
         text.single(name, kind, help, value(facts));
     }
-    about_syncs(facts, text);
+    write_sync_metrics(facts, text);
     if let Some(seconds) = facts.load_seconds {
         let help = "Time taken to load all tables at startup.";
         text.single("mnemon_disc_load_seconds", Kind::Gauge, help, seconds);
@@ -56,7 +56,7 @@ pub(super) fn about_disc(facts: &DiscStatistics, text: &mut Exposition) {
     }
 }
 
-fn about_syncs(facts: &DiscStatistics, text: &mut Exposition) {
+fn write_sync_metrics(facts: &DiscStatistics, text: &mut Exposition) {
     let help = "Log sync latency.";
     let mut metric = text.metric("mnemon_disc_sync_duration_seconds", Kind::Histogram, help);
     let mut total = 0;

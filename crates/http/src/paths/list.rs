@@ -21,41 +21,52 @@ const EXCLUDE: Parameter = ("exclude", "A check to exclude.");
 
 /// All paths.
 pub(crate) fn entries() -> Vec<Entry> {
-    let parts = [own(), of_console(), of_tables(), of_backups(), of_cluster(), of_alarms(), of_processes()];
+    let parts = [
+        node_routes(),
+        console_routes(),
+        table_routes(),
+        backup_routes(),
+        cluster_routes(),
+        alarm_routes(),
+        process_routes(),
+    ];
     parts.into_iter().flatten().collect()
 }
 
 /// The paths for the node itself.
-fn own() -> Vec<Entry> {
+fn node_routes() -> Vec<Entry> {
     vec![
         open("/livez", |state, query| route::probe(Probe::Live, state, query))
-            .says("Liveness check. Restart the process if it fails.")
+            .with_summary("Liveness check. Restart the process if it fails.")
             .query(&[VERBOSE, EXCLUDE]),
         open("/readyz", |state, query| route::probe(Probe::Ready, state, query))
-            .says("Readiness check: whether to route clients to this node.")
+            .with_summary("Readiness check: whether to route clients to this node.")
             .query(&[VERBOSE, EXCLUDE]),
         open("/healthz", |state, query| route::probe(Probe::Health, state, query))
-            .says("The same checks as /readyz.")
+            .with_summary("The same checks as /readyz.")
             .query(&[VERBOSE, EXCLUDE]),
-        show("/metrics", Viewer, route::metrics).says("Counters and gauges in Prometheus's text format."),
+        show("/metrics", Viewer, route::metrics)
+            .with_summary("Counters and gauges in Prometheus's text format."),
         show("/api/v1/openapi.json", Viewer, openapi::document)
-            .says("This document.")
+            .with_summary("This document.")
             .answers_text("application/json"),
-        show("/api/v1/status", Viewer, route::status).says("The node's status.").answers::<api::Status>(),
+        show("/api/v1/status", Viewer, route::status)
+            .with_summary("The node's status.")
+            .answers::<api::Status>(),
         show("/api/v1/clients", Viewer, route::clients)
-            .says("The connected Redis clients.")
+            .with_summary("The connected Redis clients.")
             .query(&[LIMIT, AFTER])
             .answers::<api::Clients>(),
         show("/api/v1/audit", Viewer, audit::list)
-            .says("The audit log of changes made over HTTP on any node.")
+            .with_summary("The audit log of changes made over HTTP on any node.")
             .query(&[LIMIT])
             .answers::<api::Audit>(),
         show("/api/v1/metrics/series", Viewer, history::names)
-            .says("The metric series that have a history.")
+            .with_summary("The metric series that have a history.")
             .query(&[NODE])
             .answers::<api::MetricsSeries>(),
         show("/api/v1/metrics/history", Viewer, history::history)
-            .says("The history of metric series.")
+            .with_summary("The history of metric series.")
             .query(&[
                 ("series", "The name of a series. Repeat for up to 32 series."),
                 (
@@ -71,142 +82,146 @@ fn own() -> Vec<Entry> {
 }
 
 /// The console and the endpoints that its pages need in addition to the API.
-fn of_console() -> Vec<Entry> {
+fn console_routes() -> Vec<Entry> {
     vec![
-        open("/", console::index).says("The console.").answers_text("text/html"),
+        open("/", console::index).with_summary("The console.").answers_text("text/html"),
         show("/console/plain", Viewer, console::plain)
-            .says("A summary page for browsers without JavaScript.")
+            .with_summary("A summary page for browsers without JavaScript.")
             .answers_text("text/html"),
         open("/console/{file}", console::file)
-            .says("A script or stylesheet of the console.")
+            .with_summary("A script or stylesheet of the console.")
             .answers_text("*/*"),
         act("/api/v1/login", None, "", console::login)
-            .says("Starts a session. The response sets a cookie that is used instead of the password.")
-            .takes::<api::Login>()
+            .with_summary(
+                "Starts a session. The response sets a cookie that is used instead of the password.",
+            )
+            .request_body::<api::Login>()
             .answers::<LetGo>(),
-        act("/api/v1/logout", None, "", console::logout).says("Ends the session.").answers::<LetGo>(),
+        act("/api/v1/logout", None, "", console::logout).with_summary("Ends the session.").answers::<LetGo>(),
         show("/api/v1/session", Viewer, console::session)
-            .says("The current user and role.")
+            .with_summary("The current user and role.")
             .answers::<api::Session>(),
         show("/api/v1/live", Viewer, live::follow)
-            .says("Streams the responses of other paths as server-sent events whenever they change.")
+            .with_summary("Streams the responses of other paths as server-sent events whenever they change.")
             .query(&[("path", "A percent-encoded path relative to `/api/v1/`. Repeat for up to 16 paths.")])
             .answers_text("text/event-stream"),
         // The handler requires a higher role for mutating commands.
         act("/api/v1/command", Viewer, "", console::command)
-            .says("Runs a Redis command. Commands that make changes require the role admin.")
-            .takes::<api::Command>()
+            .with_summary("Runs a Redis command. Commands that make changes require the role admin.")
+            .request_body::<api::Command>()
             .answers::<api::CommandAnswer>(),
         show("/api/v1/fetch", Viewer, fetch::fetch)
-            .says("Fetches a response from an allowed HTTP host.")
+            .with_summary("Fetches a response from an allowed HTTP host.")
             .query(&[("url", "The URL to fetch.")])
             .answers_text("*/*"),
     ]
 }
 
-fn of_tables() -> Vec<Entry> {
+fn table_routes() -> Vec<Entry> {
     vec![
         show("/api/v1/tables", Viewer, route::tables)
-            .says("The tables of the node and their sizes.")
+            .with_summary("The tables of the node and their sizes.")
             .query(&[LIMIT, AFTER])
             .answers::<api::Tables>(),
         show("/api/v1/tables/{name}", Viewer, route::table)
-            .says("A table: its schema and sizes.")
+            .with_summary("A table: its schema and sizes.")
             .answers::<api::Table>(),
         show("/api/v1/tables/{name}/export", Viewer, backups::export_table)
-            .says("The records of a table.")
+            .with_summary("The records of a table.")
             .query(&[("format", "`jsonl` or `csv`."), ("expiry", "Includes the records' expiry times.")])
             .answers_text("*/*"),
         act("/api/v1/tables/{name}/import", Admin, "import into", backups::import_table)
-            .says("Writes records to a table, one JSON object per line.")
+            .with_summary("Writes records to a table, one JSON object per line.")
             .answers::<api::Imported>(),
         act("/api/v1/tables/{name}/cancel-change", Operator, "cancel the change of", changes::cancel)
-            .says("Cancels a table's long-running change.")
+            .with_summary("Cancels a table's long-running change.")
             .query(&[NODE])
             .answers::<api::Cancelled>(),
         show("/api/v1/changes", Viewer, changes::list)
-            .says("Long-running table changes in progress.")
+            .with_summary("Long-running table changes in progress.")
             .answers::<api::Changes>(),
         act("/api/v1/tables/{name}/copies", Admin, "", moves::copy)
-            .says("Adds a copy of a table on a node, or moves one there.")
-            .takes::<api::NewCopy>()
+            .with_summary("Adds a copy of a table on a node, or moves one there.")
+            .request_body::<api::NewCopy>()
             .answers::<api::ActionState>(),
         show("/api/v1/cluster/tables", Viewer, cluster_tables::list)
-            .says("The tables of all nodes and their sizes.")
+            .with_summary("The tables of all nodes and their sizes.")
             .query(&[LIMIT, AFTER])
             .answers::<api::ClusterTables>(),
         show("/api/v1/cluster/tables/{name}", Viewer, cluster_tables::one)
-            .says("A table on any node: its schema, sizes, leaders and replicas.")
+            .with_summary("A table on any node: its schema, sizes, leaders and replicas.")
             .answers::<api::ClusterTable>(),
     ]
 }
 
-fn of_backups() -> Vec<Entry> {
+fn backup_routes() -> Vec<Entry> {
     vec![
-        show("/api/v1/backups", Viewer, backups::list).says("The backups.").answers::<api::BackupList>(),
+        show("/api/v1/backups", Viewer, backups::list)
+            .with_summary("The backups.")
+            .answers::<api::BackupList>(),
         act("/api/v1/backups", Operator, "backup", backups::create)
-            .says("Takes a backup.")
-            .takes::<api::NewBackup>()
+            .with_summary("Takes a backup.")
+            .request_body::<api::NewBackup>()
             .answers::<Job>(),
         act("/api/v1/backups/{name}/verify", Operator, "verify", backups::verify)
-            .says("Verifies a backup by reading all of it.")
+            .with_summary("Verifies a backup by reading all of it.")
             .answers::<Job>(),
         act("/api/v1/backups/{name}/restore", Admin, "restore", backups::restore)
-            .says("Restores all or some tables of a backup.")
-            .takes::<api::Restore>()
+            .with_summary("Restores all or some tables of a backup.")
+            .request_body::<api::Restore>()
             .answers::<Job>(),
         act("/api/v1/cancel-restore", Operator, "cancel the restore at the next start", backups::cancel)
-            .says("Cancels a restore that is scheduled for the next start.")
+            .with_summary("Cancels a restore that is scheduled for the next start.")
             .answers::<api::Imported>(),
         show("/api/v1/jobs/{id}", Viewer, backups::job)
-            .says("The status of a long-running job.")
+            .with_summary("The status of a long-running job.")
             .query(&[("wait", "Waits a few seconds for the job to finish before responding.")])
             .answers::<Job>(),
     ]
 }
 
-fn of_cluster() -> Vec<Entry> {
+fn cluster_routes() -> Vec<Entry> {
     vec![
-        show("/api/v1/nodes", Viewer, cluster::nodes).says("The nodes of the cluster.").answers::<api::Nodes>(),
+        show("/api/v1/nodes", Viewer, cluster::nodes).with_summary("The nodes of the cluster.").answers::<api::Nodes>(),
         act("/api/v1/nodes/{name}/forget", Admin, "forget", cluster::forget)
-            .says("Removes a permanently lost node from the cluster.")
+            .with_summary("Removes a permanently lost node from the cluster.")
             .answers::<LetGo>(),
         act("/api/v1/nodes/{name}/drain", Admin, "", moves::drain)
-            .says("Drains a node: it moves its copies to other nodes, leaves the cluster and stops.")
+            .with_summary("Drains a node: it moves its copies to other nodes, leaves the cluster and stops.")
             .answers::<api::ActionState>(),
         show("/api/v1/cluster", Viewer, cluster::report)
-            .says("The version, links and jobs of each reachable node.")
+            .with_summary("The version, links and jobs of each reachable node.")
             .answers::<api::ClusterReport>(),
         act("/api/v1/leave", Admin, "leave the cluster", cluster::leave)
-            .says("Makes this node leave its cluster and stop.")
+            .with_summary("Makes this node leave its cluster and stop.")
             .answers::<LetGo>(),
         show("/api/v1/rolling-restart", Viewer, rolling_restart::guide)
-            .says("Which node to restart next, and whether that is safe now.")
+            .with_summary("Which node to restart next, and whether that is safe now.")
             .query(&[("since", "Start of the rolling restart: the `now_ms` value of the first response.")])
             .answers::<api::RollingRestart>(),
         act("/api/v1/rolling-restart/{name}", Operator, "restart", rolling_restart::restart)
-            .says("Records a planned restart in the audit log and returns instructions. Does not restart the node.")
-            .takes::<api::RestartNode>()
+            .with_summary("Records a planned restart in the audit log and returns instructions. Does not restart the node.")
+            .request_body::<api::RestartNode>()
             .answers::<api::NodeToRestart>(),
         show("/api/v1/placement", Viewer, cluster::placement)
-            .says("Tables placed on a subset of the nodes, grouped by those nodes.")
+            .with_summary("Tables placed on a subset of the nodes, grouped by those nodes.")
             .answers::<api::Placement>(),
         show("/api/v1/recovery", Viewer, cluster::recovery)
-            .says("Previews what would be preserved by a recovery that keeps only this node.")
+            .with_summary("Previews what would be preserved by a recovery that keeps only this node.")
             .answers::<api::Recovery>(),
         act("/api/v1/recover", Admin, "recover", cluster::recover)
-            .says("Recovers a cluster that has permanently lost its quorum, keeping only this node.")
-            .takes::<api::Recover>()
+            .with_summary("Recovers a cluster that has permanently lost its quorum, keeping only this node.")
+            .request_body::<api::Recover>()
             .answers::<api::Recover>(),
         act("/api/v1/cut-off", Admin, "cut off", cluster::cut_off)
-            .says("Disconnects a node of `mnemon lab` from other nodes.")
-            .takes::<api::CutOff>()
+            .with_summary("Disconnects a node of `mnemon lab` from other nodes.")
+            .request_body::<api::CutOff>()
             .answers::<api::CutOff>(),
         show("/api/v1/splits", Viewer, cluster::splits)
-            .says("The network splits that the node has seen.")
+            .with_summary("The network splits that the node has seen.")
             .answers::<api::Splits>(),
         show("/api/v1/logs", Viewer, logs::list)
-            .says("Recent log lines of all nodes, newest first.")
+            .with_summary("Recent log lines of all nodes, newest first.")
             .query(&[
                 ("level", "Minimum level: `error`, `warn`, `info`, `debug` or `trace`."),
                 ("text", "Text that the line or its module must contain, ignoring case."),
@@ -219,43 +234,43 @@ fn of_cluster() -> Vec<Entry> {
     ]
 }
 
-fn of_alarms() -> Vec<Entry> {
+fn alarm_routes() -> Vec<Entry> {
     vec![
         show("/api/v1/alarms", Viewer, alarms::list)
-            .says("The active alarms of the node and its cluster.")
+            .with_summary("The active alarms of the node and its cluster.")
             .answers::<api::Alarms>(),
         show("/api/v1/alarms/history", Viewer, alarms::history)
-            .says("The alarm history of all nodes.")
+            .with_summary("The alarm history of all nodes.")
             .query(&[LIMIT])
             .answers::<api::AlarmHistory>(),
         act("/api/v1/alarms/acknowledge", Operator, "acknowledge an alarm", alarms::acknowledge)
-            .says("Acknowledges an alarm, to show that someone is handling it.")
-            .takes::<api::AlarmAction>()
+            .with_summary("Acknowledges an alarm, to show that someone is handling it.")
+            .request_body::<api::AlarmAction>()
             .answers::<api::AlarmAction>(),
         act("/api/v1/alarms/clear", Operator, "clear an alarm", alarms::clear)
-            .says("Clears an alarm manually.")
-            .takes::<api::AlarmAction>()
+            .with_summary("Clears an alarm manually.")
+            .request_body::<api::AlarmAction>()
             .answers::<api::AlarmAction>(),
     ]
 }
 
-fn of_processes() -> Vec<Entry> {
+fn process_routes() -> Vec<Entry> {
     vec![
         show("/api/v1/tree", Viewer, processes::tree)
-            .says("The supervision tree of a node.")
+            .with_summary("The supervision tree of a node.")
             .query(&[("limit", "Maximum number of children shown per process."), NODE])
             .answers::<api::Tree>(),
         show("/api/v1/processes", Viewer, processes::top)
-            .says("The busiest processes of a node.")
+            .with_summary("The busiest processes of a node.")
             .query(&[("sort", "`busy`, `handled`, `mailbox` or `memory`."), LIMIT, NODE])
             .answers::<api::Processes>(),
         show("/api/v1/processes/{pid}", Viewer, processes::details)
-            .says("Details of a process. Operators also see its state, if it reports one.")
+            .with_summary("Details of a process. Operators also see its state, if it reports one.")
             .query(&[NODE])
             .answers::<api::ProcessDetails>(),
         act("/api/v1/processes/{pid}/end", Operator, "end the process", processes::end)
-            .says("Kills a process. Its supervisor restarts it.")
-            .takes::<api::EndProcess>()
+            .with_summary("Kills a process. Its supervisor restarts it.")
+            .request_body::<api::EndProcess>()
             .answers::<api::EndedProcess>(),
     ]
 }

@@ -9,7 +9,7 @@ use mnemon_table::Catalog;
 use mnemon_table::schema::Schema;
 use mnemon_term::{Record, Term};
 
-use crate::stand_in::{Site, StandIn};
+use crate::stand_in::{MockNode, TestServer};
 
 /// Two pages of rows, each larger than the socket buffers.
 const ROWS: i64 = 512;
@@ -19,7 +19,7 @@ const VALUE: usize = 64 << 10;
 fn an_export_that_breaks_off_does_not_look_complete() {
     let clock = Arc::new(ManualClock::at(1_000_000));
     let catalog = Arc::new(Catalog::local(Box::new(clock.clone())));
-    let (site, node) = Site::start(HttpConfig::default(), StandIn { catalog, ..StandIn::new() });
+    let (site, node) = TestServer::start(HttpConfig::default(), MockNode { catalog, ..MockNode::new() });
     let schema = Schema::builder("t").build().unwrap();
     let table = site.runtime.block_on(node.catalog.create(schema)).unwrap();
     let value = Term::from("x".repeat(VALUE).as_str());

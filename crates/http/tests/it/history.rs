@@ -9,38 +9,38 @@ use mnemon_http::{HISTORY_BYTES_MAX, History, HttpConfig};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, Term};
 
-use crate::stand_in::{Answer, Site, StandIn};
+use crate::stand_in::{Answer, MockNode, TestServer};
 
 const MINUTE_MS: u64 = 60_000;
 /// A time that is aligned to a 15-minute boundary.
 const START_MS: u64 = 1_767_225_600_000;
 
 /// A node that starts at `at_ms` with its previously saved history.
-fn node(at_ms: u64, directory: Option<&PathBuf>) -> StandIn {
-    let mut node = StandIn::new();
+fn node(at_ms: u64, directory: Option<&PathBuf>) -> MockNode {
+    let mut node = MockNode::new();
     node.clock.advance(at_ms - 1_000_000);
     node.history = Some(Arc::new(History::open(directory.map(PathBuf::as_path))));
     note(&node);
     node
 }
 
-fn note(node: &StandIn) {
+fn note(node: &MockNode) {
     node.history.as_ref().expect("a history").record(node);
 }
 
 /// Advances one minute, during which clients send `commands` commands.
-fn pass_minute(node: &StandIn, commands: u64) {
+fn pass_minute(node: &MockNode, commands: u64) {
     node.commands.fetch_add(commands, Relaxed);
     node.clock.advance(MINUTE_MS);
     note(node);
 }
 
-fn ask(node: &StandIn, question: &str) -> Result<String, Failure> {
+fn ask(node: &MockNode, question: &str) -> Result<String, Failure> {
     node.history.as_ref().expect("a history").answer(node, question)
 }
 
 /// The values of a series, by minute since [`START_MS`].
-fn told(node: &StandIn, series: &str, minutes: u64) -> Vec<(u64, Option<f32>)> {
+fn told(node: &MockNode, series: &str, minutes: u64) -> Vec<(u64, Option<f32>)> {
     let question = format!("history?series={series}&from=-{}", minutes * MINUTE_MS);
     let answer = ask(node, &question).expect("an answer");
     let answer: MetricsHistory = serde_json::from_str(&answer).expect("JSON");
@@ -56,7 +56,7 @@ fn directory(name: &str) -> PathBuf {
 }
 
 #[test]
-fn counters_are_told_as_rates_and_one_that_begins_anew_as_a_gap() {
+fn counters_become_rates_and_a_reset_becomes_a_gap() {
     let node = node(START_MS, None);
     pass_minute(&node, 600);
     pass_minute(&node, 60);
@@ -70,7 +70,7 @@ fn counters_are_told_as_rates_and_one_that_begins_anew_as_a_gap() {
 }
 
 #[test]
-fn a_restart_keeps_what_was_and_is_a_gap() {
+fn a_restart_preserves_the_history_and_leaves_a_gap() {
     let directory = directory("restart");
     let first = node(START_MS, Some(&directory));
     for _ in 0..7 {
@@ -101,7 +101,7 @@ fn a_restart_keeps_what_was_and_is_a_gap() {
 }
 
 #[test]
-fn the_last_seconds_are_told_while_somebody_looks() {
+fn live_samples_are_taken_while_a_client_is_watching() {
     let node = node(START_MS, None);
     pass_minute(&node, 60);
     for _ in 0..3 {
@@ -139,7 +139,7 @@ fn the_largest_tables_are_told_by_name() {
 }
 
 #[test]
-fn a_week_is_told_whole_from_bounded_memory() {
+fn a_full_week_fits_in_bounded_memory() {
     let node = node(START_MS, None);
     for _ in 0..8 * 24 * 60 / 15 {
         // One sample every 15 minutes is enough to fill the coarsest resolution.
@@ -157,7 +157,7 @@ fn read<T: serde::de::DeserializeOwned>(answer: &Answer) -> T {
 
 #[test]
 fn the_paths_list_the_series_and_tell_what_is_wrong() {
-    let (site, node) = Site::start(HttpConfig::default(), node(START_MS, None));
+    let (site, node) = TestServer::start(HttpConfig::default(), node(START_MS, None));
     pass_minute(&node, 600);
     let list: MetricsSeries = read(&site.get("/api/v1/metrics/series"));
     assert!(list.series.iter().all(|of| !of.unit.is_empty() && of.help.ends_with('.')), "{list:?}");
@@ -179,6 +179,6 @@ fn the_paths_list_the_series_and_tell_what_is_wrong() {
         let failure: Failure = read(&answer);
         assert!(answer.status == status && failure.message.contains(word), "{query}: {answer:?}");
     }
-    let (bare, _) = Site::start(HttpConfig::default(), StandIn::new());
+    let (bare, _) = TestServer::start(HttpConfig::default(), MockNode::new());
     assert_eq!(bare.get("/api/v1/metrics/series").status, 404);
 }

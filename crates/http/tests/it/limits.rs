@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use mnemon_http::HttpConfig;
 
-use crate::stand_in::{Site, StandIn, is_closed};
+use crate::stand_in::{MockNode, TestServer, is_closed};
 
 const PRIVATE: [&str; 4] = ["/metrics", "/api/v1/status", "/api/v1/tables/db0", "/api/v1/clients"];
 
 #[test]
-fn a_password_keeps_all_but_the_probes() {
-    let node = StandIn { password: Some("s3cret"), ..StandIn::new() };
-    let (site, _) = Site::start(HttpConfig::default(), node);
+fn a_password_protects_everything_except_the_probes() {
+    let node = MockNode { password: Some("s3cret"), ..MockNode::new() };
+    let (site, _) = TestServer::start(HttpConfig::default(), node);
     for path in PRIVATE {
         let answer = site.get(path);
         assert_eq!(answer.status, 401, "{path}");
@@ -31,7 +31,7 @@ fn a_password_keeps_all_but_the_probes() {
 #[test]
 fn a_page_whose_domain_points_here_is_refused_unless_it_is_known() {
     let config = HttpConfig { hosts: vec!["shop1.internal".to_owned()], ..HttpConfig::default() };
-    let (site, _) = Site::start(config, StandIn::new());
+    let (site, _) = TestServer::start(config, MockNode::new());
     for path in PRIVATE {
         let ask = |host| {
             site.raw(&format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n")).status
@@ -43,8 +43,8 @@ fn a_page_whose_domain_points_here_is_refused_unless_it_is_known() {
 }
 
 #[test]
-fn only_small_questions_are_taken() {
-    let (site, _) = Site::start(HttpConfig::default(), StandIn::new());
+fn oversized_requests_are_rejected() {
+    let (site, _) = TestServer::start(HttpConfig::default(), MockNode::new());
     let ask = |line: &str, rest: &str| {
         site.raw(&format!("{line} HTTP/1.1\r\nhost: [::1]\r\nconnection: close\r\n{rest}")).status
     };
@@ -63,8 +63,8 @@ fn only_small_questions_are_taken() {
 }
 
 #[test]
-fn what_changes_something_is_taken_only_as_json() {
-    let (site, _) = Site::start(HttpConfig::default(), StandIn::new());
+fn mutating_requests_must_be_json() {
+    let (site, _) = TestServer::start(HttpConfig::default(), MockNode::new());
     let ask = |path: &str, rest: &str| {
         let head = format!("POST {path} HTTP/1.1\r\nhost: [::1]\r\nconnection: close\r\n{rest}\r\n");
         site.raw(&head).status
@@ -88,7 +88,7 @@ fn what_changes_something_is_taken_only_as_json() {
 
 #[test]
 fn bodies_may_come_in_chunks_and_types_may_name_their_charset() {
-    let (site, node) = Site::start(HttpConfig::default(), StandIn::new());
+    let (site, node) = TestServer::start(HttpConfig::default(), MockNode::new());
     let schema = mnemon_table::schema::Schema::builder("t").build().unwrap();
     site.runtime.block_on(node.catalog.create(schema)).unwrap();
     let import = |chunks: &[&str]| {
@@ -105,9 +105,9 @@ fn bodies_may_come_in_chunks_and_types_may_name_their_charset() {
 }
 
 #[test]
-fn who_says_nothing_is_sent_away() {
+fn a_silent_client_is_disconnected() {
     let head_within = Duration::from_millis(100);
-    let (site, _) = Site::start(HttpConfig { head_within, ..HttpConfig::default() }, StandIn::new());
+    let (site, _) = TestServer::start(HttpConfig { head_within, ..HttpConfig::default() }, MockNode::new());
     for said in
         ["", "GET /livez HTTP/1.1\r\nhost: localhost\r\n", "GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n"]
     {
@@ -121,8 +121,9 @@ fn who_says_nothing_is_sent_away() {
 }
 
 #[test]
-fn connections_are_bounded_and_their_places_come_back() {
-    let (site, _) = Site::start(HttpConfig { max_connections: 2, ..HttpConfig::default() }, StandIn::new());
+fn connections_are_limited_and_permits_are_released() {
+    let (site, _) =
+        TestServer::start(HttpConfig { max_connections: 2, ..HttpConfig::default() }, MockNode::new());
     let asked = |stream: &mut std::net::TcpStream| {
         stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
         let mut answer = Vec::new();
@@ -157,17 +158,18 @@ fn connections_are_bounded_and_their_places_come_back() {
 #[test]
 fn a_connection_does_not_live_for_ever() {
     let connection_within = Duration::from_millis(100);
-    let (site, _) = Site::start(HttpConfig { connection_within, ..HttpConfig::default() }, StandIn::new());
+    let (site, _) =
+        TestServer::start(HttpConfig { connection_within, ..HttpConfig::default() }, MockNode::new());
     let mut stream = site.connect();
     assert!(is_closed(&mut stream));
 }
 
 #[test]
 fn shutdown_frees_the_address_and_ends_idle_connections() {
-    let (site, _) = Site::start(HttpConfig::default(), StandIn::new());
+    let (site, _) = TestServer::start(HttpConfig::default(), MockNode::new());
     let mut idle = site.connect();
     assert_eq!(site.get("/livez").status, 200);
-    let Site { addr, runtime, server } = site;
+    let TestServer { addr, runtime, server } = site;
     runtime.block_on(server.shutdown());
     assert!(is_closed(&mut idle));
     std::net::TcpListener::bind(addr).expect("the address is free");
@@ -175,7 +177,7 @@ fn shutdown_frees_the_address_and_ends_idle_connections() {
 
 #[test]
 fn an_address_in_use_is_refused() {
-    let (site, node) = Site::start(HttpConfig::default(), StandIn::new());
+    let (site, node) = TestServer::start(HttpConfig::default(), MockNode::new());
     let config = HttpConfig { addr: site.addr, ..HttpConfig::default() };
     let refused = site.runtime.block_on(mnemon_http::HttpServer::bind(config, node)).unwrap_err();
     assert!(refused.to_string().contains(&site.addr.to_string()), "{refused}");

@@ -4,13 +4,13 @@ use mnemon_http::api::{Failure, Logs};
 use mnemon_http::{HttpConfig, LogBuffer};
 use tracing_subscriber::layer::SubscriberExt as _;
 
-use crate::stand_in::{Site, StandIn};
+use crate::stand_in::{MockNode, TestServer};
 
-fn site(logs: Option<LogBuffer>) -> Site {
-    Site::start(HttpConfig::default(), StandIn { logs, ..StandIn::new() }).0
+fn site(logs: Option<LogBuffer>) -> TestServer {
+    TestServer::start(HttpConfig::default(), MockNode { logs, ..MockNode::new() }).0
 }
 
-fn read<T: serde::de::DeserializeOwned>(site: &Site, query: &str) -> T {
+fn read<T: serde::de::DeserializeOwned>(site: &TestServer, query: &str) -> T {
     let answer = site.get(&format!("/api/v1/logs{query}"));
     serde_json::from_str(&answer.body).unwrap_or_else(|cause| panic!("{cause}: {answer:?}"))
 }

@@ -6,15 +6,15 @@ use mnemon_store::Kind;
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, Term};
 
-use crate::stand_in::{Answer, Site, StandIn};
+use crate::stand_in::{Answer, MockNode, TestServer};
 
 fn users() -> Schema {
     let builder = Schema::builder("users").kind(Kind::OrderedSet).attribute("id", AttributeType::Int);
     builder.attribute("name", AttributeType::Any).index("name").max_entries(2).build().expect("a schema")
 }
 
-fn site() -> (Site, std::sync::Arc<StandIn>) {
-    let (site, node) = Site::start(HttpConfig::default(), StandIn::new());
+fn site() -> (TestServer, std::sync::Arc<MockNode>) {
+    let (site, node) = TestServer::start(HttpConfig::default(), MockNode::new());
     let table = site.runtime.block_on(node.catalog.create(users())).expect("a new table");
     for id in 0..5 {
         let ada = Term::from("Ada");
@@ -149,7 +149,7 @@ fn the_api_shows_the_node_its_tables_and_clients() {
 }
 
 #[test]
-fn tables_come_in_pages_that_meet_each_once() {
+fn pagination_returns_each_table_once() {
     let (site, node) = site();
     for number in 0..5 {
         let schema = Schema::builder(format!("t{number}")).attribute("id", AttributeType::Any);
@@ -168,7 +168,7 @@ fn tables_come_in_pages_that_meet_each_once() {
 }
 
 #[test]
-fn what_is_not_there_is_told_in_json() {
+fn not_found_errors_are_json() {
     let (site, _) = site();
     for (path, status, error) in [
         ("/nothing", 404, "NOPATH"),
@@ -189,7 +189,7 @@ fn what_is_not_there_is_told_in_json() {
 
 #[test]
 fn a_restart_counts_from_the_first_millisecond_of_the_guide() {
-    let (site, _) = Site::start(HttpConfig::default(), StandIn::new());
+    let (site, _) = TestServer::start(HttpConfig::default(), MockNode::new());
     // The mock node started at 998,500 ms.
     for (since, next) in [(998_499, None), (998_501, Some("shop1"))] {
         let guide: mnemon_http::api::RollingRestart =

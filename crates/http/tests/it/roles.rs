@@ -6,7 +6,7 @@ use mnemon_http::api::{Audit, Failure, Session, Table, Tables};
 use mnemon_http::{HttpConfig, Role, routes};
 use mnemon_table::schema::Schema;
 
-use crate::stand_in::{Answer, Site, StandIn};
+use crate::stand_in::{Answer, MockNode, TestServer};
 
 /// The role that each path requires. Add every new path here, after deciding who may access it.
 const EXPECTED: &str = "
@@ -66,8 +66,8 @@ const EXPECTED: &str = "
     GET /api/v1/processes/{pid} viewer
     POST /api/v1/processes/{pid}/end operator";
 
-fn site(config: HttpConfig) -> Site {
-    let (site, node) = Site::start(config, StandIn { password: Some("default"), ..StandIn::new() });
+fn site(config: HttpConfig) -> TestServer {
+    let (site, node) = TestServer::start(config, MockNode { password: Some("default"), ..MockNode::new() });
     for name in ["orders", "stock"] {
         let schema = Schema::builder(name).build().unwrap();
         site.runtime.block_on(node.catalog.create(schema)).unwrap();
@@ -120,7 +120,7 @@ fn every_path_refuses_users_without_its_role() {
 }
 
 #[test]
-fn rights_on_tables_hold_for_all_that_shows_or_writes_records() {
+fn table_permissions_apply_to_every_record_endpoint() {
     let site = site(HttpConfig::default());
     let names = |user| {
         let listed: Tables = read(&site.ask("GET", "/api/v1/tables", Some(user), ""));
@@ -145,7 +145,7 @@ fn rights_on_tables_hold_for_all_that_shows_or_writes_records() {
 }
 
 #[test]
-fn who_guesses_a_password_is_slowed_down_alone() {
+fn password_throttling_affects_only_the_guessing_client() {
     let site = site(HttpConfig::default());
     let login = |user: &str, password: &str| {
         let body = serde_json::json!({ "user": user, "password": password }).to_string();
@@ -162,7 +162,7 @@ fn who_guesses_a_password_is_slowed_down_alone() {
 }
 
 #[test]
-fn a_page_from_elsewhere_changes_nothing_whatever_it_knows() {
+fn cross_origin_changes_are_rejected_even_with_credentials() {
     let site = site(HttpConfig::default());
     let post = |origin: &str| {
         let head = format!("host: {}\r\nconnection: close\r\ncontent-type: application/json\r\n", site.addr);
@@ -188,10 +188,10 @@ impl Drop for Kept {
 }
 
 #[test]
-fn changes_are_noted_with_who_and_what_and_outlive_a_restart() {
+fn audit_entries_name_user_and_action_and_survive_a_restart() {
     let file = Kept(std::env::temp_dir().join(format!("mnemon-http-audit-{}.jsonl", std::process::id())));
     let start = || site(HttpConfig { audit: Some(file.0.clone()), ..HttpConfig::default() });
-    let noted = |site: &Site| -> Vec<[String; 4]> {
+    let noted = |site: &TestServer| -> Vec<[String; 4]> {
         let audit: Audit = read(&site.ask("GET", "/api/v1/audit", Some("vera"), ""));
         let words =
             audit.entries.into_iter().map(|entry| [entry.user, entry.address, entry.what, entry.result]);
@@ -211,7 +211,7 @@ fn changes_are_noted_with_who_and_what_and_outlive_a_restart() {
     first.ask("GET", "/api/v1/tables", Some("ada"), "");
     assert_eq!(noted(&first), expected);
     assert!(!std::fs::read_to_string(&file.0).unwrap().contains("s3cret"));
-    let Site { runtime, server, .. } = first;
+    let TestServer { runtime, server, .. } = first;
     runtime.block_on(server.shutdown());
     assert_eq!(noted(&start()), expected);
 }

@@ -10,7 +10,7 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::stand_in::{DEADLINE, Site, StandIn, is_closed};
+use crate::stand_in::{DEADLINE, MockNode, TestServer, is_closed};
 
 /// A certificate for `localhost` in temporary files.
 struct Identity {
@@ -70,7 +70,7 @@ impl Drop for Identity {
 #[test]
 fn with_a_certificate_only_https_is_spoken_and_others_are_told_so() {
     let identity = Identity::new("only");
-    let (site, _) = Site::start(identity.config(None), StandIn::new());
+    let (site, _) = TestServer::start(identity.config(None), MockNode::new());
     assert_eq!(site.server.tls_addr(), Some(site.addr));
     for path in ["/readyz", "/metrics", "/api/v1/status"] {
         let answer = identity.get(site.addr, path);
@@ -84,7 +84,7 @@ fn with_a_certificate_only_https_is_spoken_and_others_are_told_so() {
 #[test]
 fn https_can_stand_beside_a_plain_address() {
     let identity = Identity::new("beside");
-    let (site, _) = Site::start(identity.config(Some(([127, 0, 0, 1], 0).into())), StandIn::new());
+    let (site, _) = TestServer::start(identity.config(Some(([127, 0, 0, 1], 0).into())), MockNode::new());
     let secure = site.server.tls_addr().unwrap();
     assert_ne!(secure, site.addr);
     assert_eq!(site.get("/livez").body, "ok");
@@ -94,13 +94,13 @@ fn https_can_stand_beside_a_plain_address() {
 #[test]
 fn both_addresses_are_free_after_a_shutdown_that_waits_for_no_handshake() {
     let identity = Identity::new("stop");
-    let (site, _) = Site::start(identity.config(Some(([127, 0, 0, 1], 0).into())), StandIn::new());
+    let (site, _) = TestServer::start(identity.config(Some(([127, 0, 0, 1], 0).into())), MockNode::new());
     let secure = site.server.tls_addr().unwrap();
     // This client never starts its TLS handshake.
     let mut silent = TcpStream::connect(secure).unwrap();
     silent.set_read_timeout(Some(DEADLINE)).unwrap();
     assert!(identity.get(secure, "/livez").ends_with("ok"), "the one before has been accepted");
-    let Site { addr, runtime, server } = site;
+    let TestServer { addr, runtime, server } = site;
     runtime.block_on(server.shutdown());
     assert!(is_closed(&mut silent));
     for addr in [addr, secure] {
@@ -109,10 +109,10 @@ fn both_addresses_are_free_after_a_shutdown_that_waits_for_no_handshake() {
 }
 
 #[test]
-fn connections_that_shake_no_hands_take_places_and_give_them_back() {
+fn connections_without_a_handshake_hold_and_release_permits() {
     let identity = Identity::new("places");
     let config = HttpConfig { max_connections: 1, ..identity.config(None) };
-    let (site, _) = Site::start(config, StandIn::new());
+    let (site, _) = TestServer::start(config, MockNode::new());
     let silent = TcpStream::connect(site.addr).unwrap();
     let mut refused = TcpStream::connect(site.addr).unwrap();
     refused.set_read_timeout(Some(DEADLINE)).unwrap();
@@ -138,6 +138,6 @@ fn a_certificate_that_cannot_be_used_is_named() {
         tls.key = identity.directory.join("absent.pem");
     }
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let refused = runtime.block_on(HttpServer::bind(config, Arc::new(StandIn::new()))).unwrap_err();
+    let refused = runtime.block_on(HttpServer::bind(config, Arc::new(MockNode::new()))).unwrap_err();
     assert!(matches!(refused, HttpError::Tls(_)) && refused.to_string().contains("absent.pem"), "{refused}");
 }

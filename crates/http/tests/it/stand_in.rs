@@ -19,7 +19,7 @@ use mnemon_table::Catalog;
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
-pub(crate) struct StandIn {
+pub(crate) struct MockNode {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) failure: Mutex<Option<String>>,
     pub(crate) password: Option<&'static str>,
@@ -38,7 +38,7 @@ pub(crate) const USERS: [(&str, Option<Role>, &str); 4] = [
     ("ada", Some(Role::Admin), "orders"),
 ];
 
-impl StandIn {
+impl MockNode {
     pub(crate) fn new() -> Self {
         let clock = Arc::new(ManualClock::at(1_000_000));
         let catalog = Arc::new(Catalog::local(Box::new(clock.clone())));
@@ -54,7 +54,7 @@ impl StandIn {
     }
 }
 
-impl MonitoredNode for StandIn {
+impl MonitoredNode for MockNode {
     fn name(&self) -> &'static str {
         "shop1"
     }
@@ -138,7 +138,7 @@ impl MonitoredNode for StandIn {
 }
 
 /// A server on a separate runtime, with methods to send it requests.
-pub(crate) struct Site {
+pub(crate) struct TestServer {
     pub(crate) addr: SocketAddr,
     pub(crate) runtime: tokio::runtime::Runtime,
     pub(crate) server: HttpServer,
@@ -161,8 +161,8 @@ pub(crate) fn is_closed(stream: &mut TcpStream) -> bool {
     }
 }
 
-impl Site {
-    pub(crate) fn start(config: HttpConfig, node: StandIn) -> (Self, Arc<StandIn>) {
+impl TestServer {
+    pub(crate) fn start(config: HttpConfig, node: MockNode) -> (Self, Arc<MockNode>) {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime can be made");
         let node = Arc::new(node);
         let config = HttpConfig { addr: ([127, 0, 0, 1], 0).into(), ..config };

@@ -15,7 +15,7 @@ async fn a_bucket_that_crashes_is_forgotten_and_can_be_made_again() {
     client.say("GET b k", "NOT FOUND\r\n").await;
     client.say("GET other k", "v\r\nOK\r\n").await;
     follower.expect("ERROR\r\n").await;
-    follower.expect_end().await;
+    follower.expect_closed().await;
     client.say("CREATE b\r\nGET b k", "OK\r\n\r\nOK\r\n").await;
 }
 
@@ -54,7 +54,7 @@ async fn a_bucket_that_starts_too_late_is_told_of_and_watched_too() {
 }
 
 #[tokio::test]
-async fn the_registry_comes_back_and_tells_what_went_meanwhile() {
+async fn a_restarted_registry_announces_missed_exits() {
     let (system, server) = server(|_| {}).await;
     let mut client = Client::of(&server).await;
     client.say("CREATE a\r\nCREATE b\r\nPUT b k v", "OK\r\nOK\r\nOK\r\n").await;
@@ -80,12 +80,12 @@ async fn a_client_that_crashes_takes_nothing_else_down() {
     let supervisor = mnemon_otp::DynamicSupervisor::of(&system, clients).expect("it runs");
     let first = supervisor.which_children().await.expect("it answers").first().and_then(|child| child.pid);
     kill(&system, first.expect("the first client")).await;
-    one.expect_end().await;
+    one.expect_closed().await;
     other.say("GET b k", "v\r\nOK\r\n").await;
 }
 
 #[tokio::test]
-async fn every_part_comes_back_after_a_kill_and_the_door_keeps_its_address() {
+async fn every_component_restarts_and_the_listener_keeps_its_address() {
     for part in ["line.events", "line.buckets", "line.registry", "line.clients", "line.door"] {
         // Use a new server for each component, so that the restarts do not add up to the limit.
         let (system, server) = server(|_| {}).await;

@@ -52,7 +52,7 @@ impl Client {
     }
 
     /// Expects the connection to close with no more data.
-    async fn expect_end(&mut self) {
+    async fn expect_closed(&mut self) {
         let mut rest = Vec::new();
         let read = tokio::time::timeout(LIMIT, self.0.read_to_end(&mut rest)).await;
         // A socket that is closed with unread data may be reset.

@@ -37,7 +37,7 @@ async fn lines_sent_at_once_are_answered_in_order() {
 }
 
 #[tokio::test]
-async fn what_is_no_command_is_answered_and_costs_nothing() {
+async fn an_unknown_command_is_answered_and_keeps_the_connection() {
     let (_system, server) = server(|_| {}).await;
     let mut client = Client::of(&server).await;
     for line in [
@@ -66,39 +66,39 @@ async fn any_bytes_but_white_space_are_names_keys_and_values() {
 }
 
 #[tokio::test]
-async fn a_line_that_is_too_long_is_an_error_and_the_end() {
+async fn an_overlong_line_is_an_error_and_closes_the_connection() {
     let (_system, server) = server(|config| config.max_line_bytes = 32).await;
     let mut client = Client::of(&server).await;
     client.say("CREATE b", "OK\r\n").await;
     client.send("PUT b k ".to_owned() + &"v".repeat(100)).await;
     client.expect("ERROR\r\n").await;
-    client.expect_end().await;
+    client.expect_closed().await;
     let mut other = Client::of(&server).await;
     other.say("GET b k", "\r\nOK\r\n").await;
 }
 
 #[tokio::test]
-async fn more_buckets_or_keys_than_may_be_are_an_error_and_the_end() {
+async fn exceeding_the_bucket_or_key_limit_closes_the_connection() {
     let (_system, server) = server(|config| (config.max_buckets, config.max_keys) = (1, 1)).await;
     let mut client = Client::of(&server).await;
     client.say("CREATE b", "OK\r\n").await;
     client.say("PUT b k 1", "OK\r\n").await;
     client.say("PUT b other 1", "ERROR\r\n").await;
-    client.expect_end().await;
+    client.expect_closed().await;
     let mut client = Client::of(&server).await;
     client.say("PUT b k 2", "OK\r\n").await;
     client.say("CREATE other", "ERROR\r\n").await;
-    client.expect_end().await;
+    client.expect_closed().await;
 }
 
 #[tokio::test]
-async fn one_client_more_than_may_be_is_sent_away() {
+async fn a_client_over_the_limit_is_rejected() {
     let (_system, server) = server(|config| config.max_clients = 1).await;
     let mut first = Client::of(&server).await;
     first.say("CREATE b", "OK\r\n").await;
     let mut second = Client::of(&server).await;
     second.expect("ERROR\r\n").await;
-    second.expect_end().await;
+    second.expect_closed().await;
     first.say("GET b k", "\r\nOK\r\n").await;
 }
 

@@ -83,7 +83,7 @@ async fn a_record_that_others_wrote_never_becomes_a_line_of_its_own() {
     write("k DELETED\r\nk", "v");
     // The second change cannot be expressed in the protocol, so the subscription ends.
     follower.expect("spaced SET TO more\r\nERROR\r\n").await;
-    follower.expect_end().await;
+    follower.expect_closed().await;
 }
 
 #[tokio::test]
@@ -92,5 +92,5 @@ async fn a_name_that_no_table_can_have_is_an_error() {
     let (_system, server) = server(|config| config.backing = Backing::Table(catalog.clone())).await;
     let mut client = Client::of(&server).await;
     client.say("CREATE a/b", "ERROR\r\n").await;
-    client.expect_end().await;
+    client.expect_closed().await;
 }

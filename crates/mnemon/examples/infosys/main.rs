@@ -49,12 +49,12 @@ struct Found {
 
 /// The result limit and timeout of a query.
 #[derive(Clone, Copy)]
-struct Wish {
+struct QueryOptions {
     limit: usize,
     within: Duration,
 }
 
-impl Default for Wish {
+impl Default for QueryOptions {
     fn default() -> Self {
         Self { limit: 10, within: Duration::from_secs(5) }
     }
@@ -78,7 +78,7 @@ impl Infosys {
 
     /// Queries all backends and returns the best answers received before the deadline. Cache errors are
     /// ignored, and a backend whose process cannot be started is skipped.
-    async fn ask(&self, query: &str, wish: Wish) -> Vec<Answer> {
+    async fn ask(&self, query: &str, wish: QueryOptions) -> Vec<Answer> {
         let deadline = Instant::now() + wish.within;
         // The channel closes when the query ends, so late answers are discarded.
         let (sender, mut results) = mpsc::channel(self.backends.len().max(1));
@@ -143,7 +143,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let system = System::new()?;
     let infosys = Infosys::start(&system, backends, Some(cache)).await?;
     for query in ["one plus one", "the answer", "nobody knows"] {
-        println!("{query}? {:?}", infosys.ask(query, Wish::default()).await);
+        println!("{query}? {:?}", infosys.ask(query, QueryOptions::default()).await);
     }
     node.shutdown().await;
     Ok(())

@@ -7,9 +7,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 
 /// A backend whose behaviour is supplied by the test.
-struct Acting(&'static str, fn() -> Answers, AtomicU32);
+struct FakeBackend(&'static str, fn() -> Answers, AtomicU32);
 
-impl Backend for Acting {
+impl Backend for FakeBackend {
     fn name(&self) -> &'static str {
         self.0
     }
@@ -20,8 +20,8 @@ impl Backend for Acting {
     }
 }
 
-fn acting(name: &'static str, act: fn() -> Answers) -> Arc<Acting> {
-    Arc::new(Acting(name, act, AtomicU32::new(0)))
+fn acting(name: &'static str, act: fn() -> Answers) -> Arc<FakeBackend> {
+    Arc::new(FakeBackend(name, act, AtomicU32::new(0)))
 }
 
 fn answers(scores: &'static [f64]) -> Answers {
@@ -35,7 +35,7 @@ fn scores(answers: &[Answer]) -> Vec<f64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_hangs_crashes_or_says_nothing_costs_the_others_nothing() {
+async fn a_failing_backend_does_not_affect_the_others() {
     let system = System::new().expect("a runtime");
     let backends: Vec<Arc<dyn Backend>> = vec![
         acting("silent", || answers(&[])),
@@ -46,12 +46,12 @@ async fn who_hangs_crashes_or_says_nothing_costs_the_others_nothing() {
         acting("better", || answers(&[2.0, 9.0])),
     ];
     let infosys = Infosys::start(&system, backends, None).await.expect("room for a process");
-    let wish = Wish { within: Duration::from_millis(10), ..Wish::default() };
+    let wish = QueryOptions { within: Duration::from_millis(10), ..QueryOptions::default() };
     let started = Instant::now();
     let found = infosys.ask("?", wish).await;
     assert_eq!(scores(&found), [9.0, 3.0, 2.0, 1.0]);
     assert!(started.elapsed() < Duration::from_millis(20), "the deadline is one for all");
-    let few = infosys.ask("?", Wish { limit: 2, ..wish }).await;
+    let few = infosys.ask("?", QueryOptions { limit: 2, ..wish }).await;
     assert_eq!(scores(&few), [9.0, 3.0]);
     assert_eq!(infosys.supervisor.count_children().await.expect("it answers").specs, 0);
     assert_eq!(system.process_count(), 1, "only the supervisor is left");
@@ -60,16 +60,17 @@ async fn who_hangs_crashes_or_says_nothing_costs_the_others_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_question_that_is_given_up_or_finds_no_room_leaves_no_process() {
+async fn an_abandoned_or_rejected_query_leaks_no_process() {
     let settings = mnemon_otp::Settings { max_processes: 2, ..Default::default() };
     let system = System::with(settings, tokio::runtime::Handle::current());
     let backends: Vec<Arc<dyn Backend>> =
         vec![acting("hanging", || Box::pin(std::future::pending())), acting("no room", || answers(&[1.0]))];
     let infosys = Infosys::start(&system, backends, None).await.expect("room for a process");
-    let wish = Wish { within: Duration::from_millis(10), ..Wish::default() };
+    let wish = QueryOptions { within: Duration::from_millis(10), ..QueryOptions::default() };
     assert!(infosys.ask("?", wish).await.is_empty());
     assert_eq!(system.process_count(), 1, "one backend was asked, and killed");
-    let given_up = tokio::time::timeout(Duration::from_secs(1), infosys.ask("?", Wish::default())).await;
+    let given_up =
+        tokio::time::timeout(Duration::from_secs(1), infosys.ask("?", QueryOptions::default())).await;
     assert!(given_up.is_err());
     while system.process_count() > 1 {
         tokio::task::yield_now().await;
@@ -83,7 +84,7 @@ async fn answers_found_before_are_not_asked_for_again() {
     let (system, good) = (System::new().expect("a runtime"), acting("good", || answers(&[1.0])));
     let infosys = Infosys::start(&system, vec![good.clone()], Some(cache)).await.expect("room for a process");
     for (query, limit, asked) in [("a", 10, 1), ("a", 10, 1), ("a", 5, 2), ("b", 10, 3)] {
-        let found = infosys.ask(query, Wish { limit, ..Wish::default() }).await;
+        let found = infosys.ask(query, QueryOptions { limit, ..QueryOptions::default() }).await;
         assert_eq!((scores(&found), good.2.load(Ordering::SeqCst)), (vec![1.0], asked), "{query} {limit}");
     }
     node.shutdown().await;
@@ -114,7 +115,7 @@ async fn a_service_is_asked_over_http_beside_a_table_of_facts() {
     let backends: Vec<Arc<dyn Backend>> = vec![Arc::new(Service::new(&at)), Arc::new(facts)];
     let system = System::new().expect("a runtime");
     let infosys = Infosys::start(&system, backends, None).await.expect("room for a process");
-    let wish = Wish { within: Duration::from_secs(30), ..Wish::default() };
+    let wish = QueryOptions { within: Duration::from_secs(30), ..QueryOptions::default() };
     let found = infosys.ask("what is pi?", wish).await;
     let texts: Vec<&str> = found.iter().map(|answer| answer.text.as_str()).collect();
     assert_eq!(texts, ["a number", "3.14159 & more"]);

@@ -10,10 +10,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Node;
-use crate::layout::{Misfit, fits, order_of, with_fields};
-use crate::shape::{Shape, field_places, shape_of};
+use crate::decode_sample::DecodeSample;
+use crate::layout::{LayoutMismatch, fits, order_of, with_fields};
+use crate::shape::{Shape, field_indexes, shape_of};
 use crate::table::Table;
-use crate::trial::Trial;
 
 /// The delay before retrying a transformation that conflicted with another schema change.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
@@ -94,7 +94,7 @@ impl Node {
         let old = Schema::clone(&table.schema());
         let is_done = order_of::<New>(&old).is_ok()
             && (order_of::<Old>(&old).is_err()
-                || Trial::of::<Old>(&table).fails() && Trial::of::<New>(&table).fits());
+                || DecodeSample::of::<Old>(&table).fails() && DecodeSample::of::<New>(&table).fits());
         if shape % 2 == 1 || table.shape() != shape {
             // The sampled records may belong to a transformation that is still running.
             return Err(Error::Transforming(name.to_owned()));
@@ -124,7 +124,7 @@ where
     let name = old.name();
     let read_in = match order_of::<Old>(&old) {
         Ok(order) => order,
-        Err(Misfit::NewFields(_)) => {
+        Err(LayoutMismatch::NewFields(_)) => {
             let names = old.field_names().into_iter().map(str::to_owned).collect();
             Some(Arc::new(FieldOrder { names, places: Vec::new() }))
         }
@@ -160,7 +160,7 @@ fn attribute_names<'n, T: DeserializeOwned>(
     listed: &'static [&'static str],
     old: &'n Schema,
 ) -> Vec<&'n str> {
-    let places = field_places::<T>(listed);
+    let places = field_indexes::<T>(listed);
     let mut names: Vec<&'n str> = Vec::new();
     for (name, place) in listed.iter().zip(places) {
         if place == names.len() {

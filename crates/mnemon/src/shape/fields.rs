@@ -8,28 +8,28 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
-use super::sample::{Sample, Texts};
+use super::sample::{Sample, SampleStrings};
 
 /// The result of a probe, returned from `deserialize` as an error.
 #[derive(Debug)]
-pub(super) enum Finding {
+pub(super) enum ProbeResult {
     /// Two names refer to the same field.
     SameField,
     /// The probed field has this type.
-    Holds(FieldType),
+    HasType(FieldType),
     /// The type rejected the sample input.
     Refused,
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for ProbeResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{self:?}")
     }
 }
 
-impl std::error::Error for Finding {}
+impl std::error::Error for ProbeResult {}
 
-impl de::Error for Finding {
+impl de::Error for ProbeResult {
     fn custom<M: fmt::Display>(_: M) -> Self {
         Self::Refused
     }
@@ -44,7 +44,7 @@ impl de::Error for Finding {
 pub(crate) fn places<'de, T: Deserialize<'de>>(names: &'static [&'static str]) -> Vec<usize> {
     let mut place = 0;
     let next = names.windows(2).map(|pair| {
-        place += usize::from(!is_one_field::<T>(pair[0], pair[1]));
+        place += usize::from(!is_same_field::<T>(pair[0], pair[1]));
         place
     });
     let mut places = vec![0];
@@ -54,12 +54,12 @@ pub(crate) fn places<'de, T: Deserialize<'de>>(names: &'static [&'static str]) -
 
 /// Whether two names refer to the same field. A field that rejects every sample value is treated as the same
 /// field as its neighbour.
-fn is_one_field<'de, T: Deserialize<'de>>(first: &str, second: &str) -> bool {
+fn is_same_field<'de, T: Deserialize<'de>>(first: &str, second: &str) -> bool {
     for (given, asked) in [(first, second), (second, first)] {
-        match find::<T>(Script::Named { given: Some(given), asked }) {
-            Finding::SameField => return true,
-            Finding::Holds(_) => return false,
-            Finding::Refused => {}
+        match find::<T>(ProbeInput::Named { given: Some(given), asked }) {
+            ProbeResult::SameField => return true,
+            ProbeResult::HasType(_) => return false,
+            ProbeResult::Refused => {}
         }
     }
     true
@@ -67,32 +67,32 @@ fn is_one_field<'de, T: Deserialize<'de>>(first: &str, second: &str) -> bool {
 
 /// Returns the type of the named field.
 pub(crate) fn named<'de, T: Deserialize<'de>>(name: &str) -> FieldType {
-    of(find::<T>(Script::Named { given: None, asked: name }))
+    of(find::<T>(ProbeInput::Named { given: None, asked: name }))
 }
 
 /// Returns the type of the tuple element at `place`.
 pub(crate) fn at<'de, T: Deserialize<'de>>(place: usize) -> FieldType {
-    of(find::<T>(Script::At { place }))
+    of(find::<T>(ProbeInput::At { place }))
 }
 
-fn of(finding: Finding) -> FieldType {
-    if let Finding::Holds(held) = finding { held } else { FieldType::Other }
+fn of(finding: ProbeResult) -> FieldType {
+    if let ProbeResult::HasType(held) = finding { held } else { FieldType::Other }
 }
 
-fn find<'de, T: Deserialize<'de>>(script: Script<'_>) -> Finding {
-    let texts = Texts::default();
+fn find<'de, T: Deserialize<'de>>(script: ProbeInput<'_>) -> ProbeResult {
+    let texts = SampleStrings::default();
     loop {
-        match T::deserialize(Reading { script, texts: &texts }) {
-            Err(Finding::Refused) if texts.retry() => {}
+        match T::deserialize(ProbeDeserializer { script, texts: &texts }) {
+            Err(ProbeResult::Refused) if texts.retry() => {}
             Err(finding) => return finding,
-            Ok(_) => return Finding::Refused,
+            Ok(_) => return ProbeResult::Refused,
         }
     }
 }
 
 /// The input presented to the probed type.
 #[derive(Clone, Copy)]
-enum Script<'s> {
+enum ProbeInput<'s> {
     /// A sample value for the field `given`, followed by a probe of the field `asked`.
     Named { given: Option<&'s str>, asked: &'s str },
     /// Sample elements up to `place`, which is probed.
@@ -100,27 +100,27 @@ enum Script<'s> {
 }
 
 #[derive(Clone, Copy)]
-struct Reading<'s> {
-    script: Script<'s>,
-    texts: &'s Texts,
+struct ProbeDeserializer<'s> {
+    script: ProbeInput<'s>,
+    texts: &'s SampleStrings,
 }
 
-impl<'de> Deserializer<'de> for Reading<'_> {
-    type Error = Finding;
+impl<'de> Deserializer<'de> for ProbeDeserializer<'_> {
+    type Error = ProbeResult;
 
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct seq tuple
         tuple_struct map struct enum identifier ignored_any
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
         match self.script {
-            Script::Named { .. } => visitor.visit_map(self),
-            Script::At { .. } => visitor.visit_seq(self),
+            ProbeInput::Named { .. } => visitor.visit_map(self),
+            ProbeInput::At { .. } => visitor.visit_seq(self),
         }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
         visitor.visit_some(self)
     }
 
@@ -128,40 +128,45 @@ impl<'de> Deserializer<'de> for Reading<'_> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Finding> {
+    ) -> Result<V::Value, ProbeResult> {
         visitor.visit_newtype_struct(self)
     }
 }
 
-impl<'de> MapAccess<'de> for Reading<'_> {
-    type Error = Finding;
+impl<'de> MapAccess<'de> for ProbeDeserializer<'_> {
+    type Error = ProbeResult;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Finding> {
-        let Script::Named { given, asked } = self.script else { return Ok(None) };
-        let name: de::value::StrDeserializer<'_, Finding> = given.unwrap_or(asked).into_deserializer();
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, ProbeResult> {
+        let ProbeInput::Named { given, asked } = self.script else { return Ok(None) };
+        let name: de::value::StrDeserializer<'_, ProbeResult> = given.unwrap_or(asked).into_deserializer();
         seed.deserialize(name).map(Some)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Finding> {
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, ProbeResult> {
         match self.script {
-            Script::Named { given: Some(_), asked } => {
+            ProbeInput::Named { given: Some(_), asked } => {
                 let value = seed.deserialize(Sample::new(self.texts))?;
-                self.script = Script::Named { given: None, asked };
+                self.script = ProbeInput::Named { given: None, asked };
                 Ok(value)
             }
-            _ => seed.deserialize(Question),
+            _ => seed.deserialize(FieldTypeProbe),
         }
     }
 }
 
-impl<'de> SeqAccess<'de> for Reading<'_> {
-    type Error = Finding;
+impl<'de> SeqAccess<'de> for ProbeDeserializer<'_> {
+    type Error = ProbeResult;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Finding> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, ProbeResult> {
         match self.script {
-            Script::At { place: 0 } | Script::Named { .. } => seed.deserialize(Question).map(Some),
-            Script::At { place } => {
-                self.script = Script::At { place: place - 1 };
+            ProbeInput::At { place: 0 } | ProbeInput::Named { .. } => {
+                seed.deserialize(FieldTypeProbe).map(Some)
+            }
+            ProbeInput::At { place } => {
+                self.script = ProbeInput::At { place: place - 1 };
                 seed.deserialize(Sample::new(self.texts)).map(Some)
             }
         }
@@ -169,19 +174,19 @@ impl<'de> SeqAccess<'de> for Reading<'_> {
 }
 
 /// A deserializer that reports which type a field requests.
-struct Question;
+struct FieldTypeProbe;
 
 /// Implements deserializer methods that report a field type.
 macro_rules! find {
     ($($method:ident => $held:expr;)*) => {
-        $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Finding> {
-            Err(Finding::Holds($held))
+        $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, ProbeResult> {
+            Err(ProbeResult::HasType($held))
         })*
     };
 }
 
-impl<'de> Deserializer<'de> for Question {
-    type Error = Finding;
+impl<'de> Deserializer<'de> for FieldTypeProbe {
+    type Error = ProbeResult;
 
     forward_to_deserialize_any! {
         bytes byte_buf unit unit_struct seq tuple tuple_struct map struct identifier ignored_any
@@ -207,7 +212,7 @@ impl<'de> Deserializer<'de> for Question {
         deserialize_f64 => FieldType::Float;
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
         visitor.visit_some(self)
     }
 
@@ -215,7 +220,7 @@ impl<'de> Deserializer<'de> for Question {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Finding> {
+    ) -> Result<V::Value, ProbeResult> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -224,8 +229,8 @@ impl<'de> Deserializer<'de> for Question {
         _: &'static str,
         variants: &'static [&'static str],
         _: V,
-    ) -> Result<V::Value, Finding> {
-        Err(Finding::Holds(FieldType::Enum(variants)))
+    ) -> Result<V::Value, ProbeResult> {
+        Err(ProbeResult::HasType(FieldType::Enum(variants)))
     }
 }
 
@@ -264,7 +269,7 @@ mod tests {
 
     #[test]
     #[allow(dead_code, reason = "the fields are never read, only asked for")]
-    fn fields_tell_what_they_hold() {
+    fn field_types_are_detected() {
         #[derive(Deserialize)]
         struct Item {
             id: u8,

@@ -8,7 +8,7 @@ use serde::de::{
     Visitor,
 };
 
-use super::fields::Finding;
+use super::fields::ProbeResult;
 
 /// Candidate strings. Common types that parse from text accept at least one of them.
 const TEXTS: [&str; 12] = [
@@ -31,12 +31,12 @@ const LEVELS_MAX: usize = 8;
 
 /// Tracks which candidate string is supplied for each string request.
 #[derive(Default)]
-pub(super) struct Texts {
+pub(super) struct SampleStrings {
     choices: RefCell<Vec<usize>>,
     asked: Cell<usize>,
 }
 
-impl Texts {
+impl SampleStrings {
     fn next(&self) -> &'static str {
         let mut choices = self.choices.borrow_mut();
         let at = self.asked.replace(self.asked.get() + 1);
@@ -65,17 +65,17 @@ impl Texts {
 /// A deserializer that produces a sample of any requested type.
 #[derive(Clone, Copy)]
 pub(super) struct Sample<'t> {
-    texts: &'t Texts,
+    texts: &'t SampleStrings,
     levels: usize,
 }
 
 impl<'t> Sample<'t> {
-    pub(super) fn new(texts: &'t Texts) -> Self {
+    pub(super) fn new(texts: &'t SampleStrings) -> Self {
         Self { texts, levels: LEVELS_MAX }
     }
 
-    fn within(self) -> Result<Self, Finding> {
-        let levels = self.levels.checked_sub(1).ok_or(Finding::Refused)?;
+    fn within(self) -> Result<Self, ProbeResult> {
+        let levels = self.levels.checked_sub(1).ok_or(ProbeResult::Refused)?;
         Ok(Self { levels, ..self })
     }
 }
@@ -83,14 +83,14 @@ impl<'t> Sample<'t> {
 /// Implements deserializer methods that produce a fixed value.
 macro_rules! give {
     ($($method:ident => $visit:ident $value:tt)*) => {
-        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
             visitor.$visit $value
         })*
     };
 }
 
 impl<'de> Deserializer<'de> for Sample<'_> {
-    type Error = Finding;
+    type Error = ProbeResult;
 
     give! {
         deserialize_any => visit_i64(1)
@@ -115,15 +115,15 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         deserialize_unit => visit_unit()
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
         visitor.visit_str(self.texts.next())
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
         self.deserialize_str(visitor)
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
         self.deserialize_str(visitor)
     }
 
@@ -131,7 +131,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Finding> {
+    ) -> Result<V::Value, ProbeResult> {
         visitor.visit_unit()
     }
 
@@ -139,20 +139,20 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Finding> {
+    ) -> Result<V::Value, ProbeResult> {
         visitor.visit_newtype_struct(self.within()?)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
-        visitor.visit_seq(Several { sample: self, left: 0 })
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+        visitor.visit_seq(SampleSequence { sample: self, left: 0 })
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
-        visitor.visit_map(Several { sample: self, left: 0 })
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ProbeResult> {
+        visitor.visit_map(SampleSequence { sample: self, left: 0 })
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Finding> {
-        visitor.visit_seq(Several { sample: self.within()?, left: len })
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, ProbeResult> {
+        visitor.visit_seq(SampleSequence { sample: self.within()?, left: len })
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -160,7 +160,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         _: &'static str,
         len: usize,
         visitor: V,
-    ) -> Result<V::Value, Finding> {
+    ) -> Result<V::Value, ProbeResult> {
         self.deserialize_tuple(len, visitor)
     }
 
@@ -169,7 +169,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         _: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Finding> {
+    ) -> Result<V::Value, ProbeResult> {
         self.deserialize_tuple(fields.len(), visitor)
     }
 
@@ -178,22 +178,25 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         _: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Finding> {
-        let name = variants.first().copied().ok_or(Finding::Refused)?;
+    ) -> Result<V::Value, ProbeResult> {
+        let name = variants.first().copied().ok_or(ProbeResult::Refused)?;
         visitor.visit_enum(Variant { name, sample: self.within()? })
     }
 }
 
 /// A sequence of `left` samples.
-struct Several<'t> {
+struct SampleSequence<'t> {
     sample: Sample<'t>,
     left: usize,
 }
 
-impl<'de> SeqAccess<'de> for Several<'_> {
-    type Error = Finding;
+impl<'de> SeqAccess<'de> for SampleSequence<'_> {
+    type Error = ProbeResult;
 
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Finding> {
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, ProbeResult> {
         let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
         self.left = left;
         seed.deserialize(self.sample).map(Some)
@@ -201,15 +204,15 @@ impl<'de> SeqAccess<'de> for Several<'_> {
 }
 
 /// Sample maps are empty.
-impl<'de> MapAccess<'de> for Several<'_> {
-    type Error = Finding;
+impl<'de> MapAccess<'de> for SampleSequence<'_> {
+    type Error = ProbeResult;
 
-    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<Option<S::Value>, Finding> {
+    fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<Option<S::Value>, ProbeResult> {
         Ok(None)
     }
 
-    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, Finding> {
-        Err(Finding::Refused)
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, _: S) -> Result<S::Value, ProbeResult> {
+        Err(ProbeResult::Refused)
     }
 }
 
@@ -219,27 +222,27 @@ struct Variant<'t> {
 }
 
 impl<'de, 't> EnumAccess<'de> for Variant<'t> {
-    type Error = Finding;
+    type Error = ProbeResult;
     type Variant = Sample<'t>;
 
-    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Sample<'t>), Finding> {
-        let name: serde::de::value::StrDeserializer<'_, Finding> = self.name.into_deserializer();
+    fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Sample<'t>), ProbeResult> {
+        let name: serde::de::value::StrDeserializer<'_, ProbeResult> = self.name.into_deserializer();
         Ok((seed.deserialize(name)?, self.sample))
     }
 }
 
 impl<'de> VariantAccess<'de> for Sample<'_> {
-    type Error = Finding;
+    type Error = ProbeResult;
 
-    fn unit_variant(self) -> Result<(), Finding> {
+    fn unit_variant(self) -> Result<(), ProbeResult> {
         Ok(())
     }
 
-    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, Finding> {
+    fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, ProbeResult> {
         seed.deserialize(self)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Finding> {
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, ProbeResult> {
         self.deserialize_tuple(len, visitor)
     }
 
@@ -247,7 +250,7 @@ impl<'de> VariantAccess<'de> for Sample<'_> {
         self,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Finding> {
+    ) -> Result<V::Value, ProbeResult> {
         self.deserialize_tuple(fields.len(), visitor)
     }
 }

@@ -14,13 +14,13 @@ use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::opening::{Wanted, create, open};
+use super::opening::{RequestedSettings, create, open};
 use super::{Table, to_ms};
 use crate::layout::{fits, with_fields};
-use crate::shape::{Shape, field_places, shape_of};
+use crate::shape::{Shape, field_indexes, shape_of};
 
 /// Pause between attempts to open a table that is being transformed.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Defines a table. Await the builder to create it. Returned by
 /// [`Node::create_table`](crate::Node::create_table) and by
@@ -238,7 +238,7 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
 
 /// Whether a struct lists more names than it has fields.
 fn has_aliases<T: DeserializeOwned>(listed: &'static [&'static str]) -> bool {
-    field_places::<T>(listed).last() != Some(&(listed.len() - 1))
+    field_indexes::<T>(listed).last() != Some(&(listed.len() - 1))
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
@@ -251,7 +251,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
     /// [`Error::TableExists`], and the errors of [`schema`](TableBuilder::schema).
     fn into_future(self) -> Self::IntoFuture {
         let catalog = self.catalog.clone();
-        let wanted = Wanted { kind: self.kind, ttl: self.ttl };
+        let wanted = RequestedSettings { kind: self.kind, ttl: self.ttl };
         let opens = self.opens;
         let schema = self.schema();
         Box::pin(async move {
@@ -261,7 +261,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                 if opens && catalog.table_anywhere(&name).is_ok() {
                     match open::<T>(&catalog, &schema, wanted).await {
                         // Another node is applying the same schema change.
-                        Err(Error::Transforming(_)) => tokio::time::sleep(LOOK_EVERY).await,
+                        Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
                         opened => return opened,
                     }
                     continue;
@@ -272,7 +272,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                         catalog.wait_for_reserved(&name).await;
                         if matches!(catalog.table_anywhere(&name), Err(Error::Loading { .. })) {
                             // This node is still receiving its replica.
-                            tokio::time::sleep(LOOK_EVERY).await;
+                            tokio::time::sleep(RETRY_INTERVAL).await;
                         }
                     }
                     created => return Table::created(created?),

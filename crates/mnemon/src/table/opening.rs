@@ -9,13 +9,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Table, to_ms};
-use crate::layout::{Misfit, order_of};
+use crate::decode_sample::DecodeSample;
+use crate::layout::{LayoutMismatch, order_of};
 use crate::node::transform::{extended, rewrite};
-use crate::trial::Trial;
 
 /// The requested table settings, other than attributes and indexes.
 #[derive(Clone, Copy)]
-pub(super) struct Wanted {
+pub(super) struct RequestedSettings {
     pub(super) kind: Option<Kind>,
     pub(super) ttl: Option<Duration>,
 }
@@ -27,7 +27,7 @@ pub(super) struct Wanted {
 pub(super) async fn open<T>(
     catalog: &Arc<Catalog>,
     definition: &Schema,
-    wanted: Wanted,
+    wanted: RequestedSettings,
 ) -> Result<Table<T>, Error>
 where
     T: Serialize + DeserializeOwned + 'static,
@@ -45,14 +45,14 @@ where
     }
     let schema = Schema::clone(&table.schema());
     match order_of::<T>(&schema) {
-        Err(Misfit::NewFields(fields)) => {
+        Err(LayoutMismatch::NewFields(fields)) => {
             let rewritten =
                 rewrite::<T, T, _>(catalog, schema.clone(), extended(&schema, &fields)?, |record| record)
                     .await;
-            rewritten.map_err(|error| without_default(name, &fields, error))?;
+            rewritten.map_err(|error| missing_default_error(name, &fields, error))?;
         }
         Err(misfit) => return Err(misfit.into_error(name)),
-        Ok(_) => Trial::of::<T>(&table).check(name)?,
+        Ok(_) => DecodeSample::of::<T>(&table).check(name)?,
     }
     for place in definition.indexes() {
         let Some(attribute) = definition.attributes().get(usize::from(*place)) else { continue };
@@ -85,7 +85,7 @@ pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnem
 }
 
 /// Adds advice to the error for a record that could not be extended with the new fields.
-fn without_default(table: &str, fields: &[&str], error: Error) -> Error {
+fn missing_default_error(table: &str, fields: &[&str], error: Error) -> Error {
     match error {
         Error::Term(_) | Error::BadRecord { .. } => Error::BadSchema(format!(
             "cannot add the new fields {} to the records of table {table:?}: {error}; each new field \

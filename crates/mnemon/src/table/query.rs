@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use super::Table;
 use crate::budget;
-use crate::codec::{self, Readable};
+use crate::codec::{self, DecodeErrors};
 use crate::range::IntoKeyRange;
 
 /// All records of a table at one point in time.
@@ -178,7 +178,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "all")]
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
         budget::consume().await;
-        let mut readable = Readable::default();
+        let mut readable = DecodeErrors::default();
         let fold = self.table.fold_objects(start, |sum, object| {
             match readable.take(self.value(object.version(), object.record())) {
                 Some(value) => step(sum, value),
@@ -197,7 +197,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
         budget::consume().await;
         let snapshot = self.table.snapshot()?;
-        let (mut records, mut readable) = (Vec::new(), Readable::default());
+        let (mut records, mut readable) = (Vec::new(), DecodeErrors::default());
         for page in self.table.pages(&snapshot) {
             for row in &page? {
                 let value = |body| self.value(row.version(), RecordRef::trusted(body));

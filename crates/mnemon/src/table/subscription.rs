@@ -139,9 +139,9 @@ fn events<T: DeserializeOwned>(
         mnemon_table::Event::Row { clock, cause, old, new } => {
             let is_bag = [&old, &new].into_iter().flatten().any(|row| row.as_collection().is_some());
             if is_bag {
-                of_bag(table, clock, cause, old.as_ref(), new.as_ref())
+                bag_events(table, clock, cause, old.as_ref(), new.as_ref())
             } else {
-                of_row(table, clock, cause, old.as_ref(), new.as_ref()).transpose().into_iter().collect()
+                row_event(table, clock, cause, old.as_ref(), new.as_ref()).transpose().into_iter().collect()
             }
         }
         mnemon_table::Event::Cleared { clock } => vec![Ok(Event::Cleared { clock })],
@@ -151,7 +151,7 @@ fn events<T: DeserializeOwned>(
     }
 }
 
-fn of_row<T: DeserializeOwned>(
+fn row_event<T: DeserializeOwned>(
     table: &Table<T>,
     clock: u64,
     cause: Cause,
@@ -169,7 +169,7 @@ fn of_row<T: DeserializeOwned>(
     })
 }
 
-fn of_bag<T: DeserializeOwned>(
+fn bag_events<T: DeserializeOwned>(
     table: &Table<T>,
     clock: u64,
     cause: Cause,

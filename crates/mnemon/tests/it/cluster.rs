@@ -15,7 +15,7 @@ struct Order {
 
 /// The next version of `Order`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct OrderNow {
+struct OrderV2 {
     id: u32,
     #[serde(default)]
     paid: bool,
@@ -56,7 +56,7 @@ where
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_program_opens_the_same_table_and_a_new_version_of_them_adds_fields() {
+async fn all_nodes_open_one_table_and_a_new_type_adds_fields() {
     let nodes = cluster("shared_orders", 3).await;
     // All nodes open the table concurrently, and one of them creates it.
     let (one, two, three) =
@@ -68,17 +68,17 @@ async fn every_program_opens_the_same_table_and_a_new_version_of_them_adds_field
     let mut changes = any.subscribe().unwrap();
 
     let (one, two, now) = tokio::join!(
-        orders::<OrderNow>(&nodes[0]),
-        orders::<OrderNow>(&nodes[1]),
-        orders::<OrderNow>(&nodes[2])
+        orders::<OrderV2>(&nodes[0]),
+        orders::<OrderV2>(&nodes[1]),
+        orders::<OrderV2>(&nodes[2])
     );
-    let nuts = OrderNow { id: 1, paid: false, what: "nuts".into() };
+    let nuts = OrderV2 { id: 1, paid: false, what: "nuts".into() };
     for table in [&one, &two, &now] {
         assert_eq!(table.read(&1).await.unwrap(), Some(nuts.clone()));
         assert_eq!(table.index_read("what", "nuts").await.unwrap(), std::slice::from_ref(&nuts));
         assert_eq!(table.size(), 2);
     }
-    two.write(&OrderNow { paid: true, ..nuts.clone() }).await.unwrap();
+    two.write(&OrderV2 { paid: true, ..nuts.clone() }).await.unwrap();
     assert!(now.read(&1).await.unwrap().unwrap().paid);
     // An existing handle and its subscription keep working.
     assert_eq!(any.read(&1).await.unwrap().map(|record| record.len()), Some(3));
@@ -87,7 +87,7 @@ async fn every_program_opens_the_same_table_and_a_new_version_of_them_adds_field
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_of_all_nodes_are_one_after_the_other() {
+async fn transactions_from_all_nodes_are_serializable() {
     let nodes = cluster("shared_counters", 3).await;
     let counters = nodes[0].create_table::<(String, i64)>("counters").copies(Placement::All).await.unwrap();
     counters.write(&("sum".into(), 0)).await.unwrap();
@@ -164,7 +164,7 @@ async fn a_backup_brings_back_a_table_on_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_without_a_majority_waits_as_long_as_it_was_told() {
+async fn a_write_without_a_quorum_fails_after_the_quorum_wait() {
     let mut nodes = cluster_with("quorum_wait", 2, |node| node.quorum_wait(Duration::from_secs(2))).await;
     let orders = orders::<Order>(&nodes[0]).await;
     nodes.pop().unwrap().shutdown().await;

@@ -47,7 +47,7 @@ async fn ask(node: &Node) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_global_server_moves_when_its_node_stops_and_its_name_is_free_when_that_is_lost() {
+async fn a_global_server_fails_over_when_its_node_stops_or_is_lost() {
     let mut nodes = cluster("global", 3).await;
     all_up(&nodes).await;
     for node in &nodes {

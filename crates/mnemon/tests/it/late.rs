@@ -29,12 +29,12 @@ struct Id(u32);
 
 thread_local! {
     /// Runs when the next [`Id`] is encoded.
-    static MEANWHILE: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
+    static ENCODE_HOOK: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
 }
 
 impl Serialize for Id {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if let Some(meanwhile) = MEANWHILE.take() {
+        if let Some(meanwhile) = ENCODE_HOOK.take() {
             meanwhile();
         }
         serializer.serialize_u32(self.0)
@@ -55,7 +55,7 @@ async fn payments() -> (Node, Table<Payment>) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(other.transform_table("payments", swap)).unwrap();
     };
-    MEANWHILE.set(Some(Box::new(|| std::thread::spawn(transform).join().unwrap())));
+    ENCODE_HOOK.set(Some(Box::new(|| std::thread::spawn(transform).join().unwrap())));
     (node, payments)
 }
 
@@ -98,7 +98,7 @@ async fn a_loaded_value_that_was_encoded_for_the_old_shape_is_refused() {
 }
 
 #[tokio::test]
-async fn a_transaction_runs_again_that_has_encoded_a_value_for_the_old_shape() {
+async fn a_transaction_that_encoded_the_old_shape_is_retried() {
     let (node, payments) = payments().await;
     let runs = Cell::new(0);
     let written: Result<(), Error> = node

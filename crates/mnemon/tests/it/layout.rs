@@ -97,7 +97,7 @@ async fn handles_outlive_a_transformation_that_moves_their_fields() {
 }
 
 #[tokio::test]
-async fn other_fields_are_refused_by_their_names() {
+async fn mismatched_fields_are_named_in_the_error() {
     #[derive(Debug, Serialize, Deserialize)]
     struct Renamed {
         id: u32,
@@ -171,7 +171,7 @@ async fn new_fields_take_their_defaults_at_every_start() {
 }
 
 #[tokio::test]
-async fn a_transformation_may_stand_in_the_program_for_good() {
+async fn a_transformation_can_be_called_at_every_start() {
     let data = directory("transformed");
     let node = node_in(&data).await;
     let payments = node.create_table::<Payment>("payments").disc(Durability::None).await.unwrap();
@@ -285,7 +285,7 @@ async fn write_terms(table: &Table<impl Sized>, node: &Node, record: Vec<Term>) 
 }
 
 #[tokio::test]
-async fn a_table_of_a_rust_type_refuses_what_is_no_value_of_it() {
+async fn a_typed_table_rejects_records_of_another_type() {
     let node = node().await;
     let payments = node.create_table::<Payment>("payments").await.unwrap();
     let text = |text: &str| Term::from(text);
@@ -366,7 +366,7 @@ async fn a_counter_stays_within_its_field() {
 }
 
 #[tokio::test]
-async fn an_enum_is_one_value_from_every_writer() {
+async fn enum_variants_and_their_names_compare_equal() {
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     enum Article {
         Book,

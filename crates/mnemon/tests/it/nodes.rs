@@ -187,7 +187,7 @@ async fn a_node_inside_a_program_opens_the_servers_that_a_server_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_password_keeps_http_also_where_no_redis_clients_are_served() {
+async fn a_password_protects_http_without_a_redis_listener() {
     let node = Node::builder()
         .http(any_port())
         .password("sesame")

@@ -27,7 +27,7 @@ async fn visits(node: &Node, kind: Kind) -> Table<Visit> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_read_write_and_search_a_divided_table_as_any_other() {
+async fn a_partitioned_table_supports_reads_writes_and_queries() {
     let nodes = cluster("divided_visits", 3).await;
     let kind = Kind::OrderedSet;
     let (one, two, three) =
@@ -143,7 +143,7 @@ struct Account {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_on_one_partition_conflict_as_others_and_two_are_refused() {
+async fn transactions_work_within_one_partition_and_fail_across_two() {
     let nodes = cluster("partition_transactions", 3).await;
     let mut tables = Vec::new();
     for node in &nodes {
@@ -256,7 +256,7 @@ async fn every_node_hears_the_changes_of_all_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partitioned_table_is_made_whole_again_in_use() {
+async fn a_partitioned_table_is_merged_while_in_use() {
     let nodes = cluster("united", 3).await;
     let table = visits(&nodes[0], Kind::OrderedSet).await;
     for id in 0..2_000 {
@@ -289,7 +289,7 @@ async fn a_partitioned_table_is_made_whole_again_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_walk_meets_each_key_of_a_divided_set_once() {
+async fn traversal_visits_each_key_of_a_partitioned_set_once() {
     let nodes = cluster("divided_walk", 2).await;
     let table = visits(&nodes[0], Kind::Set).await;
     for id in 0..40 {

@@ -20,7 +20,7 @@ fn keys(records: &[(i64, i64)]) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn ranges_are_those_of_rust() {
+async fn ranges_follow_rust_range_syntax() {
     let table = squares(&node().await).await;
     assert_eq!(keys(&table.range(2..5).await.unwrap()), [2, 3, 4]);
     assert_eq!(keys(&table.range(2..=5).await.unwrap()), [2, 3, 4, 5]);
@@ -37,7 +37,7 @@ async fn ranges_are_those_of_rust() {
 }
 
 #[tokio::test]
-async fn a_range_that_holds_nothing_is_empty_and_no_panic() {
+async fn an_empty_range_returns_no_records() {
     let node = node().await;
     let table = squares(&node).await;
     let (low, high) = (2, 7);

@@ -57,7 +57,7 @@ async fn a_table_in_ram_outlives_restarts_of_all_nodes_one_after_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_in_ram_goes_on_from_its_last_copy_and_is_empty_after_that() {
+async fn a_ram_table_survives_until_its_last_replica_stops() {
     let mut nodes = cluster("ram_survivor", 3).await;
     let table = carts(&nodes[2], Placement::All).await;
     for id in 0..100 {

@@ -79,7 +79,7 @@ async fn keys_are_of_any_type_that_serializes() {
 }
 
 #[tokio::test]
-async fn a_key_of_another_type_is_an_error_and_no_absent_record() {
+async fn a_key_of_the_wrong_type_is_an_error_not_a_miss() {
     let node = node().await;
     let users = node.create_table::<User>("users").await.unwrap();
     users.write(&user(1, "Ada", 36)).await.unwrap();
@@ -163,7 +163,7 @@ async fn a_bounded_table_stays_within_its_bounds() {
 }
 
 #[tokio::test]
-async fn what_fits_no_record_is_refused_with_the_tables_name() {
+async fn an_unencodable_value_is_rejected_with_the_table_name() {
     let node = node().await;
     let big: Table<(u64, u64)> = node.create_table("big").await.unwrap();
     let error = big.write(&(1, u64::MAX)).await.unwrap_err();

@@ -17,7 +17,7 @@ struct Cart {
 
 /// The next version of `Cart`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct CartNow {
+struct CartV2 {
     id: u32,
     #[serde(default)]
     gift: bool,
@@ -101,7 +101,7 @@ async fn single_operations_reach_a_table_from_a_node_without_a_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn handles_go_on_when_copies_come_and_go_and_when_the_schema_changes() {
+async fn handles_survive_replica_moves_and_schema_changes() {
     let nodes = cluster("moved_copies", 3).await;
     let (one, two, far) = tokio::join!(carts::<Cart>(&nodes[0]), carts::<Cart>(&nodes[1]), carts(&nodes[2]));
     one.write(&cart(1, "nuts", 3)).await.unwrap();
@@ -138,16 +138,16 @@ async fn handles_go_on_when_copies_come_and_go_and_when_the_schema_changes() {
 
     // A new version of the program adds a field.
     let any = nodes[1].table::<Vec<Term>>("carts").unwrap();
-    let now = carts::<CartNow>(&nodes[0]).await;
-    now.write(&CartNow { id: 2, gift: true, what: "screws".into(), pieces: 7 }).await.unwrap();
+    let now = carts::<CartV2>(&nodes[0]).await;
+    now.write(&CartV2 { id: 2, gift: true, what: "screws".into(), pieces: 7 }).await.unwrap();
     assert_eq!(any.read(&2).await.unwrap().map(|record| record.len()), Some(4));
     // As on a node with a replica, the old type cannot read the new field.
     assert!(matches!(two.read(&2).await, Err(Error::Term(_))));
     assert!(matches!(one.read(&2).await, Err(Error::Term(_))));
-    let new = carts::<CartNow>(&nodes[1]).await;
+    let new = carts::<CartV2>(&nodes[1]).await;
     assert!(new.read(&2).await.unwrap().unwrap().gift);
     assert_eq!(new.range(..).await.unwrap().len(), 5);
-    new.write(&CartNow { id: 1, gift: true, what: "nuts".into(), pieces: 4 }).await.unwrap();
+    new.write(&CartV2 { id: 1, gift: true, what: "nuts".into(), pieces: 4 }).await.unwrap();
     assert!(now.read(&1).await.unwrap().unwrap().gift);
     stop(nodes).await;
 }

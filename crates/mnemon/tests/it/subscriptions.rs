@@ -138,7 +138,7 @@ async fn a_slow_subscriber_lags_and_catches_up_by_a_snapshot() {
 }
 
 #[tokio::test]
-async fn a_record_of_another_type_is_an_error_and_the_next_comes() {
+async fn a_subscription_continues_after_an_undecodable_record() {
     let node = node().await;
     let terms: Table<Vec<Term>> = node.create_table("t").attributes("key, val").await.unwrap();
     let mut changes = node.table::<(u32, u32)>("t").unwrap().subscribe().unwrap();

@@ -103,7 +103,7 @@ async fn a_closure_may_give_an_owned_future() {
 }
 
 #[tokio::test]
-async fn an_error_of_ones_own_aborts_and_comes_back() {
+async fn a_custom_error_aborts_and_is_returned() {
     let node = node().await;
     let accounts = node.create_table::<Account>("accounts").await.unwrap();
     accounts.write(&(1, 5)).await.unwrap();
@@ -183,7 +183,7 @@ async fn a_read_only_transaction_reads_one_state_and_writes_nothing() {
 }
 
 #[tokio::test]
-async fn a_lost_run_is_run_again_and_sees_the_new_state() {
+async fn a_conflicting_transaction_is_retried_on_the_new_state() {
     let node = node().await;
     let accounts = node.create_table::<Account>("accounts").await.unwrap();
     accounts.write(&(1, 1)).await.unwrap();
@@ -262,7 +262,7 @@ async fn the_tables_of_the_second_run_are_replicated() {
 }
 
 #[tokio::test]
-async fn what_a_lost_run_has_returned_is_dropped_before_the_transaction_waits() {
+async fn a_conflicting_attempt_drops_its_result_before_waiting() {
     let node = node().await;
     let accounts = node.create_table::<Account>("accounts").await.unwrap();
     accounts.write(&(1, 1)).await.unwrap();

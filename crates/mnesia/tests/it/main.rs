@@ -33,7 +33,7 @@ fn definitions_are_translated() {
 }
 
 #[test]
-fn later_items_make_the_tables_what_they_were_when_the_backup_began() {
+fn replaying_items_yields_the_state_at_backup_start() {
     let mut backup = Backup::open(TABLES).unwrap();
     let mut visits: BTreeMap<Term, Vec<Record>> = BTreeMap::new();
     let (mut refused, mut number) = (Vec::new(), 0);
@@ -70,7 +70,7 @@ fn read(bytes: &[u8]) -> Result<u64, MnesiaError> {
 }
 
 #[test]
-fn file_that_is_cut_is_told_unless_a_record_ends_there() {
+fn truncation_is_reported_except_at_record_boundaries() {
     let whole = read(TABLES).unwrap();
     let mut ends = 0;
     for end in 0..TABLES.len() {

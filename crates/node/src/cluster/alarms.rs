@@ -13,12 +13,12 @@ use super::service::{Reply, Request, decode, encode};
 use super::status::ClusterStatus;
 
 /// Timeout for another node to record the alarms.
-const TAKE_WITHIN: Duration = Duration::from_secs(2);
+const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The alarm update sent to another node.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct News {
+struct AlarmUpdate {
     alarms: Vec<AlarmRecord>,
     /// The sender's start command.
     start: String,
@@ -26,11 +26,11 @@ struct News {
 
 /// For each node, the sequence number of the last alarm change that it has received. A node that was
 /// unreachable is sent all alarms again.
-pub(crate) type Heard = HashMap<NodeId, u64>;
+pub(crate) type SentAlarmPositions = HashMap<NodeId, u64>;
 
 impl ClusterStatus {
     /// Sends the other nodes the alarms and audit entries that they have not yet received.
-    pub(crate) async fn share_alarms(&self, log: &AlarmLog, heard: &mut Heard) {
+    pub(crate) async fn share_alarms(&self, log: &AlarmLog, heard: &mut SentAlarmPositions) {
         let links = self.peers.links();
         heard.retain(|node, _| self.peers.can_reach(*node));
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
@@ -39,10 +39,10 @@ impl ClusterStatus {
             if since.is_some() && alarms.is_empty() {
                 continue;
             }
-            let news = News { alarms, start: self.start.clone() };
+            let news = AlarmUpdate { alarms, start: self.start.clone() };
             // JSON allows the fields to differ between versions.
             let request = Request::Alarms(serde_json::to_string(&news).unwrap_or_default());
-            let reply = links.call_on(node, Class::Bulk, encode(&request), TAKE_WITHIN).await;
+            let reply = links.call_on(node, Class::Bulk, encode(&request), SHARE_TIMEOUT).await;
             // A node with an older version refuses every alarm update, so a refusal is not retried.
             if reply.is_ok_and(|reply| !matches!(decode(&reply), Some(Reply::Later(_)))) {
                 heard.insert(node, last);
@@ -57,12 +57,12 @@ impl ClusterStatus {
 }
 
 /// Records the alarms sent by another member. May write to disk.
-pub(super) async fn take_alarms(peers: &Arc<Peers>, from: NodeId, news: String) -> Reply {
+pub(super) async fn receive_alarms(peers: &Arc<Peers>, from: NodeId, news: String) -> Reply {
     let node = peers.monitored.get().and_then(Weak::upgrade);
     let Some((node, _)) = node.zip(peers.members.number_of(from)) else {
         return Reply::Later("the node is still starting".to_owned());
     };
-    let Ok(news) = serde_json::from_str::<News>(&news) else {
+    let Ok(news) = serde_json::from_str::<AlarmUpdate>(&news) else {
         return Reply::Refused(
             "the receiving node cannot parse the alarm update; check that both nodes run the same \
              version"

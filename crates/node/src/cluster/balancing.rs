@@ -22,7 +22,7 @@ use planner::{Assignment, NodeState, Plan, Step};
 /// Pause between steps, to limit the impact on clients.
 const STEP_EVERY: Duration = Duration::from_millis(200);
 /// How often the leader checks for rebalancing work.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for moving one partition.
 const MOVE_WITHIN: Duration = Duration::from_secs(600);
 /// How long a node must be known to be stopped before its RAM partitions are considered lost.
@@ -42,7 +42,7 @@ impl GroupController {
         let own = main.membership().member;
         let (mut told, mut remains) = (String::new(), BTreeMap::new());
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             if main.leader() == Some(own) {
                 self.drop_remains(&mut remains).await;
             }

@@ -15,7 +15,7 @@ use super::placer::ClusterTables;
 use super::service::{Reply, Request, decode, encode};
 
 /// How often the other nodes are polled. A node may restart with a different port.
-const ASK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The ports of this node and of the others.
@@ -41,7 +41,7 @@ pub(super) async fn follow(peers: Weak<Peers>) {
             }
         }
         drop(peers);
-        sleep(ASK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

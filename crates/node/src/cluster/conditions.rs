@@ -13,7 +13,7 @@ use super::status::ClusterStatus;
 /// Grace period for a node that has not connected since this node started. It may be starting too.
 const START_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of tables named in an alarm.
-const NAMED: usize = 8;
+const MAX_NAMED_TABLES: usize = 8;
 
 impl ClusterStatus {
     /// The currently active cluster alarms.
@@ -21,7 +21,7 @@ impl ClusterStatus {
         let (absent, members) = (self.peers.absent(), self.members());
         let mut alarms: Vec<Alarm> = self.split().into_iter().collect();
         let down = members.iter().filter_map(|member| Some((member, absent.get(&member.number)?)));
-        let is_late = |absence: &Absence| absence.was_met || absence.since.elapsed() >= START_WITHIN;
+        let is_late = |absence: &Absence| absence.was_connected || absence.since.elapsed() >= START_WITHIN;
         let down = down.filter(|(_, absence)| absence.is_stopped() && is_late(absence));
         alarms.extend(down.map(|(member, absence)| Alarm {
             since_s: Some(absence.since.elapsed().as_secs()),
@@ -62,12 +62,12 @@ impl ClusterStatus {
     /// The alarm for the current network split, if any.
     fn split(&self) -> Option<Alarm> {
         let split = self.splits().pop().filter(|split| !split.is_over)?;
-        let (severity, outlook) = self.outlook();
+        let (severity, availability) = self.availability();
         let (nodes, refused) = (split.nodes.join(", "), split.refused_writes);
         Some(Alarm {
             name: "network_split".to_owned(),
             since_s: Some(split.lasted_ms / 1_000),
-            text: format!("no response from {nodes}; {outlook}; writes refused so far: {refused}"),
+            text: format!("no response from {nodes}; {availability}; writes refused so far: {refused}"),
             subject: nodes,
             severity,
             cure: "Check the network and the machines of these nodes. No repair is needed once they \
@@ -78,7 +78,7 @@ impl ClusterStatus {
     }
 
     fn down(&self, member: &Member) -> Alarm {
-        let (severity, outlook) = self.outlook();
+        let (severity, availability) = self.availability();
         let lost = self.without(&member.name);
         let lost = match lost.len() {
             0 => String::new(),
@@ -90,7 +90,10 @@ impl ClusterStatus {
         });
         Alarm {
             name: "node_down".to_owned(),
-            text: format!("{} is down (not running at {}); {outlook}{lost}", member.name, member.address),
+            text: format!(
+                "{} is down (not running at {}); {availability}{lost}",
+                member.name, member.address
+            ),
             subject: member.name.clone(),
             severity: if lost.is_empty() { severity } else { Severity::Critical },
             cure: "Start it again on its machine with its previous settings:".to_owned(),
@@ -108,7 +111,7 @@ impl ClusterStatus {
     }
 
     /// Describes the cluster's availability and how many more failures it can tolerate.
-    fn outlook(&self) -> (Severity, String) {
+    fn availability(&self) -> (Severity, String) {
         let Some(member) = self.member.borrow().clone() else { return (Severity::Warning, String::new()) };
         let (voters, absent) = (member.status().borrow().voters.clone(), self.peers.absent());
         let up = voters.iter().filter(|number| !absent.contains_key(*number)).count();
@@ -119,20 +122,20 @@ impl ClusterStatus {
             .filter(|group| group.nodes.len() > 1)
             .filter_map(|group| group.spare())
             .min();
-        outlook(up.min(spare.map_or(up, |spare| voters.len() / 2 + 1 + spare)), voters.len())
+        availability(up.min(spare.map_or(up, |spare| voters.len() / 2 + 1 + spare)), voters.len())
     }
 }
 
 /// One combined alarm for all partitioned tables with a single copy, because there may be thousands.
 fn one_copy(names: &[String]) -> Option<Alarm> {
-    let first = names.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
+    let first = names.iter().take(MAX_NAMED_TABLES).cloned().collect::<Vec<_>>().join(", ");
     let text = match names.len() {
         0 => return None,
         1 => format!(
             "{first} has one copy of each partition: if a node fails, its keys are lost or unavailable"
         ),
         count => {
-            let more = if count > NAMED { ", …" } else { "" };
+            let more = if count > MAX_NAMED_TABLES { ", …" } else { "" };
             format!(
                 "{count} tables have one copy of each partition: if a node fails, its keys are lost \
                  or unavailable ({first}{more})"
@@ -151,7 +154,7 @@ fn one_copy(names: &[String]) -> Option<Alarm> {
 }
 
 /// Severity and description when `up` of the `voting` nodes are up.
-fn outlook(up: usize, voting: usize) -> (Severity, String) {
+fn availability(up: usize, voting: usize) -> (Severity, String) {
     let need = voting / 2 + 1;
     match up.checked_sub(need) {
         None => {
@@ -189,7 +192,7 @@ mod tests {
 
     #[test]
     fn it_is_critical_when_no_majority_is_up() {
-        let told = |up, voting| outlook(up, voting);
+        let told = |up, voting| availability(up, voting);
         assert!(
             told(2, 3).0 == Severity::Warning && told(2, 3).1.ends_with("cannot tolerate another failure")
         );

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long an announcement is valid.
-const ANNOUNCEMENT_COUNTS: Duration = Duration::from_secs(30);
+const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(30);
 
 /// The time of each node's latest announcement.
 #[derive(Default)]
@@ -26,10 +26,10 @@ impl Departures {
     }
 
     pub(super) fn has(&self, node: NodeId) -> bool {
-        self.0.lock().get(&node).is_some_and(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
+        self.0.lock().get(&node).is_some_and(|at| at.elapsed() < ANNOUNCEMENT_TTL)
     }
 
     pub(super) fn is_any(&self) -> bool {
-        self.0.lock().values().any(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
+        self.0.lock().values().any(|at| at.elapsed() < ANNOUNCEMENT_TTL)
     }
 }

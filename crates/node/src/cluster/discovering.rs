@@ -86,13 +86,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_of_addresses_may_have_remarks_and_any_line_ends() {
+    fn an_address_file_may_have_comments_and_crlf() {
         let text = "\u{feff}10.0.0.1:7101\r\n# the second room\r\n\r\n  10.0.0.2:7101  # new\n";
         assert_eq!(listed(text).collect::<Vec<_>>(), ["10.0.0.1:7101", "10.0.0.2:7101"]);
     }
 
     #[test]
-    fn words_that_stand_for_others_are_no_addresses() {
+    fn discovery_sources_are_not_literal_addresses() {
         assert!(["10.0.0.1:7101", "multicast.example.org:7101"].into_iter().all(is_address));
         assert!(
             !["dns:n:1", "file:nodes", "multicast", "multicast:239.1.2.3:4000"].into_iter().any(is_address)

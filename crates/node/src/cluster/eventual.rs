@@ -35,14 +35,14 @@ use replication::{Remote, Replication, Route};
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a starting node waits for the cluster time and the partition placement. Without a quorum it then
 /// uses its local state.
-const TIME_WITHIN: Duration = Duration::from_secs(5);
+const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting node waits for the rows of all other nodes. The wait for the first complete copy has no limit.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
 /// How long a stopping node waits for the other nodes to confirm its last writes.
-const TELL_ALL_WITHIN: Duration = Duration::from_secs(5);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a rejection of this node's timestamps keeps the alarm active. Rejections repeat every second
 /// while the cause persists.
-const REFUSAL_COUNTS: Duration = Duration::from_secs(3);
+const REJECTION_ALARM_TTL: Duration = Duration::from_secs(3);
 
 /// This node's replicas.
 pub(super) struct EventualReplicas {
@@ -101,7 +101,7 @@ impl EventualReplicas {
 
     /// How many milliseconds this node's timestamps are ahead, if a peer currently rejects them.
     pub(super) fn ahead_ms(&self) -> Option<u64> {
-        self.refused.lock().filter(|(at, _)| at.elapsed() < REFUSAL_COUNTS).map(|(_, by_ms)| by_ms)
+        self.refused.lock().filter(|(at, _)| at.elapsed() < REJECTION_ALARM_TTL).map(|(_, by_ms)| by_ms)
     }
 
     /// Whether to reply to a message from another replica. A stopping node must not confirm writes that it no
@@ -118,7 +118,7 @@ impl GroupController {
     pub(super) async fn replicate_eventual(self, main: Arc<RaftReplica>) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let mut status = main.status();
-        drop(timeout(TIME_WITHIN, main.read()).await);
+        drop(timeout(CLUSTER_TIME_TIMEOUT, main.read()).await);
         replicas.everywhere.begin_time(main.time_ms().0);
         let route = Route { peers: self.peers.clone(), partition: None };
         let mut replication = Replication::new(route, replicas.everywhere.clone());
@@ -170,7 +170,7 @@ impl GroupController {
             everywhere.is_used()
                 && nodes.filter_map(|number| self.peers.members.node_of(number)).any(is_awaited)
         };
-        let until = Instant::now() + TELL_ALL_WITHIN;
+        let until = Instant::now() + CONFIRM_TIMEOUT;
         while lags_everywhere() || partitions.iter().any(lags_in) {
             if Instant::now() >= until {
                 tracing::warn!(
@@ -184,7 +184,7 @@ impl GroupController {
         if !everywhere.lagging().is_empty() || !replicas.is_started.load(Ordering::SeqCst) {
             // After a failed leave, the members may have removed this node without its noticing.
             let members = self.copies.members();
-            drop(timeout(TELL_ALL_WITHIN, hand_over_after_removal(&self.peers, &members)).await);
+            drop(timeout(CONFIRM_TIMEOUT, hand_over_after_removal(&self.peers, &members)).await);
         }
     }
 
@@ -216,13 +216,15 @@ pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Rep
     // A node that has left has no member ID, so its hand-over uses 0, which no member has.
     let number = peers.members.number_of(from).or_else(|| HandOver::is_message(&message).then_some(0));
     match number.zip(replicas) {
-        Some((number, replicas)) => answer_by(replicas.everywhere.clone(), number, message).await,
+        Some((number, replicas)) => {
+            handle_replica_message(replicas.everywhere.clone(), number, message).await
+        }
         None => Reply::Later("the node is still starting".to_owned()),
     }
 }
 
 /// Passes a message to the replica on a blocking thread, because the reply may require a full scan.
-async fn answer_by(replica: Arc<EventualReplica>, from: u64, message: Vec<u8>) -> Reply {
+async fn handle_replica_message(replica: Arc<EventualReplica>, from: u64, message: Vec<u8>) -> Reply {
     match spawn_blocking(move || replica.answer(from, &message)).await {
         Ok(answer) => Reply::Ran(answer),
         Err(stopped) => Reply::Refused(stopped.to_string()),

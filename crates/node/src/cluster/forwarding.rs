@@ -2,13 +2,13 @@
 
 use std::pin::Pin;
 
-use mnemon_cluster::{LONGEST_BODY, NodeId};
+use mnemon_cluster::{MAX_BODY_BYTES, NodeId};
 use mnemon_resp::{Answer, ClusterMap, Forwarded, ForwardedReply, Relay};
 use mnemon_store::StoreError;
 use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
-use super::placer::{ASK_EVERY, ClusterTables, RUN_WITHIN};
+use super::placer::{ClusterTables, POLL_INTERVAL, RUN_WITHIN};
 use super::service::{Reply, Request, decode, encode, run_forwarded};
 
 impl Relay for ClusterTables {
@@ -47,8 +47,8 @@ impl ClusterTables {
         async move {
             let GroupController { peers, catalog, timing, .. } = &this.controller;
             let (bytes, began) = (encode(&request), Instant::now());
-            if bytes.len() > LONGEST_BODY {
-                return Err(StoreError::TooLarge { bytes: bytes.len(), limit: LONGEST_BODY });
+            if bytes.len() > MAX_BODY_BYTES {
+                return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_BODY_BYTES });
             }
             let mut unable = None;
             loop {
@@ -69,10 +69,10 @@ impl ClusterTables {
                     return Ok(answer);
                 }
                 let has_moved = table.as_ref().is_some_and(|table| catalog.group_of(table) != Some(group));
-                if began.elapsed() >= timing.patience || has_moved || this.are_all_away(group) {
+                if began.elapsed() >= timing.request_timeout || has_moved || this.are_all_away(group) {
                     return unable.ok_or_else(|| StoreError::NoQuorum(this.refusal(group)));
                 }
-                sleep(ASK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -110,7 +110,7 @@ impl ClusterTables {
     fn are_all_away(&self, group: u32) -> bool {
         let is_away = |node: &u128| {
             let absence = self.controller.peers.absence(NodeId(*node));
-            absence.is_some_and(|absence| absence.since.elapsed() >= self.controller.timing.patience)
+            absence.is_some_and(|absence| absence.since.elapsed() >= self.controller.timing.request_timeout)
         };
         self.controller.nodes_of(group).is_some_and(|nodes| !nodes.is_empty() && nodes.iter().all(is_away))
     }

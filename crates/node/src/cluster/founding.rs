@@ -21,7 +21,7 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
     // Compare `expected` with the number of literal addresses. The resolved list cannot be used here, because
     // it contains only those addresses until a DNS name or file yields a node.
     if listed.len() != expected {
-        return is_first(peers, &all, expected).await;
+        return check_lowest_id(peers, &all, expected).await;
     }
     for word in words.iter().filter(|word| !is_address(word)) {
         // An empty result must not be taken as proof that no cluster exists.
@@ -30,10 +30,10 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
         }
     }
     let listed: Vec<String> = listed.into_iter().cloned().collect();
-    is_first(peers, &listed, expected).await?;
+    check_lowest_id(peers, &listed, expected).await?;
     for address in all.iter().filter(|address| !listed.contains(address)) {
         // A node that does not reply cannot admit this node to its cluster, so it is ignored.
-        if let Ok(Met::Member) = meet(peers, address).await {
+        if let Ok(MeetReply::Member) = meet(peers, address).await {
             return Err(has_cluster(address));
         }
     }
@@ -41,19 +41,19 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
 }
 
 /// A node's reply to `Request::Meet`.
-enum Met {
+enum MeetReply {
     /// The node is in no cluster. Holds its ID.
     Alone(u128),
     Member,
 }
 
-async fn meet(peers: &Peers, address: &str) -> Result<Met, String> {
+async fn meet(peers: &Peers, address: &str) -> Result<MeetReply, String> {
     match peers.links().call_address(address, encode(&Request::Meet), ANSWER_WITHIN).await {
-        Err(ClusterError::Itself { .. }) => Ok(Met::Alone(peers.own().0)),
+        Err(ClusterError::Itself { .. }) => Ok(MeetReply::Alone(peers.own().0)),
         Err(cause) => Err(cause.to_string()),
         Ok((_, reply)) => Ok(match decode(&reply) {
-            Some(Reply::Alone { node }) => Met::Alone(node),
-            _ => Met::Member,
+            Some(Reply::Alone { node }) => MeetReply::Alone(node),
+            _ => MeetReply::Member,
         }),
     }
 }
@@ -63,7 +63,7 @@ fn has_cluster(address: &str) -> String {
 }
 
 /// Succeeds if all these nodes are reachable, none is in a cluster, and this node has the lowest ID.
-async fn is_first(peers: &Peers, addresses: &[String], expected: usize) -> Result<(), String> {
+async fn check_lowest_id(peers: &Peers, addresses: &[String], expected: usize) -> Result<(), String> {
     if addresses.len() != expected {
         return Err(format!(
             "the `expect` setting is {expected}, but the number of addresses in `join` is {}",
@@ -73,8 +73,8 @@ async fn is_first(peers: &Peers, addresses: &[String], expected: usize) -> Resul
     let mut lowest = u128::MAX;
     for address in addresses {
         match meet(peers, address).await? {
-            Met::Alone(node) => lowest = lowest.min(node),
-            Met::Member => return Err(has_cluster(address)),
+            MeetReply::Alone(node) => lowest = lowest.min(node),
+            MeetReply::Member => return Err(has_cluster(address)),
         }
     }
     if lowest == peers.own().0 {

@@ -20,9 +20,9 @@ const PART_WITHIN: Duration = Duration::from_secs(60);
 
 /// Maps a group's member IDs to nodes, excluding this node.
 #[derive(Default)]
-pub(super) struct Numbers(RwLock<HashMap<u64, NodeId>>);
+pub(super) struct MemberMap(RwLock<HashMap<u64, NodeId>>);
 
-impl Numbers {
+impl MemberMap {
     /// A node's member ID. A restarted node may also be known by an earlier, lower ID.
     pub(super) fn number_of(&self, node: NodeId) -> Option<u64> {
         self.0.read().iter().filter(|(_, known)| **known == node).map(|(number, _)| *number).max()
@@ -56,7 +56,7 @@ pub(super) struct GroupLinks {
     group: u32,
     /// This node's own number in the group.
     own: AtomicU64,
-    numbers: Arc<Numbers>,
+    numbers: Arc<MemberMap>,
 }
 
 /// This node's replica of a group, with its links to the other members.
@@ -85,7 +85,7 @@ impl GroupLinks {
         &self.peers
     }
 
-    pub(super) fn numbers(&self) -> &Numbers {
+    pub(super) fn numbers(&self) -> &MemberMap {
         &self.numbers
     }
 

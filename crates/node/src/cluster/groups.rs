@@ -32,15 +32,15 @@ use super::service::{RETIRE_WITHIN, Reply, Request, decode, encode};
 use crate::disc::random_uuid;
 
 /// How often a group's membership is compared with its placement.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The check interval for a settled group when no change is signalled.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const SETTLED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before warning. Every new group briefly waits for its nodes.
 const WARN_AFTER: Duration = Duration::from_secs(3);
 /// How long a group must be leaderless before a replica asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
 /// How long after startup a node waits for the other replica of a two-replica group before continuing alone.
-const START_TOGETHER: Duration = Duration::from_secs(5);
+const PEER_STARTUP_GRACE: Duration = Duration::from_secs(5);
 
 /// Keeps this node's replicas in line with the placement committed in the main group.
 #[derive(Clone)]
@@ -73,7 +73,7 @@ impl GroupController {
         let (mut groups, mut tasks, mut known) = (main.groups(), JoinSet::new(), BTreeSet::new());
         loop {
             for group in groups.borrow_and_update().keys().copied().filter(|group| known.insert(*group)) {
-                tasks.spawn(self.clone().keep_group(main.clone(), group));
+                tasks.spawn(self.clone().reconcile_group(main.clone(), group));
             }
             if groups.changed().await.is_err() {
                 return;
@@ -81,7 +81,7 @@ impl GroupController {
         }
     }
 
-    async fn keep_group(self, main: Arc<RaftReplica>, group: u32) {
+    async fn reconcile_group(self, main: Arc<RaftReplica>, group: u32) {
         let (mut groups, mut told, mut failing_since) = (main.groups(), String::new(), None);
         loop {
             let placed = groups.borrow_and_update().get(&group).cloned();
@@ -90,7 +90,7 @@ impl GroupController {
             let status = copy.as_ref().map(|copy| copy.status());
             let failure = match &placed {
                 Some(placed) if placed.in_ram => self.reconcile_ram_group(&main, group, placed).await.err(),
-                Some(placed) => self.tend(&main, group, placed).await.err(),
+                Some(placed) => self.reconcile_disc_group(&main, group, placed).await.err(),
                 None => None,
             };
             failing_since = failure.as_ref().map(|_| failing_since.unwrap_or_else(Instant::now));
@@ -106,7 +106,7 @@ impl GroupController {
                 told = cause;
             }
             let is_settled = placed.is_some_and(|placed| self.is_settled(group, copy.as_deref(), &placed));
-            let wait = if is_settled { LOOK_AGAIN } else { LOOK_EVERY };
+            let wait = if is_settled { SETTLED_CHECK_INTERVAL } else { CHECK_INTERVAL };
             let changed = async {
                 match (status, &copy) {
                     (Some(mut status), Some(copy)) if is_settled => tokio::select! {
@@ -147,7 +147,12 @@ impl GroupController {
     }
 
     /// Performs the next reconciliation step for a disk group.
-    async fn tend(&self, main: &Arc<RaftReplica>, group: u32, placed: &Placed) -> Result<(), String> {
+    async fn reconcile_disc_group(
+        &self,
+        main: &Arc<RaftReplica>,
+        group: u32,
+        placed: &Placed,
+    ) -> Result<(), String> {
         let own = self.peers.own();
         let is_wanted = placed.nodes.contains(&own.0);
         match self.copies.get(group) {
@@ -162,10 +167,10 @@ impl GroupController {
                 }
                 let number = copy.member.membership().member;
                 if now.leader == Some(number) {
-                    self.note_founded(main, group, placed).await?;
+                    self.record_founded(main, group, placed).await?;
                     return self.remove_others(&copy, &now, placed).await;
                 }
-                self.go_on_alone(main, &copy, &now, placed).await?;
+                self.continue_without_other_voter(main, &copy, &now, placed).await?;
                 if self.was_removed(&copy, is_wanted).await {
                     self.end(&copy).await?;
                 }
@@ -305,7 +310,7 @@ impl GroupController {
     }
 
     /// Records that the group is founded, so that the other nodes can join.
-    pub(super) async fn note_founded(
+    pub(super) async fn record_founded(
         &self,
         main: &RaftReplica,
         group: u32,
@@ -331,7 +336,7 @@ impl GroupController {
     }
 
     /// Lets this replica continue alone when the only other voter is gone.
-    pub(super) async fn go_on_alone(
+    pub(super) async fn continue_without_other_voter(
         &self,
         main: &RaftReplica,
         copy: &GroupCopy,
@@ -349,7 +354,7 @@ impl GroupController {
             && self.is_only_copy(copy, placed).await
         {
             // The operator has removed all other nodes that held the group.
-            copy.member.stand_alone();
+            copy.member.force_leadership();
             return Ok(());
         }
         let other = match now.voters[..] {
@@ -359,7 +364,7 @@ impl GroupController {
         };
         let is_gone = !copy.links.is_connected(other);
         // Give nodes that start together time to connect, because an excluded replica must reload all rows.
-        let has_waited = self.started.elapsed() >= START_TOGETHER;
+        let has_waited = self.started.elapsed() >= PEER_STARTUP_GRACE;
         let is_leaderless = copy.member.without_leader_ms().is_some();
         if !is_leaderless || !is_gone || !has_waited || placed.excluded.contains(&own) {
             return Ok(());
@@ -368,7 +373,7 @@ impl GroupController {
             let excluded = main.exclude_member(copy.links.group(), other, own).await;
             excluded.map_err(|cause| cause.to_string())?;
         }
-        copy.member.go_on_without(placed.excluded.iter().copied().chain([other]).collect());
+        copy.member.continue_without(placed.excluded.iter().copied().chain([other]).collect());
         Ok(())
     }
 

@@ -28,7 +28,7 @@ use crate::disc::{Disc, random_uuid};
 /// Timeout for a join request.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// Delay between attempts to enter the cluster.
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state needed to enter the cluster.
 pub(super) struct Entering {
@@ -53,7 +53,7 @@ pub(super) struct Entering {
 
 /// Enters the cluster and publishes the outcome.
 pub(super) async fn enter(mut entering: Entering) {
-    let state = match entering.take_part().await {
+    let state = match entering.join_and_serve().await {
         Ok(()) => State::In,
         Err(cause) => {
             entering.catalog.groups_are_here();
@@ -68,7 +68,7 @@ pub(super) async fn enter(mut entering: Entering) {
 }
 
 impl Entering {
-    async fn take_part(&mut self) -> Result<(), String> {
+    async fn join_and_serve(&mut self) -> Result<(), String> {
         // Load local tables first, to detect name conflicts with the cluster's tables.
         self.disc.loaded().await.map_err(|cause| cause.to_string())?;
         let clock = Arc::new(GroupClock::new({
@@ -117,7 +117,7 @@ impl Entering {
             tracing::warn!(causes, "waiting to join the cluster");
             announce(&self.tell, state);
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     async fn found(&self, directory: &mut GroupDirectory, store: &Store) -> Result<(), String> {
@@ -173,7 +173,7 @@ impl Entering {
                             ));
                         }
                     },
-                    Err(refused) if is_final(&refused) => return Err(refused.to_string()),
+                    Err(refused) if is_permanent(&refused) => return Err(refused.to_string()),
                     Err(cause) => causes.push(cause.to_string()),
                 }
             }
@@ -225,7 +225,7 @@ impl Entering {
         self.controller.eventual_caught_up().await;
         self.catalog.groups_are_here();
         self.place_databases(&member).await?;
-        peers.is_in.store(true, Ordering::SeqCst);
+        peers.has_joined.store(true, Ordering::SeqCst);
         Ok(())
     }
 
@@ -281,7 +281,7 @@ impl Entering {
         }
         let status = status.borrow().clone();
         if let Some(zone) = self.zone.clone().filter(|zone| status.zones.get(&own) != Some(zone)) {
-            let noted = member.be_in(zone);
+            let noted = member.set_zone(zone);
             tokio::spawn(async move {
                 if let Err(cause) = noted.await {
                     tracing::warn!(%cause, "cannot record this node's zone in the cluster");
@@ -296,7 +296,7 @@ impl Entering {
 }
 
 /// Whether the error is permanent, so that retrying is pointless.
-fn is_final(refused: &ClusterError) -> bool {
+fn is_permanent(refused: &ClusterError) -> bool {
     !matches!(
         refused,
         ClusterError::Unreachable { .. }

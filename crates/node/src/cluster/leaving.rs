@@ -18,11 +18,11 @@ use super::{ClusterStatus, State, announce, hand_over, membership};
 /// Timeout for committing the removal.
 const LEAVE_WITHIN: Duration = Duration::from_secs(8);
 /// How long to wait for this node's tables to move before asking the operator to retry.
-const GIVE_AWAY_WITHIN: Duration = Duration::from_secs(1);
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the main group must be leaderless before a node asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn refused(error: &str, message: impl Into<String>) -> Failure {
     Failure { error: error.to_owned(), message: message.into() }
@@ -81,7 +81,7 @@ impl ClusterStatus {
         let own = member.membership().member;
         check_not_last(&member.status().borrow(), own)?;
         self.check_quorum_without(&member)?;
-        self.give_away(&member).await?;
+        self.move_replicas_away(&member).await?;
         let until = Instant::now() + LEAVE_WITHIN;
         let replicas = self.peers.eventual.get().ok_or_else(joining)?;
         let handed_over = self.controller.hand_over_eventual(replicas).await.map_err(not_ready)?;
@@ -101,7 +101,7 @@ impl ClusterStatus {
                 Some(Reply::Refused(cause) | Reply::Later(cause)) => last = cause,
                 _ => {}
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Err(refused("NOQUORUM", format!("this node cannot leave yet and is still a member: {last}")))
     }
@@ -126,7 +126,7 @@ impl ClusterStatus {
     }
 
     /// Moves this node's replicas to the remaining nodes.
-    async fn give_away(&self, main: &RaftReplica) -> Result<(), Failure> {
+    async fn move_replicas_away(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         let placed = main.groups().borrow().clone();
         let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.nodes == [own]);
@@ -140,11 +140,11 @@ impl ClusterStatus {
             );
             return Err(refused("LASTCOPY", message));
         }
-        self.give_partitions_away().await?;
+        self.move_partitions_away().await?;
         if main.groups().borrow().clone().values().any(|placed| placed.nodes.contains(&own)) {
             main.vacate_node(own).await.map_err(|cause| refused("NOQUORUM", cause.to_string()))?;
         }
-        let until = Instant::now() + GIVE_AWAY_WITHIN;
+        let until = Instant::now() + DRAIN_TIMEOUT;
         loop {
             let placed = main.groups().borrow().clone();
             let is_awaited = |group: &u32| placed.get(group).is_some_and(|placed| !placed.nodes.is_empty());
@@ -161,12 +161,12 @@ impl ClusterStatus {
                 );
                 return Err(refused("MOVING", message));
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Announces that this node is leaving and waits for its partitions to move.
-    async fn give_partitions_away(&self) -> Result<(), Failure> {
+    async fn move_partitions_away(&self) -> Result<(), Failure> {
         let left = || {
             let all = self.catalog.everything_partitioned();
             all.iter()
@@ -177,14 +177,14 @@ impl ClusterStatus {
         };
         self.peers.leaving.add(self.peers.own());
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
-            drop(self.peers.links().call(node, encode(&Request::Leaving), GIVE_AWAY_WITHIN).await);
+            drop(self.peers.links().call(node, encode(&Request::Leaving), DRAIN_TIMEOUT).await);
         }
-        let until = Instant::now() + GIVE_AWAY_WITHIN;
+        let until = Instant::now() + DRAIN_TIMEOUT;
         while left() > 0 {
             if Instant::now() >= until {
                 return Err(partitions_moving(left()));
             }
-            sleep(ASK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -236,7 +236,7 @@ pub(super) async fn notice_removal(
     tell: watch::Sender<State>,
 ) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_INTERVAL).await;
         let Some(peers) = peers.upgrade() else { return };
         let Some(member) = member.borrow().clone() else { continue };
         if member.without_leader_ms().is_none_or(|silence_ms| silence_ms < SILENCE_MS) {

@@ -12,9 +12,9 @@ use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 
 /// How long a member tries to commit a change before the caller must retry.
-const AGREE_WITHIN: Duration = Duration::from_secs(5);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 /// Retry interval for the request to the leader.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Admits a node to the cluster.
 pub(super) async fn admit(
@@ -23,7 +23,7 @@ pub(super) async fn admit(
     (node, kept): (Member, Vec<(String, Option<u64>)>),
     from: &Peer,
 ) -> Reply {
-    if let Some(refused) = hidden(catalog, &node, &kept) {
+    if let Some(refused) = find_name_conflict(catalog, &node, &kept) {
         return Reply::Refused(refused);
     }
     let (node, own) = (with_address(node, from), copy.member.membership());
@@ -84,7 +84,7 @@ async fn agree(
 ) -> Reply {
     let mut status = copy.member.status();
     let own = copy.member.membership().member;
-    let until = tokio::time::Instant::now() + AGREE_WITHIN;
+    let until = tokio::time::Instant::now() + QUORUM_TIMEOUT;
     while tokio::time::Instant::now() < until {
         let now = status.borrow_and_update().clone();
         if let Some(done) = done(&now) {
@@ -99,7 +99,7 @@ async fn agree(
             Some(leader) => {
                 if let Some(leader) = copy.links.numbers().node_of(leader)
                     && let Ok(reply) =
-                        copy.links.peers().links().call(leader, encode(request), AGREE_WITHIN).await
+                        copy.links.peers().links().call(leader, encode(request), QUORUM_TIMEOUT).await
                     && let Some(reply) = decode(&reply)
                     // The leader's node has restarted. Relaying `NoCopy` would imply that this node has no
                     // replica.
@@ -111,7 +111,7 @@ async fn agree(
             None => {}
         }
         // The next iteration rechecks the status whether or not it changed.
-        let _ = tokio::time::timeout(ASK_EVERY, status.changed()).await;
+        let _ = tokio::time::timeout(POLL_INTERVAL, status.changed()).await;
     }
     Reply::Later(
         "timed out adding or removing a node; check that a majority of the nodes is running".to_owned(),
@@ -130,9 +130,9 @@ fn with_address(node: Member, from: &Peer) -> Member {
 }
 
 /// The reason to reject a joining node whose local data would be shadowed by the cluster's tables.
-fn hidden(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> Option<String> {
+fn find_name_conflict(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> Option<String> {
     let shared = catalog.shared_names();
-    let hidden: Vec<String> = kept
+    let find_name_conflict: Vec<String> = kept
         .iter()
         .filter(|(name, _)| shared.contains(name))
         .map(|(name, keys)| match keys {
@@ -141,13 +141,13 @@ fn hidden(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> O
             Some(keys) => format!("{keys} keys in {name}"),
         })
         .collect();
-    (!hidden.is_empty()).then(|| {
+    (!find_name_conflict.is_empty()).then(|| {
         format!(
             "node {} has local data that conflicts with the cluster's tables: {}. Start it without \
              --cluster, export the data you need (mnemon ctl export), drop or clear those tables, and join \
              again; or join with an empty data directory",
             node.name,
-            hidden.join(", ")
+            find_name_conflict.join(", ")
         )
     })
 }

@@ -12,7 +12,7 @@ use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 
 /// Interval between announcements.
-const TELL_EVERY: Duration = Duration::from_millis(500);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state needed to announce this node's address.
 #[derive(Clone)]
@@ -47,7 +47,7 @@ impl Moving {
                     }
                 }
             }
-            tokio::time::sleep(TELL_EVERY).await;
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
         }
     }
 
@@ -57,7 +57,7 @@ impl Moving {
         let propose = async {
             while let Err(cause) = member.move_to(self.address.clone()).await {
                 tracing::warn!(address = self.address, %cause, "cannot record this node's new address in the cluster; retrying");
-                tokio::time::sleep(TELL_EVERY).await;
+                tokio::time::sleep(ANNOUNCE_INTERVAL).await;
             }
         };
         tokio::select! {

@@ -4,14 +4,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_distribution::{BoxFuture, Error, GlobalNames, Holder};
-use mnemon_replica::{Claim, GIVEN_UP_AFTER, LeaseClock, NAMES_MAX, RaftReplica};
+use mnemon_replica::{Claim, LeaseClock, NAME_LEASE, NAMES_MAX, RaftReplica};
 use mnemon_store::{Replica as _, StoreError};
 
 use super::copies::Copies;
 use super::group_links::MAIN;
 
 /// How often to check whether the node has joined its cluster.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The global name registry. Reports holders by node name.
 pub(super) struct ClusterNames {
@@ -79,7 +79,7 @@ impl GlobalNames for ClusterNames {
                 // An error means that the replica has closed, so no more changes will occur.
                 Box::pin(async move { drop(names.changed().await) })
             }
-            None => Box::pin(tokio::time::sleep(LOOK_EVERY)),
+            None => Box::pin(tokio::time::sleep(CHECK_INTERVAL)),
         }
     }
 
@@ -94,7 +94,7 @@ impl GlobalNames for ClusterNames {
     }
 
     fn lease(&self) -> Duration {
-        GIVEN_UP_AFTER
+        NAME_LEASE
     }
 
     fn now(&self) -> Duration {

@@ -13,7 +13,7 @@ use super::group_links::{GroupCopy, MAIN};
 use super::peers::Peers;
 
 /// The cluster size at which nodes stop forming a full mesh.
-const MANY: usize = 10;
+const FULL_MESH_LIMIT: usize = 10;
 
 /// The neighbours of a node among all nodes.
 fn neighbours(own: NodeId, nodes: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
@@ -30,7 +30,7 @@ impl Peers {
     /// The nodes to stay connected to, or `None` for all nodes.
     pub(super) fn partners(&self, copies: &[GroupCopy]) -> Option<BTreeSet<NodeId>> {
         let members = self.members.all();
-        if members.len() + 1 < MANY {
+        if members.len() + 1 < FULL_MESH_LIMIT {
             return None;
         }
         let mut partners = neighbours(self.own(), members.into_values());

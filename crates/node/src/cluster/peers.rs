@@ -21,9 +21,9 @@ use super::copies::Copies;
 use super::departures::Departures;
 use super::discovering::Beacon;
 use super::eventual::EventualReplicas;
-use super::group_links::Numbers;
+use super::group_links::MemberMap;
 use super::service::{decode, encode};
-use super::sightings::{SIGHTINGS, Seen, Sightings};
+use super::sightings::{FailureDetector, GOSSIP_MESSAGE, NodeLiveness};
 use super::stopping::FORWARDED_MAX;
 
 /// The last byte of a message gives its type: a Raft message (preceded by the group number), [`Published`],
@@ -34,7 +34,7 @@ const PUBLISHED: u8 = 2;
 pub(super) const PROCESSES: u8 = 3;
 
 /// Startup grace period for a node that has never connected.
-const STARTS_WITHIN: Duration = Duration::from_secs(10);
+const STARTUP_GRACE: Duration = Duration::from_secs(10);
 
 /// A pub/sub message from a client.
 #[derive(Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub(super) struct Absence {
     /// `None` until an attempt to connect has failed.
     pub(super) reason: Option<DownReason>,
     /// Whether it has been connected at any time since this node started.
-    pub(super) was_met: bool,
+    pub(super) was_connected: bool,
 }
 
 impl Absence {
@@ -75,14 +75,14 @@ pub(crate) struct Peers {
     /// Multicast discovery. `None` if the node has no secret.
     pub(super) beacon: Option<Beacon>,
     /// The members of the main group.
-    pub(super) members: Arc<Numbers>,
+    pub(super) members: Arc<MemberMap>,
     /// Members to which there is no connection.
     absent: RwLock<HashMap<NodeId, Absence>>,
     /// Nodes that have been connected since startup.
     met: Mutex<BTreeSet<NodeId>>,
     runtime: Handle,
     /// Whether this node has caught up since startup. Until then it admits no other nodes.
-    pub(super) is_in: AtomicBool,
+    pub(super) has_joined: AtomicBool,
     /// Whether this node is a cluster member, even if its main replica is not open yet.
     pub(super) has_cluster: AtomicBool,
     /// The RESP host, which delivers messages published on other nodes.
@@ -96,7 +96,7 @@ pub(crate) struct Peers {
     pub(super) stopping: Departures,
     pub(super) client_ports: ClientPorts,
     /// Gossiped states of the nodes to which this node has no connection.
-    pub(super) sightings: Sightings,
+    pub(super) sightings: FailureDetector,
     /// Set when this node is a member.
     pub(super) eventual: OnceLock<EventualReplicas>,
     /// Serves other nodes' metrics requests and receives their alarms.
@@ -116,7 +116,7 @@ impl Peers {
             absent: RwLock::default(),
             met: Mutex::default(),
             runtime: Handle::current(),
-            is_in: AtomicBool::new(false),
+            has_joined: AtomicBool::new(false),
             has_cluster: AtomicBool::new(false),
             clients: OnceLock::new(),
             processes: OnceLock::new(),
@@ -124,7 +124,7 @@ impl Peers {
             forwarded: Semaphore::new(FORWARDED_MAX as usize),
             stopping: Departures::default(),
             client_ports: ClientPorts::default(),
-            sightings: Sightings::default(),
+            sightings: FailureDetector::default(),
             eventual: OnceLock::new(),
             monitored: OnceLock::new(),
             starts: Mutex::default(),
@@ -147,9 +147,9 @@ impl Peers {
     /// Whether `node` is this node, is connected, or is believed to be reachable on demand.
     pub(super) fn can_reach(&self, node: NodeId) -> bool {
         node == self.own
-            || match self.links.presence_of(node) {
+            || match self.links.reachability_of(node) {
                 Some(Reachability::Connected) => true,
-                Some(Reachability::Unused) => self.sightings.of(node) == Seen::Present,
+                Some(Reachability::Unused) => self.sightings.of(node) == NodeLiveness::Present,
                 Some(Reachability::Connecting | Reachability::Stopped | Reachability::Silent) | None => false,
             }
     }
@@ -189,7 +189,7 @@ impl Peers {
                 if let Some((host, Published { is_shard, channel, text })) =
                     self.clients().zip(decode(&message))
                 {
-                    host.take_published(is_shard, channel, text);
+                    host.deliver_remote_message(is_shard, channel, text);
                 }
             }
             Some(PROCESSES) => {
@@ -197,7 +197,7 @@ impl Peers {
                     processes.receive(&from.name, &message);
                 }
             }
-            Some(SIGHTINGS) => self.take_sightings(from.node, &message),
+            Some(GOSSIP_MESSAGE) => self.receive_gossip(from.node, &message),
             // Ignore message types of newer versions.
             _ => {}
         }
@@ -205,7 +205,7 @@ impl Peers {
 
     /// Updates reachability and keeps connections to `partners` (`None`: all nodes). Call it several times
     /// per second.
-    pub(super) fn look(&self, partners: Option<BTreeSet<NodeId>>) {
+    pub(super) fn check_reachability(&self, partners: Option<BTreeSet<NodeId>>) {
         let are_all_connected = partners.is_none();
         self.links.keep(partners);
         let (mut news, mut reached) = (Vec::new(), Vec::new());
@@ -219,7 +219,7 @@ impl Peers {
             .filter_map(|node| {
                 let reachability = *reachability.get(&node)?;
                 let is_missing = matches!(reachability, Reachability::Stopped | Reachability::Silent);
-                if is_missing && since(&node).elapsed() >= STARTS_WITHIN {
+                if is_missing && since(&node).elapsed() >= STARTUP_GRACE {
                     self.sightings.miss(node);
                 }
                 news.extend(self.sightings.note(node, reachability));
@@ -234,17 +234,17 @@ impl Peers {
                     Reachability::Silent => Some(DownReason::Silent),
                     Reachability::Stopped => Some(DownReason::Stopped),
                     Reachability::Unused => match self.sightings.of(node) {
-                        Seen::Present => return None,
-                        Seen::Silent => Some(DownReason::Silent),
-                        Seen::Stopped => Some(DownReason::Stopped),
+                        NodeLiveness::Present => return None,
+                        NodeLiveness::Silent => Some(DownReason::Silent),
+                        NodeLiveness::Stopped => Some(DownReason::Stopped),
                     },
                 };
-                Some((node, Absence { since: since(&node), reason, was_met: met.contains(&node) }))
+                Some((node, Absence { since: since(&node), reason, was_connected: met.contains(&node) }))
             })
             .collect();
         drop((absent, met));
         if !are_all_connected {
-            self.share_sightings(&news, &reached);
+            self.broadcast_gossip(&news, &reached);
         }
     }
 

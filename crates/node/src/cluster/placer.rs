@@ -24,7 +24,7 @@ pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
 /// Maximum number of attempts to move a group; creating a table cancels an attempt. After that, the table's
 /// rows are copied to another group instead.
 const MOVE_ATTEMPTS: usize = 5;
-pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node's view of the groups that are placed on specific nodes.
 pub(super) struct ClusterTables {
@@ -156,7 +156,7 @@ async fn settled(controller: &GroupController, group: u32, nodes: &[u128]) -> Re
             let cause = "timed out waiting for the table's nodes to form a replica group; retry".to_owned();
             return Err(StoreError::NoQuorum(cause).into());
         }
-        sleep(ASK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -324,7 +324,7 @@ impl Placer for ClusterTables {
 
     fn has_stopped(&self, node: &str) -> bool {
         let GroupController { peers, copies, .. } = &self.controller;
-        copies.node_named(node).is_some_and(|node| match peers.links().presence_of(node) {
+        copies.node_named(node).is_some_and(|node| match peers.links().reachability_of(node) {
             Some(Reachability::Stopped) => true,
             Some(Reachability::Unused) => peers.absence(node).is_some_and(|absence| absence.is_stopped()),
             _ => false,

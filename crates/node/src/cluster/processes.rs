@@ -90,13 +90,13 @@ fn failure(node: String, within: Duration, cause: &ClusterError) -> Error {
 
 impl Peers {
     /// Notifies this node's processes and clients of nodes that went up or down.
-    pub(super) fn tell_of_nodes(&self, members: &[Member]) {
+    pub(super) fn publish_node_states(&self, members: &[Member]) {
         let Some(processes) = self.processes() else { return };
         let absent = self.absent();
         let down = |member: &Member| {
             let absence = absent.get(&member.number)?;
             // A node whose connection has closed is reported down only if reconnecting fails.
-            absence.reason.or((!absence.was_met).then_some(DownReason::Silent))
+            absence.reason.or((!absence.was_connected).then_some(DownReason::Silent))
         };
         let others = members.iter().filter(|member| NodeId(member.node) != self.own());
         let nodes: BTreeMap<String, _> = others.map(|member| (member.name.clone(), down(member))).collect();
@@ -104,7 +104,7 @@ impl Peers {
     }
 
     /// Notifies this node's processes and clients that a node has started to leave the cluster.
-    pub(super) fn tell_of_leaving(&self, name: &str) {
+    pub(super) fn publish_leaving(&self, name: &str) {
         if let Some(event) = self.processes().and_then(|processes| processes.set_leaving(name)) {
             self.publish_event(&event);
         }
@@ -118,7 +118,7 @@ impl Peers {
             _ => {}
         }
         if let Some((host, text)) = self.clients().zip(serde_json::to_vec(event).ok()) {
-            host.take_published(false, NODE_EVENTS, &text);
+            host.deliver_remote_message(false, NODE_EVENTS, &text);
         }
     }
 }

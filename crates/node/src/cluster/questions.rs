@@ -20,7 +20,7 @@ fn failure(error: &str, message: String) -> Failure {
 
 impl ClusterStatus {
     /// Enables this node to reply to queries from other nodes.
-    pub(crate) fn connect_questions(&self, node: Weak<dyn MonitoredNode>) {
+    pub(crate) fn enable_remote_queries(&self, node: Weak<dyn MonitoredNode>) {
         // Cannot fail: this is the only place that sets it.
         let _ = self.peers.monitored.set(node);
     }

@@ -195,7 +195,7 @@ impl GroupController {
                 // In a group of two voters, each has every acknowledged write, so this one can continue
                 // without waiting for the other replicas.
                 let now = copy.member.status().borrow().clone();
-                return self.go_on_alone(main, copy, &now, placed).await.and(Err(blocked));
+                return self.continue_without_other_voter(main, copy, &now, placed).await.and(Err(blocked));
             }
         };
         if needs_recovery || is_unknown(main, group, last_member).await? {
@@ -209,7 +209,7 @@ impl GroupController {
                 break;
             }
             if now.leader != Some(own) {
-                return self.go_on_alone(main, copy, &now, placed).await;
+                return self.continue_without_other_voter(main, copy, &now, placed).await;
             }
             if let Some(retired) = now.members.iter().find(|member| registry.is_retired(member.number)) {
                 match remove(copy, retired.number).await {
@@ -223,7 +223,7 @@ impl GroupController {
                 let release = RegistryChange::Release { generation: registry.generation, member };
                 return propose(main, group, release).await.map(drop);
             }
-            self.note_founded(main, group, placed).await?;
+            self.record_founded(main, group, placed).await?;
             // Add members in ascending order of ID, because the group rejects an ID below its highest.
             let next = registry.active().find(|(member, _)| *member > now.last_member);
             let Some((number, node)) = next else { return self.remove_others(copy, &now, placed).await };

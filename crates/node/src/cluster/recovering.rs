@@ -19,8 +19,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Timeout for this node to become the sole leader.
 const RECOVER_WITHIN: Duration = Duration::from_secs(8);
 /// How long to wait for evidence that a quorum still exists.
-const AGREE_WITHIN: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl ClusterStatus {
     /// Reports the last log entry of each reachable member.
@@ -68,7 +68,7 @@ impl ClusterStatus {
             return Err(refused("OTHERNODE", message));
         }
         let is_alone = member.status().borrow().voters == [own];
-        let agreed = tokio::time::timeout(AGREE_WITHIN, member.read()).await;
+        let agreed = tokio::time::timeout(QUORUM_TIMEOUT, member.read()).await;
         if !is_alone && matches!(agreed, Ok(Ok(()))) {
             let message = "recovery is not needed, because the cluster still has a quorum. If nodes have just \
                  failed, retry in a few seconds. To remove a lost node, use `mnemon ctl forget`";
@@ -81,9 +81,9 @@ impl ClusterStatus {
             match other {
                 None if now.leader == Some(own) => return Ok(()),
                 Some(other) if now.leader == Some(own) => member.remove_member(other.number),
-                _ => member.stand_alone(),
+                _ => member.force_leadership(),
             }
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
         }
         Err(refused("NOQUORUM", "recovery has not finished: this node is not the leader yet; retry shortly"))
     }

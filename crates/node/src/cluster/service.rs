@@ -4,14 +4,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{BoxFuture, Handler, LONGEST_BODY, NodeId, Peer};
+use mnemon_cluster::{BoxFuture, Handler, MAX_BODY_BYTES, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica};
 use mnemon_resp::{Forwarded, ForwardedReply};
 use mnemon_store::{Replica as _, StoreError};
 use mnemon_table::{Catalog, TableError};
 use serde::{Deserialize, Serialize};
 
-use super::alarms::take_alarms;
+use super::alarms::receive_alarms;
 use super::copies::Copies;
 use super::eventual::{self, PartitionRequest};
 use super::group_links::{GroupCopy, MAIN};
@@ -24,7 +24,7 @@ use super::questions::answer_question;
 pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
 
 /// Maximum size of a forwarded request's reply, leaving space for the envelope.
-const LONGEST_ANSWER: usize = LONGEST_BODY - 64;
+const MAX_REPLY_BYTES: usize = MAX_BODY_BYTES - 64;
 
 /// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -202,7 +202,7 @@ impl Handler for Service {
                 });
             };
             encode(&match request {
-                Some(Request::Join { .. }) if !peers.is_in.load(Ordering::SeqCst) => {
+                Some(Request::Join { .. }) if !peers.has_joined.load(Ordering::SeqCst) => {
                     Reply::Later("the node is still starting".to_owned())
                 }
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
@@ -217,7 +217,7 @@ impl Handler for Service {
                 }
                 Some(Request::Leaving) => {
                     peers.leaving.add(from.node);
-                    peers.tell_of_leaving(&from.name);
+                    peers.publish_leaving(&from.name);
                     Reply::Taken
                 }
                 Some(Request::Stopping) => {
@@ -231,7 +231,7 @@ impl Handler for Service {
                 Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
                 Some(Request::Partition(request)) => request.answer(&peers).await,
                 Some(Request::Question(question)) => answer_question(&peers, question).await,
-                Some(Request::Alarms(news)) => take_alarms(&peers, from.node, news).await,
+                Some(Request::Alarms(news)) => receive_alarms(&peers, from.node, news).await,
                 Some(Request::LastEntry) => {
                     let (term, number) = main.member.last_entry();
                     Reply::LastEntry { term, number }
@@ -248,7 +248,7 @@ impl Handler for Service {
                     }
                 }
                 Some(request) => match request.group().map(|group| copies.get(group)) {
-                    Some(Some(copy)) => answer_of_group(&catalog, copy, request, &from).await,
+                    Some(Some(copy)) => handle_group_request(&catalog, copy, request, &from).await,
                     Some(None) => Reply::NoCopy,
                     None => unknown(),
                 },
@@ -258,21 +258,21 @@ impl Handler for Service {
     }
 
     fn lost(&self, node: NodeId) {
-        self.tell_copies(node, |copy, number| copy.lost(number));
+        self.for_each_shared_replica(node, |copy, number| copy.lost(number));
     }
 
     fn parted(&self, node: NodeId, silence: Duration) {
         if let Some(peers) = self.peers.upgrade() {
             peers.stopping.remove(node);
         }
-        self.tell_copies(node, |copy, number| copy.parted(number, silence));
+        self.for_each_shared_replica(node, |copy, number| copy.parted(number, silence));
     }
 }
 
 impl Service {
     /// Calls `what` for each local replica whose group includes `node`, passing the node's member ID. A
     /// restarted node may also be known by an earlier ID.
-    fn tell_copies(&self, node: NodeId, what: impl Fn(&RaftReplica, u64)) {
+    fn for_each_shared_replica(&self, node: NodeId, what: impl Fn(&RaftReplica, u64)) {
         for copy in self.copies.upgrade().iter().flat_map(|copies| copies.all()) {
             let numbers = copy.links.numbers().all().into_iter().filter(|(_, known)| *known == node);
             numbers.for_each(|(number, _)| what(&copy.member, number));
@@ -287,10 +287,10 @@ fn unknown() -> Reply {
 }
 
 /// Handles a request addressed to this node's replica of a group.
-async fn answer_of_group(catalog: &Catalog, copy: GroupCopy, request: Request, from: &Peer) -> Reply {
+async fn handle_group_request(catalog: &Catalog, copy: GroupCopy, request: Request, from: &Peer) -> Reply {
     match request {
         Request::JoinGroup { node, .. } => admit_to_group(&copy, node).await,
-        Request::Part { part, .. } => take_part(copy, from.node, part).await,
+        Request::Part { part, .. } => receive_snapshot_part(copy, from.node, part).await,
         Request::Remove { number, .. } => remove(&copy, number).await,
         Request::IsMember { number, .. } if copy.member.status().borrow().was_removed(number) => {
             remove(&copy, number).await
@@ -346,8 +346,8 @@ fn answer_process(peers: Option<&Peers>, from: &Peer, request: &[u8]) -> BoxFutu
 fn ran(answer: Option<(Vec<u8>, bool)>, refuse: impl FnOnce(String) -> Vec<u8>) -> Reply {
     match answer {
         Some((answer, false)) => Reply::Unable(answer),
-        Some((answer, _)) if answer.len() > LONGEST_ANSWER => Reply::Ran(refuse(format!(
-            "the reply has {} bytes, but the limit between nodes is {LONGEST_ANSWER}; request less \
+        Some((answer, _)) if answer.len() > MAX_REPLY_BYTES => Reply::Ran(refuse(format!(
+            "the reply has {} bytes, but the limit between nodes is {MAX_REPLY_BYTES}; request less \
              data, or connect to a node that has the table",
             answer.len()
         ))),
@@ -356,7 +356,7 @@ fn ran(answer: Option<(Vec<u8>, bool)>, refuse: impl FnOnce(String) -> Vec<u8>) 
     }
 }
 
-async fn take_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> Reply {
+async fn receive_snapshot_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> Reply {
     let Some(number) = copy.links.numbers().number_of(from) else {
         return Reply::Refused("snapshot rejected: the sender is not a member of the group".to_owned());
     };

@@ -14,11 +14,11 @@ use super::peers::Peers;
 use super::service::{decode, encode};
 
 /// The type byte of gossip messages.
-pub(super) const SIGHTINGS: u8 = 4;
+pub(super) const GOSSIP_MESSAGE: u8 = 4;
 
 /// A node's observed state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Seen {
+pub(super) enum NodeLiveness {
     #[default]
     Present,
     Stopped,
@@ -26,23 +26,23 @@ pub(super) enum Seen {
 }
 
 /// A node ID, the change number and the observed state.
-pub(super) type Sighting = (u128, u64, Seen);
+pub(super) type GossipEntry = (u128, u64, NodeLiveness);
 
 #[derive(Default)]
 struct Known {
     /// The latest state of each node that has ever been reported down.
-    all: BTreeMap<NodeId, (u64, Seen)>,
+    all: BTreeMap<NodeId, (u64, NodeLiveness)>,
     /// This node's own observations of the nodes it has been connected to.
-    own: BTreeMap<NodeId, Seen>,
+    own: BTreeMap<NodeId, NodeLiveness>,
 }
 
 /// The gossiped node states.
 #[derive(Default)]
-pub(super) struct Sightings(Mutex<Known>);
+pub(super) struct FailureDetector(Mutex<Known>);
 
-impl Sightings {
+impl FailureDetector {
     /// A node's state according to gossip.
-    pub(super) fn of(&self, node: NodeId) -> Seen {
+    pub(super) fn of(&self, node: NodeId) -> NodeLiveness {
         self.0.lock().all.get(&node).map(|(_, seen)| *seen).unwrap_or_default()
     }
 
@@ -53,21 +53,21 @@ impl Sightings {
     }
 
     /// Records a direct observation of a neighbour. Returns the change to gossip, if any.
-    pub(super) fn note(&self, node: NodeId, reachability: Reachability) -> Option<Sighting> {
+    pub(super) fn note(&self, node: NodeId, reachability: Reachability) -> Option<GossipEntry> {
         let seen = match reachability {
-            Reachability::Connected => Seen::Present,
-            Reachability::Stopped => Seen::Stopped,
-            Reachability::Silent => Seen::Silent,
+            Reachability::Connected => NodeLiveness::Present,
+            Reachability::Stopped => NodeLiveness::Stopped,
+            Reachability::Silent => NodeLiveness::Silent,
             Reachability::Connecting | Reachability::Unused => return None,
         };
         let known = &mut *self.0.lock();
         // A node that has never connected may still be starting.
-        let before = if seen == Seen::Present {
+        let before = if seen == NodeLiveness::Present {
             known.own.insert(node, seen)
         } else {
             known.own.get_mut(&node).map(|before| std::mem::replace(before, seen))
         };
-        let has_changed = before != Some(seen) && (before.is_some() || seen == Seen::Present);
+        let has_changed = before != Some(seen) && (before.is_some() || seen == NodeLiveness::Present);
         let (number, told) = known.all.get(&node).copied().unwrap_or_default();
         if !has_changed || told == seen {
             return None;
@@ -77,7 +77,7 @@ impl Sightings {
     }
 
     /// Merges received gossip and returns the new entries. Refutes reports that `own`, this node, is down.
-    fn take(&self, own: NodeId, sightings: Vec<Sighting>) -> Vec<Sighting> {
+    fn take(&self, own: NodeId, sightings: Vec<GossipEntry>) -> Vec<GossipEntry> {
         let known = &mut self.0.lock().all;
         let mut news = Vec::new();
         for (node, number, seen) in sightings {
@@ -85,15 +85,15 @@ impl Sightings {
             if (number, seen as u8) <= (last.0, last.1 as u8) {
                 continue;
             }
-            let is_wrong = NodeId(node) == own && seen != Seen::Present;
-            let held = if is_wrong { (number + 1, Seen::Present) } else { (number, seen) };
+            let is_wrong = NodeId(node) == own && seen != NodeLiveness::Present;
+            let held = if is_wrong { (number + 1, NodeLiveness::Present) } else { (number, seen) };
             known.insert(NodeId(node), held);
             news.push((node, held.0, held.1));
         }
         news
     }
 
-    fn all(&self) -> Vec<Sighting> {
+    fn all(&self) -> Vec<GossipEntry> {
         self.0.lock().all.iter().map(|(node, (number, seen))| (node.0, *number, *seen)).collect()
     }
 
@@ -107,12 +107,12 @@ impl Sightings {
 
 impl Peers {
     /// Sends gossip to the given nodes.
-    fn tell_sightings(&self, to: impl Iterator<Item = NodeId>, sightings: &[Sighting]) {
+    fn send_gossip(&self, to: impl Iterator<Item = NodeId>, sightings: &[GossipEntry]) {
         if sightings.is_empty() {
             return;
         }
         let mut message = encode(&sightings);
-        message.push(SIGHTINGS);
+        message.push(GOSSIP_MESSAGE);
         for node in to {
             // A node that misses this message receives the full state when it reconnects.
             let _ = self.links().send(node, Class::Consensus, message.clone());
@@ -120,18 +120,18 @@ impl Peers {
     }
 
     /// Sends `news` to all connected nodes, and the full state to the newly connected nodes in `reached`.
-    pub(super) fn share_sightings(&self, news: &[Sighting], reached: &[NodeId]) {
-        self.tell_sightings(self.links().connected().into_iter(), news);
-        self.tell_sightings(reached.iter().copied(), &self.sightings.all());
+    pub(super) fn broadcast_gossip(&self, news: &[GossipEntry], reached: &[NodeId]) {
+        self.send_gossip(self.links().connected().into_iter(), news);
+        self.send_gossip(reached.iter().copied(), &self.sightings.all());
     }
 
     /// Merges gossip from another node and forwards the new entries.
-    pub(super) fn take_sightings(&self, from: NodeId, message: &[u8]) {
+    pub(super) fn receive_gossip(&self, from: NodeId, message: &[u8]) {
         let Some(sightings) = decode(message) else { return };
         let news = self.sightings.take(self.own(), sightings);
         let is_refuted = news.iter().any(|(node, ..)| *node == self.own().0);
         let others = self.links().connected().into_iter().filter(|node| is_refuted || *node != from);
-        self.tell_sightings(others, &news);
+        self.send_gossip(others, &news);
     }
 }
 
@@ -143,30 +143,30 @@ mod tests {
     const OTHER: NodeId = NodeId(2);
 
     #[test]
-    fn the_last_change_holds_and_is_passed_on_once() {
-        let (here, there) = (Sightings::default(), Sightings::default());
+    fn the_latest_state_wins_and_is_gossiped_once() {
+        let (here, there) = (FailureDetector::default(), FailureDetector::default());
         assert_eq!(here.note(OTHER, Reachability::Stopped), None, "it was not met yet");
         assert_eq!(here.note(OTHER, Reachability::Connected), None, "as all believe");
         let gone = here.note(OTHER, Reachability::Silent).unwrap();
         assert_eq!(here.note(OTHER, Reachability::Silent), None);
         assert_eq!(there.take(ME, vec![gone]), [gone]);
         assert!(there.take(ME, vec![gone]).is_empty());
-        assert_eq!(there.of(OTHER), Seen::Silent);
+        assert_eq!(there.of(OTHER), NodeLiveness::Silent);
         let back = here.note(OTHER, Reachability::Connected).unwrap();
         assert_eq!(there.take(ME, vec![back, gone]), [back]);
-        assert_eq!(there.of(OTHER), Seen::Present);
+        assert_eq!(there.of(OTHER), NodeLiveness::Present);
     }
 
     #[test]
-    fn one_that_does_not_come_back_with_the_others_is_told_of() {
-        let here = Sightings::default();
+    fn a_node_that_never_connects_is_gossiped_as_down() {
+        let here = FailureDetector::default();
         here.miss(OTHER);
-        assert_eq!(here.note(OTHER, Reachability::Stopped), Some((OTHER.0, 1, Seen::Stopped)));
+        assert_eq!(here.note(OTHER, Reachability::Stopped), Some((OTHER.0, 1, NodeLiveness::Stopped)));
     }
 
     #[test]
-    fn who_is_there_does_not_let_others_say_that_it_is_gone() {
-        let me = Sightings::default();
-        assert_eq!(me.take(ME, vec![(ME.0, 4, Seen::Silent)]), [(ME.0, 5, Seen::Present)]);
+    fn a_running_node_refutes_gossip_that_it_is_down() {
+        let me = FailureDetector::default();
+        assert_eq!(me.take(ME, vec![(ME.0, 4, NodeLiveness::Silent)]), [(ME.0, 5, NodeLiveness::Present)]);
     }
 }

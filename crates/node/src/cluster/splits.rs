@@ -7,9 +7,9 @@ use mnemon_replica::RaftReplica;
 use parking_lot::Mutex;
 
 /// Number of recent splits to retain.
-const KEPT: usize = 100;
+const MAX_SPLITS: usize = 100;
 /// How long a killed process may seem silent before its port is closed.
-const DYING_MS: u64 = 2_000;
+const KILL_GRACE_MS: u64 = 2_000;
 
 struct Split {
     nodes: BTreeSet<String>,
@@ -27,14 +27,14 @@ struct Split {
 pub(crate) struct Splits(Mutex<VecDeque<Split>>);
 
 /// A sample of the node's clocks and its refused-write counter.
-pub(super) struct Moment {
+pub(super) struct ClockSample {
     pub(super) now_ms: u64,
     pub(super) monotonic_ms: u64,
     /// Total number of writes refused for lack of a quorum.
     pub(super) refused: u64,
 }
 
-impl Moment {
+impl ClockSample {
     pub(super) fn at(member: &RaftReplica) -> Self {
         let (now_ms, monotonic_ms) = member.time_ms();
         Self { now_ms, monotonic_ms, refused: member.refused() }
@@ -43,7 +43,7 @@ impl Moment {
 
 impl Splits {
     /// Records which nodes are currently silent.
-    pub(super) fn note(&self, silent: Vec<String>, now: &Moment) {
+    pub(super) fn note(&self, silent: Vec<String>, now: &ClockSample) {
         let mut splits = self.0.lock();
         let going_on = splits.back_mut().filter(|split| split.lasted_ms.is_none());
         match going_on {
@@ -74,7 +74,7 @@ impl Splits {
                     lasted_ms: None,
                     refused: now.refused,
                 });
-                if splits.len() > KEPT {
+                if splits.len() > MAX_SPLITS {
                     splits.pop_front();
                 }
             }
@@ -83,10 +83,10 @@ impl Splits {
 
     /// Discards a recent split if its nodes turn out to have stopped. A process that is being killed is
     /// briefly silent.
-    pub(super) fn withdraw(&self, is_stopped: impl Fn(&str) -> bool, now: &Moment) {
+    pub(super) fn withdraw(&self, is_stopped: impl Fn(&str) -> bool, now: &ClockSample) {
         let mut splits = self.0.lock();
         let is_young = |split: &Split| {
-            split.lasted_ms.is_none() && now.monotonic_ms.saturating_sub(split.since_ms) < DYING_MS
+            split.lasted_ms.is_none() && now.monotonic_ms.saturating_sub(split.since_ms) < KILL_GRACE_MS
         };
         if splits
             .back()
@@ -97,7 +97,7 @@ impl Splits {
     }
 
     /// The recorded splits, oldest first.
-    pub(super) fn list(&self, now: &Moment) -> Vec<api::Split> {
+    pub(super) fn list(&self, now: &ClockSample) -> Vec<api::Split> {
         let show = |split: &Split| api::Split {
             nodes: split.names(),
             began_ms: split.began_ms,
@@ -123,9 +123,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_was_silent_only_while_it_died_is_no_split() {
-        let at = |monotonic_ms| Moment { now_ms: 0, monotonic_ms, refused: 0 };
-        for (stopped_at_ms, kept) in [(200, 0), (DYING_MS, 1)] {
+    fn brief_silence_of_a_killed_node_is_not_a_split() {
+        let at = |monotonic_ms| ClockSample { now_ms: 0, monotonic_ms, refused: 0 };
+        for (stopped_at_ms, kept) in [(200, 0), (KILL_GRACE_MS, 1)] {
             let splits = Splits::default();
             splits.note(vec!["n2".to_owned()], &at(0));
             splits.withdraw(|_| true, &at(stopped_at_ms));
@@ -134,10 +134,10 @@ mod tests {
     }
 
     #[test]
-    fn a_split_is_told_with_all_who_were_silent_and_what_was_refused() {
+    fn a_split_lists_silent_nodes_and_refused_writes() {
         let splits = Splits::default();
         let silent = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let at = |monotonic_ms, refused| Moment { now_ms: 1_000 + monotonic_ms, monotonic_ms, refused };
+        let at = |monotonic_ms, refused| ClockSample { now_ms: 1_000 + monotonic_ms, monotonic_ms, refused };
         splits.note(silent(&[]), &at(1, 2));
         assert!(splits.list(&at(1, 2)).is_empty());
         splits.note(silent(&["n2"]), &at(5, 2));

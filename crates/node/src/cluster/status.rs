@@ -14,7 +14,7 @@ use super::State;
 use super::copies::Copies;
 use super::groups::GroupController;
 use super::peers::Peers;
-use super::splits::{Moment, Splits};
+use super::splits::{ClockSample, Splits};
 
 /// How long the cluster may be leaderless before the node reports that it is not ready.
 const LEADERLESS_MS: u64 = 5_000;
@@ -113,7 +113,7 @@ impl ClusterStatus {
         let show = |(consistency, nodes, tables): (Consistency, Vec<String>, Vec<String>)| {
             let up: Vec<String> = nodes.iter().filter(is_up).cloned().collect();
             let needed =
-                if consistency == Consistency::Strong { needed_of(nodes.len(), up.len()) } else { 1 };
+                if consistency == Consistency::Strong { required_nodes(nodes.len(), up.len()) } else { 1 };
             api::Group { moving: tables.iter().filter_map(moving).collect(), tables, up, needed, nodes }
         };
         let eventual = eventual.into_iter().map(|(nodes, tables)| (Consistency::Eventual, nodes, tables));
@@ -135,7 +135,7 @@ impl ClusterStatus {
         let nodes = self.copies.nodes_named(&cut.nodes);
         let links = self.peers.links();
         if cut.one_way {
-            links.deafen_to(&nodes)
+            links.cut_off_inbound(&nodes)
         } else {
             links.cut_off(&nodes)
         }
@@ -145,13 +145,13 @@ impl ClusterStatus {
     /// The network splits that this node has seen since startup, oldest first.
     pub(crate) fn splits(&self) -> Vec<api::Split> {
         let member = self.member.borrow();
-        member.as_ref().map(|member| self.splits.list(&Moment::at(member))).unwrap_or_default()
+        member.as_ref().map(|member| self.splits.list(&ClockSample::at(member))).unwrap_or_default()
     }
 }
 
 /// How many nodes of a strong group must be up. With two replicas, the main group lets either continue alone.
 /// With more, a majority of the voters is required.
-fn needed_of(copies: usize, up: usize) -> usize {
+fn required_nodes(copies: usize, up: usize) -> usize {
     let voters = copies.min(VOTERS_MAX);
     let (majority, learners) = (voters / 2 + 1, copies - voters);
     // It is unknown here whether the nodes that are down are learners or voters. As long as a quorum is

@@ -27,7 +27,7 @@ pub(super) const FORWARDED_MAX: u32 = 1 << 28;
 
 impl GroupController {
     /// The number of single-copy RAM partitions on or moving to this node, or `None` if the cluster has none.
-    fn only_copies(&self) -> Option<usize> {
+    fn single_copy_partition_count(&self) -> Option<usize> {
         let mut all = self.catalog.everything_partitioned();
         all.retain(|(_, of)| of.partition_layout.in_ram && of.partition_layout.copies == 1);
         let is_here = |name: &&String| {
@@ -61,8 +61,10 @@ impl GroupController {
     }
 
     /// Waits until other nodes have taken over the single-copy RAM partitions, or are unable to.
-    pub(super) async fn hand_on_only_copies(&self) {
-        let Some((main, mut least)) = self.copies.get(MAIN).zip(self.only_copies()) else { return };
+    pub(super) async fn move_single_copy_partitions(&self) {
+        let Some((main, mut least)) = self.copies.get(MAIN).zip(self.single_copy_partition_count()) else {
+            return;
+        };
         tracing::info!(
             partitions = least,
             "moving single-copy RAM partitions to other nodes before stopping"
@@ -72,7 +74,7 @@ impl GroupController {
             let others = self.announce_stop().await;
             // A move to this node may already have been in progress.
             sleep(ANNOUNCE_EVERY).await;
-            let Some(left @ 1..) = self.only_copies() else { return };
+            let Some(left @ 1..) = self.single_copy_partition_count() else { return };
             if left < least {
                 (least, moved_at) = (left, Instant::now());
             }

@@ -83,7 +83,7 @@ mod tests {
     use crate::NodeError;
 
     #[test]
-    fn a_setting_that_cannot_be_is_named() {
+    fn an_invalid_setting_is_named_in_the_error() {
         let refused = |builder: NodeBuilder| match builder.check() {
             Err(NodeError::BadSetting { setting, .. }) => Some(setting),
             _ => None,

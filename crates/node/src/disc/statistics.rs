@@ -1,26 +1,26 @@
 //! Data directory statistics for metrics, `ctl status` and `/readyz`.
 
 #[cfg(feature = "http")]
-use mnemon_disc::log::LATENCY_CLASSES;
+use mnemon_disc::log::LATENCY_BUCKETS;
 #[cfg(feature = "http")]
 use mnemon_http::{Bucket, CheckpointStatistics, DiscStatistics};
 use mnemon_store::CheckpointReport;
 
 use super::Disc;
 #[cfg(feature = "http")]
-use crate::loading::Loads;
+use crate::loading::LoadHandle;
 
 /// Checkpoints since the start.
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) made: u64,
     pub(super) failed: u64,
-    pub(super) last: Option<Made>,
+    pub(super) last: Option<LastCheckpoint>,
 }
 
 /// One checkpoint.
 #[derive(Debug)]
-pub(super) struct Made {
+pub(super) struct LastCheckpoint {
     pub(super) report: CheckpointReport,
     /// Completion time, on the data directory's monotonic clock.
     pub(super) ended_us: u64,
@@ -43,7 +43,7 @@ impl Disc {
             bytes: made.report.bytes,
         });
         // The last class has no upper bound.
-        let classes = statistics.sync_classes.iter().zip(0..LATENCY_CLASSES as u32 - 1);
+        let classes = statistics.sync_classes.iter().zip(0..LATENCY_BUCKETS as u32 - 1);
         DiscStatistics {
             directory: self.path.display().to_string(),
             log_bytes: status.bytes,
@@ -58,7 +58,7 @@ impl Disc {
                 .collect(),
             sync_seconds: seconds(statistics.sync_us),
             longest_sync_seconds: seconds(statistics.longest_sync_us),
-            load_seconds: self.loads.get().and_then(Loads::took_us).map(seconds),
+            load_seconds: self.loads.get().and_then(LoadHandle::took_us).map(seconds),
             replayed_entries: self.replayed,
             checkpoints: history.made,
             failed_checkpoints: history.failed,
@@ -80,13 +80,14 @@ impl Disc {
         ))
     }
 
-    pub(super) fn note_checkpoint(&self, began_us: u64, report: Option<CheckpointReport>) {
+    pub(super) fn record_checkpoint(&self, began_us: u64, report: Option<CheckpointReport>) {
         let mut history = self.history.lock();
         match report {
             Some(report) => {
                 let ended_us = self.now_us();
                 history.made += 1;
-                history.last = Some(Made { report, ended_us, took_us: ended_us.saturating_sub(began_us) });
+                history.last =
+                    Some(LastCheckpoint { report, ended_us, took_us: ended_us.saturating_sub(began_us) });
             }
             None => history.failed += 1,
         }

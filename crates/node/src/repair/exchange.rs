@@ -43,7 +43,7 @@ pub(super) fn begin(path: &Path, draft: &Path) -> Result<PathBuf, NodeError> {
 ///
 /// # Errors
 /// `Data`.
-pub(super) fn go_on(path: &Path, draft: &Path) -> Result<(), NodeError> {
+pub(super) fn resume_interrupted(path: &Path, draft: &Path) -> Result<(), NodeError> {
     let file = path.join(REPAIR_MARK);
     let text = match fs::read_to_string(&file) {
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exchange_that_was_interrupted_goes_on() {
+    fn an_interrupted_exchange_resumes() {
         for moved in 0..=4 {
             let (path, draft) = prepared(&moved.to_string());
             let aside = path.join("broken-1");
@@ -145,11 +145,11 @@ mod tests {
             for file in ["log", "node"].into_iter().take(moved.saturating_sub(2)) {
                 fs::rename(draft.join(file), path.join(file)).unwrap();
             }
-            go_on(&path, &draft).unwrap();
+            resume_interrupted(&path, &draft).unwrap();
             holds(&path, "new");
             holds(&aside, "old");
             assert!(path.join(LOCK).exists() && !draft.exists() && !path.join(REPAIR_MARK).exists());
-            go_on(&path, &draft).unwrap();
+            resume_interrupted(&path, &draft).unwrap();
             holds(&path, "new");
             fs::remove_dir_all(&path).unwrap();
         }

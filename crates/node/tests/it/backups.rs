@@ -24,7 +24,7 @@ fn get(node: &Node, key: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_data_directory_backs_up_where_it_is_told() {
+async fn a_node_without_data_directory_uses_the_configured_backup_directory() {
     let directory = place("backups-of-ram");
     let node = Node::builder().start().await.expect("a node");
     assert!(matches!(node.backup(None, None).await, Err(BackupError::NoDirectory)));

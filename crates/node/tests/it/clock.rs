@@ -8,7 +8,7 @@ use std::time::Duration;
 use mnemon_node::Node;
 use mnemon_sim::MachineClock;
 
-use crate::{get, place, say};
+use crate::{assert_replies, get, place};
 
 const START_MS: u64 = 1_795_000_000_000;
 const DAY_MS: i64 = 86_400_000;
@@ -28,39 +28,39 @@ fn run(node: &Node, machine: &MachineClock, for_ms: u64) {
 }
 
 /// Checks that a 300 ms lock expires on time and that a record with a future expiry is present.
-fn keeps_time(node: &Node, machine: &MachineClock) {
+fn assert_expiry_works(node: &Node, machine: &MachineClock) {
     let resp = node.resp_addr().expect("RESP");
-    say(resp, "SET lock me NX PX 300\r\nSET lock you NX PX 300\r\n", "+OK\r\n$-1\r\n");
-    let at_ms = machine.right_ms() + 5_000;
-    say(resp, &format!("SET until v PXAT {at_ms}\r\nEXISTS until\r\n"), "+OK\r\n:1\r\n");
+    assert_replies(resp, "SET lock me NX PX 300\r\nSET lock you NX PX 300\r\n", "+OK\r\n$-1\r\n");
+    let at_ms = machine.true_time_ms() + 5_000;
+    assert_replies(resp, &format!("SET until v PXAT {at_ms}\r\nEXISTS until\r\n"), "+OK\r\n:1\r\n");
     run(node, machine, 300);
-    say(resp, "SET lock you NX PX 300\r\n", "+OK\r\n");
+    assert_replies(resp, "SET lock you NX PX 300\r\n", "+OK\r\n");
     run(node, machine, 5_000);
-    say(resp, "EXISTS until lock\r\n", ":0\r\n");
+    assert_replies(resp, "EXISTS until lock\r\n", ":0\r\n");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn locks_and_moments_hold_after_the_clock_was_a_day_ahead_for_a_moment_and_after_a_restart() {
+async fn expiry_works_after_a_brief_clock_jump_and_a_restart() {
     let (machine, data) = (Arc::new(MachineClock::at(START_MS)), place("clock-for-a-moment"));
     let first = node(&machine, &data).await;
-    machine.set_off(DAY_MS);
+    machine.set_offset_ms(DAY_MS);
     run(&first, &machine, 300);
-    say(first.resp_addr().expect("RESP"), "SET seen 1\r\n", "+OK\r\n");
-    machine.set_off(0);
-    keeps_time(&first, &machine);
+    assert_replies(first.resp_addr().expect("RESP"), "SET seen 1\r\n", "+OK\r\n");
+    machine.set_offset_ms(0);
+    assert_expiry_works(&first, &machine);
     first.shutdown().await;
     let second = node(&machine, &data).await;
-    keeps_time(&second, &machine);
+    assert_expiry_works(&second, &machine);
     second.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_took_a_wrong_time_for_right_finds_back_and_says_so() {
+async fn a_node_that_adopted_a_wrong_time_recovers_and_reports_it() {
     let (machine, data) = (Arc::new(MachineClock::at(START_MS)), place("clock-for-long"));
     let first = node(&machine, &data).await;
     let http = first.http_addr().expect("HTTP");
     assert!(get(http, "/healthz?verbose").contains("[+]clock ok\n"));
-    machine.set_off(DAY_MS);
+    machine.set_offset_ms(DAY_MS);
     run(&first, &machine, 1_000);
     let health = get(http, "/healthz?verbose");
     let told = "[!]clock failed: the system clock is 86400.0 s ahead of the node's time";
@@ -69,39 +69,39 @@ async fn a_node_that_took_a_wrong_time_for_right_finds_back_and_says_so() {
     let health = get(http, "/healthz?verbose");
     assert!(health.contains("[+]clock ok\n"), "{health}");
     assert!(health.contains("[~]clock: the time was stepped by +86400.0 s 0 s ago\n"), "{health}");
-    say(first.resp_addr().expect("RESP"), "SET gone v PX 100\r\n", "+OK\r\n");
+    assert_replies(first.resp_addr().expect("RESP"), "SET gone v PX 100\r\n", "+OK\r\n");
     machine.pass(100);
     first.shutdown().await;
 
     // The saved time is a day ahead, and rows that had expired by then stay expired.
-    machine.set_off(0);
+    machine.set_offset_ms(0);
     let second = node(&machine, &data).await;
     let (resp, http) = (second.resp_addr().expect("RESP"), second.http_addr().expect("HTTP"));
-    say(resp, "EXISTS gone\r\n", ":0\r\n");
+    assert_replies(resp, "EXISTS gone\r\n", ":0\r\n");
     run(&second, &machine, 11_000);
-    say(resp, "EXISTS gone\r\n", ":0\r\n");
+    assert_replies(resp, "EXISTS gone\r\n", ":0\r\n");
     let metrics = get(http, "/metrics");
     for line in ["mnemon_clock_steps_total 1", "mnemon_clock_ahead_seconds 0", "mnemon_uptime_seconds 11"] {
         assert!(crate::has_line(&metrics, line), "{line} is not in\n{metrics}");
     }
-    keeps_time(&second, &machine);
+    assert_expiry_works(&second, &machine);
     second.shutdown().await;
 
     // The next start does not resume from that time either.
     let third = node(&machine, &data).await;
-    assert_eq!(third.catalog().now_ms(), machine.right_ms());
+    assert_eq!(third.catalog().now_ms(), machine.true_time_ms());
     third.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_of_a_wrong_time_hide_no_later_ones() {
+async fn a_backup_with_a_future_timestamp_does_not_hide_newer_ones() {
     let (machine, data) = (Arc::new(MachineClock::at(START_MS)), place("clock-of-backups"));
     let node = node(&machine, &data).await;
     let age_ms = || node.backups().newest_age_ms();
-    machine.set_off(DAY_MS);
+    machine.set_offset_ms(DAY_MS);
     run(&node, &machine, 11_000);
     let wrong = node.backups().create_scheduled().await.expect("a backup").name;
-    machine.set_off(0);
+    machine.set_offset_ms(0);
     run(&node, &machine, 11_000);
     assert_eq!(age_ms(), Some(11_000));
     let right = node.backups().create_scheduled().await.expect("a backup").name;

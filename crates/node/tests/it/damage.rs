@@ -120,7 +120,7 @@ fn flip(path: &Path, at: u64) {
 }
 
 /// Whether every record found in a damaged directory was in the original.
-fn are_of(found: &Rows, whole: &Rows) -> bool {
+fn is_subset_of(found: &Rows, whole: &Rows) -> bool {
     found.iter().all(|(name, records)| {
         whole.get(name).is_some_and(|all| records.iter().all(|record| all.contains(record)))
     })
@@ -158,7 +158,7 @@ async fn every_flip_is_found(name: &str, closed: bool) {
                 }
             }
             if step % 6 == 1 {
-                mend(&broken, &whole, &what).await;
+                repair_and_check(&broken, &whole, &what).await;
             }
         }
     }
@@ -198,11 +198,11 @@ async fn one_is_damaged(node: &Node, file: &str, whole: &Rows, what: &str) {
 }
 
 /// Repairs a directory, then checks that it starts and contains only original records.
-async fn mend(broken: &Path, whole: &Rows, what: &str) {
+async fn repair_and_check(broken: &Path, whole: &Rows, what: &str) {
     repair(broken, false).unwrap_or_else(|cause| panic!("{what}: {cause}"));
     let node = start(broken).await.unwrap_or_else(|cause| panic!("{what}: after the repair: {cause}"));
     let found = rows(&node).await;
-    assert!(are_of(&found, whole), "{what}: after the repair there is what never was");
+    assert!(is_subset_of(&found, whole), "{what}: after the repair there is what never was");
     for table in node.catalog().user_tables() {
         for id in 0..400 {
             let by_key = table.read(&Term::from(id)).await.expect("a read").is_some();
@@ -258,7 +258,7 @@ async fn a_repair_keeps_all_that_is_intact_and_puts_the_broken_files_aside() {
     let found = rows(&node).await;
     assert_eq!(found["stock"], whole["stock"]);
     assert_eq!(found["orders"].len(), 100);
-    assert!(are_of(&found, &whole));
+    assert!(is_subset_of(&found, &whole));
     node.shutdown().await;
     assert!(repair(&data, false).expect("a report").aside.is_none(), "an intact directory is left alone");
 }
@@ -288,7 +288,7 @@ async fn a_checkpoint_that_is_gone_damages_its_table_and_no_other() {
     let (file, _) =
         files(&data).into_iter().find(|(name, _)| name.starts_with("table-")).expect("a checkpoint");
     fs::remove_file(data.join(&file)).expect("it can be removed");
-    mend(&data, &whole, "without its file").await;
+    repair_and_check(&data, &whole, "without its file").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -319,7 +319,7 @@ async fn damaged(name: &str) -> (PathBuf, String, Rows) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_table_comes_back_by_a_restore_of_any_kind_or_goes_by_a_drop() {
+async fn a_damaged_table_can_be_restored_or_dropped() {
     for mode in [Some(Mode::Recreate), Some(Mode::Clear), None] {
         let (data, file, whole) = damaged("damaged-restore").await;
         let node = start(&data).await.expect("a node with a damaged table");

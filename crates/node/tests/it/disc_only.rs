@@ -181,7 +181,7 @@ async fn seen(table: &Table) -> (Vec<Vec<u8>>, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_table_moves_to_the_disc_alone_and_back_with_all_that_is_in_it() {
+async fn a_table_keeps_its_rows_when_moved_to_and_from_disc_only() {
     let data = place("disc-only-moves");
     let mut node = start(&data).await;
     for (name, kind) in [("set", Kind::Set), ("ordered", Kind::OrderedSet), ("bag", Kind::Bag)] {
@@ -251,7 +251,7 @@ fn runs(data: &Path, table: u32) -> Vec<PathBuf> {
 
 /// Regression: a compaction outlived its node and deleted runs that the next node had just opened.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_has_ended_compacts_no_more() {
+async fn compaction_stops_with_the_node() {
     let data = place("disc-only-ended");
     for round in 0..10 {
         let node = start(&data).await;
@@ -409,7 +409,7 @@ async fn a_key_that_is_too_long_for_the_disc_is_refused_with_the_tables_name() {
 /// Regression: reading such a key failed inside the LSM library's memtable, and the table was marked as
 /// damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_that_no_row_can_have_is_absent_for_everybody_who_looks_for_it() {
+async fn an_oversized_key_is_absent_for_every_kind_of_read() {
     let data = place("disc-only-absent-key");
     let node = start(&data).await;
     for kind in [Kind::OrderedSet, Kind::Set, Kind::Bag] {

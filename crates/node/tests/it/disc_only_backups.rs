@@ -13,7 +13,7 @@ use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, Term};
 
 use crate::disc_only::{record_of, schema, start};
-use crate::{place, say};
+use crate::{assert_replies, place};
 
 const KINDS: [(&str, Kind); 3] = [("set", Kind::Set), ("ordered", Kind::OrderedSet), ("bag", Kind::Bag)];
 const ROWS: i64 = 700;
@@ -91,7 +91,7 @@ fn disturb(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tables_on_disc_only_come_back_from_a_backup_in_every_way() {
+async fn disc_only_tables_are_restored_in_every_mode() {
     let data = place("disc-only-backup");
     let mut node = filled(&data).await;
     let whole = all(&node).await;
@@ -132,7 +132,7 @@ async fn tables_on_disc_only_come_back_from_a_backup_in_every_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_of_tables_on_disc_only_is_of_one_moment_while_they_change() {
+async fn a_backup_of_disc_only_tables_is_consistent_during_writes() {
     let data = place("disc-only-backup-moment");
     let node = filled(&data).await;
     let whole = all(&node).await;
@@ -173,7 +173,7 @@ async fn the_next_start_restores_tables_on_disc_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn text_of_tables_on_disc_only_brings_all_of_them_back() -> Result<(), TableError> {
+async fn disc_only_tables_survive_text_export_and_import() -> Result<(), TableError> {
     let data = place("disc-only-text");
     let node = filled(&data).await;
     let whole = all(&node).await;
@@ -237,7 +237,7 @@ async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything
 
 /// An oversized key fails only its own command. The transaction's other commands are still applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_exec_a_key_that_is_too_long_is_refused_by_itself() {
+async fn an_oversized_key_in_exec_fails_only_its_own_command() {
     let data = place("disc-only-exec");
     let any = ([127, 0, 0, 1], 0).into();
     let node = Node::builder().data(&data).resp(any).start().await.expect("a node");
@@ -246,9 +246,9 @@ async fn in_exec_a_key_that_is_too_long_is_refused_by_itself() {
     let write = format!("*3\r\n$7\r\nT.WRITE\r\n$1\r\nd\r\n${}\r\n{record}\r\n", record.len());
     let cause = "-BADRECORD invalid record for table \"d\": a key of 70002 bytes is too long; keys and index \
                  entries of disk-only tables can have at most 65519 bytes\r\n";
-    say(addr, "T.CREATE d STORAGE disc_only\r\n", "+OK\r\n");
+    assert_replies(addr, "T.CREATE d STORAGE disc_only\r\n", "+OK\r\n");
     let told = format!("+OK\r\n{}*3\r\n+OK\r\n{cause}+OK\r\n", "+QUEUED\r\n".repeat(3));
-    say(addr, &format!("MULTI\r\nSET a 1\r\n{write}SET b 2\r\nEXEC\r\n"), &told);
-    say(addr, "MGET a b\r\n", "*2\r\n$1\r\n1\r\n$1\r\n2\r\n");
+    assert_replies(addr, &format!("MULTI\r\nSET a 1\r\n{write}SET b 2\r\nEXEC\r\n"), &told);
+    assert_replies(addr, "MGET a b\r\n", "*2\r\n$1\r\n1\r\n$1\r\n2\r\n");
     node.shutdown().await;
 }

@@ -15,7 +15,7 @@ pub(crate) const SYNC_WITHIN: Duration = Duration::from_secs(20);
 /// Small, so that flushes happen in the middle of every operation.
 const PENDING_BYTES: usize = 4 << 10;
 
-pub(crate) struct Held {
+pub(crate) struct FaultyCatalog {
     pub(crate) catalog: Arc<Catalog>,
     directory: Mutex<DataDirectory>,
     pub(crate) log: Log,
@@ -23,7 +23,7 @@ pub(crate) struct Held {
     _workers: Workers,
 }
 
-impl StorageController for Held {
+impl StorageController for FaultyCatalog {
     fn change_storage(&self, change: StorageChange, job: &SchemaJob) -> Result<(), StoreError> {
         self.catalog.local_store().change_storage(&mut self.directory.lock(), change, job).map(drop)
     }
@@ -39,17 +39,17 @@ impl StorageController for Held {
     }
 }
 
-impl Held {
+impl FaultyCatalog {
     pub(crate) fn start(disc: &FaultyDisc) -> Arc<Self> {
-        Self::start_over(disc, &MemoryTrees::default())
+        Self::start_with_trees(disc, &MemoryTrees::default())
     }
 
-    pub(crate) fn start_over(disc: &FaultyDisc, trees: &MemoryTrees) -> Arc<Self> {
+    pub(crate) fn start_with_trees(disc: &FaultyDisc, trees: &MemoryTrees) -> Arc<Self> {
         let directory = DataDirectory::on(Arc::new(disc.clone()), || [7; 16]).expect("it opens");
         let config = LogConfig { segment_bytes: 64 << 10, retry_ms: 1, ..LogConfig::default() };
         let mut opened = None;
         let catalog = Catalog::recovered(StoreConfig::new(Box::new(ManualClock::at(1_000))), None, |store| {
-            store.set_rows(Arc::new(trees.clone()), PENDING_BYTES);
+            store.set_row_trees(Arc::new(trees.clone()), PENDING_BYTES);
             let (tables, log) = store.recover(&directory, config, Box::new(SystemMonotonicClock::new()))?;
             opened = Some(log);
             Ok::<_, TableError>(tables)

@@ -49,7 +49,7 @@ async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// The replies that the clients have received.
 #[derive(Default)]
-struct Told {
+struct ClientProgress {
     /// The last number that was acknowledged, by client.
     acknowledged: [AtomicU64; CLIENTS as usize],
     /// Number of errors after which a client retried.
@@ -57,7 +57,7 @@ struct Told {
     over: AtomicBool,
 }
 
-impl Told {
+impl ClientProgress {
     fn sum(&self) -> u64 {
         self.acknowledged.iter().map(|number| number.load(SeqCst)).sum()
     }
@@ -68,7 +68,7 @@ impl Told {
 fn write(
     addr: SocketAddr,
     client: u64,
-    told: &Arc<Told>,
+    told: &Arc<ClientProgress>,
     lines: fn(u64, u64) -> (String, usize),
     yes: &'static str,
 ) -> JoinHandle<()> {
@@ -78,7 +78,7 @@ fn write(
         let mut connection: Option<BufReader<TcpStream>> = None;
         while !told.over.load(SeqCst) {
             let number = acknowledged.load(SeqCst) + 1;
-            let mut say = || -> std::io::Result<bool> {
+            let mut assert_replies = || -> std::io::Result<bool> {
                 let stream = match &mut connection {
                     Some(stream) => stream,
                     none => {
@@ -98,7 +98,7 @@ fn write(
                 }
                 Ok(line == yes)
             };
-            match say() {
+            match assert_replies() {
                 Ok(true) => acknowledged.store(number, SeqCst),
                 Ok(false) | Err(_) => {
                     connection = None;
@@ -131,7 +131,7 @@ async fn each_process_can_be_killed_under_load_and_nothing_acknowledged_is_lost(
     let node = start(&directory).await;
     let (resp, http) = (node.resp_addr().expect("RESP"), node.http_addr().expect("HTTP"));
     let line = node.line_addr().expect("the line protocol");
-    let (redis, lines) = (Arc::new(Told::default()), Arc::new(Told::default()));
+    let (redis, lines) = (Arc::new(ClientProgress::default()), Arc::new(ClientProgress::default()));
     let mut clients = Vec::new();
     for client in 0..CLIENTS {
         clients.push(write(resp, client, &redis, set, "+OK\r\n"));
@@ -185,14 +185,18 @@ async fn each_process_can_be_killed_under_load_and_nothing_acknowledged_is_lost(
     clients.into_iter().for_each(|client| client.join().expect("a client sees errors and never panics"));
     for client in 0..CLIENTS {
         let (_, last) = lines.acknowledged.iter().enumerate().nth(client as usize).expect("its numbers");
-        crate::say(line, &format!("GET b c{client}\n"), &format!("{}\r\nOK\r\n", last.load(SeqCst)));
+        crate::assert_replies(
+            line,
+            &format!("GET b c{client}\n"),
+            &format!("{}\r\nOK\r\n", last.load(SeqCst)),
+        );
     }
     node.shutdown().await;
     let node = start(&directory).await;
     for client in 0..CLIENTS {
         let last = redis.acknowledged[client as usize].load(SeqCst).to_string();
         let resp = node.resp_addr().expect("RESP");
-        crate::say(resp, &format!("GET c{client}\r\n"), &format!("${}\r\n{last}\r\n", last.len()));
+        crate::assert_replies(resp, &format!("GET c{client}\r\n"), &format!("${}\r\n{last}\r\n", last.len()));
     }
     node.shutdown().await;
     std::fs::remove_dir_all(&directory).expect("the directory was made");
@@ -209,10 +213,10 @@ async fn a_node_with_writes_that_are_not_synced_yet_stops_in_order() {
         Node::builder().resp(any).resp_threads(1).data(&directory).default_durability(durability).start()
     };
     let node = start().await.expect("a node");
-    crate::say(node.resp_addr().expect("RESP"), "SET k v\r\n", "+OK\r\n");
+    crate::assert_replies(node.resp_addr().expect("RESP"), "SET k v\r\n", "+OK\r\n");
     tokio::time::timeout(DEADLINE, node.shutdown()).await.expect("it ends");
     let node = start().await.expect("a node");
-    crate::say(node.resp_addr().expect("RESP"), "GET k\r\n", "$1\r\nv\r\n");
+    crate::assert_replies(node.resp_addr().expect("RESP"), "GET k\r\n", "$1\r\nv\r\n");
     tokio::time::timeout(DEADLINE, node.shutdown()).await.expect("it ends");
     std::fs::remove_dir_all(&directory).expect("the directory was made");
 }
@@ -310,7 +314,7 @@ async fn a_client_is_a_process_that_is_killed_alone_and_with_its_supervisor() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_audience_hears_all_messages_while_those_who_tell_it_are_killed() {
+async fn subscribers_receive_all_messages_while_delivery_processes_are_killed() {
     const MESSAGES: usize = 2_000;
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = Node::builder().name("n").resp(any).resp_threads(2).start().await.expect("a node");

@@ -38,7 +38,7 @@ fn connect(addr: SocketAddr) -> TcpStream {
 }
 
 /// Sends inline commands and checks that the replies equal `answer`.
-fn say(addr: SocketAddr, commands: &str, answer: &str) {
+fn assert_replies(addr: SocketAddr, commands: &str, answer: &str) {
     let mut stream = connect(addr);
     stream.write_all(commands.as_bytes()).expect("it reads");
     let mut found = vec![0; answer.len()];
@@ -66,14 +66,14 @@ fn has_line(text: &str, line: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_nodes_in_one_process_tell_of_themselves_only() {
+async fn ten_nodes_in_one_process_have_separate_metrics() {
     let mut nodes = Vec::new();
     for number in 0..10 {
         nodes.push(node(&format!("n{number}")).await);
     }
     for (number, node) in nodes.iter().enumerate() {
         let (resp, http) = (node.resp_addr().expect("RESP"), node.http_addr().expect("HTTP"));
-        say(resp, &"SET k v\r\n".repeat(number + 1), &"+OK\r\n".repeat(number + 1));
+        assert_replies(resp, &"SET k v\r\n".repeat(number + 1), &"+OK\r\n".repeat(number + 1));
         let metrics = get(http, "/metrics");
         for line in [
             format!("mnemon_commits_total {}", number + 1),
@@ -97,7 +97,7 @@ async fn ten_nodes_in_one_process_tell_of_themselves_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_plain_read_or_write_asks_no_process() {
+async fn a_plain_read_or_write_sends_no_process_message() {
     fn handled(trees: &[mnemon_otp::ProcessTree]) -> u64 {
         trees.iter().map(|tree| tree.process.handled + tree.process.mailbox + handled(&tree.children)).sum()
     }
@@ -105,7 +105,7 @@ async fn a_plain_read_or_write_asks_no_process() {
     let node = node("shop1").await;
     let before = handled(&node.system().tree());
     let resp = node.resp_addr().expect("RESP");
-    say(resp, &"SET k v\r\nGET k\r\n".repeat(COMMANDS), &"+OK\r\n$1\r\nv\r\n".repeat(COMMANDS));
+    assert_replies(resp, &"SET k v\r\nGET k\r\n".repeat(COMMANDS), &"+OK\r\n$1\r\nv\r\n".repeat(COMMANDS));
     let more = handled(&node.system().tree()) - before;
     // Allow for the client's connect and disconnect, and for the processes' periodic messages.
     assert!(more < COMMANDS as u64 / 10, "{more} messages for {COMMANDS} reads and writes");
@@ -124,7 +124,7 @@ async fn a_node_is_ready_until_it_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_password_closes_the_api_and_not_the_probes() {
+async fn a_password_protects_the_api_but_not_the_probes() {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = Node::builder().resp(any).http(any).password("s3cret").start().await.expect("a node");
     let http = node.http_addr().expect("HTTP");

@@ -11,7 +11,7 @@ use mnemon_table::{Detail, Event, Reshape, Table, TableError, TransactionOptions
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 use crate::DEADLINE;
-use crate::held::{Held, SYNC_WITHIN};
+use crate::held::{FaultyCatalog, SYNC_WITHIN};
 
 /// More rows than a move copies in one commit.
 const ROWS: i64 = 600;
@@ -53,7 +53,7 @@ impl Change {
         builder.build().expect("a schema")
     }
 
-    async fn make(self, held: &Held) -> Result<(), TableError> {
+    async fn make(self, held: &FaultyCatalog) -> Result<(), TableError> {
         let catalog = &held.catalog;
         match self {
             Self::Move(_, to) => catalog.change_table_storage("t", to, Durability::Commit).await,
@@ -73,7 +73,7 @@ impl Change {
     }
 
     /// Whether the schema shows that the change was applied.
-    fn is_made(self, table: &Table) -> bool {
+    fn is_applied(self, table: &Table) -> bool {
         let schema = table.schema();
         match self {
             Self::Move(_, to) => schema.storage() == to,
@@ -85,11 +85,11 @@ impl Change {
 
     /// Returns whether the change was applied. Either way, the table and its index must be intact and
     /// writable.
-    async fn check(self, held: &Held, is_restarted: bool) -> bool {
+    async fn check(self, held: &FaultyCatalog, is_restarted: bool) -> bool {
         let table = held.catalog.table("t").expect("the table was there");
-        let is_made = self.is_made(&table);
+        let is_applied = self.is_applied(&table);
         let schema = table.schema().clone();
-        assert_eq!(schema.arity(), if self == Self::Transform && is_made { 2 } else { 3 });
+        assert_eq!(schema.arity(), if self == Self::Transform && is_applied { 2 } else { 3 });
         assert_eq!(table.info().disc_bytes.is_some(), schema.storage() == Storage::DiscOnly);
         // RAM tables are empty after a restart.
         let rows = if is_restarted && schema.storage() == Storage::Ram { 0 } else { ROWS };
@@ -114,7 +114,7 @@ impl Change {
             assert_eq!(group().await, Ok(rows / GROUPS + 1));
         }
         assert!(table.delete(&Term::Int(ROWS)).await.expect("it takes writes"));
-        is_made
+        is_applied
     }
 }
 
@@ -126,8 +126,8 @@ fn record(id: i64) -> Record {
     Record::new([TermRef::from(id), TermRef::from(id % GROUPS), TermRef::from("x")]).expect("a record")
 }
 
-async fn filled(disc: &FaultyDisc, trees: &MemoryTrees, change: Change) -> Arc<Held> {
-    let held = Held::start_over(disc, trees);
+async fn filled(disc: &FaultyDisc, trees: &MemoryTrees, change: Change) -> Arc<FaultyCatalog> {
+    let held = FaultyCatalog::start_with_trees(disc, trees);
     let table = held.catalog.create(change.schema()).await.expect("a table");
     let records: Vec<Record> = (0..ROWS).map(record).collect();
     for some in records.chunks(100) {
@@ -166,16 +166,16 @@ async fn cut(change: Change, stop: Stop, ends: &mut [u32; 2]) -> (u64, u64) {
         assert_eq!(noted, Ok(()));
     }
     for fate in [Fate::Lost, Fate::Kept, Fate::Torn(disc_steps)] {
-        let again = Held::start_over(&disc.restart(fate), &trees.restart());
-        let is_made = change.check(&again, true).await;
-        assert!(is_made || done.is_err(), "{change:?}, {stop:?}: what was told of is undone");
-        ends[usize::from(is_made)] += 1;
+        let again = FaultyCatalog::start_with_trees(&disc.restart(fate), &trees.restart());
+        let is_applied = change.check(&again, true).await;
+        assert!(is_applied || done.is_err(), "{change:?}, {stop:?}: what was told of is undone");
+        ends[usize::from(is_applied)] += 1;
     }
     (disc.steps() - disc_steps, trees.steps() - trees_steps)
 }
 
 #[tokio::test]
-async fn a_power_cut_at_any_step_finds_the_table_as_it_was_or_as_it_was_to_be() {
+async fn a_power_cut_at_any_step_leaves_the_old_or_the_new_table() {
     for change in CHANGES {
         let mut ends = [0, 0];
         let (disc_steps, trees_steps) = cut(change, Stop::None, &mut ends).await;
@@ -215,15 +215,15 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
     }
     let answer = held.catalog.cancel_change("t").await;
     let done = making.await.expect("it does not panic");
-    let is_made = match (&answer, &done) {
+    let is_applied = match (&answer, &done) {
         (Ok(true), Err(TableError::Cancelled(_))) => false,
         (Ok(false) | Err(TableError::NoChange(_)), Ok(())) => true,
         other => panic!("{change:?} at {rows:?}, {looks} looks: {other:?}"),
     };
-    assert_eq!(change.check(&held, false).await, is_made, "{change:?} at {rows:?}");
+    assert_eq!(change.check(&held, false).await, is_applied, "{change:?} at {rows:?}");
     held.log.sync(SYNC_WITHIN).expect("it syncs");
-    let again = Held::start_over(&disc.restart(Fate::Lost), &trees.restart());
-    assert_eq!(change.check(&again, true).await, is_made, "{change:?} at {rows:?}, after a crash");
+    let again = FaultyCatalog::start_with_trees(&disc.restart(Fate::Lost), &trees.restart());
+    assert_eq!(change.check(&again, true).await, is_applied, "{change:?} at {rows:?}, after a crash");
     // The cancelled change leaves nothing behind.
     again.checkpoint().expect("a checkpoint");
     let on_disc = again.catalog.table("t").expect("the table").schema().storage() == Storage::DiscOnly;
@@ -232,7 +232,7 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
         trees.restart().names().len() <= 2
             && on_disc == (again.catalog.table("t").expect("it").info().disc_bytes.is_some())
     );
-    is_made
+    is_applied
 }
 
 /// Counts the changes that were cancelled and those for which cancellation came too late.
@@ -268,7 +268,11 @@ async fn a_change_that_is_cancelled_from_another_thread_is_made_as_a_whole_or_no
 
 /// Moves the table repeatedly until `ended` is set, letting other work run in between. Returns the move
 /// count.
-fn mover(held: &Arc<Held>, ended: &Arc<AtomicBool>, done: &Arc<AtomicI64>) -> tokio::task::JoinHandle<u32> {
+fn mover(
+    held: &Arc<FaultyCatalog>,
+    ended: &Arc<AtomicBool>,
+    done: &Arc<AtomicI64>,
+) -> tokio::task::JoinHandle<u32> {
     let (held, ended, done) = (held.clone(), ended.clone(), done.clone());
     tokio::spawn(async move {
         let mut moves = 0;
@@ -429,7 +433,7 @@ async fn transactions_across_moves_lose_nothing_and_see_one_state() {
 }
 
 #[tokio::test]
-async fn a_moment_of_before_a_move_keeps_its_rows_and_they_are_freed_after_it() {
+async fn a_snapshot_from_before_a_move_retains_its_rows_until_dropped() {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, Change::Move(Storage::Ram, Storage::DiscOnly)).await;
     let table = held.catalog.table("t").expect("the table");

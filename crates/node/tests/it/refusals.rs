@@ -9,7 +9,7 @@ use mnemon_table::schema::{AccessMode, AttributeType, Schema, Storage};
 use mnemon_table::{Catalog, Reshape, TableError};
 use mnemon_term::{Record, Term, TermRef};
 
-use crate::held::{Held, SYNC_WITHIN};
+use crate::held::{FaultyCatalog, SYNC_WITHIN};
 
 const ROWS: i64 = 5;
 /// Key lengths of the deletes that fill the log. Each leaves a different amount of free space, so the change
@@ -34,7 +34,7 @@ async fn write(catalog: &Catalog, name: &str, id: i64) -> Result<(), TableError>
 
 /// A change that a user may ask for.
 #[derive(Clone, Copy, Debug)]
-enum Asked {
+enum TableChange {
     Create,
     Drop,
     AddIndex,
@@ -46,21 +46,21 @@ enum Asked {
     BulkLoad,
 }
 
-const ALL: [Asked; 11] = [
-    Asked::Create,
-    Asked::Drop,
-    Asked::AddIndex,
-    Asked::DropIndex,
-    Asked::Access,
-    Asked::Move(Storage::Ram),
-    Asked::Move(Storage::Disc),
-    Asked::Move(Storage::DiscOnly),
-    Asked::Transform,
-    Asked::Replace,
-    Asked::BulkLoad,
+const ALL: [TableChange; 11] = [
+    TableChange::Create,
+    TableChange::Drop,
+    TableChange::AddIndex,
+    TableChange::DropIndex,
+    TableChange::Access,
+    TableChange::Move(Storage::Ram),
+    TableChange::Move(Storage::Disc),
+    TableChange::Move(Storage::DiscOnly),
+    TableChange::Transform,
+    TableChange::Replace,
+    TableChange::BulkLoad,
 ];
 
-impl Asked {
+impl TableChange {
     async fn of(self, catalog: &Arc<Catalog>, storage: Storage) -> Result<(), TableError> {
         match self {
             Self::Create => catalog.create(shape("new", storage, &["id", "group"])).await.map(drop),
@@ -110,7 +110,7 @@ async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
 
 /// Fills the log by deleting missing keys, first long and then short ones. The log reserves some space for
 /// user deletes, which expiry deletes cannot use. If `all` is set, that reserve is filled too.
-fn use_up_log(held: &Held, left: usize, all: bool) {
+fn use_up_log(held: &FaultyCatalog, left: usize, all: bool) {
     let table = held.catalog.table("filler").expect("it was made").id();
     let delete = |bytes: usize, cause| vec![Op::Delete { key: vec![1; bytes].into(), cause, version: 0 }];
     let mut entries = vec![delete(4_000, Cause::Expired), delete(left, Cause::Expired)];
@@ -130,14 +130,14 @@ fn use_up_log(held: &Held, left: usize, all: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_a_table_that_a_full_disc_refuses_has_not_happened() {
+async fn a_table_change_refused_by_a_full_disc_has_no_effect() {
     let (mut refused, mut made) = (0, 0);
     let cases = ALL.iter().flat_map(|asked| STORAGES.map(|storage| (*asked, storage)));
     for (asked, storage) in cases {
         for left in LEFT {
             let case = format!("{asked:?} of a table in {storage}, {left} bytes left");
             let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
-            let held = Held::start_over(&disc, &trees);
+            let held = FaultyCatalog::start_with_trees(&disc, &trees);
             let catalog = &held.catalog;
             catalog.create(shape("t", storage, &["id", "group", "note"])).await.expect("there is room");
             let filler = Schema::builder("filler").storage(Storage::Disc).durability(Durability::None);
@@ -150,7 +150,7 @@ async fn a_change_of_a_table_that_a_full_disc_refuses_has_not_happened() {
             }
             let before = seen(catalog, false).await;
             disc.set_capacity(Some(0));
-            use_up_log(&held, left, matches!(asked, Asked::Drop));
+            use_up_log(&held, left, matches!(asked, TableChange::Drop));
 
             let answer = asked.of(catalog, storage).await;
             held.log.sync(SYNC_WITHIN).expect("it syncs");
@@ -160,7 +160,7 @@ async fn a_change_of_a_table_that_a_full_disc_refuses_has_not_happened() {
             }
             refused += 1;
             assert_eq!(seen(catalog, false).await, before, "{case}: {answer:?}");
-            let again = Held::start_over(&disc.restart(Fate::Kept), &trees.restart());
+            let again = FaultyCatalog::start_with_trees(&disc.restart(Fate::Kept), &trees.restart());
             assert_eq!(seen(&again.catalog, true).await, before, "{case}, after a restart: {answer:?}");
             // Writes work again in both catalogs.
             disc.set_capacity(None);

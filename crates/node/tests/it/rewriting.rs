@@ -9,12 +9,12 @@ use mnemon_table::schema::{AttributeType, Kind, Schema, Storage, parse_durabilit
 use mnemon_table::{Catalog, Reshape, TableError};
 use mnemon_term::{Record, Term, TermRef};
 
-use crate::held::{Held, SYNC_WITHIN};
+use crate::held::{FaultyCatalog, SYNC_WITHIN};
 use crate::place;
 
 const ROWS: i64 = 40;
 
-impl Held {
+impl FaultyCatalog {
     async fn fill(&self) -> Result<(), TableError> {
         let table = self.catalog.create(old_shape()).await?;
         for id in 0..ROWS {
@@ -76,7 +76,7 @@ async fn a_power_cut_at_any_step_of_a_transformation_finds_the_old_shape_or_the_
     let mut ends = [0, 0];
     while stop.is_none_or(|step| step < steps) {
         let disc = FaultyDisc::new();
-        let held = Held::start(&disc);
+        let held = FaultyCatalog::start(&disc);
         held.fill().await.unwrap();
         let before = disc.steps();
         if let Some(step) = stop {
@@ -89,7 +89,7 @@ async fn a_power_cut_at_any_step_of_a_transformation_finds_the_old_shape_or_the_
             assert!(steps > 5, "a transformation of {steps} steps cannot be interrupted");
         }
         for fate in [Fate::Lost, Fate::Kept, Fate::Torn(stop.unwrap_or(0))] {
-            let is_new = Held::start(&disc.restart(fate)).check().await;
+            let is_new = FaultyCatalog::start(&disc.restart(fate)).check().await;
             assert!(is_new || done.is_err(), "a transformation that was told of is undone, stop {stop:?}");
             ends[usize::from(is_new)] += 1;
         }
@@ -99,9 +99,9 @@ async fn a_power_cut_at_any_step_of_a_transformation_finds_the_old_shape_or_the_
 }
 
 #[tokio::test]
-async fn a_transformation_that_the_disc_refuses_is_taken_back() {
+async fn a_transformation_is_rolled_back_on_a_full_disc() {
     let disc = FaultyDisc::new();
-    let held = Held::start(&disc);
+    let held = FaultyCatalog::start(&disc);
     held.fill().await.unwrap();
     held.log.sync(SYNC_WITHIN).unwrap();
     let used: u64 = disc.names().iter().filter_map(|name| disc.bytes(name)).map(|b| b.len() as u64).sum();
@@ -110,7 +110,7 @@ async fn a_transformation_that_the_disc_refuses_is_taken_back() {
     disc.set_capacity(None);
     assert!(!held.check().await, "it has its old shape");
     assert!(
-        !Held::start(&disc.restart(Fate::Kept))
+        !FaultyCatalog::start(&disc.restart(Fate::Kept))
             .catalog
             .table("t")
             .unwrap()
@@ -122,9 +122,9 @@ async fn a_transformation_that_the_disc_refuses_is_taken_back() {
 }
 
 #[tokio::test]
-async fn a_table_moves_to_the_disc_and_back_and_says_so() {
+async fn a_table_moves_to_disc_and_back_and_its_schema_shows_it() {
     let disc = FaultyDisc::new();
-    let held = Held::start(&disc);
+    let held = FaultyCatalog::start(&disc);
     let ram = old_shape().alter().storage(Storage::Ram).build().unwrap();
     let table = held.catalog.create(ram).await.unwrap();
     let write = async |id: i64| {
@@ -140,7 +140,7 @@ async fn a_table_moves_to_the_disc_and_back_and_says_so() {
     // The existing handle still works.
     write(ROWS).await;
     held.log.sync(SYNC_WITHIN).unwrap();
-    let again = Held::start(&disc.restart(Fate::Lost));
+    let again = FaultyCatalog::start(&disc.restart(Fate::Lost));
     let found = again.catalog.table("t").unwrap();
     assert_eq!(found.size() as i64, ROWS + 1);
     assert_eq!(found.index_read("group", &Term::Int(3)).await.unwrap().len() as i64, ROWS / 4);
@@ -156,7 +156,7 @@ async fn a_table_moves_to_the_disc_and_back_and_says_so() {
 /// Cancels a change and checks that the table's state on disk and in RAM agree.
 async fn cancelled_somewhere(turn: usize) -> bool {
     let disc = FaultyDisc::new();
-    let held = Held::start(&disc);
+    let held = FaultyCatalog::start(&disc);
     held.fill().await.expect("it is filled");
     let changing = {
         let held = held.clone();
@@ -182,8 +182,8 @@ async fn cancelled_somewhere(turn: usize) -> bool {
         other => panic!("turn {turn}: {other:?}"),
     };
     held.log.sync(SYNC_WITHIN).expect("it syncs");
-    let again = Held::start(&disc.restart(Fate::Lost));
-    let is_so = |held: &Held, place| {
+    let again = FaultyCatalog::start(&disc.restart(Fate::Lost));
+    let is_so = |held: &FaultyCatalog, place| {
         let table = held.catalog.table("t").expect("the table");
         let schema = table.schema();
         match turn % 3 {
@@ -226,7 +226,7 @@ async fn a_change_of_a_table_on_disc_that_is_cancelled_from_another_thread_is_ma
 }
 
 #[tokio::test]
-async fn records_of_a_bag_that_become_equal_are_counted_and_then_one_wherever_they_are_stored() {
+async fn a_transformation_merges_equal_bag_records_in_every_storage() {
     let node = Node::builder().data(place("equal")).start().await.expect("a node");
     let catalog = node.catalog();
     for storage in [Storage::Ram, Storage::Disc, Storage::DiscOnly] {

@@ -24,7 +24,7 @@ pub enum Answer {
     Payload(Payload),
 }
 
-struct Installed<E> {
+struct InstalledHandler<E> {
     name: String,
     handler: Box<dyn EventHandler<E>>,
     owner: Option<(Pid, Ref)>,
@@ -32,7 +32,7 @@ struct Installed<E> {
 
 /// The server that implements a manager. Use it with [`Start`](crate::Start) for more start options.
 pub struct ManagerServer<E> {
-    handlers: Vec<Installed<E>>,
+    handlers: Vec<InstalledHandler<E>>,
     streams: u64,
 }
 
@@ -55,11 +55,11 @@ impl<E: Send + Sync + 'static> GenServer for ManagerServer<E> {
         _: &ReplyTo<Result<Answer>>,
         ctx: &mut Context,
     ) -> CallOutcome<Self> {
-        CallOutcome::reply(self.obey(order, ctx))
+        CallOutcome::reply(self.handle_request(order, ctx))
     }
 
     async fn handle_cast(&mut self, event: E, ctx: &mut Context) -> Next<Self> {
-        self.tell(&event, ctx);
+        self.dispatch_event(&event, ctx);
         Next::Wait
     }
 
@@ -72,14 +72,14 @@ impl<E: Send + Sync + 'static> GenServer for ManagerServer<E> {
         {
             let mut gone = self.handlers.remove(at);
             gone.owner = None;
-            gone.leave(&reason, ctx);
+            gone.uninstall(&reason, ctx);
         }
         Next::Wait
     }
 
     async fn terminate(&mut self, reason: &ExitReason, ctx: &mut Context) {
         for handler in std::mem::take(&mut self.handlers) {
-            handler.leave(reason, ctx);
+            handler.uninstall(reason, ctx);
         }
     }
 
@@ -103,9 +103,9 @@ impl<E> Drop for ManagerServer<E> {
     }
 }
 
-impl<E: 'static> Installed<E> {
+impl<E: 'static> InstalledHandler<E> {
     /// Terminates the handler and notifies its owner, unless the owner has exited.
-    fn leave(self, reason: &ExitReason, me: &Me) {
+    fn uninstall(self, reason: &ExitReason, me: &Me) {
         let Self { name, mut handler, owner } = self;
         let ends = [catch(|| handler.terminate(reason)), dispose(handler)];
         if ends.iter().any(Result::is_err) {
@@ -123,7 +123,7 @@ impl<E: 'static> Installed<E> {
 
 impl<E: 'static> ManagerServer<E> {
     /// Delivers an event to all handlers, and removes any that ask to be removed or that panic.
-    fn tell(&mut self, event: &E, me: &Me) {
+    fn dispatch_event(&mut self, event: &E, me: &Me) {
         let mut at = 0;
         while let Some(installed) = self.handlers.get_mut(at) {
             let reason = match catch(|| installed.handler.handle_event(event, me)) {
@@ -143,7 +143,7 @@ impl<E: 'static> ManagerServer<E> {
         if !reason.is_orderly() {
             tracing::error!(handler = gone.name, %reason, "an event handler crashed and was removed");
         }
-        gone.leave(reason, me);
+        gone.uninstall(reason, me);
     }
 
     fn find(&self, name: &str) -> Result<usize> {
@@ -151,13 +151,13 @@ impl<E: 'static> ManagerServer<E> {
         at.ok_or_else(|| Error::HandlerNotFound(name.to_owned()))
     }
 
-    fn obey(&mut self, order: Order<E>, me: &Me) -> Result<Answer> {
+    fn handle_request(&mut self, order: Order<E>, me: &Me) -> Result<Answer> {
         match order {
             Order::Which => {
                 Ok(Answer::Names(self.handlers.iter().map(|installed| installed.name.clone()).collect()))
             }
             Order::Notify(event) => {
-                self.tell(&event, me);
+                self.dispatch_event(&event, me);
                 Ok(Answer::Done)
             }
             Order::Add(name, handler, owner) => {
@@ -166,13 +166,13 @@ impl<E: 'static> ManagerServer<E> {
                     return Err(Error::HandlerPresent(name));
                 }
                 let owner = owner.map(|pid| (pid, me.monitor(pid)));
-                self.handlers.push(Installed { name, handler, owner });
+                self.handlers.push(InstalledHandler { name, handler, owner });
                 Ok(Answer::Done)
             }
             Order::AddStream(handler) => {
                 self.streams += 1;
                 let name = format!("stream {}", self.streams);
-                self.handlers.push(Installed { name, handler, owner: None });
+                self.handlers.push(InstalledHandler { name, handler, owner: None });
                 Ok(Answer::Done)
             }
             Order::Delete(name) => {

@@ -23,8 +23,8 @@ use crate::reason::ExitReason;
 use crate::registry::{Key, Registry};
 use crate::slot::slot;
 use crate::sys::{self, SysRequest};
-use crate::system::{System, Watching, post, post_within};
-use crate::timer::moment_after;
+use crate::system::{ExitWatcher, System, post, post_within};
+use crate::timer::deadline_after;
 
 /// The default call timeout: 5,000 ms, as in OTP.
 pub const CALL_LIMIT: Duration = Duration::from_secs(5);
@@ -58,7 +58,7 @@ struct Deadline {
 
 impl Deadline {
     fn after(limit: Duration) -> Self {
-        Self { limit, at: moment_after(limit) }
+        Self { limit, at: deadline_after(limit) }
     }
 
     /// Retries a refused send, waiting until the deadline for mailbox space.
@@ -70,7 +70,7 @@ impl Deadline {
 
     /// Waits for the exit reason of a server that is exiting.
     async fn reason(&self, kernel: &Kernel, process: &Arc<Process>) -> Error {
-        match tokio::time::timeout_at(self.at, Watching::over(kernel, process.clone())).await {
+        match tokio::time::timeout_at(self.at, ExitWatcher::over(kernel, process.clone())).await {
             Ok(reason) => Error::Exit(reason),
             Err(_) => Error::Timeout(self.limit),
         }
@@ -203,8 +203,8 @@ impl<S: GenServer> ServerRef<S> {
     /// [`Error::NoProcess`], [`Error::Timeout`], or [`Error::Exit`] if the server exited with a different
     /// reason.
     pub async fn stop(&self, reason: ExitReason, limit: Duration) -> Result<()> {
-        let end = Watching::over(&self.kernel, self.process.clone());
-        let deadline = moment_after(limit);
+        let end = ExitWatcher::over(&self.kernel, self.process.clone());
+        let deadline = deadline_after(limit);
         sys::ask(&self.kernel, &self.process, limit, |asker| SysRequest::Stop(reason.clone(), asker)).await?;
         match tokio::time::timeout_at(deadline, end).await {
             Ok(end) if end == reason => Ok(()),

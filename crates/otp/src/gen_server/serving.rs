@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Sleep;
 
-use super::{Caught, GenServer, Info, Init, Next, ReplyTo, Request};
+use super::{CatchPanic, GenServer, Info, Init, Next, ReplyTo, Request};
 use crate::context::{Context, Me};
 use crate::error::{Error, Result};
 use crate::message::{Envelope, Message};
@@ -20,10 +20,10 @@ use crate::slot::Guard;
 use crate::sys::{SysRequest, SysState};
 
 /// Calls whose caller has stopped waiting are pruned only once at least this many calls are pending.
-const PRUNE_FROM: usize = 16;
+const MIN_PRUNE_THRESHOLD: usize = 16;
 
 /// The loop's next step.
-enum Todo<S: GenServer> {
+enum NextStep<S: GenServer> {
     Receive(Option<Duration>),
     Continue(S::Continue),
 }
@@ -63,50 +63,50 @@ pub(crate) fn serve<S: GenServer>(
             started.fill(Err(error));
             return ExitReason::Normal;
         }
-        let (mut server, mut todo) = match Caught::new(S::init(args, &mut ctx)).await {
-            Ok(Init::Ready(server)) => (server, Todo::Receive(None)),
-            Ok(Init::Timeout(server, limit)) => (server, Todo::Receive(Some(limit))),
-            Ok(Init::Continue(server, left)) => (server, Todo::Continue(left)),
-            Ok(Init::Ignore) => return refuse(&ctx, &name, started, Error::Ignored, ExitReason::Normal),
+        let (mut server, mut todo) = match CatchPanic::new(S::init(args, &mut ctx)).await {
+            Ok(Init::Ready(server)) => (server, NextStep::Receive(None)),
+            Ok(Init::Timeout(server, limit)) => (server, NextStep::Receive(Some(limit))),
+            Ok(Init::Continue(server, left)) => (server, NextStep::Continue(left)),
+            Ok(Init::Ignore) => return fail_start(&ctx, &name, started, Error::Ignored, ExitReason::Normal),
             Ok(Init::Stop(reason)) | Err(reason) => {
-                return refuse(&ctx, &name, started, Error::Start(reason.clone()), reason);
+                return fail_start(&ctx, &name, started, Error::Start(reason.clone()), reason);
             }
         };
         started.fill(Ok(()));
         let mut loop_state =
-            LoopState { pending: Vec::new(), prune_at: PRUNE_FROM, sys_state: SysState::default() };
+            LoopState { pending: Vec::new(), prune_at: MIN_PRUNE_THRESHOLD, sys_state: SysState::default() };
         let reason = loop {
             let job = match todo {
-                Todo::Continue(left) => {
-                    let next = Caught::new(server.handle_continue(left, &mut ctx)).await;
+                NextStep::Continue(left) => {
+                    let next = CatchPanic::new(server.handle_continue(left, &mut ctx)).await;
                     todo = match after(next) {
                         Ok(todo) => todo,
                         Err(reason) => break reason,
                     };
                     continue;
                 }
-                Todo::Receive(limit) => match receive(&mut ctx, &loop_state.sys_state, limit).await {
+                NextStep::Receive(limit) => match receive(&mut ctx, &loop_state.sys_state, limit).await {
                     None => Job::Info(Info::Timeout),
-                    Some(Envelope::Message(message)) => loop_state.sort::<S>(&ctx, message),
+                    Some(Envelope::Message(message)) => loop_state.classify::<S>(&ctx, message),
                     Some(Envelope::System(request)) => {
                         if let Some(reason) = loop_state.answer(&server, request) {
                             break reason;
                         }
                         // Resume waiting. The idle timeout restarts, as in OTP.
-                        todo = Todo::Receive(limit);
+                        todo = NextStep::Receive(limit);
                         continue;
                     }
                 },
             };
             let next = match job {
-                Job::Cast(cast) => Caught::new(server.handle_cast(cast, &mut ctx)).await,
-                Job::Info(info) => Caught::new(server.handle_info(info, &mut ctx)).await,
+                Job::Cast(cast) => CatchPanic::new(server.handle_cast(cast, &mut ctx)).await,
+                Job::Info(info) => CatchPanic::new(server.handle_info(info, &mut ctx)).await,
                 Job::Stop(reason) => Err(reason),
                 Job::Nothing => Ok(Next::Wait),
                 Job::Call(call, caller, from) => {
-                    match Caught::new(server.handle_call(call, &from, &mut ctx)).await {
+                    match CatchPanic::new(server.handle_call(call, &from, &mut ctx)).await {
                         Ok(outcome) => {
-                            loop_state.settle(caller, outcome.reply);
+                            loop_state.reply_or_defer(caller, outcome.reply);
                             Ok(outcome.next)
                         }
                         Err(panic) => Err(panic),
@@ -118,7 +118,7 @@ pub(crate) fn serve<S: GenServer>(
                 Err(reason) => break reason,
             };
         };
-        match Caught::new(server.terminate(&reason, &mut ctx)).await {
+        match CatchPanic::new(server.terminate(&reason, &mut ctx)).await {
             Ok(()) => reason,
             Err(panic) => panic,
         }
@@ -126,7 +126,7 @@ pub(crate) fn serve<S: GenServer>(
 }
 
 /// Releases the name before reporting the failure, so that the caller can retry immediately.
-fn refuse(
+fn fail_start(
     ctx: &Context,
     name: &Name,
     started: Guard<Result<()>>,
@@ -141,33 +141,35 @@ fn refuse(
 /// Whether a trapped exit signal stops the server. A signal from the parent always does. If the server has no
 /// parent, a shutdown signal from outside any process stops it only if it is built into this crate. A
 /// user-defined server receives that signal as an ordinary message.
-fn is_farewell(me: &Me, from: Pid, reason: &ExitReason) -> bool {
+fn is_stop_signal(me: &Me, from: Pid, reason: &ExitReason) -> bool {
     match me.parent() {
         Some(parent) => parent == from,
-        None => from == Pid::OUTSIDE && *reason == ExitReason::Shutdown && me.process().role.kind.is_own(),
+        None => {
+            from == Pid::OUTSIDE && *reason == ExitReason::Shutdown && me.process().role.kind.is_builtin()
+        }
     }
 }
 
 /// Whether a suspended server accepts the envelope: only `sys` requests and the signal to stop.
-fn passes(me: &Me, envelope: &Envelope) -> bool {
+fn accepts_while_suspended(me: &Me, envelope: &Envelope) -> bool {
     match envelope {
         Envelope::System(_) => true,
-        Envelope::Message(Message::Exit { from, reason }) => is_farewell(me, *from, reason),
+        Envelope::Message(Message::Exit { from, reason }) => is_stop_signal(me, *from, reason),
         Envelope::Message(_) => false,
     }
 }
 
 /// Converts a handler's result into the next step or an exit reason.
-fn after<S: GenServer>(next: Result<Next<S>, ExitReason>) -> Result<Todo<S>, ExitReason> {
+fn after<S: GenServer>(next: Result<Next<S>, ExitReason>) -> Result<NextStep<S>, ExitReason> {
     match next? {
-        Next::Wait => Ok(Todo::Receive(None)),
-        Next::Timeout(limit) => Ok(Todo::Receive(Some(limit))),
-        Next::Continue(left) => Ok(Todo::Continue(left)),
+        Next::Wait => Ok(NextStep::Receive(None)),
+        Next::Timeout(limit) => Ok(NextStep::Receive(Some(limit))),
+        Next::Continue(left) => Ok(NextStep::Continue(left)),
         Next::Stop(reason) => Err(reason),
     }
 }
 
-/// Receives the next envelope. A suspended server receives only envelopes that [`passes`] accepts. Returns
+/// Receives the next envelope. A suspended server receives only envelopes that [`accepts_while_suspended`] accepts. Returns
 /// `None` after `limit`.
 fn receive(
     ctx: &mut Context,
@@ -182,7 +184,7 @@ fn receive(
     poll_fn(move |cx| {
         let envelope = if suspended {
             let me = ctx.me();
-            ctx.poll_where(&mut seen, |envelope| passes(&me, envelope), cx)
+            ctx.poll_where(&mut seen, |envelope| accepts_while_suspended(&me, envelope), cx)
         } else {
             ctx.poll_envelope(cx)
         };
@@ -197,11 +199,11 @@ fn receive(
 }
 
 impl<R: Send + 'static> LoopState<R> {
-    fn sort<S: GenServer<Reply = R>>(&mut self, ctx: &Context, message: Message) -> Job<S> {
-        self.sys_state.note_in(&message);
+    fn classify<S: GenServer<Reply = R>>(&mut self, ctx: &Context, message: Message) -> Job<S> {
+        self.sys_state.record_message(&message);
         let payload = match message {
             Message::User(payload) => payload,
-            Message::Exit { from, reason } if is_farewell(ctx, from, &reason) => return Job::Stop(reason),
+            Message::Exit { from, reason } if is_stop_signal(ctx, from, &reason) => return Job::Stop(reason),
             other => return Job::Info(Info::Message(other)),
         };
         match payload.downcast::<Request<S>>() {
@@ -215,15 +217,15 @@ impl<R: Send + 'static> LoopState<R> {
     }
 
     /// Replies to a call, or keeps it pending until it gets a reply or its caller stops waiting.
-    fn settle(&mut self, caller: Guard<R>, reply: Option<R>) {
+    fn reply_or_defer(&mut self, caller: Guard<R>, reply: Option<R>) {
         if let Some(reply) = reply {
-            self.sys_state.note_reply();
+            self.sys_state.record_reply();
             caller.fill(reply);
             return;
         }
         if self.pending.len() >= self.prune_at {
             self.pending.retain(|call| call.sender().is_some_and(|sender| sender.is_awaited()));
-            self.prune_at = (self.pending.len() * 2).max(PRUNE_FROM);
+            self.prune_at = (self.pending.len() * 2).max(MIN_PRUNE_THRESHOLD);
         }
         self.pending.push(caller);
     }

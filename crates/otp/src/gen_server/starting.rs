@@ -14,7 +14,7 @@ use crate::reason::ExitReason;
 use crate::registry::Registry;
 use crate::slot::{ReplyReceiver, slot};
 use crate::spawning::SpawnOptions;
-use crate::system::{System, Watching};
+use crate::system::{ExitWatcher, System};
 
 /// A builder for starting a server: its arguments, name and limits.
 ///
@@ -146,7 +146,7 @@ async fn wait_ready(
             Ok(answer) => answer,
             Err(_) => {
                 system.exit(process.pid, ExitReason::Kill);
-                Watching::new(system, process.clone()).await;
+                ExitWatcher::new(system, process.clone()).await;
                 return Err(Error::Timeout(limit));
             }
         },
@@ -154,6 +154,6 @@ async fn wait_ready(
     match answer {
         Some(outcome) => outcome,
         // The process exited before it reported a result.
-        None => Err(Error::Start(Watching::new(system, process.clone()).await)),
+        None => Err(Error::Start(ExitWatcher::new(system, process.clone()).await)),
     }
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::{DynamicSpec, SupervisorSpec};
 use crate::context::{Context, Me};
 use crate::error::{Error, Result};
-use crate::gen_server::{Caught, GenServer, Start};
+use crate::gen_server::{CatchPanic, GenServer, Start};
 use crate::pid::Pid;
 use crate::reason::{ExitReason, IntoExit};
 use crate::spawning::SpawnOptions;
@@ -50,7 +50,7 @@ pub enum ChildKind {
 }
 
 /// How long to wait for a child of a killed supervisor to exit. Most children stop well within this time.
-const ORPHAN_LIMIT: Duration = Duration::from_secs(30);
+const ORPHAN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether `pid` or its parent has exited.
 fn is_orphan(me: &Me, pid: Pid) -> bool {
@@ -64,7 +64,7 @@ type StartFuture = Pin<Box<dyn Future<Output = Result<Pid>> + Send>>;
 pub(crate) type StartChild = Arc<dyn Fn(Me) -> StartFuture + Send + Sync>;
 
 /// Records the child ID and the previous instance's exit reason on the child's process.
-pub(crate) fn note(me: &Me, pid: Pid, spec: &ChildSpec, last_exit: Option<ExitReason>) {
+pub(crate) fn record_child_info(me: &Me, pid: Pid, spec: &ChildSpec, last_exit: Option<ExitReason>) {
     // The new process may already have exited.
     let Ok(process) = me.system().find(pid) else { return };
     let mut state = process.lock();
@@ -170,7 +170,7 @@ impl ChildSpec {
     }
 
     /// Releases the start function, and everything it captured, of a child that will not be restarted.
-    pub(crate) fn forget_start(&mut self, never: &StartChild) {
+    pub(crate) fn release_start_fn(&mut self, never: &StartChild) {
         self.start = never.clone();
     }
 
@@ -204,7 +204,7 @@ impl ChildSpec {
     pub(crate) async fn launch(&self, me: Me) -> Result<Option<Pid>> {
         match self.attempt(&me).await {
             Err(Error::AlreadyStarted(holder)) if is_orphan(&me, holder) => {
-                drop(tokio::time::timeout(ORPHAN_LIMIT, me.system().watch(holder)).await);
+                drop(tokio::time::timeout(ORPHAN_TIMEOUT, me.system().watch(holder)).await);
                 self.attempt(&me).await
             }
             done => done,
@@ -213,7 +213,7 @@ impl ChildSpec {
 
     async fn attempt(&self, me: &Me) -> Result<Option<Pid>> {
         let started = async { (self.start)(me.clone()).await };
-        match Caught::new(started).await {
+        match CatchPanic::new(started).await {
             Ok(Ok(pid)) => {
                 // Most start functions have already linked the child. This covers the rest.
                 me.link(pid);

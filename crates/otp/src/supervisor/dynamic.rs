@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::QUESTION_LIMIT;
-use super::child::{ChildInfo, ChildSpec, ChildState, Counts, Restart, StartChild, note};
+use super::QUERY_TIMEOUT;
+use super::child::{ChildInfo, ChildSpec, ChildState, Counts, Restart, StartChild, record_child_info};
 use super::intensity::{Intensity, Restarts};
 use super::rules::RestartDecision;
 use super::stopping::{stop, stop_all};
@@ -153,8 +153,8 @@ impl DynamicSupervisor {
     /// # Errors
     /// [`Error::TooManyChildren`], or the error from the child's start function.
     pub async fn start_child(&self, child: ChildSpec) -> Result<Option<Pid>> {
-        match self.0.call_within(Order::Start(child), Duration::MAX).await?? {
-            Answer::Pid(pid) => Ok(pid),
+        match self.0.call_within(SupervisorRequest::Start(child), Duration::MAX).await?? {
+            SupervisorReply::Pid(pid) => Ok(pid),
             _ => Ok(None),
         }
     }
@@ -164,7 +164,7 @@ impl DynamicSupervisor {
     /// # Errors
     /// [`Error::ChildNotFound`].
     pub async fn terminate_child(&self, pid: Pid) -> Result<()> {
-        self.0.call_within(Order::Terminate(pid), Duration::MAX).await?.map(drop)
+        self.0.call_within(SupervisorRequest::Terminate(pid), Duration::MAX).await?.map(drop)
     }
 
     /// Returns the children, oldest first. O(children).
@@ -172,8 +172,8 @@ impl DynamicSupervisor {
     /// # Errors
     /// Fails if the supervisor has exited or does not reply within five seconds.
     pub async fn which_children(&self) -> Result<Vec<ChildInfo>> {
-        match self.0.call_within(Order::Which, QUESTION_LIMIT).await?? {
-            Answer::Children(children) => Ok(children),
+        match self.0.call_within(SupervisorRequest::Which, QUERY_TIMEOUT).await?? {
+            SupervisorReply::Children(children) => Ok(children),
             _ => Ok(Vec::new()),
         }
     }
@@ -195,13 +195,13 @@ impl DynamicSupervisor {
     }
 }
 
-enum Order {
+enum SupervisorRequest {
     Start(ChildSpec),
     Terminate(Pid),
     Which,
 }
 
-enum Answer {
+enum SupervisorReply {
     Done,
     Pid(Option<Pid>),
     Children(Vec<ChildInfo>),
@@ -222,7 +222,7 @@ struct History {
 }
 
 /// The message that the supervisor sends itself to retry a failed restart.
-struct TryAgain(u64);
+struct RetryRestart(u64);
 
 struct Dynamic {
     restarts: Restarts,
@@ -238,8 +238,8 @@ struct Dynamic {
 
 impl GenServer for Dynamic {
     type Args = DynamicSpec;
-    type Call = Order;
-    type Reply = Result<Answer>;
+    type Call = SupervisorRequest;
+    type Reply = Result<SupervisorReply>;
     type Cast = ();
     type Continue = ();
 
@@ -257,18 +257,18 @@ impl GenServer for Dynamic {
 
     async fn handle_call(
         &mut self,
-        order: Order,
-        _: &ReplyTo<Result<Answer>>,
+        order: SupervisorRequest,
+        _: &ReplyTo<Result<SupervisorReply>>,
         ctx: &mut Context,
     ) -> CallOutcome<Self> {
         CallOutcome::reply(match order {
-            Order::Which => Ok(Answer::Children(self.infos())),
-            Order::Start(spec) => self.start(spec, ctx).await,
-            Order::Terminate(pid) => match self.children.remove(&pid) {
+            SupervisorRequest::Which => Ok(SupervisorReply::Children(self.infos())),
+            SupervisorRequest::Start(spec) => self.start(spec, ctx).await,
+            SupervisorRequest::Terminate(pid) => match self.children.remove(&pid) {
                 None => Err(Error::ChildNotFound(pid.to_string())),
                 Some(child) => {
                     stop(ctx, pid, child.spec.shutdown).await;
-                    Ok(Answer::Done)
+                    Ok(SupervisorReply::Done)
                 }
             },
         })
@@ -282,11 +282,11 @@ impl GenServer for Dynamic {
                 if child.spec.restart.decision(&reason) != RestartDecision::Restart {
                     return Next::Wait;
                 }
-                child.note_exit(reason);
+                child.record_last_exit(reason);
                 self.restart(child, ctx).await
             }
             Info::Message(Message::Timer { payload, .. }) => match payload.downcast() {
-                Ok(TryAgain(number)) => match self.failed.remove(&number) {
+                Ok(RetryRestart(number)) => match self.failed.remove(&number) {
                     Some(child) => self.restart(child, ctx).await,
                     None => Next::Wait,
                 },
@@ -323,7 +323,7 @@ impl Child {
         self.history.as_ref().map(|history| history.last_exit.clone())
     }
 
-    fn note_exit(&mut self, reason: ExitReason) {
+    fn record_last_exit(&mut self, reason: ExitReason) {
         match &mut self.history {
             Some(history) => history.last_exit = reason,
             None => self.history = Some(Box::new(History { restarts: 0, last_exit: reason })),
@@ -332,20 +332,20 @@ impl Child {
 }
 
 impl Dynamic {
-    async fn start(&mut self, mut spec: ChildSpec, ctx: &Me) -> Result<Answer> {
+    async fn start(&mut self, mut spec: ChildSpec, ctx: &Me) -> Result<SupervisorReply> {
         if self.count() >= self.max_children {
             return Err(Error::TooManyChildren(self.max_children));
         }
-        let Some(pid) = spec.launch(ctx.clone()).await? else { return Ok(Answer::Pid(None)) };
-        note(ctx, pid, &spec, None);
+        let Some(pid) = spec.launch(ctx.clone()).await? else { return Ok(SupervisorReply::Pid(None)) };
+        record_child_info(ctx, pid, &spec, None);
         if spec.restart == Restart::Temporary {
             // Release whatever the start function captured, such as the handle used to pass in a socket.
-            spec.forget_start(&self.never);
+            spec.release_start_fn(&self.never);
         }
         let number = self.next;
         self.next += 1;
         self.children.insert(pid, Child { spec, number, history: None });
-        Ok(Answer::Pid(Some(pid)))
+        Ok(SupervisorReply::Pid(Some(pid)))
     }
 
     fn count(&self) -> usize {
@@ -372,17 +372,17 @@ impl Dynamic {
         }
         match child.spec.launch(ctx.clone()).await {
             Ok(Some(pid)) => {
-                note(ctx, pid, &child.spec, child.last_exit());
+                record_child_info(ctx, pid, &child.spec, child.last_exit());
                 self.children.insert(pid, child);
             }
             // The child declined to start.
             Ok(None) => {}
             Err(error) => {
-                child.note_exit(error.into());
+                child.record_last_exit(error.into());
                 let number = child.number;
                 self.failed.insert(number, child);
                 // Send the retry as a timer message, which a full mailbox cannot reject.
-                let payload = Payload::new(TryAgain(number));
+                let payload = Payload::new(RetryRestart(number));
                 let reference = ctx.system().kernel().new_reference();
                 drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));
             }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::SupervisorSpec;
-use super::child::{ChildInfo, ChildSpec, ChildState, Restart, note};
+use super::child::{ChildInfo, ChildSpec, ChildState, Restart, record_child_info};
 use super::intensity::Restarts;
 use super::rules::{RestartDecision, Strategy};
 use super::stopping::stop;
@@ -22,7 +22,7 @@ use crate::pid::Pid;
 use crate::reason::ExitReason;
 
 /// A request to a supervisor.
-pub(crate) enum Order {
+pub(crate) enum SupervisorRequest {
     Start(ChildSpec),
     Terminate(Arc<str>),
     Restart(Arc<str>),
@@ -31,13 +31,13 @@ pub(crate) enum Order {
 }
 
 /// A supervisor's reply.
-pub(crate) enum Answer {
+pub(crate) enum SupervisorReply {
     Done,
     Pid(Option<Pid>),
     Children(Vec<ChildInfo>),
 }
 
-impl Answer {
+impl SupervisorReply {
     pub(crate) fn pid(self) -> Option<Pid> {
         match self {
             Self::Pid(pid) => pid,
@@ -88,13 +88,13 @@ impl Child {
         self.restarting = false;
         self.pid = self.spec.launch(ctx.clone()).await?;
         if let Some(pid) = self.pid {
-            note(ctx, pid, &self.spec, self.last_exit.clone());
+            record_child_info(ctx, pid, &self.spec, self.last_exit.clone());
         }
         Ok(self.pid)
     }
 
     /// Whether this is a temporary child that declined to start, whose specification must be removed.
-    fn leaves_nothing(&self) -> bool {
+    fn is_ignored_temporary(&self) -> bool {
         self.pid.is_none() && self.spec.restart == Restart::Temporary
     }
 
@@ -107,18 +107,18 @@ impl Child {
 }
 
 /// The message that a supervisor sends itself to retry a failed restart.
-struct TryAgain(Arc<str>);
+struct RetryRestart(Arc<str>);
 
-pub(crate) struct Fixed {
+pub(crate) struct StaticSupervisor {
     strategy: Strategy,
     restarts: Restarts,
     children: Vec<Child>,
 }
 
-impl GenServer for Fixed {
+impl GenServer for StaticSupervisor {
     type Args = SupervisorSpec;
-    type Call = Order;
-    type Reply = Result<Answer>;
+    type Call = SupervisorRequest;
+    type Reply = Result<SupervisorReply>;
     type Cast = ();
     type Continue = ();
 
@@ -144,11 +144,11 @@ impl GenServer for Fixed {
 
     async fn handle_call(
         &mut self,
-        order: Order,
-        _: &ReplyTo<Result<Answer>>,
+        order: SupervisorRequest,
+        _: &ReplyTo<Result<SupervisorReply>>,
         ctx: &mut Context,
     ) -> CallOutcome<Self> {
-        CallOutcome::reply(self.obey(order, ctx).await)
+        CallOutcome::reply(self.handle_request(order, ctx).await)
     }
 
     async fn handle_info(&mut self, info: Info, ctx: &mut Context) -> Next<Self> {
@@ -158,7 +158,7 @@ impl GenServer for Fixed {
                 let Some(at) = self.children.iter().position(|child| child.pid == Some(from)) else {
                     return Next::Wait;
                 };
-                match self.note_exit(at, reason) {
+                match self.record_last_exit(at, reason) {
                     RestartDecision::Restart => at,
                     RestartDecision::Keep => return Next::Wait,
                     RestartDecision::Remove => {
@@ -168,7 +168,7 @@ impl GenServer for Fixed {
                 }
             }
             Message::Timer { payload, .. } => {
-                let Ok(TryAgain(id)) = payload.downcast() else { return Next::Wait };
+                let Ok(RetryRestart(id)) = payload.downcast() else { return Next::Wait };
                 match self.find(&id) {
                     Ok(at) if self.children.get(at).is_some_and(|child| child.restarting) => at,
                     _ => return Next::Wait,
@@ -190,13 +190,13 @@ impl GenServer for Fixed {
     }
 }
 
-impl Fixed {
+impl StaticSupervisor {
     fn find(&self, id: &str) -> Result<usize> {
         let at = self.children.iter().position(|child| &*child.spec.id == id);
         at.ok_or_else(|| Error::ChildNotFound(id.to_owned()))
     }
 
-    fn note_exit(&mut self, at: usize, reason: ExitReason) -> RestartDecision {
+    fn record_last_exit(&mut self, at: usize, reason: ExitReason) -> RestartDecision {
         let Some(child) = self.children.get_mut(at) else { return RestartDecision::Keep };
         let decision = child.spec.restart.decision(&reason);
         child.pid = None;
@@ -217,15 +217,15 @@ impl Fixed {
         if let Some(child) = self.children.get_mut(at) {
             child.restarts += 1;
         }
-        let concerned = self.strategy.concerned(at, self.children.len());
-        let range = self.stop_range(concerned, ctx).await;
+        let restart_range = self.strategy.restart_range(at, self.children.len());
+        let range = self.stop_range(restart_range, ctx).await;
         if let Err((failed, error)) = self.start_range(range, ctx).await
             && let Some(child) = self.children.get_mut(failed)
         {
             child.restarting = true;
             child.last_exit = Some(error.into());
             // Send the retry as a timer message, which a full mailbox cannot reject.
-            let payload = Payload::new(TryAgain(child.spec.id.clone()));
+            let payload = Payload::new(RetryRestart(child.spec.id.clone()));
             let reference = ctx.system().kernel().new_reference();
             drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));
         }
@@ -255,7 +255,7 @@ impl Fixed {
             if child.pid.is_none() {
                 child.start(ctx).await.map_err(|error| (at, error))?;
             }
-            if child.leaves_nothing() {
+            if child.is_ignored_temporary() {
                 self.children.remove(at);
                 end -= 1;
             } else {
@@ -265,11 +265,17 @@ impl Fixed {
         Ok(())
     }
 
-    async fn obey(&mut self, order: Order, ctx: &mut Context) -> Result<Answer> {
+    async fn handle_request(
+        &mut self,
+        order: SupervisorRequest,
+        ctx: &mut Context,
+    ) -> Result<SupervisorReply> {
         match order {
-            Order::Which => Ok(Answer::Children(self.children.iter().map(Child::info).collect())),
-            Order::Start(spec) => self.add(spec, ctx).await,
-            Order::Terminate(id) => {
+            SupervisorRequest::Which => {
+                Ok(SupervisorReply::Children(self.children.iter().map(Child::info).collect()))
+            }
+            SupervisorRequest::Start(spec) => self.add(spec, ctx).await,
+            SupervisorRequest::Terminate(id) => {
                 let at = self.find(&id)?;
                 if let Some(child) = self.children.get_mut(at) {
                     child.stop(ctx).await;
@@ -277,19 +283,19 @@ impl Fixed {
                         self.children.remove(at);
                     }
                 }
-                Ok(Answer::Done)
+                Ok(SupervisorReply::Done)
             }
-            Order::Restart(id) => {
+            SupervisorRequest::Restart(id) => {
                 let at = self.stopped(&id)?;
                 match self.children.get_mut(at) {
-                    Some(child) => child.start(ctx).await.map(Answer::Pid),
+                    Some(child) => child.start(ctx).await.map(SupervisorReply::Pid),
                     None => Err(Error::ChildNotFound(id.to_string())),
                 }
             }
-            Order::Delete(id) => {
+            SupervisorRequest::Delete(id) => {
                 let at = self.stopped(&id)?;
                 self.children.remove(at);
-                Ok(Answer::Done)
+                Ok(SupervisorReply::Done)
             }
         }
     }
@@ -303,7 +309,7 @@ impl Fixed {
         }
     }
 
-    async fn add(&mut self, spec: ChildSpec, ctx: &Me) -> Result<Answer> {
+    async fn add(&mut self, spec: ChildSpec, ctx: &Me) -> Result<SupervisorReply> {
         if let Ok(at) = self.find(&spec.id) {
             let id = spec.id.to_string();
             let runs = self.children.get(at).is_some_and(|child| child.pid.is_some());
@@ -311,9 +317,9 @@ impl Fixed {
         }
         let mut child = Child::new(spec);
         let pid = child.start(ctx).await?;
-        if !child.leaves_nothing() {
+        if !child.is_ignored_temporary() {
             self.children.push(child);
         }
-        Ok(Answer::Pid(pid))
+        Ok(SupervisorReply::Pid(pid))
     }
 }

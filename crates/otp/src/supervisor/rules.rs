@@ -39,7 +39,7 @@ impl Restart {
 
 impl Strategy {
     /// Returns the range of children to restart when child `at` of `count` is restarted.
-    pub(crate) fn concerned(self, at: usize, count: usize) -> std::ops::Range<usize> {
+    pub(crate) fn restart_range(self, at: usize, count: usize) -> std::ops::Range<usize> {
         match self {
             Self::OneForOne => at..at + 1,
             Self::OneForAll => 0..count,
@@ -70,9 +70,9 @@ mod tests {
     }
 
     #[test]
-    fn a_strategy_names_who_is_concerned() {
-        assert_eq!(Strategy::OneForOne.concerned(1, 4), 1..2);
-        assert_eq!(Strategy::OneForAll.concerned(1, 4), 0..4);
-        assert_eq!(Strategy::RestForOne.concerned(1, 4), 1..4);
+    fn a_strategy_selects_the_children_to_restart() {
+        assert_eq!(Strategy::OneForOne.restart_range(1, 4), 1..2);
+        assert_eq!(Strategy::OneForAll.restart_range(1, 4), 0..4);
+        assert_eq!(Strategy::RestForOne.restart_range(1, 4), 1..4);
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Task;
 use crate::context::Me;
 use crate::error::{Error, Result};
-use crate::timer::moment_after;
+use crate::timer::deadline_after;
 
 /// Options for a stream of tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ where
         while self.refused.is_none() && self.running.len() < self.options.max_concurrency.max(1) {
             let Some(item) = self.items.next() else { break };
             match Task::isolated(&self.me, (self.work)(item)) {
-                Ok(task) => self.running.push_back((task, moment_after(self.options.limit))),
+                Ok(task) => self.running.push_back((task, deadline_after(self.options.limit))),
                 Err(error) => self.refused = Some(error),
             }
         }

@@ -13,7 +13,7 @@ use mnemon_otp::{
 };
 use proptest::prelude::*;
 
-use crate::supervisors_model::{Journal, Leaving, restart};
+use crate::supervisors_model::{ExitRecorder, Journal, restart};
 use crate::{End, obey};
 
 const WITHIN_MS: u64 = 1_000;
@@ -97,7 +97,7 @@ fn spec(child: &ModelChild, journal: &Journal) -> ChildSpec {
                 return Err(Error::Start(ExitReason::error("not yet")));
             }
             journal.lock().unwrap().push(format!("+{id}"));
-            let leaving = Leaving(journal, id);
+            let leaving = ExitRecorder(journal, id);
             me.spawn_link(async move |me: Context| {
                 let _leaving = leaving;
                 obey(me).await

@@ -9,9 +9,9 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use crate::{LIMIT, idle, system, trapping};
 
 /// Records events. Removes itself on event 0 and panics on event 13.
-struct Noting(&'static str, UnboundedSender<String>);
+struct RecordingHandler(&'static str, UnboundedSender<String>);
 
-impl EventHandler<u8> for Noting {
+impl EventHandler<u8> for RecordingHandler {
     fn handle_event(&mut self, event: &u8, _: &Me) -> Handled {
         assert_ne!(*event, 13, "unlucky");
         drop(self.1.send(format!("{} {event}", self.0)));
@@ -29,9 +29,9 @@ impl EventHandler<u8> for Noting {
     }
 }
 
-fn noting(name: &'static str) -> (Noting, UnboundedReceiver<String>) {
+fn noting(name: &'static str) -> (RecordingHandler, UnboundedReceiver<String>) {
     let (sender, receiver) = unbounded_channel();
-    (Noting(name, sender), receiver)
+    (RecordingHandler(name, sender), receiver)
 }
 
 fn all(notes: &mut UnboundedReceiver<String>) -> Vec<String> {
@@ -43,7 +43,7 @@ async fn a_sync_notify_returns_when_all_handlers_have_taken_the_event() {
     let system = system();
     let manager = EventManager::start(&system).await.unwrap();
     let (handler, mut notes) = noting("a");
-    let second = Noting("b", handler.1.clone());
+    let second = RecordingHandler("b", handler.1.clone());
     manager.add_handler("a", handler).await.unwrap();
     manager.add_handler("b", second).await.unwrap();
     assert_eq!(manager.add_handler("b", noting("b").0).await, Err(Error::HandlerPresent("b".to_owned())));
@@ -148,13 +148,13 @@ async fn a_manager_that_is_shut_down_terminates_its_handlers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_panics_when_it_is_dropped_costs_nobody_else() {
-    struct Clinging;
-    impl Drop for Clinging {
+    struct PanicsOnDrop;
+    impl Drop for PanicsOnDrop {
         fn drop(&mut self) {
             panic!("not yet");
         }
     }
-    impl EventHandler<u8> for Clinging {
+    impl EventHandler<u8> for PanicsOnDrop {
         fn handle_event(&mut self, _: &u8, _: &Me) -> Handled {
             Handled::Remove
         }
@@ -167,9 +167,9 @@ async fn a_handler_that_panics_when_it_is_dropped_costs_nobody_else() {
     let manager = EventManager::start(&system).await.unwrap();
     let (me, mut mailbox) = trapping(&system);
     let (handler, mut notes) = noting("b");
-    manager.add_mon_handler(me.pid(), "a", Clinging).await.unwrap();
+    manager.add_mon_handler(me.pid(), "a", PanicsOnDrop).await.unwrap();
     manager.add_handler("b", handler).await.unwrap();
-    let twice = manager.add_handler("a", Clinging).await;
+    let twice = manager.add_handler("a", PanicsOnDrop).await;
     assert_eq!(twice, Err(Error::HandlerPresent("a".to_owned())));
     manager.sync_notify(1).await.unwrap();
     assert_eq!(manager.which_handlers().await.unwrap(), ["b"]);

@@ -190,8 +190,8 @@ async fn shutdown_asks_first_and_kills_who_does_not_listen() {
 
 #[tokio::test(start_paused = true)]
 async fn messages_that_panic_when_they_are_dropped_end_nothing_else() {
-    struct Clinging;
-    impl Drop for Clinging {
+    struct PanicsOnDrop;
+    impl Drop for PanicsOnDrop {
         fn drop(&mut self) {
             panic!("not yet");
         }
@@ -211,7 +211,7 @@ async fn messages_that_panic_when_they_are_dropped_end_nothing_else() {
             })
             .unwrap();
         for _ in 0..3 {
-            system.send(pid, Clinging).unwrap();
+            system.send(pid, PanicsOnDrop).unwrap();
         }
         system.send(pid, 1_u8).unwrap();
         while taken && system.info(pid).unwrap().handled == 0 {

@@ -122,8 +122,8 @@ async fn a_process_that_gives_one_of_its_names_back_shows_the_other() {
 
 #[tokio::test(start_paused = true)]
 async fn a_value_that_panics_when_it_is_dropped_keeps_no_process_from_its_end() {
-    struct Clinging(Registry<&'static str, std::sync::Arc<Clinging>>);
-    impl Drop for Clinging {
+    struct PanicsOnDrop(Registry<&'static str, std::sync::Arc<PanicsOnDrop>>);
+    impl Drop for PanicsOnDrop {
         fn drop(&mut self) {
             assert_eq!(self.0.whereis("key"), None);
             panic!("not yet");
@@ -134,7 +134,7 @@ async fn a_value_that_panics_when_it_is_dropped_keeps_no_process_from_its_end() 
     let pid = idle(&system);
     me.link(pid);
     let registry = Registry::unique(&system);
-    registry.register(pid, "key", std::sync::Arc::new(Clinging(registry.clone()))).unwrap();
+    registry.register(pid, "key", std::sync::Arc::new(PanicsOnDrop(registry.clone()))).unwrap();
     system.exit(pid, ExitReason::error("x"));
     let end = tokio::time::timeout(crate::LIMIT, mailbox.recv()).await;
     let Ok(Some(Message::Exit { from, reason })) = end else { panic!("an exit: {end:?}") };

@@ -30,9 +30,9 @@ mod journal {
     }
 }
 
-struct Leaving(Journal, &'static str);
+struct ExitRecorder(Journal, &'static str);
 
-impl Drop for Leaving {
+impl Drop for ExitRecorder {
     fn drop(&mut self) {
         self.0.note(format!("-{}", self.1));
     }
@@ -45,7 +45,7 @@ fn child(id: &'static str, journal: &Journal) -> ChildSpec {
         let journal = journal.clone();
         async move {
             journal.note(format!("+{id}"));
-            let leaving = Leaving(journal, id);
+            let leaving = ExitRecorder(journal, id);
             me.spawn_link(async move |me: Context| {
                 let _leaving = leaving;
                 obey(me).await

@@ -115,9 +115,9 @@ impl Model {
 pub(crate) type Journal = Arc<Mutex<Vec<String>>>;
 
 /// Records a child's exit when dropped.
-pub(crate) struct Leaving(pub(crate) Journal, pub(crate) String);
+pub(crate) struct ExitRecorder(pub(crate) Journal, pub(crate) String);
 
-impl Drop for Leaving {
+impl Drop for ExitRecorder {
     fn drop(&mut self) {
         self.0.lock().unwrap().push(format!("-{}", self.1));
     }
@@ -126,7 +126,7 @@ impl Drop for Leaving {
 fn spec(child: &ModelChild, journal: &Journal) -> ChildSpec {
     let (id, journal) = (child.id.clone(), journal.clone());
     ChildSpec::new(child.id.as_str(), move |me: Me| {
-        let leaving = Leaving(journal.clone(), id.clone());
+        let leaving = ExitRecorder(journal.clone(), id.clone());
         async move {
             leaving.0.lock().unwrap().push(format!("+{}", leaving.1));
             me.spawn_link(async move |me: Context| {

@@ -69,8 +69,8 @@ async fn a_receive_with_a_limit_gives_up_and_loses_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn what_a_late_message_does_when_it_is_dropped_stops_no_other_timer() {
-    struct Clinging(System, Pid);
-    impl Drop for Clinging {
+    struct PanicsOnDrop(System, Pid);
+    impl Drop for PanicsOnDrop {
         fn drop(&mut self) {
             self.0.send_after(self.1, Duration::from_secs(1), "from the grave").unwrap();
             panic!("not yet");
@@ -79,7 +79,7 @@ async fn what_a_late_message_does_when_it_is_dropped_stops_no_other_timer() {
     let system = system();
     let pid = idle(&system);
     let (me, mut mailbox) = trapping(&system);
-    system.send_after(pid, Duration::from_secs(1), Clinging(system.clone(), me.pid())).unwrap();
+    system.send_after(pid, Duration::from_secs(1), PanicsOnDrop(system.clone(), me.pid())).unwrap();
     me.send_after(Duration::from_secs(3), "after").unwrap();
     system.exit(pid, ExitReason::Kill);
     system.watch(pid).await;

@@ -90,11 +90,11 @@ fn of_a_kill_and_an_exit_at_once_the_first_counts_and_nothing_enters_after_the_e
         let (w, killed) = (world.clone(), a.pid);
         let other = thread::spawn(move || w.kernel.exit(killed, killed, &ExitReason::Kill));
         world.kernel.exit(b.pid, a.pid, &ExitReason::error("asked"));
-        assert!(a.is_doomed());
-        let first = a.doom();
+        assert!(a.is_exit_pending());
+        let first = a.pending_exit();
         assert!([Some(ExitReason::Killed), Some(ExitReason::error("asked"))].contains(&first), "{first:?}");
         other.join().unwrap();
-        assert_eq!(a.doom(), first);
+        assert_eq!(a.pending_exit(), first);
         let (w, ending) = (world.clone(), b.clone());
         let other = thread::spawn(move || w.crash(&ending));
         let sent = b.post(crate::message::Payload::new(1)).is_ok();
@@ -118,7 +118,11 @@ fn a_kill_at_the_time_of_a_normal_end_is_one_end_with_one_reason_for_all() {
         // runtime shutdown.
         let (w, own) = (world.clone(), ending.clone());
         let dropper = thread::spawn(move || drop(w.kernel.finish(&own, &ExitReason::Killed)));
-        let reason = if ending.is_doomed() { ending.doom().expect("a reason") } else { ExitReason::Normal };
+        let reason = if ending.is_exit_pending() {
+            ending.pending_exit().expect("a reason")
+        } else {
+            ExitReason::Normal
+        };
         drop(world.kernel.finish(&ending, &reason));
         dropper.join().unwrap();
         killer.join().unwrap();

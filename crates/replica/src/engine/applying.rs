@@ -28,9 +28,9 @@ impl Engine {
         let Some(last) = last else { return Ok(()) };
         self.member.applied(last);
         self.has_committed = self.member.is_leader();
-        self.around.shared.note_machine(&self.machine);
-        self.around.shared.note_applied(last);
-        let answered = self.around.shared.proposals.lock().take_answered();
+        self.context.shared.publish_machine(&self.machine);
+        self.context.shared.set_applied(last);
+        let answered = self.context.shared.proposals.lock().take_answered();
         self.answered += answered.len();
         for (caller, answer) in answered {
             // The caller may have dropped the receiver.
@@ -57,9 +57,9 @@ impl Engine {
         if runner == Runner::Task && !decoded.is_bounded() {
             return Ok(false);
         }
-        let EngineContext { shared, watcher, .. } = &self.around;
+        let EngineContext { shared, watcher, .. } = &self.context;
         if self.machine.apply(&shared.effects(watcher.as_deref()), entry.index, decoded)? {
-            self.tell_members();
+            self.publish_members();
         }
         Ok(true)
     }
@@ -73,7 +73,7 @@ impl Engine {
         if self.member.is_leader() {
             self.confirm_members(entry.index)?;
         }
-        self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
+        self.leasing.reset(&self.context.shared.lease, self.now_ms());
         if let Some(MemberChange::Force(survivor)) = change {
             self.force_single_voter(survivor)?;
             self.is_recovery_unlogged = false;
@@ -81,13 +81,13 @@ impl Engine {
         if self.member.apply_change(change.as_ref())?
             && let Some(change) = change
         {
-            let EngineContext { shared, watcher, .. } = &self.around;
+            let EngineContext { shared, watcher, .. } = &self.context;
             let to = shared.effects(watcher.as_deref());
             let description = change.describe(&self.machine.members);
             self.machine.change_members(&to, &change)?;
             tracing::info!(group = self.group(), "{description}");
         }
-        self.tell_members();
+        self.publish_members();
         Ok(())
     }
 }

@@ -13,9 +13,9 @@ use super::announcing::LINGER_MS;
 
 /// Number of short waits after which polling starts. One is not enough, because followers reply to a
 /// heartbeat simultaneously.
-const ENOUGH: u8 = 2;
+const POLL_THRESHOLD: u8 = 2;
 /// Cap on the count of short waits. A long wait halves the count.
-const MOST: u8 = 8;
+const MAX_SHORT_WAITS: u8 = 8;
 
 /// The polling state of one task.
 pub(super) struct BusyPoll {
@@ -41,7 +41,7 @@ impl BusyPoll {
     )]
     pub(super) async fn begin_wait(&self, goes_on: impl Fn() -> bool) -> Wait {
         let since = Instant::now();
-        while self.short_waits >= ENOUGH && goes_on() && since.elapsed() < self.window {
+        while self.short_waits >= POLL_THRESHOLD && goes_on() && since.elapsed() < self.window {
             // The peer node may need this CPU.
             std::thread::yield_now();
             // Yielding lets the runtime poll its sockets.
@@ -56,8 +56,11 @@ impl BusyPoll {
     }
 
     fn note(&mut self, waited: Duration) {
-        self.short_waits =
-            if waited < self.window { (self.short_waits + 1).min(MOST) } else { self.short_waits / 2 };
+        self.short_waits = if waited < self.window {
+            (self.short_waits + 1).min(MAX_SHORT_WAITS)
+        } else {
+            self.short_waits / 2
+        };
     }
 }
 
@@ -95,9 +98,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_input_it_ends_with_its_window() {
+    async fn polling_stops_when_the_window_expires() {
         let window = Duration::from_micros(200);
-        let Wait(since) = BusyPoll { window, short_waits: MOST }.begin_wait(|| true).await;
+        let Wait(since) = BusyPoll { window, short_waits: MAX_SHORT_WAITS }.begin_wait(|| true).await;
         assert!(since.elapsed() >= window);
     }
 }

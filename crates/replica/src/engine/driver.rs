@@ -21,13 +21,13 @@ use tokio::time::{Instant, sleep};
 
 use super::announcing::LINGER_MS;
 use super::busy_poll::BusyPoll;
-use super::quiescence::LONGEST_SLEEP_MS;
+use super::quiescence::MAX_SLEEP_MS;
 use super::{Engine, Input};
 use crate::error::GroupError;
 use crate::member::Work;
 
 /// Bytes of entries that the task applies at once: about a millisecond's work.
-const SHORT_BYTES: usize = 128 << 10;
+const MAX_TASK_APPLY_BYTES: usize = 128 << 10;
 
 /// An engine, shared by its thread and its task.
 pub(crate) struct Driver {
@@ -38,7 +38,7 @@ pub(crate) struct Driver {
     /// The thread that received the most recent frame.
     receiver: Mutex<Option<ThreadId>>,
     /// Sends inputs to the thread.
-    outlet: Sender<Input>,
+    input_sender: Sender<Input>,
     busy_poll: Duration,
 }
 
@@ -70,8 +70,8 @@ enum Progress {
     Ended,
 }
 
-pub(super) fn is_short(work: &Work) -> bool {
-    work.committed.iter().map(|entry| entry.data.len()).sum::<usize>() <= SHORT_BYTES
+pub(super) fn fits_in_task(work: &Work) -> bool {
+    work.committed.iter().map(|entry| entry.data.len()).sum::<usize>() <= MAX_TASK_APPLY_BYTES
 }
 
 /// Catches panics of the Raft library, so that a violated invariant closes only this replica.
@@ -83,16 +83,16 @@ fn guarded<T>(work: impl FnOnce() -> Result<T, GroupError>) -> Result<T, String>
 }
 
 impl Driver {
-    pub(crate) fn new(mut engine: Engine, outlet: Sender<Input>) -> Arc<Self> {
-        engine.member.lead_alone(engine.base.own);
-        let busy_poll = engine.around.timing.busy_poll;
+    pub(crate) fn new(mut engine: Engine, input_sender: Sender<Input>) -> Arc<Self> {
+        engine.member.campaign_if_sole_voter(engine.base.own);
+        let busy_poll = engine.context.timing.busy_poll;
         let state = Mutex::new(State::Running(Box::new(engine)));
         Arc::new(Self {
             state,
             queue: Mutex::default(),
             queued: Notify::new(),
             receiver: Mutex::default(),
-            outlet,
+            input_sender,
             busy_poll,
         })
     }
@@ -136,7 +136,7 @@ impl Driver {
         while let State::Running(engine) = &mut **state {
             engine.apply_committed(Runner::Thread)?;
             if let Some(work) = engine.postponed.take() {
-                engine.carry_out(work)?;
+                engine.process_ready(work)?;
                 engine.apply_committed(Runner::Thread)?;
             }
             // Drain all inputs, so that they share one entry and one message. The task's queue is drained
@@ -148,7 +148,7 @@ impl Driver {
                 engine.take(input)?;
             }
             self.take_queued(engine)?;
-            let (now_ms, tick_ms) = (engine.now_ms(), engine.around.timing.tick_ms());
+            let (now_ms, tick_ms) = (engine.now_ms(), engine.context.timing.tick_ms());
             if now_ms >= *next_tick_ms.get_or_insert(now_ms + tick_ms) && !engine.is_asleep() {
                 // Missed ticks are skipped.
                 next_tick_ms = Some(now_ms + tick_ms);
@@ -158,11 +158,10 @@ impl Driver {
             self.start_jobs(engine)?;
             next_tick_ms = next_tick_ms.filter(|_| !engine.is_asleep());
             let until_ms = next_tick_ms.into_iter().chain(engine.next_send_ms()).min();
-            let wait_ms =
-                until_ms.map_or(LONGEST_SLEEP_MS, |until_ms| until_ms.saturating_sub(engine.now_ms()));
+            let wait_ms = until_ms.map_or(MAX_SLEEP_MS, |until_ms| until_ms.saturating_sub(engine.now_ms()));
             first = match MutexGuard::unlocked(state, || inbox.recv_timeout(Duration::from_millis(wait_ms))) {
                 Ok(input) => Some(input),
-                Err(RecvTimeoutError::Timeout) => until_ms.is_none().then_some(Input::Look),
+                Err(RecvTimeoutError::Timeout) => until_ms.is_none().then_some(Input::CheckForWork),
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
         }
@@ -171,10 +170,10 @@ impl Driver {
 
     fn start_jobs(&self, engine: &mut Engine) -> Result<(), GroupError> {
         for job in engine.jobs.drain(..) {
-            let (shared, links, outlet) =
-                (engine.around.shared.clone(), engine.around.links.clone(), self.outlet.clone());
+            let (shared, links, input_sender) =
+                (engine.context.shared.clone(), engine.context.links.clone(), self.input_sender.clone());
             // Ignore the send error if the engine has stopped.
-            let work = move || drop(outlet.send(Input::Done(job.run(&shared.store, &*links))));
+            let work = move || drop(input_sender.send(Input::Done(job.run(&shared.store, &*links))));
             mnemon_platform::thread::spawn("group-snapshot", work).map_err(GroupError::Thread)?;
         }
         Ok(())
@@ -195,7 +194,7 @@ impl Driver {
             busy_poll.end_wait(wait);
             let mut may_gather = true;
             let lingers = loop {
-                match self.work_briefly(may_gather) {
+                match self.run_task_turn(may_gather) {
                     Progress::Done { lingers } => break lingers,
                     Progress::Answered(callers) => {
                         may_gather = false;
@@ -203,7 +202,7 @@ impl Driver {
                     }
                     Progress::Sent => tokio::task::yield_now().await,
                     Progress::LeftToThread => {
-                        drop(self.outlet.send(Input::Resume));
+                        drop(self.input_sender.send(Input::Resume));
                         break false;
                     }
                     Progress::Ended => return,
@@ -234,7 +233,7 @@ impl Driver {
         }
     }
 
-    fn work_briefly(&self, may_gather: bool) -> Progress {
+    fn run_task_turn(&self, may_gather: bool) -> Progress {
         let Some(mut state) = self.state.try_lock() else { return Progress::LeftToThread };
         let State::Running(engine) = &mut *state else { return Progress::Ended };
         // A member that wakes up needs the thread to resume its ticks.
@@ -249,7 +248,7 @@ impl Driver {
             }
             self.take_queued(engine)?;
             engine.end_lease_of_follower();
-            engine.carry_out_all(Runner::Task)?;
+            engine.process_all_ready(Runner::Task)?;
             // A follower sends its proposals even while entries are unapplied, because new entries may keep
             // arriving.
             if engine.postponed.is_none() && (engine.unapplied.is_empty() || !engine.member.is_leader()) {

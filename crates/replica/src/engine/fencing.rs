@@ -28,9 +28,9 @@ impl Engine {
     pub(super) fn close_fence(&mut self) {
         self.fence.is_closed = true;
         self.member.step_down();
-        self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
-        *self.around.shared.last.lock() = self.member.last_entry();
-        self.tell_members();
+        self.leasing.reset(&self.context.shared.lease, self.now_ms());
+        *self.context.shared.last.lock() = self.member.last_entry();
+        self.publish_members();
     }
 
     /// Continues as the only member of the Raft configuration. No lease has to expire first: all other replicas are fenced or gone.
@@ -46,8 +46,8 @@ impl Engine {
         for learner in self.member.voters().learners.clone() {
             self.member.apply_change(Some(&MemberChange::Remove(learner)))?;
         }
-        self.member.lead_alone(self.base.own);
-        self.tell_members();
+        self.member.campaign_if_sole_voter(self.base.own);
+        self.publish_members();
         Ok(())
     }
 }

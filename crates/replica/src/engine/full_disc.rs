@@ -11,16 +11,16 @@ const HAND_OVER_TICKS: u64 = 200;
 
 impl Engine {
     /// Checks whether this leader has disk space for its log.
-    pub(super) fn watch_room(&mut self) {
-        let cause = self.journal.lacks_room().filter(|_| self.member.is_leader());
-        let shared = &self.around.shared;
+    pub(super) fn check_disc_space(&mut self) {
+        let cause = self.journal.no_space_cause().filter(|_| self.member.is_leader());
+        let shared = &self.context.shared;
         if cause.is_none() && !shared.is_full.load(Ordering::Relaxed) {
             return;
         }
         shared.is_full.store(cause.is_some(), Ordering::SeqCst);
         let is_new = cause.is_some() && self.ticks >= self.next_hand_over;
         *shared.full.lock() = cause;
-        if let Some(next) = self.member.present_voter().filter(|_| is_new) {
+        if let Some(next) = self.member.active_voter().filter(|_| is_new) {
             self.next_hand_over = self.ticks + HAND_OVER_TICKS;
             let (group, node) = (self.group(), self.node_name(next));
             tracing::warn!(group, node, "the disk is full; transferring leadership to another node");

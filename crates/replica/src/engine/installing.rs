@@ -6,19 +6,19 @@
 
 use super::driver::Runner;
 use super::{Engine, FULL_DISC_TICKS, Input, SnapshotState};
-use crate::directory::Unpublished;
+use crate::directory::UnpublishedSnapshot;
 use crate::error::GroupError;
 use crate::member::Work;
-use crate::snapshots::Arrived;
+use crate::snapshots::ReceivedSnapshot;
 
 /// A snapshot that the Raft library has accepted, but that is not published yet.
 pub(super) struct Installing {
-    snapshot: Unpublished,
+    snapshot: UnpublishedSnapshot,
     work: Work,
     /// The inputs to handle after the installation.
     deferred: Vec<Input>,
     /// Why the last attempt failed.
-    pub(super) lacks_room: Option<String>,
+    pub(super) no_space_cause: Option<String>,
 }
 
 impl Installing {
@@ -26,7 +26,7 @@ impl Installing {
     /// dropped.
     pub(super) fn defer(&mut self, input: Input) {
         match input {
-            Input::Frame(_) | Input::Arrived(_) | Input::Look | Input::Resume => {}
+            Input::Frame(_) | Input::ReceivedSnapshot(_) | Input::CheckForWork | Input::Resume => {}
             _ => self.deferred.push(input),
         }
     }
@@ -34,9 +34,9 @@ impl Installing {
 
 impl Engine {
     /// Passes a completely received snapshot to the Raft library, and installs it if the library accepts it.
-    pub(super) fn take_snapshot(&mut self, arrived: Arrived) -> Result<(), GroupError> {
-        let Arrived { mut snapshot, message, published } = arrived;
-        if published != self.around.shared.published() || message.to != self.base.own {
+    pub(super) fn handle_snapshot(&mut self, arrived: ReceivedSnapshot) -> Result<(), GroupError> {
+        let ReceivedSnapshot { mut snapshot, message, published } = arrived;
+        if published != self.context.shared.published() || message.to != self.base.own {
             // Ignore the snapshot. Either its files were deleted when another snapshot was published, and the
             // leader will resend it, or it was addressed to this node's previous member ID.
             return Ok(());
@@ -49,7 +49,7 @@ impl Engine {
         self.member.step(*message);
         self.end_lease_of_follower();
         let Some(work) = self.member.work() else { return Ok(()) };
-        let Some(mark) = &work.snapshot else { return self.carry_out(work) };
+        let Some(mark) = &work.snapshot else { return self.process_ready(work) };
         let meta = &mut snapshot.snapshot;
         if meta.index != mark.index {
             return Err(GroupError::Damaged(
@@ -59,7 +59,7 @@ impl Engine {
         (meta.own, meta.hard, meta.voters) = (self.base.own, work.record.hard, mark.voters.clone());
         // A local snapshot in progress belongs to the replaced log.
         self.writing = SnapshotState::None;
-        self.install(Box::new(Installing { snapshot, work, deferred: Vec::new(), lacks_room: None }))
+        self.install(Box::new(Installing { snapshot, work, deferred: Vec::new(), no_space_cause: None }))
     }
 
     /// Handles a tick while the member waits for disk space to install a snapshot.
@@ -67,7 +67,7 @@ impl Engine {
         self.ticks += 1;
         // Register the waiting reads, so that they can time out. Their requests are sent after the
         // installation.
-        let readers = if self.reads.has_begun() { self.around.shared.take_readers() } else { Vec::new() };
+        let readers = if self.reads.has_begun() { self.context.shared.take_readers() } else { Vec::new() };
         if !readers.is_empty() {
             self.reads.ask(readers, self.now_ms());
         }
@@ -79,9 +79,9 @@ impl Engine {
     /// Publishes and loads the snapshot, or stalls the member if the disk is full.
     fn install(&mut self, mut installing: Box<Installing>) -> Result<(), GroupError> {
         let (group, index) = (self.group(), installing.snapshot.snapshot.index);
-        match self.journal.begin_again(&mut installing.snapshot) {
+        match self.journal.reset(&mut installing.snapshot) {
             Err(cause) if cause.is_disc_full() => {
-                if installing.lacks_room.replace(cause.to_string()).is_none() {
+                if installing.no_space_cause.replace(cause.to_string()).is_none() {
                     tracing::warn!(group, %cause, "cannot install a snapshot from another node; waiting for disk space");
                 }
                 self.installing = Some(installing);
@@ -90,7 +90,7 @@ impl Engine {
             published => published?,
         }
         let Installing { snapshot, work, deferred, .. } = *installing;
-        self.around.shared.note_published();
+        self.context.shared.count_published();
         self.base = snapshot.snapshot;
         self.load()?;
         if self.journal.is_in_ram() {
@@ -99,7 +99,7 @@ impl Engine {
         tracing::info!(group, index, "installed a snapshot from another node");
         self.member.persisted(work.record.number, work.record.hard.term);
         self.member.applied(index);
-        self.carry_out(work)?;
+        self.process_ready(work)?;
         deferred.into_iter().try_for_each(|input| self.take(input))
     }
 }

@@ -26,9 +26,9 @@ pub(super) enum LeaderTime {
 impl Engine {
     /// Processes the time in a message from the leader.
     pub(super) fn follow_time(&mut self, time_ms: u64) {
-        let Some(clock) = &self.around.clock else { return };
+        let Some(clock) = &self.context.clock else { return };
         clock.follow(time_ms);
-        let store = &self.around.shared.store;
+        let store = &self.context.shared.store;
         match self.leader_time {
             LeaderTime::Unknown => {
                 store.begin_time(time_ms);
@@ -47,12 +47,12 @@ impl Engine {
     /// Ends the catching up. A follower calls this on the reply to a read, which arrives after the leader's
     /// backlog. A new leader may never have received a current time, so it adopts its own if that is later.
     pub(super) fn confirm_time(&mut self) {
-        let (LeaderTime::CatchingUp { .. }, Some(clock)) = (self.leader_time, &self.around.clock) else {
+        let (LeaderTime::CatchingUp { .. }, Some(clock)) = (self.leader_time, &self.context.clock) else {
             return;
         };
         if self.member.is_leader() {
             clock.lead();
-            self.around.shared.store.resume_time(clock.now_ms());
+            self.context.shared.store.resume_time(clock.now_ms());
         }
         self.leader_time = LeaderTime::Known;
     }

@@ -8,7 +8,7 @@ use super::Engine;
 use crate::entry::{Body, encode};
 use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status, VOTERS_MAX};
-use crate::voting::{Candidate, FEW, next_change};
+use crate::voting::{Candidate, SMALL_GROUP_VOTERS, next_change};
 
 /// How long a voter must be silent before another member replaces it.
 pub(super) const AWAY_AFTER: Duration = Duration::from_secs(30);
@@ -16,7 +16,7 @@ pub(super) const AWAY_AFTER: Duration = Duration::from_secs(30);
 impl Engine {
     /// The number of the group, for log messages.
     pub(super) fn group(&self) -> u32 {
-        self.around.links.group()
+        self.context.links.group()
     }
 
     /// The name of a member's node, for log messages.
@@ -55,23 +55,23 @@ impl Engine {
     /// wait.
     pub(super) fn confirm_members(&self, changed_at: u64) -> Result<(), GroupError> {
         let nothing = encode(&Body::Nothing)?;
-        drop(self.around.shared.proposals.lock().add(changed_at, nothing, self.now_ms()));
+        drop(self.context.shared.proposals.lock().add(changed_at, nothing, self.now_ms()));
         Ok(())
     }
 
     /// Publishes the membership to the links and to status watchers.
-    pub(crate) fn tell_members(&self) {
+    pub(crate) fn publish_members(&self) {
         let mut members = self.machine.members.clone();
         // Include members added by unapplied entries: a restarted member may need them to form a quorum.
-        for entry in self.member.log().after(self.around.shared.applied()) {
+        for entry in self.member.log().after(self.context.shared.applied()) {
             if entry.get_entry_type() != EntryType::EntryNormal
                 && let Ok(Some(MemberChange::Add { member, .. })) = MemberChange::from_entry(&entry.context)
             {
                 members.insert(member.number, member);
             }
         }
-        self.around.links.members_changed(&members.into_values().collect::<Vec<_>>());
-        self.note_status(self.machine.members.values().cloned().collect());
+        self.context.links.members_changed(&members.into_values().collect::<Vec<_>>());
+        self.publish_status(self.machine.members.values().cloned().collect());
     }
 
     /// The term and its leader, or 0 if there is none or it has been silent for three election timeouts. A
@@ -79,17 +79,17 @@ impl Engine {
     pub(super) fn leader(&self) -> (u64, u64) {
         let (term, leader) = self.member.leader();
         let silent = self.ticks - self.heard;
-        let is_there = leader == self.base.own || silent <= 3 * self.around.timing.election_ticks as u64;
+        let is_there = leader == self.base.own || silent <= 3 * self.context.timing.election_ticks as u64;
         (term, if is_there { leader } else { 0 })
     }
 
-    pub(super) fn note_status(&self, members: Vec<members::Member>) {
+    pub(super) fn publish_status(&self, members: Vec<members::Member>) {
         let leader = Some(self.leader().1).filter(|leader| *leader > 0);
         let voters = self.member.voters().voters.clone();
         let (last_member, zones) = (self.machine.last_member, self.machine.zones.clone());
-        let enough = if self.machine.group == 0 { FEW } else { VOTERS_MAX };
+        let enough = if self.machine.group == 0 { SMALL_GROUP_VOTERS } else { VOTERS_MAX };
         let is_fenced = self.fence.is_closed;
-        self.around.shared.note_status(Status {
+        self.context.shared.publish_status(Status {
             members,
             voters,
             leader,
@@ -101,7 +101,7 @@ impl Engine {
     }
 
     /// The next voter change to propose, if this member is the leader.
-    pub(super) fn next_vote(&self) -> Option<MemberChange> {
+    pub(super) fn next_voter_change(&self) -> Option<MemberChange> {
         if self.machine.group > 0 {
             // Outside the main group, every replica up to `VOTERS_MAX` becomes a voter, so that the group can
             // tolerate the loss of any one replica.

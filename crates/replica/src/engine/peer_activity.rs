@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Engine;
 use crate::entry::{Body, encode};
 use crate::error::GroupError;
-use crate::names::{FREED_AFTER, NameChange};
+use crate::names::{NAME_RELEASE_TIMEOUT, NameChange};
 
 /// The local tick of each member's last message. Ticks that this member missed do not count as silence.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Engine {
     }
 
     fn ticks_in(&self, time: Duration) -> u64 {
-        let tick_ms = self.around.timing.tick.as_millis().max(1);
+        let tick_ms = self.context.timing.tick.as_millis().max(1);
         u64::try_from(time.as_millis() / tick_ms).unwrap_or(u64::MAX)
     }
 
@@ -52,7 +52,7 @@ impl Engine {
         if self.peer_activity.leads.is_none_or(|(led, _)| led != term) {
             self.peer_activity.leads = Some((term, now));
         }
-        let patience = self.ticks_in(FREED_AFTER);
+        let patience = self.ticks_in(NAME_RELEASE_TIMEOUT);
         let is_lost = |member: &u64| {
             let silence = self.peer_activity.silence(*member, now);
             // Repeat while the member holds names, because a proposal may be lost in a leader change.
@@ -66,7 +66,11 @@ impl Engine {
             tracing::warn!(group, node, "releasing the global process names of a node that does not respond");
             let free = encode(&Body::Name(NameChange::FreeAll { member, up_to }))?;
             // No caller waits for the result.
-            drop(self.around.shared.proposals.lock().add(self.around.shared.applied(), free, self.now_ms()));
+            drop(self.context.shared.proposals.lock().add(
+                self.context.shared.applied(),
+                free,
+                self.now_ms(),
+            ));
         }
         Ok(())
     }

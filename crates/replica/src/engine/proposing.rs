@@ -2,11 +2,11 @@
 
 use super::leader_time::LeaderTime;
 use super::{Engine, Sent};
-use crate::entry::{Entry, encode, in_parts};
+use crate::entry::{Entry, encode, split_into_batches};
 use crate::wire::encode_proposals;
 
 /// How long the oldest own proposal may stay unanswered before all are resent.
-const PATIENCE_MS: u64 = 1_000;
+const RESEND_AFTER_MS: u64 = 1_000;
 
 impl Engine {
     /// Sends new proposals to the leader. Resends all unanswered proposals when the leader changes or the
@@ -14,19 +14,19 @@ impl Engine {
     /// continue even if this member's proposal was lost.
     pub(super) fn send_proposals(&mut self) {
         let leader = self.leader();
-        if self.around.shared.leader() != leader.1 {
-            self.note_status(self.machine.members.values().cloned().collect());
+        if self.context.shared.leader() != leader.1 {
+            self.publish_status(self.machine.members.values().cloned().collect());
         }
         if leader.1 == 0 || !self.reads.has_begun() {
             return;
         }
         let now_ms = self.now_ms();
-        let mut proposals = self.around.shared.proposals.lock();
+        let mut proposals = self.context.shared.proposals.lock();
         let oldest = proposals.oldest();
         if oldest != self.sent.oldest {
             (self.sent.oldest, self.sent.since_ms) = (oldest, now_ms);
         }
-        if leader != self.sent.to || self.sent.since_ms + PATIENCE_MS < now_ms {
+        if leader != self.sent.to || self.sent.since_ms + RESEND_AFTER_MS < now_ms {
             self.sent = Sent { to: leader, number: 0, oldest, since_ms: now_ms };
         }
         let unsent = proposals.send_after(self.sent.number);
@@ -37,9 +37,9 @@ impl Engine {
             self.waiting.extend(unsent);
             return;
         }
-        for part in in_parts(unsent) {
+        for part in split_into_batches(unsent) {
             if let Ok(frame) = encode_proposals(part) {
-                self.around.links.send(leader.1, frame);
+                self.context.links.send(leader.1, frame);
             }
         }
     }
@@ -53,7 +53,7 @@ impl Engine {
         }
         // A new leader first applies every entry that the proposers had applied. When a proposal is applied,
         // a quorum has therefore recorded the membership that its proposer saw.
-        let applied = self.around.shared.applied();
+        let applied = self.context.shared.applied();
         if self.waiting.is_empty() {
             return false;
         }
@@ -70,15 +70,15 @@ impl Engine {
             // Resume from the previous leader's time. After that the time follows this node's clock; see
             // `GroupTime`.
             self.confirm_time();
-            self.around.shared.store.resume_time(self.machine.time_ms);
+            self.context.shared.store.resume_time(self.machine.time_ms);
             self.leader_time = LeaderTime::Known;
         }
-        let time_ms = self.around.shared.store.now_ms();
+        let time_ms = self.context.shared.store.now_ms();
         let do_others_wait = self
             .waiting
             .iter()
             .any(|proposal| proposal.proposer.member != self.base.own || !proposal.is_commit());
-        for proposals in in_parts(std::mem::take(&mut self.waiting)) {
+        for proposals in split_into_batches(std::mem::take(&mut self.waiting)) {
             match encode(&Entry { time_ms, proposals }) {
                 Ok(data) => drop(self.member.propose(data)),
                 Err(cause) => {
@@ -95,7 +95,7 @@ impl Engine {
     /// Sends one ReadIndex request for all waiting reads.
     pub(super) fn ask(&mut self) {
         if self.reads.has_begun() {
-            let readers = self.around.shared.take_readers();
+            let readers = self.context.shared.take_readers();
             if !readers.is_empty() {
                 let question = self.reads.ask(readers, self.now_ms());
                 self.member.ask(question);

@@ -24,9 +24,9 @@ use crate::error::GroupError;
 use crate::wire::{Quiesce, encode_quiesce};
 
 /// Number of election timeouts that a group must be idle before it may sleep.
-const CALM_ELECTIONS: u64 = 3;
+const IDLE_ELECTION_TIMEOUTS: u64 = 3;
 /// Maximum sleep duration. Member clocks drift apart while they do not receive the leader's time.
-pub(super) const LONGEST_SLEEP_MS: u64 = 600_000;
+pub(super) const MAX_SLEEP_MS: u64 = 600_000;
 
 /// A member's quiescence state.
 #[derive(Default)]
@@ -34,7 +34,7 @@ pub(super) struct Quiescence {
     /// Monotonic time at which the member fell asleep, or `None` while it is awake.
     asleep_since_ms: Option<u64>,
     /// The tick of the last activity.
-    stirred: u64,
+    last_activity_tick: u64,
     /// The round number of the leader's last offer to sleep. `offered` is the tick of that offer, and any
     /// activity resets it.
     round: u64,
@@ -57,29 +57,29 @@ impl Engine {
     }
 
     /// Records activity: wakes the member if it is asleep, and cancels any pending offer or agreement.
-    pub(super) fn stir(&mut self) {
+    pub(super) fn record_activity(&mut self) {
         let state = &mut self.quiescence;
-        state.stirred = self.ticks;
+        state.last_activity_tick = self.ticks;
         (state.offered, state.has_promised) = (None, false);
         if state.asleep_since_ms.take().is_none() {
             return;
         }
         if self.member.is_leader() {
-            if let Some(clock) = &self.around.clock {
+            if let Some(clock) = &self.context.clock {
                 clock.lead();
             }
             self.member.announce_committed();
         } else {
             let leader = self.member.leader().1;
             if leader > 0 {
-                self.tell_quiesce(leader, Quiesce::Wake);
+                self.send_quiesce(leader, Quiesce::Wake);
             }
         }
     }
 
     /// Wakes the member, if necessary, before a Raft message is processed. Returns `false` for a stale
     /// message that should be dropped.
-    pub(super) fn stir_by(&mut self, message: &Message) -> bool {
+    pub(super) fn wake_for_message(&mut self, message: &Message) -> bool {
         let is_beat = message.context.is_empty();
         match message.get_msg_type() {
             // The leader is awake.
@@ -87,7 +87,7 @@ impl Engine {
             MessageType::MsgHeartbeatResponse if is_beat => {
                 return !self.is_asleep() || message.term != self.member.leader().0;
             }
-            _ => self.stir(),
+            _ => self.record_activity(),
         }
         true
     }
@@ -100,11 +100,11 @@ impl Engine {
             return Ok(());
         }
         let slept_ms = self.quiescence.asleep_since_ms.map_or(0, |since_ms| self.now_ms() - since_ms);
-        self.stir();
+        self.record_activity();
         if member == self.member.leader().1 {
             // Replay the ticks as if this member had been awake during the leader's silence.
-            let missed = slept_ms.min(silent_ms) / self.around.timing.tick_ms();
-            for _ in 0..missed.min(self.around.timing.election_ticks as u64) {
+            let missed = slept_ms.min(silent_ms) / self.context.timing.tick_ms();
+            for _ in 0..missed.min(self.context.timing.election_ticks as u64) {
                 self.tick()?;
             }
         }
@@ -114,13 +114,14 @@ impl Engine {
     /// Offers to sleep if this member is the leader and the group has been idle long enough. Called every
     /// tick.
     pub(super) fn offer_sleep(&mut self) {
-        let election_ticks = self.around.timing.election_ticks as u64;
-        let is_calm = self.ticks - self.quiescence.stirred >= CALM_ELECTIONS * election_ticks;
+        let election_ticks = self.context.timing.election_ticks as u64;
+        let is_calm =
+            self.ticks - self.quiescence.last_activity_tick >= IDLE_ELECTION_TIMEOUTS * election_ticks;
         let is_due = |offered: u64| self.ticks - offered >= election_ticks;
         if !is_calm
             || !self.member.is_leader()
             || !self.quiescence.offered.is_none_or(is_due)
-            || !self.has_nothing_to_do()
+            || !self.is_fully_idle()
         {
             return;
         }
@@ -129,7 +130,7 @@ impl Engine {
         state.offered = Some(self.ticks);
         state.agreed.clear();
         let round = state.round;
-        self.member.others().into_iter().for_each(|other| self.tell_quiesce(other, Quiesce::Offer(round)));
+        self.member.others().into_iter().for_each(|other| self.send_quiesce(other, Quiesce::Offer(round)));
         self.sleep_if_agreed();
     }
 
@@ -137,24 +138,24 @@ impl Engine {
     /// alert them. Called every tick.
     pub(super) fn look_for_leader(&self) {
         let voters = &self.member.voters().voters;
-        let is_due = self.ticks.is_multiple_of(self.around.timing.election_ticks as u64);
+        let is_due = self.ticks.is_multiple_of(self.context.timing.election_ticks as u64);
         if is_due && self.leader().1 == 0 && !voters.contains(&self.base.own) {
-            voters.iter().for_each(|voter| self.tell_quiesce(*voter, Quiesce::Wake));
+            voters.iter().for_each(|voter| self.send_quiesce(*voter, Quiesce::Wake));
         }
     }
 
     /// Handles a quiescence message.
-    pub(super) fn take_quiesce(&mut self, from: u64, term: u64, word: Quiesce) {
+    pub(super) fn handle_quiesce(&mut self, from: u64, term: u64, word: Quiesce) {
         let is_of_leader = (term, from) == self.member.leader();
         match word {
-            Quiesce::Wake => self.stir(),
+            Quiesce::Wake => self.record_activity(),
             Quiesce::Offer(round) if is_of_leader => {
                 // An offer proves that the leader is awake.
                 self.quiescence.asleep_since_ms = None;
                 // A delayed offer from an earlier round must not renew a withdrawn agreement.
-                if self.quiescence.promised < (term, round) && self.has_nothing_to_do() {
+                if self.quiescence.promised < (term, round) && self.is_fully_idle() {
                     (self.quiescence.promised, self.quiescence.has_promised) = ((term, round), true);
-                    self.tell_quiesce(from, Quiesce::Agree(round));
+                    self.send_quiesce(from, Quiesce::Agree(round));
                 }
             }
             Quiesce::Agree(round) => {
@@ -166,10 +167,10 @@ impl Engine {
             }
             Quiesce::Sleep(round) if is_of_leader => {
                 let has_promised = self.quiescence.has_promised && self.quiescence.promised == (term, round);
-                if has_promised && self.has_nothing_to_do() {
+                if has_promised && self.is_fully_idle() {
                     self.fall_asleep();
                 } else {
-                    self.tell_quiesce(from, Quiesce::Wake);
+                    self.send_quiesce(from, Quiesce::Wake);
                 }
             }
             // Sent by an earlier leader.
@@ -180,9 +181,9 @@ impl Engine {
     fn sleep_if_agreed(&mut self) {
         let others = self.member.others();
         let have_agreed = others.iter().all(|other| self.quiescence.agreed.contains(other));
-        if have_agreed && self.member.is_leader() && self.has_nothing_to_do() {
+        if have_agreed && self.member.is_leader() && self.is_fully_idle() {
             let round = self.quiescence.round;
-            others.into_iter().for_each(|other| self.tell_quiesce(other, Quiesce::Sleep(round)));
+            others.into_iter().for_each(|other| self.send_quiesce(other, Quiesce::Sleep(round)));
             self.fall_asleep();
         }
     }
@@ -192,16 +193,16 @@ impl Engine {
         self.quiescence.asleep_since_ms.get_or_insert(now_ms);
     }
 
-    fn tell_quiesce(&self, to: u64, word: Quiesce) {
+    fn send_quiesce(&self, to: u64, word: Quiesce) {
         if let Ok(frame) = encode_quiesce(to, self.member.leader().0, word) {
-            self.around.links.send(to, frame);
+            self.context.links.send(to, frame);
         }
     }
 
     /// Whether this member has no pending work and has applied all entries. On the leader, all members must
     /// also have them.
-    fn has_nothing_to_do(&self) -> bool {
-        let shared = &self.around.shared;
+    fn is_fully_idle(&self) -> bool {
+        let shared = &self.context.shared;
         self.reads.has_begun()
             && self.reads.is_idle()
             && self.waiting.is_empty()
@@ -213,6 +214,6 @@ impl Engine {
             && shared.applied() == self.member.committed()
             && shared.readers.lock().is_empty()
             && shared.proposals.lock().is_empty()
-            && self.next_vote().is_none()
+            && self.next_voter_change().is_none()
     }
 }

@@ -22,29 +22,29 @@ use crate::members::MemberChange;
 impl Engine {
     /// Removes an excluded member's vote if this member is the only other voter. This member can then commit
     /// the entry that removes it from the group.
-    pub(super) fn go_on_without(&mut self, excluded: &BTreeSet<u64>) -> Result<(), GroupError> {
+    pub(super) fn continue_without(&mut self, excluded: &BTreeSet<u64>) -> Result<(), GroupError> {
         let (own, voters) = (self.base.own, self.member.voters());
         let other = match voters.voters[..] {
             [one, other] if one == own => other,
             [other, one] if one == own => other,
             _ => return Ok(()),
         };
-        let applied = self.around.shared.applied();
+        let applied = self.context.shared.applied();
         let changes_members = |entry: &raft::eraftpb::Entry| entry.get_entry_type() != EntryType::EntryNormal;
         if !excluded.contains(&other)
             || excluded.contains(&own)
             || voters.is_joint()
             || self.fence.is_closed
             || self.member.is_leader()
-            || self.is_bound()
+            || self.has_recent_leader()
             || !self.machine.has_confirmed_members()
             || self.member.log().after(applied).any(changes_members)
         {
             return Ok(());
         }
         self.member.apply_change(Some(&MemberChange::Remove(other)))?;
-        self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
-        self.member.lead_alone(own);
+        self.leasing.reset(&self.context.shared.lease, self.now_ms());
+        self.member.campaign_if_sole_voter(own);
         let (group, node) = (self.group(), self.node_name(other));
         tracing::warn!(group, node, "the other voting replica is unreachable; this node continues alone");
         Ok(())
@@ -52,13 +52,13 @@ impl Engine {
 
     /// Removes all other voters. A pending entry may restore a vote, in which case the caller repeats the
     /// request.
-    pub(super) fn stand_alone(&mut self) -> Result<(), GroupError> {
-        if self.member.is_leader() || self.is_bound() {
+    pub(super) fn force_leadership(&mut self) -> Result<(), GroupError> {
+        if self.member.is_leader() || self.has_recent_leader() {
             return Ok(());
         }
         self.force_single_voter(self.base.own)?;
         self.is_recovery_unlogged = true;
-        self.member.lead_alone(self.base.own);
+        self.member.campaign_if_sole_voter(self.base.own);
         tracing::warn!(
             group = self.group(),
             "forced recovery: this node continues alone; writes that only the other nodes had are lost"
@@ -79,7 +79,7 @@ impl Engine {
         for other in others {
             self.member.apply_change(Some(&MemberChange::Remove(other)))?;
         }
-        self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
+        self.leasing.reset(&self.context.shared.lease, self.now_ms());
         Ok(())
     }
 }

@@ -10,9 +10,9 @@ use crate::snapshots::{Done, Job, Writing};
 
 /// A RAM group always retains `snapshot_bytes` divided by this number of log bytes, because the next leader
 /// may need them for a lagging member.
-const SHORT_LOG_SHARE: u64 = 16;
+const MIN_LOG_DIVISOR: u64 = 16;
 /// Maximum log bytes that a RAM group retains for a member that is catching up.
-const LONGEST_LOG: u64 = 1 << 30;
+const MAX_LOG_BYTES: u64 = 1 << 30;
 /// Ticks between attempts to write or publish a snapshot.
 const RETRY_TICKS: u64 = 20;
 
@@ -60,10 +60,10 @@ impl Engine {
             }
             published => published?,
         }
-        self.around.shared.note_published();
+        self.context.shared.count_published();
         self.base = snapshot.snapshot.clone();
         self.writing = SnapshotState::None;
-        let unneeded = self.member.known_by_present();
+        let unneeded = self.member.min_active_match_index();
         self.member.log_mut().set_snapshot(self.base.mark(), unneeded);
         Ok(())
     }
@@ -71,12 +71,12 @@ impl Engine {
     /// Publishes a finished snapshot, and starts one when the log has grown or a member needs it.
     pub(super) fn make_snapshot(&mut self) -> Result<(), GroupError> {
         self.publish_snapshot()?;
-        let index = self.around.shared.applied();
+        let index = self.context.shared.applied();
         let is_wanted = self.member.log().is_snapshot_wanted();
         if self.journal.is_in_ram() && !is_wanted {
             self.shorten_log(index);
         }
-        let is_due = is_wanted || self.journal.written() >= self.around.timing.snapshot_bytes;
+        let is_due = is_wanted || self.journal.written() >= self.context.timing.snapshot_bytes;
         let may_start = matches!(self.writing, SnapshotState::None) && self.ticks >= self.next_snapshot;
         if !is_due || !may_start || index <= self.base.index {
             return Ok(());
@@ -84,7 +84,7 @@ impl Engine {
         let Ok(term) = raft::Storage::term(self.member.log(), index) else { return Ok(()) };
         let log = self.member.log();
         let Some(from) = self.journal.carry(log.hard(), log.after(index))? else { return Ok(()) };
-        let tables = self.around.shared.store.group_snapshot()?;
+        let tables = self.context.shared.store.group_snapshot()?;
         let snapshot = SnapshotMeta {
             index,
             term,
@@ -105,17 +105,18 @@ impl Engine {
     /// members keep up, and as long as a disk log while one is down. It is longer still while a member
     /// catches up, which would otherwise need one snapshot after another.
     fn shorten_log(&mut self, applied: u64) {
-        let usual = self.around.timing.snapshot_bytes;
+        let usual = self.context.timing.snapshot_bytes;
         // A member is silent while it loads a snapshot.
         let is_present = |member| {
-            self.around.links.unreachable_ms(member).is_none() && !self.is_silent(member, AWAY_AFTER)
+            self.context.links.unreachable_ms(member).is_none() && !self.is_silent(member, AWAY_AFTER)
         };
-        let by_all = self.member.known_by(|_| true);
-        let by_present = if self.member.log().bytes() > usual { self.member.known_by(is_present) } else { 0 };
+        let by_all = self.member.min_match_index(|_| true);
+        let by_present =
+            if self.member.log().bytes() > usual { self.member.min_match_index(is_present) } else { 0 };
         let log = self.member.log_mut();
-        log.shorten(by_all.min(applied), usual / SHORT_LOG_SHARE);
+        log.shorten(by_all.min(applied), usual / MIN_LOG_DIVISOR);
         log.shorten(by_present.min(applied), usual);
-        log.shorten(applied, usual.max(LONGEST_LOG));
+        log.shorten(applied, usual.max(MAX_LOG_BYTES));
     }
 
     /// Frees the disk space of a snapshot that a RAM group wrote for a joining member.
@@ -129,14 +130,14 @@ impl Engine {
 
     /// Loads the directory's snapshot into the store.
     pub(crate) fn load(&mut self) -> Result<(), GroupError> {
-        let EngineContext { shared, .. } = &self.around;
+        let EngineContext { shared, .. } = &self.context;
         let directory = &self.journal.directory;
         let previous = shared.store.copies();
         let loading =
             shared.store.install_snapshot(&self.base.tables, &directory.manifest().checkpoints, directory)?;
         let before = std::mem::replace(&mut self.machine, self.base.machine.clone());
         let watch = |table| {
-            self.around.watcher.iter().for_each(|watcher| watcher.table_changed(&shared.store, table))
+            self.context.watcher.iter().for_each(|watcher| watcher.table_changed(&shared.store, table))
         };
         // Skip tables that stay reserved. The watcher treats every changed table as open, and would keep
         // doing so after the reservation is released.
@@ -154,27 +155,27 @@ impl Engine {
         for copy in shared.store.copies() {
             shared.store.set_schema_version(&copy, copy.schema_version(), self.machine.is_sealed(copy.id()));
         }
-        let to = shared.effects(self.around.watcher.as_deref());
+        let to = shared.effects(self.context.watcher.as_deref());
         for table in shared.store.copies().iter().map(|copy| copy.id()) {
             match self.machine.reserved.get(&table) {
-                Some(reservation) => to.tell_reserved(table, reservation),
-                None => to.tell_of(table),
+                Some(reservation) => to.notify_reserved(table, reservation),
+                None => to.notify_changed(table),
             }
         }
         for (_, reservation) in
             before.reserved.iter().filter(|(table, _)| shared.store.copy(**table).is_err())
         {
-            self.around
+            self.context
                 .watcher
                 .iter()
                 .for_each(|watcher| watcher.reservation_ended(to.store, &reservation.name));
         }
-        shared.note_machine(&self.machine);
-        shared.note_applied(self.base.index);
+        shared.publish_machine(&self.machine);
+        shared.set_applied(self.base.index);
         shared.names.send_replace(self.machine.claims.names().clone());
         let own = shared.proposals.lock().proposer();
-        shared.proposals.lock().skip_to(self.machine.last_of(own.member, own.start));
-        self.tell_members();
+        shared.proposals.lock().skip_to(self.machine.last_proposal_number(own.member, own.start));
+        self.publish_members();
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use super::Engine;
 use super::announcing::LINGER_MS;
 
 /// Maximum size of a frame that may be delayed. Larger frames do not benefit from batching.
-const SHORT_FRAME: usize = 16 << 10;
+const MAX_DELAYED_FRAME_BYTES: usize = 16 << 10;
 
 /// Delayed frames that no commit depends on.
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl Engine {
     pub(super) fn send_or_delay(&mut self, message: &Message, frame: Vec<u8>) {
         let may_wait = self.journal.is_in_ram()
             && message.get_msg_type() == MessageType::MsgAppend
-            && frame.len() <= SHORT_FRAME
+            && frame.len() <= MAX_DELAYED_FRAME_BYTES
             // Do not delay a frame while a follower's callers may be waiting for its commit index.
             && self.member.committed() > self.announcement.awaited
             && self.member.is_spare(message.to);
@@ -38,16 +38,16 @@ impl Engine {
             return;
         }
         for (to, earlier) in self.delayed.frames.extract_if(.., |(to, _)| *to == message.to) {
-            self.around.links.send(to, earlier);
+            self.context.links.send(to, earlier);
         }
-        self.around.links.send(message.to, frame);
+        self.context.links.send(message.to, frame);
     }
 
     /// Sends the frames that have waited long enough.
     pub(super) fn send_delayed(&mut self) {
         if self.delayed.due_ms.is_some_and(|due_ms| self.now_ms() >= due_ms) {
             self.delayed.due_ms = None;
-            self.delayed.frames.drain(..).for_each(|(to, frame)| self.around.links.send(to, frame));
+            self.delayed.frames.drain(..).for_each(|(to, frame)| self.context.links.send(to, frame));
         }
     }
 

@@ -7,8 +7,10 @@ use super::Engine;
 impl Engine {
     /// Fails the requests that have waited too long.
     pub(super) fn fail_overdue(&mut self) {
-        let Some(time_ms) = self.now_ms().checked_sub(self.around.timing.patience_ms()) else { return };
-        let shared = self.around.shared.clone();
+        let Some(time_ms) = self.now_ms().checked_sub(self.context.timing.request_timeout_ms()) else {
+            return;
+        };
+        let shared = self.context.shared.clone();
         if self.reads.are_older_than(time_ms) || shared.proposals.lock().are_older_than(time_ms) {
             let missing = self.missing();
             let refused = shared.proposals.lock().fail_before(time_ms, &missing);
@@ -24,13 +26,13 @@ impl Engine {
             .iter()
             .filter(|number| **number != self.base.own)
             .filter_map(|number| {
-                let unreachable_ms = self.around.links.unreachable_ms(*number)?;
+                let unreachable_ms = self.context.links.unreachable_ms(*number)?;
                 let name = self.machine.members.get(number).map_or("?", |member| &member.name);
                 Some(format!("{name} (for {} s)", unreachable_ms / 1000))
             })
             .collect();
-        let installing = self.installing.as_ref().and_then(|installing| installing.lacks_room.clone());
-        if let Some(cause) = installing.or_else(|| self.journal.lacks_room()) {
+        let installing = self.installing.as_ref().and_then(|installing| installing.no_space_cause.clone());
+        if let Some(cause) = installing.or_else(|| self.journal.no_space_cause()) {
             return format!("the disk is full: {cause}; free space on it");
         }
         if voters.is_empty() {

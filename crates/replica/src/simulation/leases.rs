@@ -9,10 +9,10 @@ use mnemon_store::Replica;
 use super::{ELECTION_TICKS, Storm};
 
 /// The node indexes of the leader and the two followers.
-pub(super) type Cast = [usize; 3];
+pub(super) type Roles = [usize; 3];
 
 impl Storm {
-    pub(super) fn cast(&self) -> Cast {
+    pub(super) fn cast(&self) -> Roles {
         let leads = |at: &usize| {
             self.nodes[*at].running.as_ref().is_some_and(|running| running.engine.member.is_leader())
         };
@@ -66,7 +66,7 @@ impl Storm {
     }
 
     /// The leader gets a lease from the second member while the third is cut off.
-    fn with_lease(name: &'static str) -> (Self, Cast) {
+    fn with_lease(name: &'static str) -> (Self, Roles) {
         let mut storm = Self::new(3, Seed::of(name).random(0));
         let [leader, other, third] = storm.cast();
         for _ in 0..3 * ELECTION_TICKS {

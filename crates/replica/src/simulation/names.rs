@@ -5,7 +5,7 @@ use mnemon_sim::Seed;
 use super::{Storm, TICK_MS};
 use crate::engine::Input;
 use crate::entry::Body;
-use crate::names::{FREED_AFTER, GIVEN_UP_AFTER, NameChange};
+use crate::names::{NAME_LEASE, NAME_RELEASE_TIMEOUT, NameChange};
 
 fn ticks(time: std::time::Duration) -> usize {
     usize::try_from(time.as_millis()).unwrap() / usize::try_from(TICK_MS).unwrap()
@@ -26,14 +26,14 @@ fn a_name_is_free_when_its_holder_was_silent_for_longer_than_it_acts_as_one() {
     storm.pass(10, &[leader, other, third], &all);
     assert!(taken.is_some() && storm.has_name(other));
 
-    storm.pass(ticks(GIVEN_UP_AFTER), &[leader, other, third], &[(leader, other)]);
+    storm.pass(ticks(NAME_LEASE), &[leader, other, third], &[(leader, other)]);
     assert!(storm.has_name(other), "its holder may still act as one");
     // A new leader has no message from the holder either, but cannot know when the previous leader last had
     // one.
     let number = storm.nodes[other].number;
     let running = storm.nodes[leader].running.as_mut().unwrap();
     running.engine.take(Input::HandOver(number)).unwrap();
-    storm.pass(ticks(FREED_AFTER) - 10, &[leader, other, third], &[(leader, other)]);
+    storm.pass(ticks(NAME_RELEASE_TIMEOUT) - 10, &[leader, other, third], &[(leader, other)]);
     assert!(storm.has_name(other) && storm.leads(other));
     storm.pass(20, &[leader, other, third], &[(leader, other)]);
     assert!(!storm.has_name(other) && !storm.has_name(leader));

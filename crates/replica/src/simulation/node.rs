@@ -28,13 +28,13 @@ use crate::timing::Timing;
 pub(super) type Frames = Arc<Mutex<Vec<(u64, u64, Vec<u8>)>>>;
 pub(super) type Present = Arc<Mutex<HashMap<u64, Arc<RaftReplica>>>>;
 
-pub(super) struct Exit {
+pub(super) struct TestLinks {
     pub(super) from: u64,
     pub(super) frames: Frames,
     pub(super) present: Present,
 }
 
-impl Links for Exit {
+impl Links for TestLinks {
     fn group(&self) -> u32 {
         0
     }
@@ -67,7 +67,7 @@ pub(super) struct Running {
     pub(super) committer: Committer,
     pub(super) preparer: Preparer,
     pub(super) jobs: Vec<Job>,
-    pub(super) exit: Arc<Exit>,
+    pub(super) exit: Arc<TestLinks>,
 }
 
 impl Running {
@@ -113,7 +113,7 @@ pub(super) struct Node {
     pub(super) running: Option<Running>,
     pub(super) part: (u64, bool),
     /// Completes when a quorum has confirmed this member's removal.
-    pub(super) farewell: Option<Awaited<Answer>>,
+    pub(super) removal_confirmed: Option<Awaited<Answer>>,
 }
 
 pub(super) fn uuid(identity: u64) -> [u8; 16] {
@@ -135,7 +135,7 @@ impl Node {
             disc: FaultyDisc::new(),
             running: None,
             part: (0, false),
-            farewell: None,
+            removal_confirmed: None,
         }
     }
 
@@ -151,11 +151,12 @@ impl Node {
                 directory.join(Membership { cluster: 1, member: self.number }, &[], &store).unwrap();
             }
         }
-        let exit = Arc::new(Exit { from: self.number, frames: frames.clone(), present: present.clone() });
+        let exit =
+            Arc::new(TestLinks { from: self.number, frames: frames.clone(), present: present.clone() });
         let timing = Timing {
             tick: Duration::from_millis(TICK_MS),
             election_ticks: ELECTION_TICKS,
-            patience: Duration::from_secs(1_000_000),
+            request_timeout: Duration::from_secs(1_000_000),
             snapshot_bytes: 8 << 10,
             busy_poll: Duration::ZERO,
         };

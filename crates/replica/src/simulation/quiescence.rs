@@ -22,7 +22,7 @@ const MEMBERS: usize = 3;
 const SERVED_WITHIN: usize = 100;
 const SERVED_IN_SPITE_OF_LOSSES: usize = 400;
 /// Ticks of silence after which the links report it, and after which they close the connection.
-const HUSHED: usize = 20;
+const SUSPECT_TICKS: usize = 20;
 const SILENT: usize = 60;
 
 /// What happens to a member while the others sleep, or are about to.
@@ -37,7 +37,7 @@ enum Fault {
 
 const FAULTS: [Fault; 5] = [Fault::None, Fault::Killed, Fault::Restarted, Fault::Frozen, Fault::CutOff];
 
-struct Night {
+struct SleepScenario {
     storm: Storm,
     /// The percentage of frames lost.
     losses: u64,
@@ -51,7 +51,7 @@ struct Night {
     news: Vec<(usize, usize, Duration)>,
 }
 
-impl Night {
+impl SleepScenario {
     fn number(&self, at: usize) -> u64 {
         self.storm.nodes[at].number
     }
@@ -89,7 +89,7 @@ impl Night {
         }
     }
 
-    fn tell_news(&mut self) {
+    fn deliver_disconnects(&mut self) {
         for (to, of, silence) in std::mem::take(&mut self.news) {
             let of = self.number(of);
             if let Some(raft_replica) = self.storm.present.lock().get(&self.number(to)) {
@@ -115,21 +115,21 @@ impl Night {
         self.lasts += 1;
         if matches!(self.fault, Fault::Frozen | Fault::CutOff) {
             match self.lasts {
-                HUSHED => self.part(Duration::from_millis(TICK_MS * HUSHED as u64)),
+                SUSPECT_TICKS => self.part(Duration::from_millis(TICK_MS * SUSPECT_TICKS as u64)),
                 SILENT => self.part(Duration::ZERO),
                 _ => {}
             }
         }
         // Notifications are sometimes delayed.
         if self.storm.random.below(3) > 0 {
-            self.tell_news();
+            self.deliver_disconnects();
         }
         self.deliver(usize::MAX);
     }
 
     /// Idles until all members sleep, or until some are about to.
-    fn pass_evening(&mut self, is_early: bool) {
-        self.tell_news();
+    fn idle_until_asleep(&mut self, is_early: bool) {
+        self.deliver_disconnects();
         for _ in 0..10 * ELECTION_TICKS {
             self.storm.clock.advance(TICK_MS);
             self.storm.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(Running::tick);
@@ -229,12 +229,12 @@ impl Request {
     }
 }
 
-fn night(seed: &Seed, number: u64) -> Night {
+fn night(seed: &Seed, number: u64) -> SleepScenario {
     let storm = Storm::new(MEMBERS as u64, seed.random(number));
     storm.frames.lock().clear();
     let losses = [0, 0, 3, 10][usize::try_from(number % 4).unwrap()];
     let (fault, news) = (Fault::None, Vec::new());
-    Night { storm, losses, fault, victim: 0, lasts: 0, frozen: None, news }
+    SleepScenario { storm, losses, fault, victim: 0, lasts: 0, frozen: None, news }
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn a_sleeping_group_serves_in_time_whatever_happens_to_a_member() {
         let mut night = night(&seed, number);
         for _ in 0..40 {
             let is_early = night.below(4) > 0;
-            night.pass_evening(is_early);
+            night.idle_until_asleep(is_early);
             let asleep = night.asleep();
             from_sleep += usize::from(asleep == MEMBERS);
             half_asleep += usize::from((1..MEMBERS).contains(&asleep));

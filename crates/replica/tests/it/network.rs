@@ -30,12 +30,12 @@ struct Network {
 }
 
 /// One member's outgoing links.
-struct Exit {
+struct TestLinks {
     from: u64,
     network: Arc<Network>,
 }
 
-impl Exit {
+impl TestLinks {
     fn reach(&self, to: u64) -> Option<Arc<RaftReplica>> {
         let cut_off = self.network.cut_off.load(Ordering::SeqCst);
         let member = self.network.members[to as usize - 1].get().and_then(Weak::upgrade);
@@ -43,7 +43,7 @@ impl Exit {
     }
 }
 
-impl Links for Exit {
+impl Links for TestLinks {
     fn group(&self) -> u32 {
         0
     }
@@ -81,7 +81,7 @@ fn start(network: &Arc<Network>, in_ram: bool, config: StoreConfig, number: u64)
     let store = Store::new(config);
     let mut directory = GroupDirectory::on(Arc::new(FaultyDisc::new()), || [number as u8; 16]).unwrap();
     directory.found((1, 0), number, &MEMBERS.map(member), &store).unwrap();
-    let links = Arc::new(Exit { from: number, network: network.clone() });
+    let links = Arc::new(TestLinks { from: number, network: network.clone() });
     let timing = Timing { tick: Duration::from_millis(5), snapshot_bytes: 64 << 10, ..Timing::default() };
     let opening =
         RaftReplica::open(directory, Setup { store, links, watcher: None, clock: None, timing, in_ram })

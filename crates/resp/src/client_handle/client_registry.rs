@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_client_is_met_once() {
+    fn iteration_visits_every_client_once() {
         let client_registry = ClientRegistry::default();
         for id in 1..=1_000 {
             client_registry.enter(ClientHandle::numbered(id));

@@ -16,7 +16,7 @@ pub(crate) type Message = Arc<[u8]>;
 /// Per-message overhead in bytes.
 const OVERHEAD: usize = 32;
 /// Capacity that an empty queue retains, so that a burst does not leave a large allocation behind.
-pub(crate) const KEPT_ROOM: usize = 64;
+pub(crate) const RETAINED_CAPACITY: usize = 64;
 
 /// The result of queuing a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl Mailbox {
         let message = contents.messages.pop_front()?;
         contents.bytes = contents.bytes.saturating_sub(message.len() + OVERHEAD);
         if contents.messages.is_empty() {
-            contents.messages.shrink_to(KEPT_ROOM);
+            contents.messages.shrink_to(RETAINED_CAPACITY);
         }
         Some(message)
     }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_soft_limit_gives_time() {
+    fn the_soft_limit_has_a_grace_period() {
         let limit = OutputLimit { hard: 0, soft: 100, soft_seconds: 2 };
         let mailbox = Mailbox::default();
         let message: Message = Arc::from(vec![b'x'; 90]);

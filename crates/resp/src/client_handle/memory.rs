@@ -26,7 +26,7 @@ impl ClientMemory {
 
     /// Selects clients to evict, largest first, so that the rest use at most `max` bytes. Clients that are
     /// already closing are not counted, because their memory is freed as soon as their task runs.
-    pub(crate) fn too_much(&self, clients: &ClientRegistry, max: u64) -> Vec<Arc<ClientHandle>> {
+    pub(crate) fn select_for_eviction(&self, clients: &ClientRegistry, max: u64) -> Vec<Arc<ClientHandle>> {
         let held = |client: &Arc<ClientHandle>| client.buffers.load(Relaxed) as u64;
         let mut large: Vec<(u64, Arc<ClientHandle>)> =
             clients.iter().map(|client| (held(&client), client)).filter(|(held, _)| *held > 0).collect();
@@ -46,10 +46,10 @@ impl ClientMemory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client_handle::Order;
+    use crate::client_handle::CloseReason;
 
     #[test]
-    fn those_that_hold_most_go_and_no_more_than_needed() {
+    fn evicts_the_largest_clients_until_within_the_limit() {
         let (client_registry, memory) = (ClientRegistry::default(), ClientMemory::default());
         let clients: Vec<Arc<ClientHandle>> = (1..=5).map(ClientHandle::numbered).collect();
         for (client, bytes) in clients.iter().zip([100, 500, 300, 400, 0]) {
@@ -57,14 +57,19 @@ mod tests {
             memory.note(client, 7);
             memory.note(client, bytes);
         }
-        let going =
-            |max| memory.too_much(&client_registry, max).iter().map(|client| client.id).collect::<Vec<_>>();
+        let going = |max| {
+            memory
+                .select_for_eviction(&client_registry, max)
+                .iter()
+                .map(|client| client.id)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(memory.held(), 1_300);
         assert_eq!((going(1_300), going(1_299), going(850)), (vec![], vec![2], vec![2]));
         assert_eq!(going(700), [2, 4]);
         clients[1].no_evict.store(true, Relaxed);
         assert_eq!(going(700), [4, 3]);
-        clients[3].order(Order::Evict);
+        clients[3].order(CloseReason::Evict);
         assert_eq!((going(900), going(700)), (vec![], vec![3]));
         memory.note(&clients[3], 0);
         assert_eq!(memory.held(), 900);

@@ -63,13 +63,13 @@ fn tables(user: &User) -> String {
 }
 
 fn line(user: &User) -> String {
-    let secret = user.secret_text().map_or("nopass".to_owned(), |secret| format!("#{secret}"));
+    let secret = user.password_hash_hex().map_or("nopass".to_owned(), |secret| format!("#{secret}"));
     format!("user {} on {secret} {} &* {}", user.name(), tables(user), commands(user))
 }
 
 fn details(user: &User) -> Answer {
     let mut flags = vec![Reply::StaticBulk("on")];
-    let secret = user.secret_text();
+    let secret = user.password_hash_hex();
     if secret.is_none() {
         flags.push(Reply::StaticBulk("nopass"));
     }

@@ -49,23 +49,23 @@ pub(crate) fn database(text: &[u8]) -> Result<usize, Answer> {
 
 /// The options seen so far, for commands that allow each option only once.
 #[derive(Default)]
-pub(crate) struct Once<'a>(Vec<&'a [u8]>);
+pub(crate) struct SeenOptions<'a>(Vec<&'a [u8]>);
 
-impl<'a> Once<'a> {
+impl<'a> SeenOptions<'a> {
     /// Records an option.
     ///
     /// # Errors
     /// Returns an error reply if the option was already given.
-    pub(crate) fn meet(&mut self, option: &'a [u8]) -> Result<(), Answer> {
+    pub(crate) fn insert_unique(&mut self, option: &'a [u8]) -> Result<(), Answer> {
         if self.0.iter().any(|met| met.eq_ignore_ascii_case(option)) {
-            return Err(error_reply::twice(option));
+            return Err(error_reply::duplicate_option(option));
         }
         self.0.push(option);
         Ok(())
     }
 
     /// Whether an option was given.
-    pub(crate) fn has_met(&self, name: &str) -> bool {
+    pub(crate) fn was_given(&self, name: &str) -> bool {
         self.0.iter().any(|met| is(name, met))
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn setbit<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(Op::Bits { key: bytes(args, 1), steps: vec![step] }, |_, _, outcome| match outcome {
         Ok(Outcome::Integers(old)) => Answer::Int(old.first().copied().flatten().unwrap_or_default()),
         Ok(_) => Answer::ZERO,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     })
 }
 
@@ -69,7 +69,7 @@ fn string(outcome: Result<Outcome, OpError>) -> Result<Option<Row>, Answer> {
         Ok(Outcome::Row(Some(row))) if row.as_collection().is_some() => Err(error_reply::WRONG_TYPE),
         Ok(Outcome::Row(row)) => Ok(row),
         Ok(_) => Ok(None),
-        Err(error) => Err(error_reply::of_string(error)),
+        Err(error) => Err(error_reply::from_string_error(error)),
     }
 }
 

@@ -47,19 +47,19 @@ fn confirmation(word: &'static str, name: Option<&[u8]>, left: usize) -> Answer 
 }
 
 /// The message sent to a client that was subscribed to the event channel of a dropped table.
-pub(crate) fn channel_ended(channel: &[u8], left: usize) -> Answer {
+pub(crate) fn channel_closed_message(channel: &[u8], left: usize) -> Answer {
     confirmation("unsubscribe", Some(channel), left)
 }
 
 fn join(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
-    if !session.may_listen(kind, names) {
+    if !session.can_subscribe(kind, names) {
         // Send one error for the whole command, because clients treat an error as its last reply.
         return Answer::error(
             "TOOLARGE too many subscriptions on this connection; use a pattern or another connection",
         );
     }
     if kind == Kind::Channel
-        && let Err(refused) = follow_tables(session, names)
+        && let Err(refused) = subscribe_to_tables(session, names)
     {
         return refused;
     }
@@ -69,18 +69,20 @@ fn join(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) 
 
 /// Subscribes to the table of each `__mnemon__:table:` channel among `channels`. If one table is invalid,
 /// none is subscribed to, because the command can return only one error.
-fn follow_tables(session: &mut Session, channels: Args<'_>) -> Result<(), Answer> {
+fn subscribe_to_tables(session: &mut Session, channels: Args<'_>) -> Result<(), Answer> {
     let tables = channels.iter().filter_map(|channel| Some((channel, table_of_channel(channel)?)));
-    let found = tables.map(|(channel, name)| Ok((channel, session.followable(name)?)));
+    let found = tables.map(|(channel, name)| Ok((channel, session.subscribable_table(name)?)));
     for (channel, table) in found.collect::<Result<Vec<_>, Answer>>()? {
-        session.follow_through(channel, table).map_err(|error| error_reply::of_table(&error))?;
+        session
+            .subscribe_via_channel(channel, table)
+            .map_err(|error| error_reply::from_table_error(&error))?;
     }
     Ok(())
 }
 
 fn part(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
     // Without names, unsubscribe from everything.
-    let all = if names.is_empty() { session.listened(kind) } else { Vec::new() };
+    let all = if names.is_empty() { session.subscribed_names(kind) } else { Vec::new() };
     let mut leave = |name: Option<&[u8]>| {
         let left = session.ignore(kind, name.unwrap_or_default());
         confirmation(word, name, left)
@@ -143,7 +145,7 @@ pub(super) fn pubsub(host: &Host, args: Args<'_>) -> Answer {
     if channels || shard_channels {
         if args.len() > 3 {
             let before = "ERR unknown subcommand or wrong number of arguments for '";
-            return error_reply::quoting(before, subcommand, "'. Try PUBSUB HELP.");
+            return error_reply::with_quoted_input(before, subcommand, "'. Try PUBSUB HELP.");
         }
         let kind = if channels { Kind::Channel } else { Kind::Shard };
         let found = host.broker.channels(kind, args.get(2));

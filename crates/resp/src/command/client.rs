@@ -141,11 +141,11 @@ fn set_name(session: &mut Session, name: &[u8]) -> Answer {
 /// them.
 fn set_info(attribute: &[u8], value: &[u8]) -> Answer {
     if !is("LIB-NAME", attribute) && !is("LIB-VER", attribute) {
-        return error_reply::quoting("ERR Unrecognized option '", attribute, "'");
+        return error_reply::with_quoted_input("ERR Unrecognized option '", attribute, "'");
     }
     if !value.iter().all(u8::is_ascii_graphic) {
         let text = " cannot contain spaces, newlines or special characters.";
-        return error_reply::quoting("ERR ", attribute, text);
+        return error_reply::with_quoted_input("ERR ", attribute, text);
     }
     Answer::OK
 }
@@ -207,7 +207,7 @@ fn unblock(host: &Host, args: Args<'_>) -> Answer {
     }
     let Some(id) = integer(arg(args, 0)) else { return error_reply::NOT_AN_INTEGER };
     let client = host.client_registry.iter().find(|client| i64::try_from(client.id) == Ok(id));
-    let Some(client) = client.filter(|client| client.may_stop_waiting.load(Relaxed)) else {
+    let Some(client) = client.filter(|client| client.can_unblock.load(Relaxed)) else {
         return Answer::ZERO;
     };
     client

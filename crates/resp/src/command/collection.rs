@@ -89,7 +89,7 @@ pub(super) fn refused(error: OpError) -> Answer {
         OpError::Missing => Answer::error("ERR no such key"),
         OpError::NoPosition => Answer::error("ERR index out of range"),
         OpError::NotFinite => Answer::error("ERR resulting score is not a number (NaN)"),
-        other => error_reply::of_string(other),
+        other => error_reply::from_string_error(other),
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) fn refused(error: OpError) -> Answer {
 ///
 /// # Errors
 /// Returns the error reply for the client.
-pub(super) fn count_taken(text: &[u8]) -> Result<u64, Answer> {
+pub(super) fn parse_pop_count(text: &[u8]) -> Result<u64, Answer> {
     integer(text).and_then(|count| u64::try_from(count).ok()).ok_or(NOT_POSITIVE)
 }
 
@@ -114,7 +114,7 @@ pub(super) fn key_count(text: &[u8]) -> Result<usize, Answer> {
 ///
 /// # Errors
 /// Returns the error reply for the client.
-pub(super) fn counted_keys(args: Args<'_>, at: usize) -> Result<(Args<'_>, Args<'_>), Answer> {
+pub(super) fn split_numkeys(args: Args<'_>, at: usize) -> Result<(Args<'_>, Args<'_>), Answer> {
     let count = key_count(arg(args, at))?;
     let keys = args.skip(at + 1);
     if count > keys.len() {

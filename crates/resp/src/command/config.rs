@@ -71,7 +71,7 @@ type Failure = (usize, String);
 
 /// Settings outside `Bounds`. They are applied only if the rest of the command is accepted.
 #[derive(Default)]
-struct Others {
+struct PendingSettings {
     password: Option<String>,
     keyspace_events: Option<KeyspaceEvents>,
 }
@@ -90,14 +90,14 @@ fn set(host: &Host, pairs: Args<'_>) -> Answer {
         let name = arg(pairs, place);
         let Some(parameter) = find(name) else {
             let before = "ERR Unknown option or number of arguments for CONFIG SET - '";
-            return error_reply::quoting(before, name, "'");
+            return error_reply::with_quoted_input(before, name, "'");
         };
         if chosen.iter().any(|(_, other)| other.name == parameter.name) {
             return failed(name, "duplicate parameter");
         }
         chosen.push((place, parameter));
     }
-    let mut others = Others::default();
+    let mut others = PendingSettings::default();
     let changed = host.tuning.change(|bounds| {
         let mut change = |place: usize, parameter: &Parameter| {
             apply(host, bounds, parameter, arg(pairs, place + 1), &mut others)
@@ -112,9 +112,9 @@ fn set(host: &Host, pairs: Args<'_>) -> Answer {
                 host.users.set_password(&password);
             }
             if let Some(events) = others.keyspace_events {
-                host.tell_keyspace_events(events);
+                host.set_keyspace_events(events);
             }
-            host.weigh();
+            host.check_max_memory();
             Answer::OK
         }
         Err((place, cause)) => failed(arg(pairs, place), &cause),
@@ -126,7 +126,7 @@ fn apply(
     bounds: &mut Bounds,
     parameter: &Parameter,
     value: &[u8],
-    others: &mut Others,
+    others: &mut PendingSettings,
 ) -> Result<(), String> {
     let text = std::str::from_utf8(value).map_err(|_| "argument must be UTF-8 text".to_owned())?;
     match parameter.set {
@@ -160,7 +160,7 @@ pub(crate) fn set_bound(bounds: &mut Bounds, name: &str, value: &str) -> Result<
 }
 
 fn failed(name: &[u8], cause: &str) -> Answer {
-    error_reply::quoting(
+    error_reply::with_quoted_input(
         "ERR CONFIG SET failed (possibly related to argument '",
         name,
         &format!("') - {cause}"),

@@ -51,7 +51,7 @@ pub(super) fn select(session: &mut Session, args: Args<'_>) -> Answer {
 
 /// The parsed arguments of `HELLO`.
 #[derive(Default)]
-struct Greeting<'a> {
+struct HelloArgs<'a> {
     version: Option<Version>,
     credentials: Option<(&'a [u8], &'a [u8])>,
     name: Option<&'a [u8]>,
@@ -59,7 +59,7 @@ struct Greeting<'a> {
 
 /// `HELLO [protover [AUTH username password] [SETNAME clientname]]`
 pub(super) fn hello(session: &mut Session, args: Args<'_>) -> Answer {
-    let greeting = match read_greeting(args) {
+    let greeting = match parse_hello(args) {
         Ok(greeting) => greeting,
         Err(refusal) => return refusal,
     };
@@ -94,8 +94,8 @@ pub(super) fn hello(session: &mut Session, args: Args<'_>) -> Answer {
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()).into()
 }
 
-fn read_greeting(args: Args<'_>) -> Result<Greeting<'_>, Answer> {
-    let mut greeting = Greeting::default();
+fn parse_hello(args: Args<'_>) -> Result<HelloArgs<'_>, Answer> {
+    let mut greeting = HelloArgs::default();
     if let Some(version) = args.get(1) {
         greeting.version = match integer(version) {
             Some(2) => Some(Version::Resp2),
@@ -116,7 +116,7 @@ fn read_greeting(args: Args<'_>) -> Result<Greeting<'_>, Answer> {
             greeting.name = Some(name);
             place += 2;
         } else {
-            return Err(error_reply::quoting("ERR Syntax error in HELLO option '", option, "'"));
+            return Err(error_reply::with_quoted_input("ERR Syntax error in HELLO option '", option, "'"));
         }
     }
     Ok(greeting)

@@ -50,6 +50,6 @@ fn finish_text(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Ans
     match outcome {
         Ok(Outcome::Text(text)) => Reply::Bulk(text.into_bytes()).into(),
         Ok(_) => Answer::NULL,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     }
 }

@@ -17,16 +17,18 @@ pub(super) fn dbsize<'a>(_: &Context<'_>, _: Args<'a>) -> Plan<'a> {
 
 /// Whether the arguments are valid: none, `ASYNC` or `SYNC`. Both options clear immediately and free memory
 /// after the commit.
-fn takes_option(args: Args<'_>) -> bool {
+fn has_valid_flush_args(args: Args<'_>) -> bool {
     args.len() == 1 || (args.len() == 2 && (is("ASYNC", arg(args, 1)) || is("SYNC", arg(args, 1))))
 }
 
 /// `FLUSHDB [ASYNC|SYNC]`
 pub(super) fn flushdb<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    if !takes_option(args) {
+    if !has_valid_flush_args(args) {
         return error_reply::SYNTAX.into();
     }
-    Plan::on_database(Op::Clear, |_, _, outcome| outcome.map_or_else(error_reply::of_string, |_| Answer::OK))
+    Plan::on_database(Op::Clear, |_, _, outcome| {
+        outcome.map_or_else(error_reply::from_string_error, |_| Answer::OK)
+    })
 }
 
 /// `SWAPDB index1 index2`: swaps the contents of two databases in O(1).
@@ -44,7 +46,8 @@ pub(super) fn swapdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     };
     if let Some(shared) = [one, other].into_iter().find(|database| database.is_shared()) {
         let cause = "the database is replicated, and SWAPDB works only on local databases";
-        return error_reply::of_table(&TableError::Unsupported { table: shared.name(), cause }).into();
+        return error_reply::from_table_error(&TableError::Unsupported { table: shared.name(), cause })
+            .into();
     }
     let swap = TableOp { table: one.id(), op: Op::Swap { with: other.id() } };
     Plan::Many(Target::Table(one.clone()), vec![swap], |_, _, outcomes| {
@@ -55,7 +58,7 @@ pub(super) fn swapdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 
 /// `FLUSHALL [ASYNC|SYNC]`: clears all numbered databases, but not named tables.
 pub(super) fn flushall<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    if !takes_option(args) {
+    if !has_valid_flush_args(args) {
         return error_reply::SYNTAX.into();
     }
     // Remote databases are cleared by the nodes that host them.

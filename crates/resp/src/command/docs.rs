@@ -78,7 +78,7 @@ fn row(page: &mut String, name: &str, supported: &str, complexity: &str, differs
         .expect("writing to a String cannot fail");
 }
 
-fn whole_name(command: &Command) -> String {
+fn full_name(command: &Command) -> String {
     let subcommands: Vec<&str> = command.subcommands.iter().map(|sub| sub.name).collect();
     if subcommands.is_empty() {
         return command.name.to_owned();
@@ -96,7 +96,7 @@ fn page() -> String {
         )
         .expect("writing to a String cannot fail");
         for command in COMMANDS.iter().filter(|command| command.family == family) {
-            row(&mut page, &whole_name(command), "yes", command.complexity, command.differs);
+            row(&mut page, &full_name(command), "yes", command.complexity, command.differs);
         }
         let absent = ABSENT.iter().filter(|(of, _)| *of == family).flat_map(|(_, names)| *names);
         absent.for_each(|name| row(&mut page, name, "no", "", ""));
@@ -107,7 +107,7 @@ fn page() -> String {
 }
 
 #[test]
-fn every_command_tells_its_time() {
+fn every_command_documents_its_complexity() {
     for command in COMMANDS {
         assert!(!command.complexity.is_empty(), "{} has no complexity", command.name);
         assert!(command.differs.is_empty() || command.differs.ends_with('.'), "{}", command.name);
@@ -122,7 +122,7 @@ fn no_command_is_supported_and_absent() {
 }
 
 #[test]
-fn the_guide_tells_of_every_command_of_tables() {
+fn the_guide_mentions_every_table_command() {
     for command in COMMANDS.iter().filter(|command| command.family == Family::Table) {
         let name = command.name.to_ascii_uppercase();
         assert!(GUIDE.contains(&format!("`{name}")), "the guide does not mention {name}");

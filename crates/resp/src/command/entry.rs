@@ -2,7 +2,7 @@
 
 use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Plan};
-use crate::command::sort::store_place;
+use crate::command::sort::store_key_index;
 use crate::command::table_schema::SchemaFuture;
 use crate::host::Host;
 use crate::protocol::Args;
@@ -64,7 +64,7 @@ pub(crate) mod flag {
     pub(crate) const DANGEROUS: u32 = 1 << 14;
     /// The command has constant cost although Redis does not flag it as fast, so its latency is sampled like
     /// that of a fast command. `COMMAND` does not list this flag.
-    pub(crate) const BRISK: u32 = 1 << 15;
+    pub(crate) const CONSTANT_COST: u32 = 1 << 15;
 }
 
 /// A command's family, which determines its source file, group and category.
@@ -138,7 +138,7 @@ pub(crate) struct Subcommand {
 
 /// Keys whose positions depend on the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Movable {
+pub(crate) enum MovableKeys {
     /// All keys of the command are at fixed positions.
     None,
     /// The keys follow a `numkeys` argument at this index.
@@ -180,7 +180,7 @@ pub(crate) struct Command {
     /// Key positions: first, last (counted from the end if negative) and step. 0 means no keys.
     pub(crate) keys: (i16, i16, i16),
     /// Keys whose positions vary.
-    pub(crate) movable: Movable,
+    pub(crate) movable: MovableKeys,
     /// Position of a blocking command's timeout, counted from the end if negative. 0 means it does not block.
     pub(crate) waits: i16,
     pub(crate) family: Family,
@@ -220,31 +220,31 @@ impl Command {
     }
 
     /// The indexes of the keys among the arguments.
-    pub(crate) fn key_places(&self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
+    pub(crate) fn key_indexes(&self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
         let (first, last, step) = self.keys;
         let place = |number: i16| usize::from(number.unsigned_abs());
         let last = if last < 0 { args.len().saturating_sub(place(last)) } else { place(last) };
         let behind = if first == 0 { 0 } else { last + 1 };
         let movable = match self.movable {
-            Movable::None => 0..0,
-            Movable::Counted(at) => {
+            MovableKeys::None => 0..0,
+            MovableKeys::Counted(at) => {
                 let count = integer(arg(args, at)).and_then(|count| usize::try_from(count).ok());
                 let first = at + 1;
                 first..first.saturating_add(count.unwrap_or(0)).min(args.len().max(first))
             }
-            Movable::Streams => {
+            MovableKeys::Streams => {
                 let first =
                     args.iter().position(|word| is("STREAMS", word)).map_or(args.len(), |word| word + 1);
                 first..first + (args.len() - first) / 2
             }
-            Movable::Stored => store_place(args).map_or(0..0, |place| place..place + 1),
+            MovableKeys::Stored => store_key_index(args).map_or(0..0, |place| place..place + 1),
         };
         (place(first)..behind).step_by(place(step).max(1)).chain(movable)
     }
 
     /// Whether the command may have keys.
     pub(crate) fn has_keys(&self) -> bool {
-        self.keys.0 > 0 || self.movable != Movable::None
+        self.keys.0 > 0 || self.movable != MovableKeys::None
     }
 
     /// The subcommand that the second argument names.

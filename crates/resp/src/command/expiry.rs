@@ -27,7 +27,7 @@ pub(crate) enum From {
 ///
 /// # Errors
 /// Returns the error reply for the client.
-pub(crate) fn value_expiry(
+pub(crate) fn parse_set_expiry(
     table: &Table,
     command: &str,
     text: &[u8],
@@ -49,7 +49,7 @@ pub(crate) fn value_expiry(
 ///
 /// # Errors
 /// Returns the error reply for the client.
-pub(crate) fn key_expiry(
+pub(crate) fn parse_expire_time(
     table: &Table,
     command: &str,
     text: &[u8],
@@ -93,7 +93,7 @@ pub(crate) fn expire_condition(options: Args<'_>) -> Result<Condition, Answer> {
         } else if is("LT", option) {
             lt = true;
         } else {
-            return Err(error_reply::quoting("ERR Unsupported option ", option, ""));
+            return Err(error_reply::with_quoted_input("ERR Unsupported option ", option, ""));
         }
     }
     if nx && (xx || gt || lt) {
@@ -137,7 +137,9 @@ impl ValueOptions<'_> {
     /// Returns an error reply if the time is invalid.
     pub(crate) fn expiry(&self, table: &Table, command: &str) -> Result<Expiry, Answer> {
         Ok(match self.time {
-            Some((time, text)) => Expiry::At(value_expiry(table, command, text, time.unit(), time.from())?),
+            Some((time, text)) => {
+                Expiry::At(parse_set_expiry(table, command, text, time.unit(), time.from())?)
+            }
             None if self.keep => Expiry::Keep,
             None => Expiry::Never,
         })
@@ -146,7 +148,7 @@ impl ValueOptions<'_> {
 
 /// The command whose options are being parsed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Of {
+pub(crate) enum ExpiryCommand {
     Set,
     Getex,
 }
@@ -178,10 +180,10 @@ impl Time {
 ///
 /// # Errors
 /// Returns the error reply for the client.
-pub(crate) fn value_options<'a>(of: Of, options: Args<'a>) -> Result<ValueOptions<'a>, Answer> {
+pub(crate) fn value_options<'a>(of: ExpiryCommand, options: Args<'a>) -> Result<ValueOptions<'a>, Answer> {
     let (mut nx, mut xx) = (false, false);
     let mut read = ValueOptions { when: When::Always, get: false, keep: false, persist: false, time: None };
-    let set = of == Of::Set;
+    let set = of == ExpiryCommand::Set;
     let mut place = 0;
     while let Some(option) = options.get(place) {
         place += 1;

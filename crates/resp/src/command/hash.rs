@@ -23,7 +23,7 @@ fn found(outcome: Result<Outcome, OpError>) -> Result<Option<Row>, Answer> {
         Ok(Outcome::Row(Some(row))) if hash(&row).is_none() => Err(error_reply::WRONG_TYPE),
         Ok(Outcome::Row(row)) => Ok(row),
         Ok(_) => Ok(None),
-        Err(error) => Err(error_reply::of_hash(error)),
+        Err(error) => Err(error_reply::from_hash_error(error)),
     }
 }
 
@@ -122,7 +122,7 @@ pub(super) fn hmset<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         return error_reply::arity("hmset").into();
     }
     Plan::on_database(put_fields(args, When::Always), |_, _, outcome| {
-        outcome.map_or_else(error_reply::of_hash, |_| Answer::OK)
+        outcome.map_or_else(error_reply::from_hash_error, |_| Answer::OK)
     })
 }
 
@@ -156,7 +156,7 @@ pub(super) fn hincrbyfloat<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(op, |_, _, outcome| match outcome {
         Ok(Outcome::Text(text)) => Reply::Bulk(text.into_bytes()).into(),
         Ok(_) => Answer::NULL,
-        Err(error) => error_reply::of_hash(error),
+        Err(error) => error_reply::from_hash_error(error),
     })
 }
 
@@ -164,6 +164,6 @@ fn finish_int(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answ
     match outcome {
         Ok(Outcome::Int(number)) => Answer::Int(number),
         Ok(_) => Answer::ZERO,
-        Err(error) => error_reply::of_hash(error),
+        Err(error) => error_reply::from_hash_error(error),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, is};
-use crate::command::entry::{Command, Family, Movable, Subcommand, fits as fits_arity, flag};
+use crate::command::entry::{Command, Family, MovableKeys, Subcommand, fits as fits_arity, flag};
 use crate::command::lookup::find;
 use crate::command::table::COMMANDS;
 use crate::error_reply;
@@ -52,7 +52,7 @@ fn entry(command: &Command) -> Reply {
     let subcommands = command.subcommands.iter().map(|sub| subentry(command, sub)).collect();
     // For a command with subcommands, the keys are reported on the subcommands.
     let keys = if command.subcommands.is_empty() { command.keys } else { (0, 0, 0) };
-    described(command, name, arity, keys, subcommands)
+    build_entry(command, name, arity, keys, subcommands)
 }
 
 /// The entry of a command, or of a subcommand as `config|get`.
@@ -69,18 +69,18 @@ fn named_entry(name: &[u8]) -> Option<Reply> {
 /// arguments to include a key.
 fn subentry(command: &Command, sub: &Subcommand) -> Reply {
     let keys = if has_keys(command, sub) { command.keys } else { (0, 0, 0) };
-    described(command, Reply::Bulk(whole_name(command, sub)), sub.arity, keys, Vec::new())
+    build_entry(command, Reply::Bulk(full_name(command, sub)), sub.arity, keys, Vec::new())
 }
 
 fn has_keys(command: &Command, sub: &Subcommand) -> bool {
     command.keys.0 > 0 && i32::from(sub.arity.unsigned_abs()) > i32::from(command.keys.0)
 }
 
-fn whole_name(command: &Command, sub: &Subcommand) -> Vec<u8> {
+fn full_name(command: &Command, sub: &Subcommand) -> Vec<u8> {
     format!("{}|{}", command.name, sub.name).into_bytes()
 }
 
-fn described(
+fn build_entry(
     command: &Command,
     name: Reply,
     arity: i16,
@@ -174,7 +174,7 @@ fn key_specs(command: &Command, keys: (i16, i16, i16)) -> Vec<Reply> {
 
 /// The key specification for keys that follow a `numkeys` argument.
 fn counted_spec(command: &Command) -> Option<Reply> {
-    let Movable::Counted(place) = command.movable else { return None };
+    let MovableKeys::Counted(place) = command.movable else { return None };
     let map = |pairs: Vec<(&'static str, Reply)>| {
         Reply::Map(pairs.into_iter().map(|(name, value)| (Reply::StaticBulk(name), value)).collect())
     };
@@ -195,14 +195,14 @@ fn counted_spec(command: &Command) -> Option<Reply> {
 
 fn docs(names: Args<'_>) -> Answer {
     let pairs = if names.is_empty() {
-        COMMANDS.iter().map(documented).collect()
+        COMMANDS.iter().map(docs_entry).collect()
     } else {
-        names.iter().filter_map(find).map(documented).collect()
+        names.iter().filter_map(find).map(docs_entry).collect()
     };
     Reply::Map(pairs).into()
 }
 
-fn documented(command: &Command) -> (Reply, Reply) {
+fn docs_entry(command: &Command) -> (Reply, Reply) {
     let facts =
         [("summary", command.summary), ("group", command.family.name()), ("complexity", command.complexity)];
     let facts = facts.map(|(name, fact)| (Reply::StaticBulk(name), Reply::StaticBulk(fact)));
@@ -212,7 +212,7 @@ fn documented(command: &Command) -> (Reply, Reply) {
     }
     if !command.subcommands.is_empty() {
         let group = || vec![(Reply::StaticBulk("group"), Reply::StaticBulk(command.family.name()))];
-        let sub = |sub: &Subcommand| (Reply::Bulk(whole_name(command, sub)), Reply::Map(group()));
+        let sub = |sub: &Subcommand| (Reply::Bulk(full_name(command, sub)), Reply::Map(group()));
         let subs = command.subcommands.iter().map(sub).collect();
         facts.push((Reply::StaticBulk("subcommands"), Reply::Map(subs)));
     }
@@ -239,15 +239,15 @@ fn keys(request: Args<'_>) -> Answer {
     if !fits {
         return Answer::error("ERR Invalid number of arguments specified for command");
     }
-    Reply::Array(command.key_places(request).map(|place| Reply::bulk(arg(request, place))).collect()).into()
+    Reply::Array(command.key_indexes(request).map(|place| Reply::bulk(arg(request, place))).collect()).into()
 }
 
 /// A `COMMAND LIST` filter. It receives a command and the name to list: the command's own or a subcommand's.
-type Wanted<'a> = Box<dyn Fn(&Command, &[u8]) -> bool + 'a>;
+type CommandFilter<'a> = Box<dyn Fn(&Command, &[u8]) -> bool + 'a>;
 
 /// `COMMAND LIST [FILTERBY MODULE name|ACLCAT category|PATTERN pattern]`
 fn list(filter: Args<'_>) -> Answer {
-    let wanted: Wanted<'_> = match filter.len() {
+    let wanted: CommandFilter<'_> = match filter.len() {
         0 => Box::new(|_, _| true),
         3 if is("FILTERBY", arg(filter, 0)) => {
             let what = arg(filter, 2);
@@ -266,7 +266,7 @@ fn list(filter: Args<'_>) -> Answer {
         _ => return error_reply::SYNTAX,
     };
     let names = COMMANDS.iter().flat_map(|command| {
-        let subcommands = command.subcommands.iter().map(|sub| whole_name(command, sub));
+        let subcommands = command.subcommands.iter().map(|sub| full_name(command, sub));
         let names = std::iter::once(command.name.as_bytes().to_vec()).chain(subcommands);
         names.filter(|name| wanted(command, name)).map(Reply::Bulk).collect::<Vec<_>>()
     });

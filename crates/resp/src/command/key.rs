@@ -22,7 +22,7 @@ pub(super) fn del<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         return Plan::on_database(delete(arg(args, 1)), |_, _, outcome| match outcome {
             Ok(Outcome::Removed(row)) => row.is_some().into(),
             Ok(_) => Answer::ZERO,
-            Err(error) => error_reply::of_string(error),
+            Err(error) => error_reply::from_string_error(error),
         });
     }
     Plan::all_on_database(context, args.skip(1).iter().map(delete), |_, _, outcomes| {
@@ -74,7 +74,7 @@ fn expire_in<'a>(context: &Context<'_>, args: Args<'a>, command: &str, unit: Uni
         Ok(condition) => condition,
         Err(refusal) => return refusal.into(),
     };
-    let at_ms = match expiry::key_expiry(context.database, command, arg(args, 2), unit, from) {
+    let at_ms = match expiry::parse_expire_time(context.database, command, arg(args, 2), unit, from) {
         Ok(at_ms) => at_ms,
         Err(refusal) => return refusal.into(),
     };
@@ -116,7 +116,7 @@ fn shorten_to<'a>(
     from: From,
 ) -> Decision<'a> {
     let expires = rows.iter().flatten().any(|row| row.expires_at().is_some());
-    match expiry::key_expiry(table, "expire", arg(args, 2), unit, from) {
+    match expiry::parse_expire_time(table, "expire", arg(args, 2), unit, from) {
         Err(refusal) => Decision::Answered(refusal),
         Ok(_) if !expires => Decision::Answered(Answer::ZERO),
         Ok(at_ms) => {

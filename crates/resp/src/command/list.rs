@@ -9,7 +9,7 @@ use mnemon_table::Table;
 
 use crate::answer::{Answer, Elements};
 use crate::command::argument::{arg, bytes, integer, is};
-use crate::command::collection::{count_taken, finish_int, number, read, read_shared, refused};
+use crate::command::collection::{finish_int, number, parse_pop_count, read, read_shared, refused};
 use crate::command::plan::{Context, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
@@ -47,7 +47,7 @@ fn pop<'a>(args: Args<'a>, end: End) -> Plan<'a> {
     if args.len() > 3 {
         return error_reply::arity(&String::from_utf8_lossy(args.name()).to_ascii_lowercase()).into();
     }
-    let count = match args.get(2).map(count_taken).transpose() {
+    let count = match args.get(2).map(parse_pop_count).transpose() {
         Ok(count) => count.unwrap_or(1),
         Err(refusal) => return refusal.into(),
     };

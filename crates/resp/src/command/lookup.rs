@@ -7,7 +7,7 @@ use crate::command::table::COMMANDS;
 const SLOTS: usize = 512;
 const SHIFT: u32 = 64 - SLOTS.trailing_zeros();
 /// Maximum length of a command name in bytes.
-const LONGEST: usize = 16;
+const MAX_NAME_LEN: usize = 16;
 const EMPTY: u8 = u8::MAX;
 
 const _: () = assert!(COMMANDS.len() < EMPTY as usize, "an index must fit a byte");
@@ -31,7 +31,7 @@ const fn index() -> [u8; SLOTS] {
     let names = names();
     let mut at = 0;
     while at < COMMANDS.len() {
-        assert!(COMMANDS[at].name.len() <= LONGEST, "a name must fit a u128");
+        assert!(COMMANDS[at].name.len() <= MAX_NAME_LEN, "a name must fit a u128");
         let mut slot = slot_of(names[at]);
         while index[slot] != EMPTY {
             assert!(names[index[slot] as usize] != names[at], "duplicate command name");
@@ -93,7 +93,7 @@ const fn slot_of(packed: u128) -> usize {
 /// Finds a command by name, ignoring case. O(length of the name).
 #[inline]
 pub(crate) fn find(name: &[u8]) -> Option<&'static Command> {
-    find_place(name).map(|(_, command)| command)
+    find_with_index(name).map(|(_, command)| command)
 }
 
 /// A command and its index in the command table, if found.
@@ -101,8 +101,8 @@ pub(crate) type Found = Option<(usize, &'static Command)>;
 
 /// Like [`find`], but also returns the command's index.
 #[inline]
-pub(crate) fn find_place(name: &[u8]) -> Found {
-    if name.len() > LONGEST {
+pub(crate) fn find_with_index(name: &[u8]) -> Found {
+    if name.len() > MAX_NAME_LEN {
         return None;
     }
     let packed = pack(name);
@@ -133,12 +133,12 @@ mod tests {
 
     #[test]
     fn names_of_every_length_and_byte_are_packed_in_upper_case() {
-        for len in 0..=LONGEST {
+        for len in 0..=MAX_NAME_LEN {
             for byte in 0..=u8::MAX {
                 for at in 0..len.max(1) {
                     let mut name = vec![b'x'; len];
                     name.get_mut(at).into_iter().for_each(|place| *place = byte);
-                    let mut expected = [0; LONGEST];
+                    let mut expected = [0; MAX_NAME_LEN];
                     expected[..len].copy_from_slice(&name.to_ascii_uppercase());
                     assert_eq!(pack(&name), u128::from_le_bytes(expected), "{name:?}");
                 }

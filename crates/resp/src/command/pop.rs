@@ -6,7 +6,7 @@ use mnemon_store::{Op, Outcome, Row};
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
-use crate::command::collection::{counted_keys, of_row, refused};
+use crate::command::collection::{of_row, refused, split_numkeys};
 use crate::command::plan::{Decision, FinishMany, Outcomes, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
@@ -87,7 +87,7 @@ pub(super) fn pop_several<'a, T: Ordered, const AT: usize>(args: Args<'a>) -> Pl
 }
 
 fn several<T: Ordered>(args: Args<'_>, at: usize) -> Result<(Args<'_>, End, u64), Answer> {
-    let (keys, options) = counted_keys(args, at)?;
+    let (keys, options) = split_numkeys(args, at)?;
     Ok((keys, end::<T>(arg(options, 0))?, count_option(options.skip(1))?))
 }
 

@@ -18,7 +18,7 @@ pub(super) struct RandomCount {
     /// `None` returns one element, not wrapped in an array. A negative count draws with replacement.
     pub(super) count: Option<i64>,
     /// Whether to include each element's value or score.
-    pub(super) with_more: bool,
+    pub(super) with_values: bool,
     seed: u64,
 }
 
@@ -28,7 +28,7 @@ impl RandomCount {
     /// # Errors
     /// Returns the error reply for the client.
     pub(super) fn read(args: Args<'_>, word: Option<&str>, seed: u64) -> Result<Self, Answer> {
-        let Some(count) = args.get(2) else { return Ok(Self { count: None, with_more: false, seed }) };
+        let Some(count) = args.get(2) else { return Ok(Self { count: None, with_values: false, seed }) };
         if args.len() > 3 && word.is_none() {
             return Err(error_reply::SYNTAX);
         }
@@ -38,15 +38,15 @@ impl RandomCount {
                         9223372036854775807";
             return Err(Answer::error(text));
         }
-        let with_more = args.get(3).is_some();
+        let with_values = args.get(3).is_some();
         let is_word = |option| word.is_some_and(|word| is(word, option));
         if args.len() > 4 || args.get(3).is_some_and(|option| !is_word(option)) {
             return Err(error_reply::SYNTAX);
         }
-        if with_more && count.unsigned_abs() > i64::MAX as u64 / 2 {
+        if with_values && count.unsigned_abs() > i64::MAX as u64 / 2 {
             return Err(Answer::error("ERR value is out of range"));
         }
-        Ok(Self { count: Some(count), with_more, seed })
+        Ok(Self { count: Some(count), with_values, seed })
     }
 
     /// Chooses indexes among `len` elements whose total size is `bytes`.
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_places_are_drawn_as_are_wanted_and_none_twice() {
+    fn draws_the_requested_number_of_distinct_indexes() {
         for len in [1_usize, 20, 2_000] {
             for count in [0, 1, 2, 7, len as u64 / 2, len as u64, len as u64 + 9, u64::MAX] {
                 let drawn = distinct(len, count, count ^ 99);

@@ -29,7 +29,7 @@ pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, An
         Ok(name) => context.catalog.table(name),
         Err(_) => Err(TableError::NoTable(String::from_utf8_lossy(name).into_owned())),
     };
-    found.map_err(|error| error_reply::of_table(&error))
+    found.map_err(|error| error_reply::from_table_error(&error))
 }
 
 /// Like `table`, but rejects a read-only table. The check is needed here because a commit of several
@@ -40,7 +40,7 @@ pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, An
 pub(super) fn writable_table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, Answer> {
     let table = table(context, name)?;
     if table.schema().access() == AccessMode::ReadOnly {
-        return Err(error_reply::of_table(&TableError::ReadOnly(table.name())));
+        return Err(error_reply::from_table_error(&TableError::ReadOnly(table.name())));
     }
     Ok(table)
 }
@@ -53,7 +53,7 @@ pub(crate) fn key_bytes<'a>(table: &Table, text: &'a [u8]) -> Result<Cow<'a, [u8
     if table.is_database() {
         return Ok(Cow::Borrowed(text));
     }
-    let key = row_key(table, text).map_err(|error| error_reply::of_table(&error))?;
+    let key = row_key(table, text).map_err(|error| error_reply::from_table_error(&error))?;
     Ok(Cow::Owned(table.key_bytes(&key)))
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn key_bytes<'a>(table: &Table, text: &'a [u8]) -> Result<Cow<'a, [u8
 /// # Errors
 /// Returns the error reply for the client.
 pub(crate) fn parse(table: &Table, text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Answer> {
-    read(table, text).map_err(|error| error_reply::of_table(&error))
+    read(table, text).map_err(|error| error_reply::from_table_error(&error))
 }
 
 fn read(table: &Table, text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), TableError> {

@@ -8,38 +8,38 @@ use mnemon_table::{Object, Search, State, Table, TableError};
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
-use crate::command::key::walk::KeyWalk;
+use crate::command::key::walk::KeyQuery;
 use crate::command::record;
 use crate::error_reply;
 use crate::protocol::writer;
 
 /// Maximum number of records read on the I/O thread. Larger reads may be slow and run on a blocking thread.
-const READ_AT_ONCE: usize = 256;
+const MAX_INLINE_RECORDS: usize = 256;
 
 /// A query on one table.
 pub(crate) struct Request {
     table: Arc<Table>,
-    what: What,
+    what: QueryKind,
     /// Maximum size of the reply in bytes.
     max_bytes: usize,
 }
 
-enum What {
+enum QueryKind {
     /// Records of a table.
     Search(Search),
     /// Keys of a database.
-    Keys(KeyWalk),
+    Keys(KeyQuery),
 }
 
 impl Request {
     /// A query for records.
     pub(crate) fn search(table: Arc<Table>, search: Search) -> Self {
-        Self { table, what: What::Search(search), max_bytes: usize::MAX }
+        Self { table, what: QueryKind::Search(search), max_bytes: usize::MAX }
     }
 
     /// A query for keys.
-    pub(crate) fn keys(table: Arc<Table>, walk: KeyWalk) -> Self {
-        Self { table, what: What::Keys(walk), max_bytes: usize::MAX }
+    pub(crate) fn keys(table: Arc<Table>, walk: KeyQuery) -> Self {
+        Self { table, what: QueryKind::Keys(walk), max_bytes: usize::MAX }
     }
 
     /// Makes the query fail if the records exceed the client's output limit.
@@ -54,23 +54,25 @@ impl Request {
     }
 
     /// Whether the query is quick enough to run on the I/O thread.
-    pub(crate) fn is_short(&self) -> bool {
+    pub(crate) fn is_quick(&self) -> bool {
         match &self.what {
-            What::Search(Search::Range(range)) => range.limit.is_some_and(|limit| limit <= READ_AT_ONCE),
-            What::Search(Search::Select(query)) => match self.table.plan(query) {
+            QueryKind::Search(Search::Range(range)) => {
+                range.limit.is_some_and(|limit| limit <= MAX_INLINE_RECORDS)
+            }
+            QueryKind::Search(Search::Select(query)) => match self.table.plan(query) {
                 Access::Key(_) => true,
-                Access::Keys(keys) => keys.len() <= READ_AT_ONCE,
+                Access::Keys(keys) => keys.len() <= MAX_INLINE_RECORDS,
                 _ => false,
             },
-            What::Search(_) => false,
-            What::Keys(walk) => walk.is_short(&self.table),
+            QueryKind::Search(_) => false,
+            QueryKind::Keys(walk) => walk.is_quick(&self.table),
         }
     }
 
     /// The reply, if the query is quick and needs no waiting.
     pub(crate) fn at_once(&self) -> Option<Answer> {
         match &self.what {
-            What::Keys(walk) if walk.is_short(&self.table) => Some(walk.answer(&self.table)),
+            QueryKind::Keys(walk) if walk.is_quick(&self.table) => Some(walk.answer(&self.table)),
             _ => None,
         }
     }
@@ -79,19 +81,19 @@ impl Request {
     /// uncommitted `SWAPDB`, `table` may differ from the queried database. Returns `None` for a record query.
     pub(crate) fn answer_keys(&self, table: &Table, overlay: &Overlay) -> Option<Answer> {
         match &self.what {
-            What::Keys(walk) => Some(walk.answer_after(table, overlay)),
-            What::Search(_) => None,
+            QueryKind::Keys(walk) => Some(walk.answer_with_overlay(table, overlay)),
+            QueryKind::Search(_) => None,
         }
     }
 
     /// Runs the query and builds the reply.
     pub(crate) async fn answer(self) -> Answer {
         match &self.what {
-            What::Search(search) => {
+            QueryKind::Search(search) => {
                 let found = search.run(&self.table).await;
                 self.records(found)
             }
-            What::Keys(walk) => walk.answer(&self.table),
+            QueryKind::Keys(walk) => walk.answer(&self.table),
         }
     }
 
@@ -99,7 +101,7 @@ impl Request {
     ///
     /// # Panics
     /// Outside of a tokio runtime.
-    pub(crate) async fn answer_aside(self) -> Answer {
+    pub(crate) async fn answer_on_blocking_thread(self) -> Answer {
         let runtime = tokio::runtime::Handle::current();
         aside(move || mnemon_platform::block_on(&runtime, self.answer())).await
     }
@@ -108,18 +110,18 @@ impl Request {
     pub(crate) fn answer_in_commit(&self, before: Option<&Before>, ahead: usize) -> Answer {
         let Some(before) = before else {
             let cause = "internal error: a query inside MULTI had no snapshot to read from".to_owned();
-            return error_reply::of_table(&TableError::Aborted(cause));
+            return error_reply::from_table_error(&TableError::Aborted(cause));
         };
         match &self.what {
-            What::Search(search) => self.records(search.run_in_commit(&self.table, before, ahead)),
-            What::Keys(walk) => walk.answer_in(&self.table, State::InCommit(before, ahead)),
+            QueryKind::Search(search) => self.records(search.run_in_commit(&self.table, before, ahead)),
+            QueryKind::Keys(walk) => walk.answer_in(&self.table, State::InCommit(before, ahead)),
         }
     }
 
     fn records(&self, found: Result<Vec<Object>, TableError>) -> Answer {
         let objects = match found {
             Ok(objects) => objects,
-            Err(error) => return error_reply::of_table(&error),
+            Err(error) => return error_reply::from_table_error(&error),
         };
         // Encode directly. Separate `Reply` values would need several times the memory and many more
         // allocations.

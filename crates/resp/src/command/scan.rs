@@ -31,7 +31,7 @@ pub(super) fn scan<T: CollectionType>(
 /// One page of a hash scan, with each field formatted by `show`.
 pub(super) fn page(scan: &Scan, hash: &Hash, show: impl Fn(&Element<'_>) -> Vec<Reply>) -> Answer {
     let page = hash.page(scan.from, scan.count);
-    let wants = |element: &&Element<'_>| scan.wants_name(element.field());
+    let wants = |element: &&Element<'_>| scan.matches_name(element.field());
     page_reply(page.next, page.elements.iter().filter(wants).flat_map(show).collect())
 }
 

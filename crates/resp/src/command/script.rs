@@ -9,7 +9,7 @@ use crate::command::entry::Subcommand;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::script::Known;
+use crate::script::CachedScript;
 use crate::script::run::refused;
 use crate::session::{Execution, Session};
 
@@ -38,7 +38,7 @@ const HELP: &[&str] = &[
 
 /// A script invocation.
 pub(crate) struct ScriptCall {
-    pub(crate) known: Arc<Known>,
+    pub(crate) known: Arc<CachedScript>,
     /// The number of keys.
     pub(crate) keys: usize,
     pub(crate) may_write: bool,
@@ -48,7 +48,7 @@ pub(crate) struct ScriptCall {
 ///
 /// # Errors
 /// Returns the error reply for the client.
-pub(crate) fn call_of(host: &Host, args: Args<'_>) -> Result<ScriptCall, Answer> {
+pub(crate) fn parse_script_call(host: &Host, args: Args<'_>) -> Result<ScriptCall, Answer> {
     let keys = integer(arg(args, 2)).ok_or(error_reply::NOT_AN_INTEGER)?;
     let keys = usize::try_from(keys).map_err(|_| Answer::error("ERR Number of keys can't be negative"))?;
     if keys > args.len() - 3 {
@@ -60,7 +60,7 @@ pub(crate) fn call_of(host: &Host, args: Args<'_>) -> Result<ScriptCall, Answer>
         let missing = Answer::error("NOSCRIPT No matching script. Please use EVAL.");
         host.scripts.find(arg(args, 1)).ok_or(missing)?
     } else {
-        host.scripts.learn(arg(args, 1), false).map_err(refused)?
+        host.scripts.compile_and_cache(arg(args, 1), false).map_err(refused)?
     };
     let may_write = !is("EVAL_RO", name) && !is("EVALSHA_RO", name);
     Ok(ScriptCall { known, keys, may_write })
@@ -68,7 +68,7 @@ pub(crate) fn call_of(host: &Host, args: Args<'_>) -> Result<ScriptCall, Answer>
 
 /// `EVAL script numkeys [key ...] [arg ...]`, `EVALSHA sha1 …`, `EVAL_RO …`, `EVALSHA_RO …`
 pub(super) fn eval(session: &mut Session, args: Args<'_>) -> Execution {
-    match call_of(session.host(), args) {
+    match parse_script_call(session.host(), args) {
         Ok(call) => session.run_script(call, args),
         Err(refusal) => Execution::Done(refusal),
     }
@@ -78,7 +78,7 @@ pub(super) fn eval(session: &mut Session, args: Args<'_>) -> Execution {
 pub(super) fn script(host: &Host, args: Args<'_>) -> Answer {
     let subcommand = arg(args, 1);
     match () {
-        () if is("LOAD", subcommand) => match host.scripts.learn(arg(args, 2), true) {
+        () if is("LOAD", subcommand) => match host.scripts.compile_and_cache(arg(args, 2), true) {
             Ok(known) => Reply::bulk(known.script.digest()).into(),
             Err(error) => refused(error),
         },

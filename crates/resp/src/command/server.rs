@@ -18,7 +18,7 @@ pub(super) fn time(host: &Host, _: Args<'_>) -> Answer {
 
 /// `DEBUG` can stop or crash a server. Redis rejects it unless it is enabled; here it is always rejected.
 pub(super) fn debug(session: &mut Session, _: Args<'_>) -> Execution {
-    session.spoil();
+    session.fail_transaction();
     Execution::Done(Answer::error(
         "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it from \
          a local connection, otherwise you need to set this option in the configuration file, and then restart \

@@ -6,7 +6,7 @@ use mnemon_store::collection::Set;
 use mnemon_store::op::SetStep;
 use mnemon_store::{Op, Outcome, Row};
 
-use super::collection::{count_taken, finish_int, number, of_row, read, read_shared, refused};
+use super::collection::{finish_int, number, of_row, parse_pop_count, read, read_shared, refused};
 use super::random_elements::RandomCount;
 use super::scan::{page, scan};
 use crate::answer::{Answer, Elements};
@@ -70,7 +70,7 @@ pub(super) fn spop<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if args.len() > 3 {
         return error_reply::SYNTAX.into();
     }
-    let count = match args.get(2).map(count_taken).transpose() {
+    let count = match args.get(2).map(parse_pop_count).transpose() {
         Ok(count) => count.unwrap_or(1),
         Err(refusal) => return refusal.into(),
     };

@@ -54,7 +54,7 @@ pub(super) fn slowlog(host: &Host, args: Args<'_>) -> Answer {
 fn get(host: &Host, args: Args<'_>, subcommand: &[u8]) -> Answer {
     if args.len() > 1 {
         let before = "ERR unknown subcommand or wrong number of arguments for '";
-        return error_reply::quoting(before, subcommand, "'. Try SLOWLOG HELP.");
+        return error_reply::with_quoted_input(before, subcommand, "'. Try SLOWLOG HELP.");
     }
     let count = match args.get(0).map(integer) {
         None => SHOWN,

@@ -17,7 +17,7 @@ use crate::script::workspace::Workspace;
 
 const NOT_A_DOUBLE: Answer = Answer::error("ERR One or more scores can't be converted into double");
 /// Maximum number of elements sorted on the I/O thread.
-const QUICK: usize = 2_000;
+const MAX_INLINE_ELEMENTS: usize = 2_000;
 
 #[derive(Default)]
 struct Options<'a> {
@@ -68,7 +68,7 @@ impl<'a> Options<'a> {
 }
 
 /// The index of the `STORE` destination key.
-pub(super) fn store_place(args: Args<'_>) -> Option<usize> {
+pub(super) fn store_key_index(args: Args<'_>) -> Option<usize> {
     let mut place = 2;
     let mut store = None;
     while let Some(option) = args.get(place) {
@@ -95,7 +95,7 @@ fn limited<T>(elements: Vec<T>, limit: Option<(i64, i64)>) -> Vec<T> {
 
 /// Looks up a pattern for an element. `prefix*suffix` names a key, and a trailing `->field` names a hash
 /// field.
-fn looked_up(
+fn lookup_pattern(
     workspace: &mut Workspace<'_>,
     pattern: &[u8],
     element: &[u8],
@@ -134,7 +134,7 @@ fn weight(text: &[u8]) -> Result<f64, Answer> {
     if number.is_nan() || number.is_infinite() && !is_word { Err(NOT_A_DOUBLE) } else { Ok(number) }
 }
 
-enum Sought {
+enum SortKeys {
     Order,
     Weights(Vec<f64>),
     Texts(Vec<Option<Vec<u8>>>),
@@ -160,7 +160,7 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
     let mut options = Options::of(args)?;
     let row = workspace.read(arg(args, 1))?;
     let (elements, has_order) = elements_of(row.as_ref())?;
-    if elements.len() > QUICK && !workspace.may_take_long() {
+    if elements.len() > MAX_INLINE_ELEMENTS && !workspace.may_take_long() {
         return Ok(Answer::NULL);
     }
     let mut keeps_order = options.by.is_some_and(|by| !by.contains(&b'*'));
@@ -170,28 +170,28 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
     }
     let by = options.by.filter(|_| !keeps_order);
     let mut values = |element: &Vec<u8>| match by {
-        Some(by) => looked_up(workspace, by, element),
+        Some(by) => lookup_pattern(workspace, by, element),
         None => Ok(Some(element.clone())),
     };
     let sought = if keeps_order {
-        Sought::Order
+        SortKeys::Order
     } else if options.by_text {
-        Sought::Texts(elements.iter().map(&mut values).collect::<Result<_, _>>()?)
+        SortKeys::Texts(elements.iter().map(&mut values).collect::<Result<_, _>>()?)
     } else {
         let weighed = |element| values(element)?.map_or(Ok(0.0), |text| weight(&text));
-        Sought::Weights(elements.iter().map(weighed).collect::<Result<_, _>>()?)
+        SortKeys::Weights(elements.iter().map(weighed).collect::<Result<_, _>>()?)
     };
     let mut places: Vec<usize> = (0..elements.len()).collect();
     match &sought {
-        Sought::Order if options.descending && has_order => places.reverse(),
-        Sought::Order => {}
-        Sought::Texts(texts) => places.sort_by(|one, other| texts[*one].cmp(&texts[*other])),
-        Sought::Weights(weights) => places.sort_by(|one, other| {
+        SortKeys::Order if options.descending && has_order => places.reverse(),
+        SortKeys::Order => {}
+        SortKeys::Texts(texts) => places.sort_by(|one, other| texts[*one].cmp(&texts[*other])),
+        SortKeys::Weights(weights) => places.sort_by(|one, other| {
             let by_weight = weights[*one].partial_cmp(&weights[*other]).unwrap_or(Ordering::Equal);
             by_weight.then_with(|| elements[*one].cmp(&elements[*other]))
         }),
     }
-    if options.descending && !matches!(sought, Sought::Order) {
+    if options.descending && !matches!(sought, SortKeys::Order) {
         places.reverse();
     }
     let mut found = Vec::new();
@@ -201,7 +201,7 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
             found.push(Some(Cow::Borrowed(element)));
         }
         for get in &options.gets {
-            found.push(looked_up(workspace, get, element)?.map(Cow::Owned));
+            found.push(lookup_pattern(workspace, get, element)?.map(Cow::Owned));
         }
     }
     let Some(store) = options.store else {

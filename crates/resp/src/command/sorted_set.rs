@@ -29,7 +29,7 @@ fn change<'a>(args: Args<'a>, step: SortedSetStep<'a>) -> Op<'a> {
 }
 
 /// The options of `ZADD`.
-struct Adding {
+struct ZaddOptions {
     when: When,
     score: ScoreWhen,
     counts_changed: bool,
@@ -38,7 +38,7 @@ struct Adding {
     first: usize,
 }
 
-impl Adding {
+impl ZaddOptions {
     fn parse(args: Args<'_>) -> Result<Self, Answer> {
         let (mut first, mut given) = (2, [false; 6]);
         let words = ["NX", "XX", "GT", "LT", "CH", "INCR"];
@@ -77,11 +77,11 @@ impl Adding {
 
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]`
 pub(super) fn zadd<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    let adding = match Adding::parse(args) {
+    let adding = match ZaddOptions::parse(args) {
         Ok(adding) => adding,
         Err(refusal) => return refusal.into(),
     };
-    let Adding { when, score: score_when, .. } = adding;
+    let ZaddOptions { when, score: score_when, .. } = adding;
     let pairs = (adding.first..args.len()).step_by(2);
     let members = pairs.map(|place| Some((score(arg(args, place))?, bytes(args, place + 1))));
     let Some(members) = members.collect::<Option<Vec<_>>>() else { return error_reply::NOT_A_FLOAT.into() };
@@ -189,7 +189,7 @@ pub(super) fn zrandmember<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a>
         if draw.count.is_none() {
             return members.next().map_or(Reply::Null, |(member, _)| Reply::bulk(member)).into();
         }
-        if draw.with_more {
+        if draw.with_values {
             return scored(members).into();
         }
         Reply::Array(members.map(|(member, _)| Reply::bulk(member)).collect()).into()
@@ -212,7 +212,7 @@ pub(super) fn zscan<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
                 vec![Reply::bulk(member.field()), text(score)]
             });
         }
-        let wanted = set.iter().filter(|(member, _)| scan.wants_name(member));
+        let wanted = set.iter().filter(|(member, _)| scan.matches_name(member));
         page_reply(0, wanted.flat_map(|(member, score)| [Reply::bulk(member), text(score)]).collect())
     })
 }

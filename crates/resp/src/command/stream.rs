@@ -56,7 +56,7 @@ fn entry_reply(entry: &StreamEntry<'_>) -> Reply {
     Reply::Array(vec![id_reply(entry.id()), Reply::Array(entry.fields().map(Reply::bulk).collect())])
 }
 
-fn taken_reply((id, fields): Entry) -> Reply {
+fn owned_entry_reply((id, fields): Entry) -> Reply {
     let bulk = |field: Box<[u8]>| Reply::Bulk(field.into());
     let fields =
         fields.map_or(Reply::NullArray, |fields| Reply::Array(fields.into_iter().map(bulk).collect()));
@@ -110,7 +110,7 @@ fn trim_option(args: Args<'_>, at: usize) -> Result<(StreamTrim, usize), Answer>
     Ok((trim, place))
 }
 
-fn adding(args: Args<'_>) -> Result<StreamStep<'_>, Answer> {
+fn parse_xadd(args: Args<'_>) -> Result<StreamStep<'_>, Answer> {
     let (mut place, mut trim, mut when) = (2, None, When::Always);
     loop {
         match arg(args, place) {
@@ -147,7 +147,7 @@ fn adding(args: Args<'_>) -> Result<StreamStep<'_>, Answer> {
 
 /// `XADD key [NOMKSTREAM] [MAXLEN|MINID [=|~] threshold [LIMIT count]] *|id field value [field value ...]`
 pub(super) fn xadd<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    match adding(args) {
+    match parse_xadd(args) {
         Ok(step) => Plan::on_database(change(args, step), |_, _, outcome| match outcome {
             Ok(Outcome::Id(id)) => id.map_or(Reply::Null, id_reply).into(),
             Ok(_) => Answer::NULL,

@@ -8,7 +8,7 @@ use mnemon_table::Table;
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, bytes};
-use crate::command::expiry::{self, Of, Unit};
+use crate::command::expiry::{self, ExpiryCommand, Unit};
 use crate::command::plan::{Context, Decision, Plan};
 use crate::error_reply;
 use crate::protocol::Args;
@@ -36,7 +36,7 @@ fn finish_get(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answ
     match outcome {
         Ok(Outcome::Row(row)) => body(row),
         Ok(_) => Answer::NULL,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     }
 }
 
@@ -46,7 +46,7 @@ pub(super) fn strlen<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         Ok(Outcome::Row(Some(row))) if row.as_collection().is_some() => error_reply::WRONG_TYPE,
         Ok(Outcome::Row(Some(row))) => Answer::Int(i64::try_from(row.body().len()).unwrap_or(i64::MAX)),
         Ok(_) => Answer::ZERO,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     })
 }
 
@@ -55,7 +55,7 @@ pub(super) fn set<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if args.len() == 3 {
         return Plan::on_database(put(args, 2, Expiry::Never, When::Always, false), finish_set);
     }
-    let options = expiry::value_options(Of::Set, args.skip(3));
+    let options = expiry::value_options(ExpiryCommand::Set, args.skip(3));
     let expiry = options.and_then(|options| Ok((options.expiry(context.database, "set")?, options)));
     match expiry {
         Err(refusal) => refusal.into(),
@@ -70,7 +70,7 @@ fn finish_set(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answ
     match outcome {
         Ok(Outcome::Put { stored: false, .. }) => Answer::NULL,
         Ok(_) => Answer::OK,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     }
 }
 
@@ -79,7 +79,7 @@ fn finish_old(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answ
     match outcome {
         Ok(Outcome::Put { old, .. }) => body(old),
         Ok(_) => Answer::NULL,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     }
 }
 
@@ -93,12 +93,12 @@ pub(super) fn setnx<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(put(args, 2, Expiry::Never, When::Absent, false), |_, _, outcome| match outcome {
         Ok(Outcome::Put { stored, .. }) => stored.into(),
         Ok(_) => Answer::ZERO,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     })
 }
 
 fn set_for<'a>(context: &Context<'_>, args: Args<'a>, command: &str, unit: Unit) -> Plan<'a> {
-    match expiry::value_expiry(context.database, command, arg(args, 2), unit, expiry::From::Now) {
+    match expiry::parse_set_expiry(context.database, command, arg(args, 2), unit, expiry::From::Now) {
         Ok(at_ms) => Plan::on_database(put(args, 3, Expiry::At(at_ms), When::Always, false), finish_set),
         Err(refusal) => refusal.into(),
     }
@@ -124,7 +124,7 @@ pub(super) fn finish_int(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpErro
     match outcome {
         Ok(Outcome::Int(number)) => Answer::Int(number),
         Ok(_) => Answer::ZERO,
-        Err(error) => error_reply::of_string(error),
+        Err(error) => error_reply::from_string_error(error),
     }
 }
 
@@ -204,7 +204,7 @@ fn present(rows: &[Option<Row>]) -> Result<&Row, Answer> {
 
 /// `GETEX key [EX s|PX ms|EXAT s|PXAT ms|PERSIST]`
 pub(super) fn getex<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    match expiry::value_options(Of::Getex, args.skip(2)) {
+    match expiry::value_options(ExpiryCommand::Getex, args.skip(2)) {
         Err(refusal) => refusal.into(),
         Ok(options) if !options.has_time() && !options.persist => get(context, args),
         Ok(_) => Plan::Guarded(vec![arg(args, 1)], decide_getex),
@@ -214,7 +214,7 @@ pub(super) fn getex<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 /// An invalid time is reported only if the key holds a string.
 fn decide_getex<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {
     let expiry = present(rows).and_then(|_| {
-        let options = expiry::value_options(Of::Getex, args.skip(2))?;
+        let options = expiry::value_options(ExpiryCommand::Getex, args.skip(2))?;
         options.expiry(table, "getex")
     });
     let at_ms = match expiry {

@@ -21,7 +21,7 @@ use crate::command::argument::{arg, is};
 use crate::command::record;
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
-use crate::session::{Execution, Followed, Session};
+use crate::session::{Execution, NewSubscription, Session};
 
 /// `T.SUBSCRIBE table [DETAILED]`
 pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
@@ -30,13 +30,13 @@ pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
         Some(option) if is("DETAILED", option) && args.len() == 3 => Some(Detail::Detailed),
         Some(option) => {
             let after = "'; usage: T.SUBSCRIBE table [DETAILED]";
-            return Execution::Done(error_reply::quoting("ERR unknown option '", option, after));
+            return Execution::Done(error_reply::with_quoted_input("ERR unknown option '", option, after));
         }
     };
-    let followed = session
-        .followable(arg(args, 1))
-        .and_then(|table| session.follow(table, detail).map_err(|error| error_reply::of_table(&error)));
-    let Followed { name, clock, begun } = match followed {
+    let followed = session.subscribable_table(arg(args, 1)).and_then(|table| {
+        session.follow(table, detail).map_err(|error| error_reply::from_table_error(&error))
+    });
+    let NewSubscription { name, clock, begun } = match followed {
         Ok(followed) => followed,
         Err(refusal) => return Execution::Done(refusal),
     };
@@ -68,7 +68,7 @@ pub(super) fn unsubscribe(session: &mut Session, args: Args<'_>) -> Execution {
 }
 
 /// The message for a client whose subscription has ended because the table was dropped.
-pub(crate) fn farewell(table: String, left: usize) -> Answer {
+pub(crate) fn table_dropped_message(table: String, left: usize) -> Answer {
     Reply::Push(ended(Some(table), left)).into()
 }
 

@@ -5,10 +5,10 @@ use crate::command::entry::Family::{
     String as Strings, Table, Transactions,
 };
 use crate::command::entry::flag::{
-    ADMIN, ALLOW_BUSY, BLOCKING, BRISK, DANGEROUS, DENYOOM, FAST, LOADING, MOVABLE_KEYS, NO_AUTH, NO_MULTI,
-    NOSCRIPT, PUBSUB, READONLY, SKIP_SLOWLOG, STALE, SUBSCRIBER, WRITE,
+    ADMIN, ALLOW_BUSY, BLOCKING, CONSTANT_COST, DANGEROUS, DENYOOM, FAST, LOADING, MOVABLE_KEYS, NO_AUTH,
+    NO_MULTI, NOSCRIPT, PUBSUB, READONLY, SKIP_SLOWLOG, STALE, SUBSCRIBER, WRITE,
 };
-use crate::command::entry::{Command, Family, Movable, Run, Subcommand};
+use crate::command::entry::{Command, Family, MovableKeys, Run, Subcommand};
 use crate::command::{
     acl, bits, channel, client, cluster, config, connection, counter, database, hash, info, introspection,
     key, list, script, server, set, slowlog, sort, sorted_set, stream, string, subscription, table_backup,
@@ -49,7 +49,7 @@ const fn entry(
         arity,
         flags,
         keys,
-        movable: Movable::None,
+        movable: MovableKeys::None,
         waits: 0,
         family,
         summary,
@@ -68,21 +68,21 @@ impl Command {
 
     /// The keys follow a `numkeys` argument at this index.
     const fn counted(mut self, place: usize) -> Self {
-        self.movable = Movable::Counted(place);
+        self.movable = MovableKeys::Counted(place);
         self.flags |= MOVABLE_KEYS;
         self
     }
 
     /// The keys follow the word `STREAMS`.
     const fn streams(mut self) -> Self {
-        self.movable = Movable::Streams;
+        self.movable = MovableKeys::Streams;
         self.flags |= MOVABLE_KEYS;
         self
     }
 
     /// A key follows the word `STORE`.
     const fn stored(mut self) -> Self {
-        self.movable = Movable::Stored;
+        self.movable = MovableKeys::Stored;
         self.flags |= MOVABLE_KEYS;
         self
     }
@@ -114,7 +114,7 @@ pub(crate) static START_IDS: Command =
 /// All commands, family by family.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    entry("set", -3, WRITE | DENYOOM | BRISK, ONE_KEY, Strings, Run::Data(string::set), "Set the string value of a key").cost("O(1)"),
+    entry("set", -3, WRITE | DENYOOM | CONSTANT_COST, ONE_KEY, Strings, Run::Data(string::set), "Set the string value of a key").cost("O(1)"),
     entry("get", 2, READONLY | FAST, ONE_KEY, Strings, Run::Data(string::get), "Get the value of a key").cost("O(1)"),
     entry("getset", 3, WRITE | DENYOOM | FAST, ONE_KEY, Strings, Run::Data(string::getset), "Set a key's value and return the old one").cost("O(1)"),
     entry("getdel", 2, WRITE | FAST, ONE_KEY, Strings, Run::Data(string::getdel), "Get the value of a key and delete the key").cost("O(1)"),

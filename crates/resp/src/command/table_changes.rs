@@ -36,7 +36,9 @@ pub(super) fn cancel(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutu
     let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
         let cancelled = catalog.cancel_change(&name).await;
-        cancelled
-            .map_or_else(|error| error_reply::of_table(&error), |is_so| Reply::Int(i64::from(is_so)).into())
+        cancelled.map_or_else(
+            |error| error_reply::from_table_error(&error),
+            |is_so| Reply::Int(i64::from(is_so)).into(),
+        )
     }))
 }

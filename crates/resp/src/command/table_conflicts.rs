@@ -22,7 +22,7 @@ pub(super) fn conflicts(session: &mut Session, args: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
     let table = match catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))) {
         Ok(table) => table,
-        Err(refused) => return error_reply::of_table(&refused),
+        Err(refused) => return error_reply::from_table_error(&refused),
     };
     // For a partitioned table, this node knows only the conflicts in its own partitions.
     let copies = match table.partitions() {
@@ -35,7 +35,7 @@ pub(super) fn conflicts(session: &mut Session, args: Args<'_>) -> Answer {
     let Some(lost) = lost else {
         let cause =
             "only eventually consistent tables have conflicts, and this one is local or strongly consistent";
-        return error_reply::of_table(&TableError::Unsupported { table: table.name(), cause });
+        return error_reply::from_table_error(&TableError::Unsupported { table: table.name(), cause });
     };
     let each = copies.iter().zip(&lost);
     let mut latest: Vec<_> =

@@ -6,7 +6,7 @@ use mnemon_table::query::Query;
 use mnemon_table::{KeyRange, Search, Table, TableError};
 
 use crate::answer::Answer;
-use crate::command::argument::{Once, arg, is, natural};
+use crate::command::argument::{SeenOptions, arg, is, natural};
 use crate::command::plan::{Context, Plan};
 use crate::command::record;
 use crate::command::request::Request;
@@ -25,7 +25,7 @@ fn ask<'a>(
     if table.is_database() {
         let cause =
             "a Redis database has no attributes to query; use T.READ or Redis commands such as GET and SCAN";
-        return error_reply::of_table(&TableError::Unsupported { table: table.name(), cause }).into();
+        return error_reply::from_table_error(&TableError::Unsupported { table: table.name(), cause }).into();
     }
     match search(&table) {
         Ok(search) => Plan::Query(Box::new(Request::search(table, search))),
@@ -44,10 +44,10 @@ struct Options<'a> {
 
 fn options<'a>(options: Args<'a>, bounds: bool, usage: &str) -> Result<Options<'a>, Answer> {
     let mut read = Options::default();
-    let mut once = Once::default();
+    let mut once = SeenOptions::default();
     let mut place = 0;
     while let Some(option) = options.get(place) {
-        once.meet(option)?;
+        once.insert_unique(option)?;
         let value = options.get(place + 1);
         place += 2;
         match value {
@@ -63,7 +63,11 @@ fn options<'a>(options: Args<'a>, bounds: bool, usage: &str) -> Result<Options<'
             }
             _ => {
                 let after = format!("'; {usage}");
-                return Err(error_reply::quoting("ERR unknown or incomplete option '", option, &after));
+                return Err(error_reply::with_quoted_input(
+                    "ERR unknown or incomplete option '",
+                    option,
+                    &after,
+                ));
             }
         }
     }
@@ -78,7 +82,7 @@ pub(super) fn matching<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 fn match_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
     let options = options(args.skip(3), false, "usage: T.MATCH table condition [LIMIT n] [REV]")?;
     let query = Query::from_json(arg(args, 2), &table.schema());
-    let query = query.map_err(|error| error_reply::of_table(&error))?;
+    let query = query.map_err(|error| error_reply::from_table_error(&error))?;
     Ok(Search::Select(query.limit(options.limit).reverse(options.reverse)))
 }
 
@@ -95,7 +99,7 @@ fn range_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
         Some(text) => record::key_term(table, text).map(Bound::Included),
     };
     let bounds = bound(options.from).and_then(|from| Ok((from, bound(options.to)?)));
-    let (from, to) = bounds.map_err(|error| error_reply::of_table(&error))?;
+    let (from, to) = bounds.map_err(|error| error_reply::from_table_error(&error))?;
     Ok(Search::Range(KeyRange { from, to, limit: options.limit, reverse: options.reverse }))
 }
 
@@ -109,7 +113,7 @@ fn index_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
     // An unknown attribute is reported later, when the search runs.
     let place = table.schema().place_of(&attribute).unwrap_or(u16::MAX);
     let value = record::attribute_term(table, place, arg(args, 3));
-    let value = value.map_err(|error| error_reply::of_table(&error))?;
+    let value = value.map_err(|error| error_reply::from_table_error(&error))?;
     Ok(Search::Index { attribute, value })
 }
 

@@ -7,7 +7,7 @@ use mnemon_store::{Cause, Expiry, Op, OpError, Outcome, TableOp, When};
 use mnemon_table::{Table, TableError};
 
 use crate::answer::Answer;
-use crate::command::argument::{Once, arg, integer, is, natural};
+use crate::command::argument::{SeenOptions, arg, integer, is, natural};
 use crate::command::plan::{Context, Plan, Target};
 use crate::command::record;
 use crate::error_reply;
@@ -36,7 +36,7 @@ pub(super) fn read<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
             let op = key(arg(args, 2))?;
             return Ok(Plan::One(Target::Table(table), op, |table, _, outcome| match outcome {
                 Ok(outcome) => records(table, std::iter::once(outcome)),
-                Err(error) => error_reply::of_operation(&table.name(), error),
+                Err(error) => error_reply::from_op_error(&table.name(), error),
             }));
         }
         let ops: Vec<Op<'a>> = args.skip(2).iter().map(key).collect::<Result<_, Answer>>()?;
@@ -86,10 +86,10 @@ struct WriteOptions {
 
 fn write_options(options: Args<'_>) -> Result<WriteOptions, Answer> {
     let mut read = WriteOptions { when: When::Always, ttl_ms: None, keeps_ttl: false };
-    let mut once = Once::default();
+    let mut once = SeenOptions::default();
     let mut place = 0;
     while let Some(option) = options.get(place) {
-        once.meet(option)?;
+        once.insert_unique(option)?;
         if is("NX", option) {
             read.when = When::Absent;
             place += 1;
@@ -102,7 +102,7 @@ fn write_options(options: Args<'_>) -> Result<WriteOptions, Answer> {
             read.ttl_ms = Some(ttl_ms.ok_or(refused)?);
             place += 2;
         } else {
-            return Err(error_reply::quoting(
+            return Err(error_reply::with_quoted_input(
                 "ERR unknown or incomplete option '",
                 option,
                 "'; usage: T.WRITE table record [NX] [TTL ms | KEEPTTL]",
@@ -113,7 +113,7 @@ fn write_options(options: Args<'_>) -> Result<WriteOptions, Answer> {
 }
 
 fn finish_write(table: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
-    outcome.map_or_else(|error| error_reply::of_operation(&table.name(), error), |_| Answer::OK)
+    outcome.map_or_else(|error| error_reply::from_op_error(&table.name(), error), |_| Answer::OK)
 }
 
 fn finish_new(table: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
@@ -151,7 +151,7 @@ pub(super) fn delete_object<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'
             for outcome in outcomes {
                 match outcome {
                     Ok(outcome) => gone += i64::from(matches!(outcome, Outcome::Changed(true))),
-                    Err(error) => return error_reply::of_operation(&table.name(), error),
+                    Err(error) => return error_reply::from_op_error(&table.name(), error),
                 }
             }
             Answer::Int(gone)
@@ -170,7 +170,7 @@ fn plan_counter<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, A
     let (key, attribute) = (arg(args, 2), arg(args, 3));
     let op = if table.is_database() {
         if attribute != b"value" {
-            return Err(error_reply::quoting(
+            return Err(error_reply::with_quoted_input(
                 "ERR unknown counter attribute '",
                 attribute,
                 "'; in the databases db0 to db15, the only counter attribute is 'value'",
@@ -178,7 +178,7 @@ fn plan_counter<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, A
         }
         Op::Increment { key: key.into(), by }
     } else {
-        counter_op(&table, key, attribute, by).map_err(|error| error_reply::of_table(&error))?
+        counter_op(&table, key, attribute, by).map_err(|error| error_reply::from_table_error(&error))?
     };
     Ok(Plan::One(Target::Table(table), op, finish_count))
 }
@@ -199,7 +199,7 @@ fn finish_count(table: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -
     match outcome {
         Ok(Outcome::Int(number)) => Answer::Int(number),
         Ok(_) => Answer::ZERO,
-        Err(error) => error_reply::of_operation(&table.name(), error),
+        Err(error) => error_reply::from_op_error(&table.name(), error),
     }
 }
 

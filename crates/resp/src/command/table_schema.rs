@@ -13,7 +13,7 @@ use mnemon_table::schema::{
 use mnemon_table::{Catalog, CopyChange, Table, TableError, database_number, is_partition};
 
 use crate::answer::Answer;
-use crate::command::argument::{Once, arg, integer, is, natural};
+use crate::command::argument::{SeenOptions, arg, integer, is, natural};
 use crate::command::plan::Context;
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
@@ -28,7 +28,9 @@ where
     F: Future<Output = Result<(), TableError>> + Send + 'static,
 {
     let changed = change(context.catalog.clone());
-    Box::pin(async move { changed.await.map_or_else(|error| error_reply::of_table(&error), |()| Answer::OK) })
+    Box::pin(async move {
+        changed.await.map_or_else(|error| error_reply::from_table_error(&error), |()| Answer::OK)
+    })
 }
 
 fn text(args: Args<'_>, place: usize) -> String {
@@ -37,7 +39,11 @@ fn text(args: Args<'_>, place: usize) -> String {
 
 fn kind(word: &[u8]) -> Result<Kind, Answer> {
     Kind::ALL.into_iter().find(|kind| is(kind.as_str(), word)).ok_or_else(|| {
-        error_reply::quoting("BADSCHEMA unknown kind '", word, "'; the kinds are set, ordered_set and bag")
+        error_reply::with_quoted_input(
+            "BADSCHEMA unknown kind '",
+            word,
+            "'; the kinds are set, ordered_set and bag",
+        )
     })
 }
 
@@ -50,7 +56,7 @@ fn access(word: &[u8]) -> Result<AccessMode, Answer> {
     }
     let mode = std::str::from_utf8(word).ok().and_then(|word| AccessMode::from_str(word).ok());
     mode.ok_or_else(|| {
-        error_reply::quoting("BADSCHEMA unknown access mode '", word, "'; the modes are rw and ro")
+        error_reply::with_quoted_input("BADSCHEMA unknown access mode '", word, "'; the modes are rw and ro")
     })
 }
 
@@ -63,29 +69,30 @@ const CREATE_USAGE: &str = "'; usage: T.CREATE name [KIND set|ordered_set|bag] [
 /// [STORAGE s] [DURABILITY d] [LOADORDER n] [COPIES c] [PARTITIONS n] [CONSISTENCY c]`
 pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let mut builder = context.catalog.schema(text(args, 1));
-    let mut once = Once::default();
+    let mut once = SeenOptions::default();
     let mut place = 2;
     while let Some(option) = args.get(place) {
-        let incomplete = || error_reply::quoting("ERR unknown or incomplete option '", option, CREATE_USAGE);
+        let incomplete =
+            || error_reply::with_quoted_input("ERR unknown or incomplete option '", option, CREATE_USAGE);
         let value = args.get(place + 1).ok_or_else(incomplete)?;
-        builder = option_of_create(builder, option, value).unwrap_or_else(|| Err(incomplete()))?;
-        once.meet(option)?;
+        builder = apply_create_option(builder, option, value).unwrap_or_else(|| Err(incomplete()))?;
+        once.insert_unique(option)?;
         place += 2;
     }
-    if once.has_met("STORAGE") && !once.has_met("DURABILITY") {
+    if once.was_given("STORAGE") && !once.was_given("DURABILITY") {
         // The node's default durability belongs to its default storage, so do not inherit it when `STORAGE`
         // is given.
         builder = builder.durability(Durability::default());
     }
-    let schema = builder.build().map_err(|error| error_reply::of_table(&error))?;
-    if once.has_met("DURABILITY") {
-        can_be_durable(schema.storage())?;
+    let schema = builder.build().map_err(|error| error_reply::from_table_error(&error))?;
+    if once.was_given("DURABILITY") {
+        check_durability_allowed(schema.storage())?;
     }
     Ok(change(context, |catalog| async move { catalog.create_anywhere(schema).await.map(drop) }))
 }
 
 /// Rejects a durability setting for a table that is stored only in RAM.
-fn can_be_durable(storage: Storage) -> Result<(), Answer> {
+fn check_durability_allowed(storage: Storage) -> Result<(), Answer> {
     if storage.is_on_disc() {
         return Ok(());
     }
@@ -96,20 +103,20 @@ fn can_be_durable(storage: Storage) -> Result<(), Answer> {
 }
 
 /// Applies one option to the builder; `None` if the option is unknown.
-fn option_of_create(
+fn apply_create_option(
     builder: SchemaBuilder,
     option: &[u8],
     value: &[u8],
 ) -> Option<Result<SchemaBuilder, Answer>> {
     let bound = || {
-        let refused = || error_reply::quoting("BADSCHEMA ", option, " takes a number above 0");
+        let refused = || error_reply::with_quoted_input("BADSCHEMA ", option, " takes a number above 0");
         natural(value).filter(|bound| *bound > 0).ok_or_else(refused)
     };
     let words = String::from_utf8_lossy(value);
     Some(if is("KIND", option) {
         kind(value).map(|kind| builder.kind(kind))
     } else if is("ATTRS", option) {
-        let attributes = parse_attributes(&words).map_err(|error| error_reply::of_table(&error));
+        let attributes = parse_attributes(&words).map_err(|error| error_reply::from_table_error(&error));
         attributes.map(|attributes| builder.attributes(attributes))
     } else if is("INDEX", option) {
         Ok(words.split(',').fold(builder, |builder, name| builder.index(name.trim())))
@@ -123,10 +130,10 @@ fn option_of_create(
         access(value).map(|access| builder.access(access))
     } else if is("STORAGE", option) {
         let storage: Result<Storage, TableError> = words.to_ascii_lowercase().parse();
-        storage.map(|storage| builder.storage(storage)).map_err(|error| error_reply::of_table(&error))
+        storage.map(|storage| builder.storage(storage)).map_err(|error| error_reply::from_table_error(&error))
     } else if is("LOADORDER", option) {
         let order = words.parse().map_err(|_| {
-            error_reply::quoting(
+            error_reply::with_quoted_input(
                 "BADSCHEMA '",
                 value,
                 "' is not a valid load order; use an integer (higher values load first)",
@@ -135,19 +142,21 @@ fn option_of_create(
         order.map(|order| builder.load_order(order))
     } else if is("COPIES", option) {
         let placement: Result<Placement, TableError> = words.parse();
-        placement.map(|placement| builder.placement(placement)).map_err(|error| error_reply::of_table(&error))
+        placement
+            .map(|placement| builder.placement(placement))
+            .map_err(|error| error_reply::from_table_error(&error))
     } else if is("PARTITIONS", option) {
         // A count that is too large is rejected later, with an error that states the limit.
         bound().map(|count| builder.partitioned(u32::try_from(count).unwrap_or(u32::MAX)))
     } else if is("CONSISTENCY", option) {
         let consistency: Result<Consistency, TableError> = words.to_ascii_lowercase().parse();
-        let consistency = consistency.map_err(|error| error_reply::of_table(&error));
+        let consistency = consistency.map_err(|error| error_reply::from_table_error(&error));
         consistency.map(|consistency| builder.consistency(consistency))
     } else if is("DURABILITY", option) {
         let durability = parse_durability(&words.to_ascii_lowercase());
         durability
             .map(|durability| builder.durability(durability))
-            .map_err(|error| error_reply::of_table(&error))
+            .map_err(|error| error_reply::from_table_error(&error))
     } else {
         return None;
     })
@@ -179,18 +188,18 @@ pub(super) fn set_access(context: &Context<'_>, args: Args<'_>) -> Result<Schema
 
 /// `T.STORAGE table ram|disc|disc_only [DURABILITY d]`
 pub(super) fn set_storage(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
-    let refused = |error: TableError| error_reply::of_table(&error);
+    let refused = |error: TableError| error_reply::from_table_error(&error);
     let name = text(args, 1);
     let storage: Storage = text(args, 2).to_ascii_lowercase().parse().map_err(refused)?;
     let durability = match (args.get(3), args.get(4)) {
         (None, _) => Durability::default(),
         (Some(option), Some(value)) if is("DURABILITY", option) && args.len() == 5 => {
-            can_be_durable(storage)?;
+            check_durability_allowed(storage)?;
             parse_durability(&String::from_utf8_lossy(value).to_ascii_lowercase()).map_err(refused)?
         }
         (Some(option), _) => {
             let usage = "'; usage: T.STORAGE table ram|disc|disc_only [DURABILITY commit|interval:MS|none]";
-            return Err(error_reply::quoting("ERR unknown or incomplete option '", option, usage));
+            return Err(error_reply::with_quoted_input("ERR unknown or incomplete option '", option, usage));
         }
     };
     Ok(change(
@@ -208,7 +217,7 @@ pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
         5 if is("MOVE", what) => CopyChange::Move { from: node, to: text(args, 4) },
         _ => {
             let usage = "'; usage: T.COPY ADD table node, T.COPY DROP table node, or T.COPY MOVE table from-node to-node";
-            return Err(error_reply::quoting("ERR unknown or incomplete option '", what, usage));
+            return Err(error_reply::with_quoted_input("ERR unknown or incomplete option '", what, usage));
         }
     };
     Ok(change(context, |catalog| async move { catalog.change_copies(&name, change_of_copies).await }))
@@ -218,7 +227,7 @@ pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
 pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let name = text(args, 1);
     if args.skip(2).iter().step_by(2).any(|option| is("PARTITIONS", option)) {
-        return divide(context, name, args.skip(2));
+        return place_partitioned(context, name, args.skip(2));
     }
     if is("CONSISTENCY", arg(args, 2)) && is("EVENTUAL", arg(args, 3)) && args.len() == 4 {
         return Ok(change(context, |catalog| async move { catalog.share_database(&name).await }));
@@ -227,15 +236,19 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
         let usage = "'; use one of: `T.PLACE name COPIES all|N|node,...`, `T.PLACE name PARTITIONS n \
             COPIES n [STORAGE ram|disc]`, `T.PLACE database CONSISTENCY eventual`";
         let place = if is("COPIES", arg(args, 2)) { 4 } else { 2 };
-        return Err(error_reply::quoting("ERR unknown or incomplete option '", arg(args, place), usage));
+        return Err(error_reply::with_quoted_input(
+            "ERR unknown or incomplete option '",
+            arg(args, place),
+            usage,
+        ));
     }
     let placement: Result<Placement, TableError> = text(args, 3).parse();
-    let placement = placement.map_err(|refused| error_reply::of_table(&refused))?;
+    let placement = placement.map_err(|refused| error_reply::from_table_error(&refused))?;
     Ok(change(context, |catalog| async move { catalog.place_table(&name, placement).await }))
 }
 
 /// `PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual]`
-fn divide(context: &Context<'_>, name: String, options: Args<'_>) -> Result<SchemaFuture, Answer> {
+fn place_partitioned(context: &Context<'_>, name: String, options: Args<'_>) -> Result<SchemaFuture, Answer> {
     const USAGE: Answer = Answer::error(
         "ERR invalid or missing option; usage: T.PLACE name PARTITIONS n COPIES n [STORAGE ram|disc] \
          [CONSISTENCY strong|eventual]. All databases together can have at most 240 partitions",

@@ -17,7 +17,7 @@ const USAGE: &str = "'; usage: T.TRANSFORM table ATTRS name[:type],... [INDEX na
 
 /// The parsed options.
 #[derive(Default)]
-struct Wanted<'a> {
+struct TransformOptions<'a> {
     attributes: Option<&'a [u8]>,
     indexes: Option<&'a [u8]>,
     renames: Option<&'a [u8]>,
@@ -32,26 +32,30 @@ pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaF
     let table = record::table(context, arg(args, 1))?;
     if table.is_database() {
         let cause = "the schema of the databases db0…db15 is fixed; create a separate table instead";
-        return Err(error_reply::of_table(&TableError::Unsupported { table: table.name(), cause }));
+        return Err(error_reply::from_table_error(&TableError::Unsupported { table: table.name(), cause }));
     }
     let wanted = options(args)?;
     let source = Schema::clone(&table.schema());
-    let schema = schema(&source, &wanted).map_err(|error| error_reply::of_table(&error))?;
+    let schema = schema(&source, &wanted).map_err(|error| error_reply::from_table_error(&error))?;
     let reshape = reshape(&source, &schema, &wanted)?;
     let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
         match catalog.transform_from(source, schema, move |record| reshape.apply(record)).await {
             Ok(count) => Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)).into(),
-            Err(error) => error_reply::of_table(&error),
+            Err(error) => error_reply::from_table_error(&error),
         }
     }))
 }
 
-fn options(args: Args<'_>) -> Result<Wanted<'_>, Answer> {
-    let mut wanted = Wanted::default();
+fn options(args: Args<'_>) -> Result<TransformOptions<'_>, Answer> {
+    let mut wanted = TransformOptions::default();
     let mut place = 2;
     if args.len() <= place {
-        return Err(error_reply::quoting("ERR no options were given for table '", arg(args, 1), USAGE));
+        return Err(error_reply::with_quoted_input(
+            "ERR no options were given for table '",
+            arg(args, 1),
+            USAGE,
+        ));
     }
     while let Some(option) = args.get(place) {
         let value = args.get(place + 1);
@@ -60,13 +64,13 @@ fn options(args: Args<'_>) -> Result<Wanted<'_>, Answer> {
             () if is("INDEX", option) => &mut wanted.indexes,
             () if is("RENAME", option) => &mut wanted.renames,
             () if is("DEFAULTS", option) => &mut wanted.defaults,
-            () => return Err(error_reply::quoting("ERR unknown option '", option, USAGE)),
+            () => return Err(error_reply::with_quoted_input("ERR unknown option '", option, USAGE)),
         };
         if value.is_none() {
-            return Err(error_reply::quoting("ERR incomplete option '", option, USAGE));
+            return Err(error_reply::with_quoted_input("ERR incomplete option '", option, USAGE));
         }
         if slot.is_some() {
-            return Err(error_reply::twice(option));
+            return Err(error_reply::duplicate_option(option));
         }
         *slot = value;
         place += 2;
@@ -79,7 +83,7 @@ fn names(list: &[u8]) -> Vec<String> {
 }
 
 /// The table's schema with the new attributes and indexes.
-fn schema(old: &Schema, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
+fn schema(old: &Schema, wanted: &TransformOptions<'_>) -> Result<Schema, TableError> {
     let attributes = match wanted.attributes {
         Some(attributes) => parse_attributes(&String::from_utf8_lossy(attributes))?,
         None => old.attributes().to_vec(),
@@ -96,10 +100,10 @@ fn schema(old: &Schema, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
 }
 
 /// Maps each new attribute to its source.
-fn reshape(old: &Schema, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, Answer> {
+fn reshape(old: &Schema, new: &Schema, wanted: &TransformOptions<'_>) -> Result<Reshape, Answer> {
     let mut reshape = Reshape::by_name(old, new);
     let unknown = |name: &str, what: &str| {
-        error_reply::quoting(
+        error_reply::with_quoted_input(
             "BADSCHEMA ",
             name.as_bytes(),
             &format!(" is not an attribute of the {what} schema"),
@@ -107,7 +111,7 @@ fn reshape(old: &Schema, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, A
     };
     for rename in wanted.renames.map(names).unwrap_or_default() {
         let Some((from, to)) = rename.split_once(':') else {
-            return Err(error_reply::quoting(
+            return Err(error_reply::with_quoted_input(
                 "ERR RENAME expects attribute names in the form old:new, but \
                  got '",
                 rename.as_bytes(),

@@ -12,7 +12,7 @@ use crate::protocol::Args;
 /// `T.WAIT timeout-ms table ...`: returns `OK` once all the tables are available.
 pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let timeout_ms = natural(arg(args, 1)).ok_or_else(|| {
-        error_reply::quoting(
+        error_reply::with_quoted_input(
             "ERR '",
             arg(args, 1),
             "' is not a valid timeout; use milliseconds, or 0 to check without waiting",
@@ -23,6 +23,6 @@ pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
     let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
         let waited = catalog.wait_for_tables(&names, Duration::from_millis(timeout_ms)).await;
-        waited.map_or_else(|error| error_reply::of_table(&error), |()| Answer::OK)
+        waited.map_or_else(|error| error_reply::from_table_error(&error), |()| Answer::OK)
     }))
 }

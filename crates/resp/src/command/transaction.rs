@@ -49,7 +49,7 @@ pub(super) fn watch(session: &mut Session, args: Args<'_>) -> Execution {
 /// The error for a `WATCH` that exceeds the limit or targets an eventually consistent database.
 pub(crate) fn refuse_watch(session: &Session, args: Args<'_>) -> Option<Answer> {
     if session.database().schema().is_eventual() {
-        return Some(error_reply::of_table(&TableError::eventual(&session.database().name())));
+        return Some(error_reply::from_table_error(&TableError::eventual(&session.database().name())));
     }
     let refusal =
         Answer::error("TOOLARGE the limit of 1048576 watched keys per client is reached; watch fewer keys");

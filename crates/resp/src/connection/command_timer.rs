@@ -21,7 +21,7 @@ const SAMPLE_EVERY: u8 = 64;
 /// Requests of at least this many bytes are always timed.
 const LARGE: usize = 64 * 1024;
 /// Every command is timed if the slow log threshold is below this.
-const EVERY_BELOW_US: i64 = 1_000;
+const TIME_ALL_BELOW_US: i64 = 1_000;
 
 /// The start time of a timed command, and the number of commands that the sample represents.
 #[derive(Debug, Clone, Copy)]
@@ -32,7 +32,7 @@ pub(super) struct Timing {
 
 /// The timing state of a command whose reply is pending.
 #[derive(Debug)]
-pub(super) struct Slow {
+pub(super) struct PendingTiming {
     timing: Timing,
     /// The command's index in the command table, saved because other commands may run before this one
     /// completes.
@@ -52,8 +52,8 @@ impl CommandTimer {
     #[inline]
     pub(super) fn begin(&mut self, found: Found, consumed: usize, bounds: &Bounds) -> Option<Timing> {
         let us = bounds.slowlog_slower_than_us;
-        let brisk = || found.is_none_or(|(_, command)| command.has(flag::FAST | flag::BRISK));
-        if consumed >= LARGE || (0..EVERY_BELOW_US).contains(&us) || !brisk() {
+        let brisk = || found.is_none_or(|(_, command)| command.has(flag::FAST | flag::CONSTANT_COST));
+        if consumed >= LARGE || (0..TIME_ALL_BELOW_US).contains(&us) || !brisk() {
             return Some(Timing { started: Instant::now(), weight: 1 });
         }
         if self.left > 0 {
@@ -74,7 +74,7 @@ impl CommandTimer {
         execution: &Execution,
         stats: &ThreadStats,
         bounds: &Bounds,
-    ) -> Option<Slow> {
+    ) -> Option<PendingTiming> {
         let (place, _) = session.last_command();
         match execution {
             Execution::Done(answer) => {
@@ -88,7 +88,7 @@ impl CommandTimer {
             }
             Execution::Later(_) => {
                 let timing = timing.unwrap_or_else(|| Timing { started: Instant::now(), weight: 1 });
-                Some(Slow { timing, place, args: slowlog::shorten(args) })
+                Some(PendingTiming { timing, place, args: slowlog::shorten(args) })
             }
             // Time spent blocked is not server latency.
             Execution::Waiting(_) => {
@@ -103,13 +103,13 @@ impl CommandTimer {
     /// Records a command whose pending reply has arrived.
     pub(super) fn end_later(
         &self,
-        slow: Option<Slow>,
+        slow: Option<PendingTiming>,
         session: &Session,
         answer: &Answer,
         stats: &ThreadStats,
         bounds: &Bounds,
     ) {
-        let Some(Slow { timing, place, args }) = slow else { return };
+        let Some(PendingTiming { timing, place, args }) = slow else { return };
         stats.per_command.count(place, answer.is_error(), false);
         session.host().stats.errors.note(answer);
         note(timing, timing.started.elapsed(), (session, place), stats, bounds, || args);

@@ -21,7 +21,7 @@ const LONG_COPY: usize = 16 << 20;
 const LONG_ARRAY: usize = 16 << 10;
 
 /// The result of `put`.
-pub(super) enum Put {
+pub(super) enum EncodeResult {
     /// The reply is in the output buffer.
     Done,
     /// The reply must go through [`Connection::deliver`].
@@ -32,7 +32,7 @@ pub(super) enum Put {
 
 /// Appends a reply to the output buffer if it is quick to encode.
 #[inline]
-pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds: &Bounds) -> Put {
+pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds: &Bounds) -> EncodeResult {
     let hard = if session.has_pushes() { bounds.output_pubsub.hard } else { bounds.output_normal.hard };
     let (weight, is_long) = match &answer {
         Answer::Body(row) => (row.body().len(), row.body().len() >= LONG_COPY),
@@ -48,16 +48,16 @@ pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds
     };
     if is_long {
         let is_over = hard > 0 && weight > hard;
-        return if is_over { Put::Overflow } else { Put::Long(answer) };
+        return if is_over { EncodeResult::Overflow } else { EncodeResult::Long(answer) };
     }
     if hard > 0 && output.len().saturating_add(weight) > hard {
-        return Put::Overflow;
+        return EncodeResult::Overflow;
     }
     match answer {
-        Answer::Encoded(bytes) => output.take_over(bytes),
+        Answer::Encoded(bytes) => output.append_owned(bytes),
         answer => answer.write(session.version(), output.buffer()),
     }
-    if hard == 0 || output.len() <= hard { Put::Done } else { Put::Overflow }
+    if hard == 0 || output.len() <= hard { EncodeResult::Done } else { EncodeResult::Overflow }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -66,18 +66,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) async fn deliver(&mut self, answer: Answer) -> io::Result<Option<usize>> {
         let first = self.output.end();
         let answer = match put(answer, &self.session, &mut self.output, &self.bounds) {
-            Put::Done => return Ok(Some(first)),
-            Put::Overflow => return Ok(None),
-            Put::Long(answer @ Answer::Encoded(_)) => answer,
-            Put::Long(answer) => {
+            EncodeResult::Done => return Ok(Some(first)),
+            EncodeResult::Overflow => return Ok(None),
+            EncodeResult::Long(answer @ Answer::Encoded(_)) => answer,
+            EncodeResult::Long(answer) => {
                 let version = self.session.version();
-                self.wait_beside(Box::pin(aside(move || Answer::Encoded(answer.to_bytes(version))))).await?
+                self.wait_while_flushing(Box::pin(aside(move || Answer::Encoded(answer.to_bytes(version)))))
+                    .await?
             }
         };
         self.flush().await?;
         let first = self.output.end();
         let put = put(answer, &self.session, &mut self.output, &self.bounds);
-        Ok(matches!(put, Put::Done).then_some(first))
+        Ok(matches!(put, EncodeResult::Done).then_some(first))
     }
 }
 
@@ -113,8 +114,8 @@ mod tests {
             let row = Row::collection(1, None, b"h", Arc::new(Collection::Hash(hash)));
             put(Answer::Hash(row, HashPart::All), &session, &mut output, &host.bounds())
         };
-        assert!(matches!(put_hash(100), Put::Done));
-        assert!(matches!(put_hash(100_000), Put::Long(_)));
+        assert!(matches!(put_hash(100), EncodeResult::Done));
+        assert!(matches!(put_hash(100_000), EncodeResult::Long(_)));
     }
 
     #[tokio::test]

@@ -19,13 +19,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Ok(true);
         }
         let Some(synced) = self.host.catalog.unsynced() else { return Ok(true) };
-        let unresting = self.stats().coalescing.unresting();
+        let suspension = self.stats().coalescing.suspension();
         let waited = self.stats().syncing.wait(synced).await;
-        drop(unresting);
+        drop(suspension);
         let Err(cause) = waited else { return Ok(true) };
         tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
             were synced; closing its connection");
-        self.output.take_back(first);
+        self.output.discard_from(first);
         let text = format!(
             "-OUTCOMEUNKNOWN the disk failed before the commands were synced: {cause}; check whether they \
              were applied before retrying\r\n"

@@ -12,7 +12,7 @@ const READ_LEN: usize = 16 * 1024;
 /// Maximum read size. The buffer is initialized only this far ahead, and untouched capacity uses no memory.
 const STEP: usize = 128 * 1024;
 /// Maximum capacity that an empty buffer retains.
-const KEEP: usize = 64 * 1024;
+const MAX_RETAINED_BYTES: usize = 64 * 1024;
 
 /// Received bytes that have not been consumed, followed by free space.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Input {
     pub(super) fn room(&mut self, hint: usize) -> &mut [u8] {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
-            if self.bytes.capacity() > KEEP && hint <= KEEP {
+            if self.bytes.capacity() > MAX_RETAINED_BYTES && hint <= MAX_RETAINED_BYTES {
                 self.bytes.truncate(READ_LEN);
                 self.bytes.shrink_to_fit();
             }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_given_away_and_what_is_behind_it_stays() {
+    fn taking_a_request_keeps_the_bytes_after_it() {
         let mut input = Input::default();
         receive(&mut input, b"first,second,third");
         input.consume(6);
@@ -151,11 +151,11 @@ mod tests {
         receive(&mut input, &vec![1; 1 << 20]);
         input.consume(1 << 20);
         assert!(input.room(1).len() >= READ_LEN / 4);
-        assert!(input.bytes.capacity() <= KEEP);
+        assert!(input.bytes.capacity() <= MAX_RETAINED_BYTES);
     }
 
     #[test]
-    fn a_long_request_moves_seldom_and_fills_little_ahead() {
+    fn a_long_request_needs_few_reallocations_and_little_memory() {
         let mut input = Input::default();
         let whole = 64 << 20;
         let (mut moves, mut capacity) = (0, 0);

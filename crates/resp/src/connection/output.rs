@@ -7,17 +7,17 @@
 use std::cell::RefCell;
 
 /// Limits on the total size and the number of a thread's spare buffers.
-const KEEP: usize = 2 * 1024 * 1024;
+const MAX_RETAINED_BYTES: usize = 2 * 1024 * 1024;
 const KEEP_COUNT: usize = 64;
 /// Buffers of at least this size take milliseconds to free, so they are dropped on a blocking thread.
 const LARGE: usize = 16 << 20;
 /// Minimum capacity of a new buffer.
-const FIRST: usize = 1024;
+const INITIAL_CAPACITY: usize = 1024;
 /// Excess capacity allowed in a slow client's buffer.
 const SLACK: usize = 16 * 1024;
 /// Written bytes are removed from the front of a non-empty buffer once they exceed both this size and the
 /// remaining bytes. Each byte is therefore moved at most once, however long the reply is.
-const DROP: usize = 256 * 1024;
+const COMPACT_THRESHOLD: usize = 256 * 1024;
 
 /// A thread's unused buffers. There is usually one, or several when replies are waiting for a sync.
 #[derive(Default)]
@@ -33,13 +33,13 @@ thread_local! {
 
 impl Spares {
     fn take(&mut self) -> Vec<u8> {
-        let Some(buffer) = self.buffers.pop() else { return Vec::with_capacity(FIRST) };
+        let Some(buffer) = self.buffers.pop() else { return Vec::with_capacity(INITIAL_CAPACITY) };
         self.bytes -= buffer.capacity();
         buffer
     }
 
     fn put(&mut self, mut buffer: Vec<u8>) {
-        if self.buffers.len() < KEEP_COUNT && self.bytes + buffer.capacity() <= KEEP {
+        if self.buffers.len() < KEEP_COUNT && self.bytes + buffer.capacity() <= MAX_RETAINED_BYTES {
             buffer.clear();
             self.bytes += buffer.capacity();
             self.buffers.push(buffer);
@@ -69,9 +69,9 @@ impl Output {
     }
 
     /// Appends owned bytes. If nothing is pending, a large vector is adopted without copying.
-    pub(super) fn take_over(&mut self, bytes: Vec<u8>) {
-        if self.len() == 0 && bytes.len() >= DROP {
-            self.give_back();
+    pub(super) fn append_owned(&mut self, bytes: Vec<u8>) {
+        if self.len() == 0 && bytes.len() >= COMPACT_THRESHOLD {
+            self.return_to_pool();
             self.bytes = bytes;
         } else {
             self.buffer().extend_from_slice(&bytes);
@@ -79,7 +79,7 @@ impl Output {
     }
 
     /// Returns the drained buffer to the thread's spares.
-    pub(super) fn give_back(&mut self) {
+    pub(super) fn return_to_pool(&mut self) {
         self.written = 0;
         let bytes = std::mem::take(&mut self.bytes);
         if bytes.capacity() > 0 {
@@ -92,7 +92,7 @@ impl Output {
     pub(super) fn settle(&mut self) {
         if self.bytes.capacity() > self.len().saturating_mul(4).saturating_add(SLACK) {
             let own = self.pending().to_vec();
-            self.give_back();
+            self.return_to_pool();
             self.bytes = own;
         }
     }
@@ -114,13 +114,13 @@ impl Output {
         self.bytes.len() - self.written
     }
 
-    /// The offset of the next reply, for `take_back`. Valid until the next write to the socket.
+    /// The offset of the next reply, for `discard_from`. Valid until the next write to the socket.
     pub(super) fn end(&self) -> usize {
         self.bytes.len()
     }
 
     /// Discards the replies from offset `end` onward.
-    pub(super) fn take_back(&mut self, end: usize) {
+    pub(super) fn discard_from(&mut self, end: usize) {
         self.bytes.truncate(end.max(self.written));
     }
 
@@ -128,8 +128,8 @@ impl Output {
     pub(super) fn wrote(&mut self, count: usize) {
         self.written = (self.written + count).min(self.bytes.len());
         if self.written == self.bytes.len() {
-            self.give_back();
-        } else if self.written >= self.len().max(DROP) {
+            self.return_to_pool();
+        } else if self.written >= self.len().max(COMPACT_THRESHOLD) {
             self.bytes.drain(..self.written);
             self.written = 0;
         }
@@ -160,12 +160,12 @@ mod tests {
     #[test]
     fn no_byte_of_a_long_answer_is_moved_twice() {
         let mut output = Output::default();
-        let len = 64 * DROP;
-        output.take_over(vec![7; len]);
+        let len = 64 * COMPACT_THRESHOLD;
+        output.append_owned(vec![7; len]);
         let mut moved = 0;
         while output.len() > 0 {
-            let behind = output.pending()[DROP / 2..].as_ptr();
-            output.wrote(DROP / 2);
+            let behind = output.pending()[COMPACT_THRESHOLD / 2..].as_ptr();
+            output.wrote(COMPACT_THRESHOLD / 2);
             if output.pending().as_ptr() != behind {
                 moved += output.len();
             }
@@ -189,8 +189,8 @@ mod tests {
         assert_eq!((one.bytes.capacity(), other.bytes.capacity()), (0, 0));
         assert_eq!(fill(&mut one, 10), first, "the one that was given back last");
         one.wrote(10);
-        fill(&mut one, KEEP + 1);
-        one.wrote(KEEP + 1);
+        fill(&mut one, MAX_RETAINED_BYTES + 1);
+        one.wrote(MAX_RETAINED_BYTES + 1);
         let mut many: Vec<Output> = (0..2 * KEEP_COUNT).map(|_| Output::default()).collect();
         for output in &mut many {
             fill(output, 30_000);
@@ -199,7 +199,7 @@ mod tests {
         SPARES.with_borrow(|spares| {
             let bytes: usize = spares.buffers.iter().map(Vec::capacity).sum();
             assert_eq!(bytes, spares.bytes);
-            assert!(bytes <= KEEP && spares.buffers.len() <= KEEP_COUNT);
+            assert!(bytes <= MAX_RETAINED_BYTES && spares.buffers.len() <= KEEP_COUNT);
         });
     }
 
@@ -217,10 +217,10 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_that_nothing_was_put_into_goes_back() {
+    fn an_unused_buffer_returns_to_the_pool() {
         let mut output = Output::default();
         output.buffer().reserve(5_000);
-        output.give_back();
+        output.return_to_pool();
         assert_eq!(output.bytes.capacity(), 0);
         assert!(Output::default().buffer().capacity() >= 5_000);
     }

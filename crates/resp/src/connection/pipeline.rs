@@ -11,26 +11,26 @@ use std::task::{Context, Poll, Waker};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::command_timer::Slow;
-use super::delivery::{Put, put};
+use super::command_timer::PendingTiming;
+use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
 use crate::command;
 use crate::protocol::Progress;
-use crate::session::{Answering, Execution};
+use crate::session::{Execution, PendingReply};
 use crate::stats::ThreadStats;
 
 /// A pending reply.
-pub(super) struct Awaited {
-    pub(super) answering: Answering,
-    pub(super) slow: Option<Slow>,
+pub(super) struct InFlightReply {
+    pub(super) answering: PendingReply,
+    pub(super) slow: Option<PendingTiming>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Runs received commands until one must wait for earlier replies. That command is parsed again later.
-    pub(super) async fn run_behind(&mut self, answers: &mut VecDeque<Awaited>) -> io::Result<()> {
+    pub(super) async fn run_pipelined(&mut self, answers: &mut VecDeque<InFlightReply>) -> io::Result<()> {
         let mut unshared = 0;
         while unshared < TURN_BYTES
-            && let Some(hint) = self.run_read(answers)
+            && let Some(hint) = self.run_buffered(answers)
             && let Poll::Ready(count) = poll_fn(|context| Poll::Ready(self.poll_read(context, hint))).await
         {
             match count? {
@@ -42,8 +42,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// Like `run_behind`, for commands already in the buffer. Returns a read hint if it ran out of input.
-    fn run_read(&mut self, answers: &mut VecDeque<Awaited>) -> Option<usize> {
+    /// Like `run_pipelined`, for commands already in the buffer. Returns a read hint if it ran out of input.
+    fn run_buffered(&mut self, answers: &mut VecDeque<InFlightReply>) -> Option<usize> {
         let Self { session, parser, input, host, place, timer, bounds, .. } = self;
         let stats = place.stats();
         let ahead = answers.len();
@@ -63,9 +63,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             if host.pause.is_on() && session.must_wait(args) {
                 break;
             }
-            let found = command::find_place(args.name());
+            let found = command::find_with_index(args.name());
             let timing = timer.begin(found, consumed, bounds);
-            let Some(execution) = session.execute_behind(found, args) else { break };
+            let Some(execution) = session.execute_pipelined(found, args) else { break };
             let slow = timer.end(timing, session, args, &execution, stats, bounds);
             let answering = match execution {
                 Execution::Later(answering) => answering,
@@ -74,7 +74,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Execution::Waiting(_) | Execution::Behind(_) => break,
             };
             input.consume(consumed);
-            answers.push_back(Awaited { answering, slow });
+            answers.push_back(InFlightReply { answering, slow });
         }
         // Clear the session's flag for in-flight commits, because their replies are already in `answers`.
         session.take_proposed();
@@ -84,7 +84,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Moves replies that are already complete to the output. Returns `false` if the output limit is
     /// exceeded.
-    pub(super) fn take_ready(&mut self, answers: &mut VecDeque<Awaited>) -> bool {
+    pub(super) fn take_ready(&mut self, answers: &mut VecDeque<InFlightReply>) -> bool {
         // A reply that is not ready is awaited next, which polls it again with a real waker.
         let context = &mut Context::from_waker(Waker::noop());
         while let Some(next) = answers.front_mut()
@@ -93,14 +93,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let slow = answers.pop_front().and_then(|next| next.slow);
             self.timer.end_later(slow, &self.session, &answer, self.place.stats(), &self.bounds);
             match put(answer, &self.session, &mut self.output, &self.bounds) {
-                Put::Done => {}
+                EncodeResult::Done => {}
                 // Requeue the reply, so that it is delivered when it is awaited.
-                Put::Long(answer) => {
-                    let answering: Answering = Box::pin(std::future::ready(answer));
-                    answers.push_front(Awaited { answering, slow: None });
+                EncodeResult::Long(answer) => {
+                    let answering: PendingReply = Box::pin(std::future::ready(answer));
+                    answers.push_front(InFlightReply { answering, slow: None });
                     return true;
                 }
-                Put::Overflow => return false,
+                EncodeResult::Overflow => return false,
             }
         }
         true

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{Connection, OUTPUT_HIGH};
 use crate::answer::write_message;
-use crate::client_handle::{KEPT_ROOM, Order};
+use crate::client_handle::{CloseReason, RETAINED_CAPACITY};
 use crate::limit::Limit;
 use crate::stats::ThreadStats;
 
@@ -19,20 +19,20 @@ const BATCH_PUSHES: usize = 1_000;
 /// Bytes written to one client before yielding to others on its thread.
 const WRITE_TURN: usize = 4 << 20;
 /// Bytes read between checks of the memory limit.
-const WEIGH_EVERY: usize = 1 << 20;
+const MEMORY_CHECK_BYTES: usize = 1 << 20;
 /// Buffers up to this size do not count towards total client memory.
-const FEW_BYTES: usize = 128 * 1024;
+const UNTRACKED_BUFFER_BYTES: usize = 128 * 1024;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Like `poll_socket`, but returns `None` once the server is stopping and all received commands have been
     /// answered.
-    pub(super) fn poll_arrival(
+    pub(super) fn poll_input(
         &mut self,
         context: &mut Context<'_>,
         hint: usize,
     ) -> Poll<io::Result<Option<usize>>> {
         let arrived = self.poll_socket(context, hint)?;
-        if arrived.is_pending() && self.session.client_handle().is_to_leave() {
+        if arrived.is_pending() && self.session.client_handle().is_close_requested() {
             return Poll::Ready(Ok(None));
         }
         arrived.map(|count| Ok(Some(count)))
@@ -41,8 +41,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Writes pending output and reads more input. Returns the number of bytes read, or 0 at the end of the
     /// stream.
     pub(super) fn poll_socket(&mut self, context: &mut Context<'_>, hint: usize) -> Poll<io::Result<usize>> {
-        self.session.attend(context.waker());
-        self.check_orders()?;
+        self.session.register_waker(context.waker());
+        self.check_close_reason()?;
         let more = self.poll_pushes(context)?;
         let written = self.poll_write_all(context)?;
         if written.is_pending() && self.output.len() > OUTPUT_HIGH {
@@ -59,17 +59,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     ///
     /// # Errors
     /// Returns an I/O error if the connection must close.
-    pub(super) fn check_orders(&self) -> io::Result<()> {
+    pub(super) fn check_close_reason(&self) -> io::Result<()> {
         let Some(order) = self.session.client_handle().ordered() else { return Ok(()) };
         let (limit, kind) = match order {
-            Order::Kill => {
+            CloseReason::Kill => {
                 tracing::info!(client = %self.session.client_handle().peer, "disconnected a client because of CLIENT KILL");
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
-            Order::Overflow => (Limit::Output, io::ErrorKind::QuotaExceeded),
-            Order::Stalled => (Limit::Stalled, io::ErrorKind::TimedOut),
-            Order::Idle => (Limit::Idle, io::ErrorKind::TimedOut),
-            Order::Evict => (Limit::ClientMemory, io::ErrorKind::OutOfMemory),
+            CloseReason::Overflow => (Limit::Output, io::ErrorKind::QuotaExceeded),
+            CloseReason::Stalled => (Limit::Stalled, io::ErrorKind::TimedOut),
+            CloseReason::Idle => (Limit::Idle, io::ErrorKind::TimedOut),
+            CloseReason::Evict => (Limit::ClientMemory, io::ErrorKind::OutOfMemory),
         };
         self.host.stats.limits.hit(limit, &self.session.client_handle().peer, self.host.heartbeat_ms());
         Err(kind.into())
@@ -81,13 +81,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let count = room.filled().len();
         self.input.arrived(count);
         self.session.begin_arrival();
-        self.note_buffers();
+        self.record_buffer_size();
         ready!(polled)?;
         ThreadStats::count(&self.stats().bytes_in, count as u64);
-        self.unweighed += count;
-        if self.unweighed >= WEIGH_EVERY {
-            self.unweighed = 0;
-            self.host.note_arrival();
+        self.bytes_since_memory_check += count;
+        if self.bytes_since_memory_check >= MEMORY_CHECK_BYTES {
+            self.bytes_since_memory_check = 0;
+            self.host.record_input();
         }
         Poll::Ready(Ok(count))
     }
@@ -122,7 +122,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if self.session.client_handle().take_messages(BATCH_PUSHES, room, &mut self.messages) {
             let (version, buffer) = (self.session.version(), self.output.buffer());
             self.messages.drain(..).for_each(|message| write_message(&message, version, buffer));
-            self.messages.shrink_to(KEPT_ROOM);
+            self.messages.shrink_to(RETAINED_CAPACITY);
         }
     }
 
@@ -131,7 +131,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let mut total = 0;
         let done = loop {
             if self.output.len() == 0 {
-                self.output.give_back();
+                self.output.return_to_pool();
                 // TLS buffers the last record until it is flushed.
                 break Pin::new(&mut self.stream).poll_flush(context);
             }
@@ -155,24 +155,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if total > 0 {
             ThreadStats::count(&self.stats().bytes_out, total as u64);
         }
-        self.note_stall(done.is_pending(), total > 0);
+        self.record_stall(done.is_pending(), total > 0);
         if total > 0 {
-            self.note_buffers();
+            self.record_buffer_size();
         }
         done
     }
 
     /// Records the size of large buffers, and evicts clients if total client memory exceeds its limit.
     #[inline]
-    pub(super) fn note_buffers(&mut self) {
+    pub(super) fn record_buffer_size(&mut self) {
         let held = self.input.held() + self.output.held();
-        if held > FEW_BYTES || self.noted > 0 {
-            self.note_many(if held > FEW_BYTES { held } else { 0 });
+        if held > UNTRACKED_BUFFER_BYTES || self.recorded_buffer_bytes > 0 {
+            self.record_large_buffers(if held > UNTRACKED_BUFFER_BYTES { held } else { 0 });
         }
     }
 
-    fn note_many(&mut self, held: usize) {
-        let grown = held > std::mem::replace(&mut self.noted, held);
+    fn record_large_buffers(&mut self, held: usize) {
+        let grown = held > std::mem::replace(&mut self.recorded_buffer_bytes, held);
         self.host.client_memory.note(self.session.client_handle(), held);
         if grown && self.bounds.client_bytes().is_some_and(|max| self.host.client_memory.held() as u64 > max)
         {
@@ -182,7 +182,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Records when the client stopped reading. Reading part of a long reply counts as activity, like sending
     /// a command.
-    fn note_stall(&mut self, pending: bool, progress: bool) {
+    fn record_stall(&mut self, pending: bool, progress: bool) {
         if !pending && !self.stalled {
             return;
         }
@@ -202,8 +202,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Writes all pending output, without adding messages that arrive in the meantime.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         poll_fn(|context| {
-            self.session.attend(context.waker());
-            self.check_orders()?;
+            self.session.register_waker(context.waker());
+            self.check_close_reason()?;
             self.poll_write_all(context)
         })
         .await
@@ -212,8 +212,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Writes until at most `limit` bytes are pending.
     pub(super) async fn flush_below(&mut self, limit: usize) -> io::Result<()> {
         poll_fn(|context| {
-            self.session.attend(context.waker());
-            self.check_orders()?;
+            self.session.register_waker(context.waker());
+            self.check_close_reason()?;
             self.poll_pushes(context)?;
             let written = self.poll_write_all(context)?;
             if written.is_pending() && self.output.len() > limit {
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn silence_counts_from_the_last_part_of_an_answer() {
+    async fn idle_time_starts_after_the_last_reply_chunk() {
         let mut site = Site::new(0).await;
         site.ask("GET k\r\n").await;
         site.read_slowly(8, answer_len()).await;
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_takes_nothing_of_an_answer_is_cut_off() {
+    async fn a_client_that_stops_reading_a_reply_is_disconnected() {
         for (write_timeout_s, idle, stalled) in [(0, 1, 0), (5, 0, 1)] {
             let mut site = Site::new(write_timeout_s).await;
             site.ask("GET k\r\n").await;
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_has_ended_its_side_still_gets_its_answers() {
+    async fn a_half_closed_client_still_gets_its_replies() {
         let mut site = Site::new(0).await;
         site.client.write_all(b"GET k\r\n").await.unwrap();
         site.client.shutdown().await.unwrap();

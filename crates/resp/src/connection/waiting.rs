@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
-use super::command_timer::Slow;
+use super::command_timer::PendingTiming;
 use crate::answer::Answer;
 use crate::protocol::Reply;
-use crate::session::Answering;
+use crate::session::PendingReply;
 
 /// Time allowed for notifying a client that it is being disconnected.
 const HANG_UP_WITHIN: Duration = Duration::from_millis(200);
@@ -33,16 +33,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// exceeds the output limit.
     pub(super) async fn wait_for(
         &mut self,
-        answering: Answering,
-        slow: Option<Slow>,
+        answering: PendingReply,
+        slow: Option<PendingTiming>,
     ) -> io::Result<Option<usize>> {
-        let answer: Answer = self.wait_beside(answering).await?;
+        let answer: Answer = self.wait_while_flushing(answering).await?;
         self.timer.end_later(slow, &self.session, &answer, self.stats(), &self.bounds);
         self.deliver(answer).await
     }
 
     /// Awaits a future while flushing earlier replies.
-    pub(super) async fn wait_beside<T>(
+    pub(super) async fn wait_while_flushing<T>(
         &mut self,
         mut awaited: Pin<Box<dyn Future<Output = T> + Send>>,
     ) -> io::Result<T> {
@@ -52,8 +52,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.session.client_handle().blocked.store(true, Relaxed);
         let there = poll_fn(|context| {
-            self.session.attend(context.waker());
-            self.check_orders()?;
+            self.session.register_waker(context.waker());
+            self.check_close_reason()?;
             // A disconnect is detected at the next write. The reply is awaited regardless, because a
             // submitted commit always completes.
             let written = self.poll_write_all(context);
@@ -70,23 +70,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Waits for a blocking command's reply for as long as the client is connected. Returns `None` if the
     /// server is stopping. Input is still read, up to a limit, to detect a disconnect.
-    pub(super) async fn wait_while_there(&mut self, mut awaited: Answering) -> io::Result<Option<Answer>> {
+    pub(super) async fn wait_while_connected(
+        &mut self,
+        mut awaited: PendingReply,
+    ) -> io::Result<Option<Answer>> {
         let client_handle = self.session.client_handle().clone();
         client_handle.blocked.store(true, Relaxed);
         let there = poll_fn(|context| {
-            self.session.attend(context.waker());
-            self.check_orders()?;
+            self.session.register_waker(context.waker());
+            self.check_close_reason()?;
             if let Poll::Ready(answer) = awaited.as_mut().poll(context) {
                 return Poll::Ready(Ok(Some(answer)));
             }
             self.poll_pushes(context)?;
             let _ = self.poll_write_all(context)?;
-            if !client_handle.may_stop_waiting.load(Relaxed) {
+            if !client_handle.can_unblock.load(Relaxed) {
                 // An element may already have been popped, so the reply must be awaited.
                 return Poll::Pending;
             }
             match client_handle.unblocked.swap(0, Relaxed) {
-                0 if client_handle.is_to_leave() => return Poll::Ready(Ok(None)),
+                0 if client_handle.is_close_requested() => return Poll::Ready(Ok(None)),
                 0 => {}
                 1 => return Poll::Ready(Ok(Some(Reply::NullArray.into()))),
                 _ => return Poll::Ready(Ok(Some(UNBLOCKED))),
@@ -102,7 +105,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         })
         .await;
         client_handle.blocked.store(false, Relaxed);
-        client_handle.may_stop_waiting.store(false, Relaxed);
+        client_handle.can_unblock.store(false, Relaxed);
         there
     }
 
@@ -120,8 +123,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let left = Duration::from_millis(left_ms.min(PAUSE_STEP_MS));
             let mut step = pin!(tokio::time::timeout(left, changed));
             poll_fn(|context| {
-                self.session.attend(context.waker());
-                self.check_orders()?;
+                self.session.register_waker(context.waker());
+                self.check_close_reason()?;
                 self.poll_pushes(context)?;
                 // Output that cannot be written yet stays pending.
                 let _ = self.poll_write_all(context)?;
@@ -144,7 +147,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Writes the last replies for as long as the client keeps reading. If unprocessed input remains, waits a
     /// limited time for the client to close: closing a socket with unread bytes resets the connection, and
     /// the client might never see the reason.
-    pub(super) async fn say_goodbye(&mut self) -> io::Result<()> {
+    pub(super) async fn close_gracefully(&mut self) -> io::Result<()> {
         poll_fn(|context| Poll::Ready(self.poll_pushes(context))).await?;
         self.flush().await?;
         let goodbye = async {

@@ -50,7 +50,7 @@ impl Host {
             user: client.user().to_string(),
             database: client.database.load(Relaxed),
             is_resp3: client.resp3.load(Relaxed),
-            age_ms: now_ms.saturating_sub(client.born_ms),
+            age_ms: now_ms.saturating_sub(client.connected_at_ms),
             idle_ms: now_ms.saturating_sub(client.active_ms.load(Relaxed)),
             command: command_name(client.command.load(Relaxed)),
         });

@@ -19,9 +19,9 @@ pub(crate) enum Class {
     Module,
     New,
     /// Publish on one channel per key.
-    OfKeys,
+    KeyspaceChannel,
     /// Publish on one channel per event.
-    OfEvents,
+    KeyeventChannel,
 }
 
 /// The letters of the classes, in the order in which Redis writes them.
@@ -37,8 +37,8 @@ const LETTERS: [(char, Class); 13] = [
     ('t', Class::Stream),
     ('d', Class::Module),
     ('n', Class::New),
-    ('K', Class::OfKeys),
-    ('E', Class::OfEvents),
+    ('K', Class::KeyspaceChannel),
+    ('E', Class::KeyeventChannel),
 ];
 /// The letter `A` stands for this many classes at the start of `LETTERS`.
 const ALL: usize = 10;
@@ -71,7 +71,7 @@ impl KeyspaceEvents {
 
     /// Whether at least one event class and one kind of channel are enabled.
     pub(crate) fn is_any(self) -> bool {
-        let forms = bit(Class::OfKeys) | bit(Class::OfEvents);
+        let forms = bit(Class::KeyspaceChannel) | bit(Class::KeyeventChannel);
         self.0 & forms > 0 && self.0 & !forms > 0
     }
 }
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_channel_or_a_class_there_is_nothing_to_tell() {
+    fn events_need_both_a_channel_kind_and_a_class() {
         let is_any = |text: &str| text.parse::<KeyspaceEvents>().unwrap().is_any();
         assert!(is_any("Ex") && is_any("Kn") && !is_any("KE") && !is_any("A") && !is_any(""));
     }

@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fast_road_agrees_with_the_slow_one() {
+    fn the_fast_path_agrees_with_the_slow_path() {
         for number in 0..1000_usize {
             let line = format!("${number}\r\n");
             assert_eq!(parse_short_line(line.as_bytes(), b'$'), Some((number, line.len())));

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_only_announced_allocates_nothing() {
+    fn announced_lengths_allocate_nothing() {
         let mut parser = Parser::default();
         assert!(matches!(parser.advance(b"*1048576\r\n$536870912\r\n"), Ok(Progress::Incomplete { .. })));
         assert_eq!((parser.spans.capacity(), parser.text.capacity()), (0, 0));

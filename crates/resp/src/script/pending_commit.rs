@@ -17,7 +17,7 @@ use crate::error_reply;
 use crate::protocol::Args;
 use crate::session::origin;
 
-const ELSEWHERE: Answer = Answer::error(
+const CROSS_PARTITION: Answer = Answer::error(
     "CROSSSLOT the script used keys in different partitions; put the same hash tag, such as \
      {tag}, in each key name",
 );
@@ -83,7 +83,7 @@ impl PendingCommit {
                 self.swapped.push((table, origin.swapped()));
             }
             // Fails if the table is loading, damaged or remote.
-            let row = origin.row(key).map_err(|error| error_reply::of_table(&error))?;
+            let row = origin.row(key).map_err(|error| error_reply::from_table_error(&error))?;
             self.overlay.load(table, key, row);
         }
         Ok(self.overlay.row(table, key).flatten())
@@ -153,7 +153,7 @@ impl Executor<'_> {
             Plan::Query(request) => {
                 let origin = origin(self.catalog, &self.commit.overlay, request.table());
                 if let Err(error) = origin.check_open() {
-                    return error_reply::of_table(&error);
+                    return error_reply::from_table_error(&error);
                 }
                 request.answer_keys(origin, &self.commit.overlay).unwrap_or(NOT_ALLOWED)
             }
@@ -195,10 +195,10 @@ impl Executor<'_> {
     /// Rejects a key from another partition.
     fn check_partition(&self, key: &[u8]) -> Result<(), Answer> {
         let Some(partition) = self.partition else { return Ok(()) };
-        let (database, _) = mnemon_table::partition_number(partition).ok_or(ELSEWHERE)?;
-        let of = self.catalog.partitioned(database).ok_or(ELSEWHERE)?;
+        let (database, _) = mnemon_table::partition_number(partition).ok_or(CROSS_PARTITION)?;
+        let of = self.catalog.partitioned(database).ok_or(CROSS_PARTITION)?;
         let is_here = of.names().get(of.of_key(key)).is_some_and(|name| **name == *partition);
-        if is_here { Ok(()) } else { Err(ELSEWHERE) }
+        if is_here { Ok(()) } else { Err(CROSS_PARTITION) }
     }
 
     /// The row at a key, including the effects of the commands so far.
@@ -215,7 +215,7 @@ impl Executor<'_> {
     ) -> Result<Result<Outcome, OpError>, Answer> {
         let origin = origin(self.catalog, &self.commit.overlay, table);
         let id = origin.id();
-        origin.check_open().map_err(|error| error_reply::of_table(&error))?;
+        origin.check_open().map_err(|error| error_reply::from_table_error(&error))?;
         let outcome = match &op {
             Op::Get { key } => Ok(Outcome::Row(self.row(table, key)?)),
             Op::Count => Ok(Outcome::Int(self.commit.count(origin))),

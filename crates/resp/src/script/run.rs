@@ -17,12 +17,12 @@ use crate::command::script::ScriptCall;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
-use crate::session::{Answering, Base, GAVE_UP};
+use crate::session::{PendingReply, ScriptContext, TOO_MANY_CONFLICTS};
 
 /// Maximum run time of a script.
-pub(crate) const LONGEST: Duration = Duration::from_secs(60);
+pub(crate) const MAX_RUN_TIME: Duration = Duration::from_secs(60);
 /// Maximum run time on an I/O thread. A script that takes longer restarts on a blocking thread.
-const SHORT: Duration = Duration::from_micros(500);
+const MAX_INLINE_RUN_TIME: Duration = Duration::from_micros(500);
 /// Maximum number of attempts on an I/O thread.
 const QUICK_ATTEMPTS: usize = 8;
 /// Maximum number of attempts by a read-only command to see a consistent state.
@@ -40,7 +40,7 @@ pub(crate) enum Work {
 /// One invocation of a `Work`.
 pub(crate) struct Run<'s> {
     pub(crate) host: Cow<'s, Arc<Host>>,
-    pub(crate) base: Base<'s>,
+    pub(crate) base: ScriptContext<'s>,
     pub(crate) work: Work,
 }
 
@@ -85,13 +85,13 @@ pub(crate) fn run_in(
     let words: SmallVec<[&[u8]; 8]> = request.skip(3).iter().collect();
     let words = words.split_at((*keys).min(words.len()));
     let mut interpreter = scripts.interpreter()?;
-    let signals = (within > SHORT).then(|| interpreter.signals().clone());
+    let signals = (within > MAX_INLINE_RUN_TIME).then(|| interpreter.signals().clone());
     if let Some(signals) = &signals {
         scripts.running.lock().push(signals.clone());
     }
     let answer = interpreter.run_within(&known.script, words, within, workspace);
     // The measured time includes the commands that the script called.
-    let is_long = interpreter.signals().took() > SHORT;
+    let is_long = interpreter.signals().took() > MAX_INLINE_RUN_TIME;
     if known.is_long.load(Ordering::Relaxed) != is_long {
         known.is_long.store(is_long, Ordering::Relaxed);
     }
@@ -99,7 +99,7 @@ pub(crate) fn run_in(
         scripts.running.lock().retain(|running| !Arc::ptr_eq(running, &signals));
     }
     if !matches!(answer, Err(ScriptError::Memory | ScriptError::Interpreter(_))) {
-        scripts.give_back(interpreter);
+        scripts.return_to_pool(interpreter);
     }
     answer
 }
@@ -117,7 +117,7 @@ async fn settled(
             Some(answer)
         }
         Err(TableError::Conflict) => None,
-        Err(error) => Some(error_reply::of_table(&error)),
+        Err(error) => Some(error_reply::from_table_error(&error)),
     }
 }
 
@@ -131,14 +131,14 @@ impl Run<'_> {
         lost: usize,
         now_ms: u64,
     ) -> Attempt {
-        let within = if contender.is_some() { LONGEST } else { SHORT };
+        let within = if contender.is_some() { MAX_RUN_TIME } else { MAX_INLINE_RUN_TIME };
         let mut workspace = Workspace::new(&self.host, &self.base, now_ms);
         let call = match &self.work {
             Work::Script(call) => call,
             Work::Steps(steps) => {
-                workspace.is_hurried = within <= SHORT;
+                workspace.is_on_io_thread = within <= MAX_INLINE_RUN_TIME;
                 let answer = steps(&mut workspace, request);
-                if workspace.wants_time {
+                if workspace.needs_blocking_thread {
                     return Attempt::TooLong;
                 }
                 if lost >= READER_ATTEMPTS && !workspace.has_written() {
@@ -153,7 +153,9 @@ impl Run<'_> {
             Ok(value) => reply::answer_of(value),
             // As in Redis, writes made before the error are kept.
             Err(ScriptError::Raised(text)) => Answer::RawError(text),
-            Err(ScriptError::Stopped(Stop::TimedOut)) if within <= SHORT => return Attempt::TooLong,
+            Err(ScriptError::Stopped(Stop::TimedOut)) if within <= MAX_INLINE_RUN_TIME => {
+                return Attempt::TooLong;
+            }
             Err(error) => return Attempt::Answered(refused(error)),
         };
         let submitted = workspace.submit(contender, Vec::new());
@@ -165,7 +167,7 @@ impl Run<'_> {
     }
 
     /// Runs the script on this thread if it is quick, and on a blocking thread otherwise.
-    pub(crate) fn start(self, request: Args<'_>, now_ms: u64) -> Result<Answer, Answering> {
+    pub(crate) fn start(self, request: Args<'_>, now_ms: u64) -> Result<Answer, PendingReply> {
         let mut first = None;
         if !self.is_long() {
             for lost in 0..QUICK_ATTEMPTS {
@@ -177,7 +179,7 @@ impl Run<'_> {
                     }
                     Attempt::Submitted(CommitResult::Ready(Err(TableError::Conflict)), ..) => {}
                     Attempt::Submitted(CommitResult::Ready(Err(error)), ..) => {
-                        return Ok(error_reply::of_table(&error));
+                        return Ok(error_reply::from_table_error(&error));
                     }
                     later @ Attempt::Submitted(..) => {
                         first = Some(later);
@@ -203,7 +205,7 @@ impl Run<'static> {
             return answer;
         }
         let (run, request) = (Arc::new(self), Arc::new(request));
-        let mut contender = Contender::new(run.host.catalog.clone(), LONGEST);
+        let mut contender = Contender::new(run.host.catalog.clone(), MAX_RUN_TIME);
         for lost in 0..ATTEMPTS {
             let (own, request) = (run.clone(), request.clone());
             let running = mnemon_platform::spawn_blocking(move || {
@@ -226,6 +228,6 @@ impl Run<'static> {
             }
             contender.conflicted().await;
         }
-        GAVE_UP
+        TOO_MANY_CONFLICTS
     }
 }

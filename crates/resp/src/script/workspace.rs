@@ -19,7 +19,7 @@ use crate::command::{Command, Family, Run, find, flag};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Version};
-use crate::session::{Base, Session, context, wait_of};
+use crate::session::{ScriptContext, Session, blocking_timeout, context};
 
 pub(super) const NOT_ALLOWED: Answer = Answer::error("ERR This Redis command is not allowed from script");
 const NO_WRITES: Answer = Answer::error("ERR Write commands are not allowed from read-only scripts.");
@@ -27,12 +27,12 @@ const TOO_LARGE: Answer =
     Answer::error("TOOLARGE the script or transaction writes more than 1 GiB; split it into smaller ones");
 
 /// Maximum total bytes that the commands may write. The writes are buffered until the commit.
-const MOST_BYTES: usize = 1 << 30;
+const MAX_WRITE_BYTES: usize = 1 << 30;
 
 /// Runs commands on behalf of a client and collects their effects.
 pub(crate) struct Workspace<'h> {
     host: &'h Arc<Host>,
-    base: &'h Base<'h>,
+    base: &'h ScriptContext<'h>,
     database: Cow<'h, Arc<Table>>,
     /// Created for commands that need a session, and to check the permissions of restricted users.
     session: Option<Box<Session>>,
@@ -45,13 +45,13 @@ pub(crate) struct Workspace<'h> {
     pub(crate) is_script: bool,
     pub(crate) may_write: bool,
     /// Whether the commands run on an I/O thread, where slow work would delay other clients.
-    pub(crate) is_hurried: bool,
+    pub(crate) is_on_io_thread: bool,
     /// Whether a command has found that it is too slow for an I/O thread.
-    pub(crate) wants_time: bool,
+    pub(crate) needs_blocking_thread: bool,
 }
 
 impl<'h> Workspace<'h> {
-    pub(crate) fn new(host: &'h Arc<Host>, base: &'h Base<'h>, now_ms: u64) -> Self {
+    pub(crate) fn new(host: &'h Arc<Host>, base: &'h ScriptContext<'h>, now_ms: u64) -> Self {
         Self {
             commit: PendingCommit::new(now_ms),
             host,
@@ -62,14 +62,14 @@ impl<'h> Workspace<'h> {
             bytes: 0,
             is_script: false,
             may_write: true,
-            is_hurried: false,
-            wants_time: false,
+            is_on_io_thread: false,
+            needs_blocking_thread: false,
         }
     }
 
     fn session(&mut self) -> &mut Session {
         let (host, base) = (self.host, self.base);
-        self.session.get_or_insert_with(|| Box::new(Session::on_behalf(host, base)))
+        self.session.get_or_insert_with(|| Box::new(Session::from_script_context(host, base)))
     }
 
     /// The number of the selected database.
@@ -119,12 +119,12 @@ impl<'h> Workspace<'h> {
         if let Some(refusal) = self.forbidden(command, args) {
             return refusal;
         }
-        if let Err(refusal) = wait_of(command, args) {
+        if let Err(refusal) = blocking_timeout(command, args) {
             return refusal;
         }
         if command.has(flag::WRITE) {
             self.bytes = self.bytes.saturating_add(args.iter().map(<[u8]>::len).sum());
-            if self.bytes > MOST_BYTES {
+            if self.bytes > MAX_WRITE_BYTES {
                 return TOO_LARGE;
             }
         }
@@ -155,8 +155,8 @@ impl<'h> Workspace<'h> {
 
     /// Whether a slow command may continue. If not, it is restarted on a blocking thread.
     pub(crate) fn may_take_long(&mut self) -> bool {
-        self.wants_time |= self.is_hurried;
-        !self.is_hurried
+        self.needs_blocking_thread |= self.is_on_io_thread;
+        !self.is_on_io_thread
     }
 
     /// Whether there is anything to commit.
@@ -179,7 +179,7 @@ impl<'h> Workspace<'h> {
     /// Returns the error reply for the client.
     pub(crate) fn write(&mut self, op: Op<'_>) -> Result<(), Answer> {
         let mut executor = self.executor();
-        executor.apply(executor.database, op)?.map(drop).map_err(error_reply::of_string)
+        executor.apply(executor.database, op)?.map(drop).map_err(error_reply::from_string_error)
     }
 
     fn forbidden(&mut self, command: &Command, args: Args<'_>) -> Option<Answer> {
@@ -191,7 +191,7 @@ impl<'h> Workspace<'h> {
             return Some(NO_WRITES);
         }
         if command.has(flag::DENYOOM)
-            && let Some(refusal) = self.host.lacks_memory(args.extent())
+            && let Some(refusal) = self.host.oom_error(args.extent())
         {
             return Some(refusal);
         }

@@ -25,13 +25,13 @@ use crate::server::tree::{CLIENTS, Plan};
 /// Number of unanswered keepalive probes after which a peer is considered dead.
 const KEEPALIVE_PROBES: u32 = 3;
 /// Time that a stopping server gives clients to read the replies to commands already received.
-pub(super) const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay before accepting again when file descriptors are exhausted.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Delay between lookups of the client supervisor while it restarts.
-const LOOK_AFTER: Duration = Duration::from_millis(5);
+const LOOKUP_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum number of lookups of the client supervisor for one connection.
-const LOOKS: u32 = 400;
+const MAX_LOOKUPS: u32 = 400;
 /// Shutdown timeout for a client process that did not exit when asked.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
@@ -48,7 +48,7 @@ pub(super) enum Transport {
 pub(super) type Listener = (BoundListener, Transport);
 
 /// An accepted socket whose client process has not started yet.
-struct Arrival {
+struct AcceptedSocket {
     stream: DetachedStream,
     place: ConnectionSlot,
     transport: Transport,
@@ -87,15 +87,15 @@ pub(super) async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
         }
     }
     drop(listeners);
-    say_goodbye(&plan.host).await;
+    close_gracefully(&plan.host).await;
     ExitReason::Shutdown
 }
 
 /// Asks all clients to close after their received commands are answered, and waits at most
-/// [`GOODBYE_WITHIN`].
-pub(super) async fn say_goodbye(host: &Host) {
-    host.client_registry.iter().for_each(|client| client.ask_to_leave());
-    drop(tokio::time::timeout(GOODBYE_WITHIN, host.vacated()).await);
+/// [`DRAIN_TIMEOUT`].
+pub(super) async fn close_gracefully(host: &Host) {
+    host.client_registry.iter().for_each(|client| client.request_graceful_close());
+    drop(tokio::time::timeout(DRAIN_TIMEOUT, host.wait_until_no_clients()).await);
 }
 
 type Opened = (TcpListener, Transport);
@@ -137,9 +137,9 @@ async fn admit(plan: &Arc<Plan>, mut stream: TcpStream, transport: Transport, sy
     let (Some((number, _)), Ok(stream)) = (fewest, stream.detach()) else { return };
     let place = ConnectionSlot::take(host.clone(), number);
     let id = place.client;
-    let arrival = Arc::new(Mutex::new(Some(Arrival { stream, place, transport })));
+    let arrival = Arc::new(Mutex::new(Some(AcceptedSocket { stream, place, transport })));
     let started = async {
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_LOOKUPS {
             let clients = system.whereis(CLIENTS).and_then(|pid| DynamicSupervisor::of(system, pid).ok());
             if let Some(clients) = clients {
                 let started = clients.start_child(client(plan, id, arrival.clone())).await;
@@ -148,7 +148,7 @@ async fn admit(plan: &Arc<Plan>, mut stream: TcpStream, transport: Transport, sy
                     return started.map(drop);
                 }
             }
-            tokio::time::sleep(LOOK_AFTER).await;
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
         }
         Err(Error::NoProcess)
     };
@@ -164,7 +164,7 @@ async fn admit(plan: &Arc<Plan>, mut stream: TcpStream, transport: Transport, sy
 }
 
 /// The child specification for a client under the client supervisor.
-fn client(plan: &Arc<Plan>, id: u64, arrival: Arc<Mutex<Option<Arrival>>>) -> ChildSpec {
+fn client(plan: &Arc<Plan>, id: u64, arrival: Arc<Mutex<Option<AcceptedSocket>>>) -> ChildSpec {
     let plan = plan.clone();
     let client = ChildSpec::new(format!("client-{id}"), move |me| {
         let started =
@@ -175,8 +175,8 @@ fn client(plan: &Arc<Plan>, id: u64, arrival: Arc<Mutex<Option<Arrival>>>) -> Ch
 }
 
 /// Starts the client's process on the I/O thread that was assigned to it.
-fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
-    let Arrival { stream, place, transport } = arrival;
+fn serve(plan: &Plan, arrival: AcceptedSocket, me: &Me) -> Result<Pid> {
+    let AcceptedSocket { stream, place, transport } = arrival;
     let runtime = plan.runtimes.get(place.number).ok_or(Error::NoProcess)?;
     // Register the socket with the runtime of the thread that serves it.
     let entered = runtime.enter();
@@ -199,7 +199,7 @@ fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
         }),
         Some(acceptor) => me.spawn_with(options, |_| async move {
             let [peer, _] = &ends;
-            if let Some(stream) = acceptor.shake_hands(stream, peer).await {
+            if let Some(stream) = acceptor.handshake(stream, peer).await {
                 Connection::new(stream, ends, place, limits).serve().await;
             }
         }),

@@ -43,7 +43,7 @@ impl Drop for ConnectionSlot {
 
 impl Host {
     /// Waits until no client is connected.
-    pub(crate) async fn vacated(&self) {
+    pub(crate) async fn wait_until_no_clients(&self) {
         loop {
             let mut emptied = pin!(self.emptied.notified());
             // Register before checking, so that no released slot is missed.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::host::Host;
-use crate::wakeup_queue::KEPT_ROOM;
+use crate::wakeup_queue::RETAINED_CAPACITY;
 
 /// Wakes the clients of the thread with this index, indefinitely. Starts with any wakeups that are already
 /// queued.
@@ -20,7 +20,7 @@ pub(super) async fn deliver(host: Arc<Host>, number: usize) {
         seen = now;
         let more = thread.wakeup_queue.take(since, &mut next);
         next.drain(..).for_each(|client| client.wake());
-        next.shrink_to(KEPT_ROOM);
+        next.shrink_to(RETAINED_CAPACITY);
         if more {
             // Before resuming, the runtime runs the woken tasks and polls the sockets.
             tokio::task::yield_now().await;
@@ -47,7 +47,7 @@ mod tests {
     use crate::wakeup_counter::WakeupCounter;
 
     #[test]
-    fn commands_of_before_a_message_do_not_hasten_it() {
+    fn earlier_commands_do_not_enlarge_a_wakeup_batch() {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         let host = Arc::new(Host::new(catalog, Settings::default()));
         let (thread, wakeups) = (host.stats.thread(0), Arc::<WakeupCounter>::default());

@@ -8,10 +8,10 @@ use mnemon_platform::thread::{self, JoinHandle};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::coalescing::rest_precisely;
+use crate::coalescing::reduce_timer_slack;
 use crate::error::RespError;
 use crate::host::Host;
-use crate::server::acceptor::say_goodbye;
+use crate::server::acceptor::close_gracefully;
 use crate::server::tree::Plan;
 
 /// Maximum number of concurrent blocking queries per I/O thread. Further queries wait.
@@ -32,13 +32,13 @@ pub(super) fn start(
     let mut builder = Builder::new_current_thread();
     builder
         .enable_all()
-        .on_thread_park(move || host.stats.thread(number).coalescing.out_of_work())
+        .on_thread_park(move || host.stats.thread(number).coalescing.before_park())
         .max_blocking_threads(QUERY_THREADS)
         .thread_name(format!("{name}-query"));
     let runtime = ThreadRuntime::build(&mut builder).map_err(failed)?;
     let handle = runtime.handle().clone();
     let run = move || {
-        rest_precisely();
+        reduce_timer_slack();
         let main = async {
             // The sender is dropped if the server failed to start.
             let Ok(plan) = plan.await else { return };
@@ -47,7 +47,7 @@ pub(super) fn start(
             drop(stopped.wait_for(|stopped| *stopped).await);
             // Wait for the clients of other threads too: they are linked to the acceptor, which may run on
             // this thread.
-            say_goodbye(&plan.host).await;
+            close_gracefully(&plan.host).await;
         };
         runtime.run(main, QUERIES_WITHIN);
         drop(alive);

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::acceptor::{self, GOODBYE_WITHIN, Listener};
+use super::acceptor::{self, DRAIN_TIMEOUT, Listener};
 use super::{heartbeat, notifier};
 use crate::host::Host;
 use crate::keyspace;
@@ -60,7 +60,7 @@ impl Plan {
         });
         let keyspace = self.child("keyspace", |plan, me| {
             let host = plan.host.clone();
-            me.spawn_with(plan.options(0, "resp::Keyspace"), move |_| keyspace::tell(host))
+            me.spawn_with(plan.options(0, "resp::Keyspace"), move |_| keyspace::run_publisher(host))
                 .map(|spawned| spawned.pid)
         });
         let mut clients = DynamicSpec::new().name(CLIENTS);
@@ -82,7 +82,7 @@ impl Plan {
         (0..self.runtimes.len())
             .fold(threads, |spec, number| spec.child(self.notifier(number)))
             .child(ChildSpec::dynamic("clients", clients))
-            .child(acceptor.shutdown(Shutdown::Timeout(GOODBYE_WITHIN + Duration::from_secs(1))))
+            .child(acceptor.shutdown(Shutdown::Timeout(DRAIN_TIMEOUT + Duration::from_secs(1))))
     }
 
     fn child(

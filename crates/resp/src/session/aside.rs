@@ -1,7 +1,7 @@
 //! Runs writes of many megabytes on a blocking thread. Copying the values and checksumming them for the log
 //! would otherwise delay the other clients of the I/O thread.
 //!
-//! The request bytes are not copied. The connection hands over its buffer when [`Session::take_wish`] shows
+//! The request bytes are not copied. The connection hands over its buffer when [`Session::take_request_sender`] shows
 //! that a task is waiting for it.
 
 use tokio::sync::oneshot;
@@ -12,7 +12,7 @@ use crate::command::{Command, Run, flag};
 use crate::protocol::{Args, Limits, Parser, Progress};
 
 /// Minimum total argument size for offloading. Smaller writes take a few milliseconds at most.
-pub(super) const MANY_BYTES: usize = 4 << 20;
+pub(super) const LARGE_WRITE_BYTES: usize = 4 << 20;
 
 /// The raw bytes of a command.
 #[derive(Debug)]
@@ -23,22 +23,26 @@ pub(crate) struct Request {
 }
 
 /// Sends the bytes of the last request to the task that is waiting for them.
-pub(crate) type Wish = oneshot::Sender<Request>;
+pub(crate) type RequestSender = oneshot::Sender<Request>;
 
 impl Session {
     /// Runs a large write on a blocking thread if possible. Returns `None` if it should run on this thread.
     #[cold]
-    pub(super) fn run_aside(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
+    pub(super) fn run_on_blocking_thread(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         let catalog = &self.host.catalog;
         let is_plain = matches!(command.run, Run::Data(_)) && command.has(flag::WRITE);
         // In a cluster, writes are split into messages and have a lower size limit.
-        let is_of_group = catalog.has_groups() || catalog.has_remote_tables() || self.is_late;
-        if args.extent() < MANY_BYTES || !is_plain || is_of_group || self.client_handle.thread.is_none() {
+        let is_of_group = catalog.has_groups() || catalog.has_remote_tables() || self.commits_asynchronously;
+        if args.extent() < LARGE_WRITE_BYTES
+            || !is_plain
+            || is_of_group
+            || self.client_handle.thread.is_none()
+        {
             return None;
         }
         let session = Self::forwarded(&self.host, self.number, self.version);
-        let (wish, request) = oneshot::channel();
-        self.wish = Some(wish);
+        let (request_sender, request) = oneshot::channel();
+        self.request_sender = Some(request_sender);
         Some(Execution::Later(Box::pin(async move {
             let Ok(request) = request.await else {
                 return failed("the connection closed before the command started");
@@ -54,8 +58,8 @@ impl Session {
 
     /// Takes the sender for the last command's bytes, if a task needs them.
     #[inline]
-    pub(crate) fn take_wish(&mut self) -> Option<Wish> {
-        self.wish.take()
+    pub(crate) fn take_request_sender(&mut self) -> Option<RequestSender> {
+        self.request_sender.take()
     }
 }
 

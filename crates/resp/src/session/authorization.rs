@@ -16,7 +16,7 @@ const NO_TABLE: Answer =
     Answer::error("NOPERM this user has no permissions to access one of the keys used as arguments");
 
 /// Blind writes: commands that write without returning previous values.
-const BLIND: &[&str] = &[
+const BLIND_WRITES: &[&str] = &[
     "set",
     "setex",
     "psetex",
@@ -60,7 +60,8 @@ const BLIND: &[&str] = &[
 ];
 
 /// Commands that every user may run, even if they are in the server family.
-const HARMLESS: &[&str] = &["time", "dbsize", "flushdb", "flushall", "swapdb", "command", "lolwut", "ping"];
+const UNRESTRICTED_COMMANDS: &[&str] =
+    &["time", "dbsize", "flushdb", "flushall", "swapdb", "command", "lolwut", "ping"];
 
 /// Subcommands that affect other clients.
 const ADMINISTRATION: &[(&str, &[&str])] = &[
@@ -85,7 +86,7 @@ impl Session {
         };
         let of_server = command.family == Family::Server && command.name != "acl";
         let administers = subcommand.is_some_and(|name| is_among(ADMINISTRATION, name))
-            || of_server && !HARMLESS.contains(&command.name);
+            || of_server && !UNRESTRICTED_COMMANDS.contains(&command.name);
         let is_reserved = || {
             subcommand.is_some_and(|name| is_among(RESERVED, name))
                 || command.name == "config" && args.iter().any(|name| is("REQUIREPASS", name))
@@ -102,7 +103,7 @@ impl Session {
             "zadd" => is("INCR", option),
             _ => false,
         });
-        let reads = !writes || returns || !BLIND.contains(&command.name);
+        let reads = !writes || returns || !BLIND_WRITES.contains(&command.name);
         let allowed =
             |table: &[u8]| (!reads || self.user.may_read(table)) && (!writes || self.user.may_write(table));
         (!self.touched(command, args).iter().all(|table| allowed(table.as_ref()))).then_some(NO_TABLE)
@@ -148,10 +149,10 @@ impl Session {
     }
 
     /// The out-of-memory error, if the command allocates and memory is short.
-    pub(super) fn lacks_memory(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
+    pub(super) fn oom_error(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
         let demands = |command: &Command| command.has(flag::DENYOOM);
         let needs = || demands(command) || command.name == "exec" && self.queues(demands);
-        let refusal = self.host.lacks_memory(args.extent()).filter(|_| needs())?;
+        let refusal = self.host.oom_error(args.extent()).filter(|_| needs())?;
         self.host.stats.limits.hit(
             crate::limit::Limit::Memory,
             &self.client_handle.peer,
@@ -167,11 +168,11 @@ impl Session {
             return false;
         }
         let Some(command) = crate::command::find(args.name()) else {
-            return self.host.pause.is_of_everything();
+            return self.host.pause.pauses_all_commands();
         };
         let writes =
             |command: &Command| command.has(flag::WRITE) || matches!(command.name, "publish" | "spublish");
         let executes = || command.name == "exec" && self.queues(writes);
-        self.host.pause.is_of_everything() || writes(command) || executes()
+        self.host.pause.pauses_all_commands() || writes(command) || executes()
     }
 }

@@ -6,7 +6,7 @@
 use mnemon_table::TableVersion;
 
 /// Writes that may share one reading of the clock.
-const WRITES_A_READING: u8 = 64;
+const WRITES_PER_CLOCK_READ: u8 = 64;
 
 /// The cached clock of one session.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl CachedClock {
             return table.recent_ms();
         }
         if self.in_batch {
-            self.left = WRITES_A_READING - 1;
+            self.left = WRITES_PER_CLOCK_READ - 1;
         }
         table.now_ms()
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_shares_readings_and_the_next_one_reads_anew() {
+    fn the_clock_is_cached_only_within_a_batch() {
         let clock = Arc::new(ManualClock::at(1));
         let catalog = Catalog::local(Box::new(clock.clone()));
         let table = catalog.database(0);
@@ -63,7 +63,7 @@ mod tests {
         assert_eq!(readings(&mut cached_clock, 3), [5, 5, 5]);
         cached_clock.begin_batch();
         assert_eq!(readings(&mut cached_clock, 2), [8, 8]);
-        let many = readings(&mut cached_clock, 2 * usize::from(WRITES_A_READING));
+        let many = readings(&mut cached_clock, 2 * usize::from(WRITES_PER_CLOCK_READ));
         assert!(many.windows(2).all(|pair| pair[0] <= pair[1]) && many.iter().any(|&ms| ms > 8));
     }
 }

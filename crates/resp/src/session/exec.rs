@@ -22,7 +22,7 @@ use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::session::guard;
 use crate::session::watching::Watches;
 use crate::session::{Execution, Session};
-use planner::{Attempt, Piece, Planner};
+use planner::{Attempt, PlannedReply, Planner};
 
 /// Maximum number of commands in a transaction.
 const MAX_COMMANDS: usize = 1 << 20;
@@ -43,21 +43,21 @@ pub(super) struct Queue {
     /// The partition that all the commands use, if any.
     pub(super) partition: Option<String>,
     /// Whether a command was rejected, which makes `EXEC` fail.
-    spoiled: bool,
+    has_failed: bool,
 }
 
 impl std::fmt::Debug for Queue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Queue")
             .field("commands", &self.commands.len())
-            .field("spoiled", &self.spoiled)
+            .field("spoiled", &self.has_failed)
             .finish()
     }
 }
 
 impl Queue {
     /// Whether any queued command acts on the session rather than on data.
-    fn has_own(&self) -> bool {
+    fn has_session_commands(&self) -> bool {
         self.commands.iter().any(|(command, _)| matches!(command.run, Run::Session(_)))
     }
 }
@@ -70,7 +70,7 @@ impl Session {
         }
         let partition = self.watches.in_partition.as_ref().map(|watches| watches.partition.clone());
         self.queue = Some(Box::new(Queue { partition, ..Queue::default() }));
-        self.look_again();
+        self.refresh_state();
         true
     }
 
@@ -78,7 +78,7 @@ impl Session {
     pub(crate) fn discard(&mut self) {
         self.unwatch();
         self.queue = None;
-        self.look_again();
+        self.refresh_state();
     }
 
     /// The database in which the next command will run, including any `SELECT` queued inside `MULTI`.
@@ -97,9 +97,9 @@ impl Session {
     }
 
     /// Marks the transaction as failed because one of its commands was rejected.
-    pub(crate) fn spoil(&mut self) {
+    pub(crate) fn fail_transaction(&mut self) {
         if let Some(queue) = &mut self.queue {
-            queue.spoiled = true;
+            queue.has_failed = true;
         }
     }
 
@@ -107,17 +107,17 @@ impl Session {
     pub(super) fn enqueue(&mut self, command: &'static Command, args: Args<'_>) -> Option<Answer> {
         let queue = self.queue.as_mut()?;
         if !self.watches.is_empty()
-            && (self.is_late || self.host.catalog.has_groups())
+            && (self.commits_asynchronously || self.host.catalog.has_groups())
             && is_irrevocable(command)
         {
-            queue.spoiled = true;
+            queue.has_failed = true;
             let name = command.name.to_ascii_uppercase();
             return Some(Answer::failure(format!(
                 "ERR {name} is not allowed inside MULTI after WATCH in a cluster; run it before or after the transaction"
             )));
         }
         if command.has(flag::NO_MULTI) {
-            queue.spoiled = true;
+            queue.has_failed = true;
             let text =
                 format!("ERR {} is not allowed inside MULTI; run it before the transaction", command.name);
             return Some(Answer::failure(text.replace(command.name, &command.name.to_ascii_uppercase())));
@@ -127,7 +127,7 @@ impl Session {
         }
         let bytes: usize = args.iter().map(<[u8]>::len).sum();
         if queue.commands.len() >= MAX_COMMANDS || queue.bytes.saturating_add(bytes) > MAX_BYTES {
-            queue.spoiled = true;
+            queue.has_failed = true;
             return Some(Answer::error(
                 "TOOLARGE the transaction exceeds 1048576 commands or 1 GiB of arguments; split it into \
                  smaller transactions",
@@ -147,15 +147,15 @@ impl Session {
             return Execution::Done(Answer::error("ERR EXEC without MULTI"));
         };
         let watches = std::mem::take(&mut self.watches);
-        self.look_again();
-        if queue.spoiled {
+        self.refresh_state();
+        if queue.has_failed {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Execution::Done(Answer::error(text));
         }
         if let Some(partition) = queue.partition.clone() {
             return self.exec_in_partition(partition, *queue, &watches);
         }
-        if watches.came_and_went() {
+        if watches.absent_key_was_created() {
             return Execution::Done(Reply::NullArray.into());
         }
         self.touched = true;
@@ -163,16 +163,16 @@ impl Session {
             return self.exec_with_scripts(queue, watches);
         }
         // Session commands must run on the session's thread.
-        if queue.commands.len() >= LONG && !queue.has_own() {
-            return self.exec_aside(queue, watches);
+        if queue.commands.len() >= LONG && !queue.has_session_commands() {
+            return self.exec_on_blocking_thread(queue, watches);
         }
         for left in (0..guard::MAX_ATTEMPTS).rev() {
             let planner = Planner { host: &self.host, database: &self.database };
             let Attempt { pieces, is_guarded, submitted } = planner.attempt(&queue, &watches);
             match submitted {
                 CommitResult::Ready(Ok(applied)) => {
-                    let pieces = self.run_own(&queue, pieces);
-                    if pieces.iter().any(Piece::takes_time) {
+                    let pieces = self.run_session_commands(&queue, pieces);
+                    if pieces.iter().any(PlannedReply::is_slow_query) {
                         return Execution::Later(Box::pin(aside(move || {
                             answer_all(&queue, pieces, applied)
                         })));
@@ -186,8 +186,8 @@ impl Session {
                     let (host, database) = (self.host.clone(), self.database.clone());
                     // Run the commands that change the session, such as `SELECT`, now, so that the future
                     // need not borrow the session. Later commands wait for `EXEC` anyway.
-                    let is_refused = self.expect_refusal(&queue);
-                    let pieces = self.run_own(&queue, pieces);
+                    let is_refused = self.save_rollback_state(&queue);
+                    let pieces = self.run_session_commands(&queue, pieces);
                     let attempt = Attempt { pieces, is_guarded, submitted: later };
                     return Execution::Later(Box::pin(async move {
                         let planner = Planner { host: &host, database: &database };
@@ -200,11 +200,11 @@ impl Session {
                 }
             }
         }
-        Execution::Done(guard::GAVE_UP)
+        Execution::Done(guard::TOO_MANY_CONFLICTS)
     }
 
     /// Runs a large transaction on a blocking thread, so that it does not delay other clients.
-    fn exec_aside(&self, queue: Box<Queue>, watches: Watches) -> Execution {
+    fn exec_on_blocking_thread(&self, queue: Box<Queue>, watches: Watches) -> Execution {
         let (host, database) = (self.host.clone(), self.database.clone());
         Execution::Later(Box::pin(async move {
             let runtime = tokio::runtime::Handle::current();
@@ -220,18 +220,18 @@ impl Session {
 
     /// Saves the database and client name to restore if the transaction is rejected. Returns the flag that
     /// signals the rejection.
-    pub(super) fn expect_refusal(&mut self, queue: &Queue) -> Arc<AtomicBool> {
+    pub(super) fn save_rollback_state(&mut self, queue: &Queue) -> Arc<AtomicBool> {
         let is_refused = Arc::new(AtomicBool::new(false));
-        if queue.has_own() {
+        if queue.has_session_commands() {
             self.return_to = Some((self.number, self.client_handle.name(), is_refused.clone()));
-            self.look_again();
+            self.refresh_state();
         }
         is_refused
     }
 
     /// Restores the database and client name if the last transaction was rejected. Called before the next
     /// command, when the transaction's outcome is known.
-    pub(super) fn return_if_refused(&mut self) {
+    pub(super) fn restore_if_rejected(&mut self) {
         if let Some((number, name, is_refused)) = self.return_to.take() {
             if is_refused.load(Ordering::SeqCst) {
                 if number != self.number {
@@ -239,21 +239,21 @@ impl Session {
                 }
                 self.set_name(&name);
             }
-            self.look_again();
+            self.refresh_state();
         }
     }
 
     /// Runs the session commands after the transaction has committed.
-    fn run_own(&mut self, queue: &Queue, pieces: Vec<Piece>) -> Vec<Piece> {
-        let own = |(piece, (_, args)): (Piece, &(_, ArgsBuf))| match piece {
-            Piece::Session(run) => Piece::Answered(run(self, args.as_args())),
+    fn run_session_commands(&mut self, queue: &Queue, pieces: Vec<PlannedReply>) -> Vec<PlannedReply> {
+        let own = |(piece, (_, args)): (PlannedReply, &(_, ArgsBuf))| match piece {
+            PlannedReply::Session(run) => PlannedReply::Answered(run(self, args.as_args())),
             other => other,
         };
         pieces.into_iter().zip(&queue.commands).map(own).collect()
     }
 }
 
-/// Whether a command changes the connection in a way that [`Session::return_if_refused`] cannot undo.
+/// Whether a command changes the connection in a way that [`Session::restore_if_rejected`] cannot undo.
 fn is_irrevocable(command: &Command) -> bool {
     matches!(command.name, "hello" | "auth" | "readonly" | "readwrite") || command.name.ends_with("subscribe")
 }
@@ -270,7 +270,7 @@ async fn exec_later(
     for _ in 0..=attempts {
         let Attempt { pieces, is_guarded, submitted } = attempt;
         match submitted.await {
-            Ok(applied) if pieces.iter().any(Piece::takes_time) => {
+            Ok(applied) if pieces.iter().any(PlannedReply::is_slow_query) => {
                 return Ok(aside(move || answer_all(&queue, pieces, applied)).await);
             }
             Ok(applied) => return Ok(answer_all(&queue, pieces, applied)),
@@ -279,23 +279,23 @@ async fn exec_later(
         }
         attempt = planner.attempt(&queue, &watches);
         for (piece, before) in attempt.pieces.iter_mut().zip(pieces) {
-            if matches!(piece, Piece::Session(_)) {
+            if matches!(piece, PlannedReply::Session(_)) {
                 // A session command runs only once.
                 *piece = before;
             }
         }
     }
-    Err(guard::GAVE_UP)
+    Err(guard::TOO_MANY_CONFLICTS)
 }
 
 /// The answers to all commands.
-fn answer_all(queue: &Queue, pieces: Vec<Piece>, applied: Applied) -> Answer {
+fn answer_all(queue: &Queue, pieces: Vec<PlannedReply>, applied: Applied) -> Answer {
     let Applied { mut outcomes, before, .. } = applied;
     let mut outcomes = outcomes.drain(..);
     let mut answers = Vec::with_capacity(pieces.len());
     for ((_, args), piece) in queue.commands.iter().zip(pieces) {
         answers.push(match piece {
-            Piece::Query(request, ahead) => request.answer_in_commit(before.as_deref(), ahead),
+            PlannedReply::Query(request, ahead) => request.answer_in_commit(before.as_deref(), ahead),
             other => answer_one(other, args.as_args(), &mut outcomes),
         });
     }
@@ -303,35 +303,35 @@ fn answer_all(queue: &Queue, pieces: Vec<Piece>, applied: Applied) -> Answer {
 }
 
 fn answer_one(
-    piece: Piece,
+    piece: PlannedReply,
     args: Args<'_>,
     outcomes: &mut impl Iterator<Item = Result<Outcome, OpError>>,
 ) -> Answer {
     match piece {
-        Piece::Answered(answer) => answer,
-        Piece::Host(host, run) => run(&host, args),
-        Piece::One(table, finish) => match outcomes.next() {
+        PlannedReply::Answered(answer) => answer,
+        PlannedReply::Host(host, run) => run(&host, args),
+        PlannedReply::One(table, finish) => match outcomes.next() {
             Some(outcome) => finish(&table, args, outcome),
             None => Answer::NULL,
         },
-        Piece::Read(finish) => match outcomes.next() {
+        PlannedReply::Read(finish) => match outcomes.next() {
             Some(Ok(Outcome::Row(row))) => finish(row),
             _ => Answer::NULL,
         },
-        Piece::Many(table, count, finish) => {
+        PlannedReply::Many(table, count, finish) => {
             let mut own = outcomes.take(count);
             let answer = finish(&table, args, &mut own);
             own.for_each(drop);
             answer
         }
         // The callers handle these two cases, because they need the session or the commit's snapshot.
-        Piece::Session(_) | Piece::Query(..) => Answer::NULL,
+        PlannedReply::Session(_) | PlannedReply::Query(..) => Answer::NULL,
     }
 }
 
 fn refused(error: &TableError) -> Answer {
     match error {
         TableError::Conflict => Reply::NullArray.into(),
-        other => error_reply::of_table(other),
+        other => error_reply::from_table_error(other),
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::answer::Answer;
 use crate::broker::Kind;
-use crate::command::{channel_ended, event_answer, event_message, farewell};
+use crate::command::{channel_closed_message, event_answer, event_message, table_dropped_message};
 use crate::protocol::Version;
 use crate::session::Session;
 
@@ -24,7 +24,7 @@ pub(crate) fn table_of_channel(channel: &[u8]) -> Option<&[u8]> {
 
 /// A subscription to a table.
 #[derive(Debug)]
-pub(super) struct Follow {
+pub(super) struct TableSubscription {
     name: String,
     /// The channel that carries the table's events; `None` if they are sent as `t.event` pushes.
     channel: Option<Box<[u8]>>,
@@ -34,7 +34,7 @@ pub(super) struct Follow {
 }
 
 /// The details of a new table subscription, for the reply.
-pub(crate) struct Followed {
+pub(crate) struct NewSubscription {
     pub(crate) name: String,
     /// Every commit after this commit clock value is reported. 0 for a partitioned table, where each
     /// partition has its own clock.
@@ -54,7 +54,7 @@ fn subscribe(
     Ok((subscription, Some(begun)))
 }
 
-impl Follow {
+impl TableSubscription {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>> {
         // Dropping the future after one poll loses no event, because `recv` is cancel safe.
         pin!(self.subscription.recv()).poll(context)
@@ -68,43 +68,53 @@ impl Session {
         &mut self,
         table: Arc<Table>,
         detail: Option<Detail>,
-    ) -> Result<Followed, TableError> {
+    ) -> Result<NewSubscription, TableError> {
         let name = table.name();
         let known = self.pushed().find(|follow| follow.name == name).map(|follow| follow.detail);
         let detail = detail.or(known).unwrap_or(Detail::Simple);
         let (subscription, begun) = subscribe(&table, detail)?;
         let clock = subscription.clock();
         self.unfollow(&name);
-        self.follows.push(Follow { name: name.clone(), channel: None, table, detail, subscription });
-        self.look_again();
-        Ok(Followed { name, clock, begun })
+        self.follows.push(TableSubscription {
+            name: name.clone(),
+            channel: None,
+            table,
+            detail,
+            subscription,
+        });
+        self.refresh_state();
+        Ok(NewSubscription { name, clock, begun })
     }
 
     pub(crate) fn unfollow(&mut self, name: &str) {
         self.follows.retain(|follow| follow.channel.is_some() || follow.name != name);
-        self.look_again();
+        self.refresh_state();
     }
 
     /// Subscribes to a table's events through a channel.
-    pub(crate) fn follow_through(&mut self, channel: &[u8], table: Arc<Table>) -> Result<(), TableError> {
+    pub(crate) fn subscribe_via_channel(
+        &mut self,
+        channel: &[u8],
+        table: Arc<Table>,
+    ) -> Result<(), TableError> {
         if self.follows.iter().any(|follow| follow.channel.as_deref() == Some(channel)) {
             return Ok(());
         }
         // For a partitioned table, the subscription itself reports when it has started.
         let subscription = table.subscribe(Detail::Simple, None)?;
         let (name, channel) = (table.name(), Some(channel.into()));
-        self.follows.push(Follow { name, channel, table, detail: Detail::Simple, subscription });
-        self.look_again();
+        self.follows.push(TableSubscription { name, channel, table, detail: Detail::Simple, subscription });
+        self.refresh_state();
         Ok(())
     }
 
-    /// Ends a subscription made by `follow_through`.
+    /// Ends a subscription made by `subscribe_via_channel`.
     pub(super) fn unfollow_channel(&mut self, channel: &[u8]) {
         self.follows.retain(|follow| follow.channel.as_deref() != Some(channel));
     }
 
     /// The subscriptions that do not use a channel.
-    fn pushed(&self) -> impl Iterator<Item = &Follow> {
+    fn pushed(&self) -> impl Iterator<Item = &TableSubscription> {
         self.follows.iter().filter(|follow| follow.channel.is_none())
     }
 
@@ -138,7 +148,7 @@ impl Session {
 
     /// As [`next_push`](Self::next_push), for callers that wait for other things too.
     pub fn poll_push(&mut self, context: &mut Context<'_>) -> Poll<Answer> {
-        self.attend(context.waker());
+        self.register_waker(context.waker());
         if let Some(message) = self.client_handle.take_message() {
             return Poll::Ready(Answer::Message(message));
         }
@@ -153,13 +163,13 @@ impl Session {
                 }
                 Poll::Ready(None) => {
                     let gone = self.follows.remove(place);
-                    self.look_again();
+                    self.refresh_state();
                     return Poll::Ready(match gone.channel {
                         Some(channel) => {
                             let left = self.ignore(Kind::Channel, &channel);
-                            channel_ended(&channel, left)
+                            channel_closed_message(&channel, left)
                         }
-                        None => farewell(gone.name, self.subscriptions()),
+                        None => table_dropped_message(gone.name, self.subscriptions()),
                     });
                 }
                 Poll::Pending => {}

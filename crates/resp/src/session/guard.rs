@@ -14,12 +14,12 @@ use crate::protocol::Args;
 use crate::session::{Execution, Session};
 
 /// Number of attempts before a command starts yielding to other clients between attempts.
-const AT_ONCE: usize = 8;
+const ATTEMPTS_BEFORE_YIELD: usize = 8;
 /// Maximum number of conflicting attempts before a command fails.
 pub(super) const MAX_ATTEMPTS: usize = 1_000;
 
 /// The reply after too many conflicts.
-pub(crate) const GAVE_UP: Answer = Answer::error(
+pub(crate) const TOO_MANY_CONFLICTS: Answer = Answer::error(
     "ABORTED the command was not applied, because other clients kept changing its keys; retry it",
 );
 
@@ -136,7 +136,7 @@ fn settle(
     match applied {
         Ok(applied) => Some(finish(table, args, &mut applied.outcomes.into_iter())),
         Err(TableError::Conflict) => None,
-        Err(error) => Some(error_reply::of_table(&error)),
+        Err(error) => Some(error_reply::from_table_error(&error)),
     }
 }
 
@@ -148,7 +148,7 @@ impl Session {
         decider: Decider,
         args: Args<'_>,
     ) -> Execution {
-        for left in (MAX_ATTEMPTS - AT_ONCE..MAX_ATTEMPTS).rev() {
+        for left in (MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD..MAX_ATTEMPTS).rev() {
             match attempt(&self.host.catalog, &self.database, places, decider, args) {
                 Attempt::Answered(answer) => return Execution::Done(answer),
                 Attempt::Submitted(CommitResult::Ready(applied), finish) => {
@@ -162,7 +162,14 @@ impl Session {
             }
         }
         let lost = CommitResult::Ready(Err(TableError::Conflict));
-        self.run_guarded_later(places, decider, args, lost, |_, _, _| GAVE_UP, MAX_ATTEMPTS - AT_ONCE)
+        self.run_guarded_later(
+            places,
+            decider,
+            args,
+            lost,
+            |_, _, _| TOO_MANY_CONFLICTS,
+            MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD,
+        )
     }
 
     /// Continues `run_guarded` when the commit is asynchronous or the command must yield to other clients.
@@ -191,7 +198,7 @@ impl Session {
                     Attempt::Submitted(again, then) => (result, finish) = (again, then),
                 }
             }
-            GAVE_UP
+            TOO_MANY_CONFLICTS
         }))
     }
 }

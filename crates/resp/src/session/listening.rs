@@ -50,7 +50,7 @@ impl Listening {
 
 impl Session {
     /// Whether the client can add all these subscriptions without exceeding the limit.
-    pub(crate) fn may_listen(&mut self, kind: Kind, names: Args<'_>) -> bool {
+    pub(crate) fn can_subscribe(&mut self, kind: Kind, names: Args<'_>) -> bool {
         let total = self.listening.total();
         if total.saturating_add(names.len()) <= MAX_SUBSCRIPTIONS {
             return true;
@@ -64,7 +64,7 @@ impl Session {
     pub(crate) fn listen(&mut self, kind: Kind, name: &[u8]) -> usize {
         if self.listening.of(kind).insert(name.into()) {
             self.host.broker.subscribe(kind, name, &self.client_handle);
-            self.look_again();
+            self.refresh_state();
         }
         self.listening.count(kind)
     }
@@ -76,18 +76,18 @@ impl Session {
             if kind == Kind::Channel {
                 self.unfollow_channel(name);
             }
-            self.look_again();
+            self.refresh_state();
         }
         self.listening.count(kind)
     }
 
     /// The client's subscriptions of one kind, sorted by name.
-    pub(crate) fn listened(&mut self, kind: Kind) -> Vec<Arc<[u8]>> {
+    pub(crate) fn subscribed_names(&mut self, kind: Kind) -> Vec<Arc<[u8]>> {
         self.listening.of(kind).iter().cloned().collect()
     }
 
     /// Removes all subscriptions and discards undelivered messages.
-    pub(super) fn ignore_all(&mut self) {
+    pub(super) fn unsubscribe_all(&mut self) {
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in std::mem::take(self.listening.of(kind)) {
                 self.host.broker.unsubscribe(kind, &name, self.client_handle.id);
@@ -97,7 +97,7 @@ impl Session {
     }
 
     /// Publishes the subscription counts to the client's shared handle.
-    pub(super) fn show_subscriptions(&self) {
+    pub(super) fn publish_subscription_counts(&self) {
         let count = |names: usize| u32::try_from(names).unwrap_or(u32::MAX);
         let shown = &self.client_handle.subscribed;
         shown.channels.store(count(self.listening.channels.len()), Relaxed);
@@ -119,7 +119,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.ignore_all();
+        self.unsubscribe_all();
         self.host.client_registry.leave(self.client_handle.id);
     }
 }

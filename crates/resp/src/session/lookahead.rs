@@ -13,7 +13,7 @@ const ARGS_MAX: usize = 8;
 
 /// The key and field that a command probably accesses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Subject<'b> {
+struct PrefetchTarget<'b> {
     key: Option<&'b [u8]>,
     field: Option<&'b [u8]>,
 }
@@ -51,7 +51,7 @@ fn fields<'b>(pipeline: &'b [u8], key: &[u8]) -> impl Iterator<Item = &'b [u8]> 
     subjects(pipeline).take_while(move |subject| subject.key == Some(key)).filter_map(|subject| subject.field)
 }
 
-fn subjects(mut pipeline: &[u8]) -> impl Iterator<Item = Subject<'_>> {
+fn subjects(mut pipeline: &[u8]) -> impl Iterator<Item = PrefetchTarget<'_>> {
     (0..COMMANDS).map_while(move |_| {
         let (subject, rest) = command(pipeline)?;
         pipeline = rest;
@@ -62,9 +62,9 @@ fn subjects(mut pipeline: &[u8]) -> impl Iterator<Item = Subject<'_>> {
 /// Parses the probable key and field of the first command in `bytes`. Also returns the bytes after the
 /// command.
 #[inline]
-fn command(bytes: &[u8]) -> Option<(Subject<'_>, &[u8])> {
+fn command(bytes: &[u8]) -> Option<(PrefetchTarget<'_>, &[u8])> {
     let (count, head) = parse_short_line(bytes, b'*').filter(|(count, _)| (1..=ARGS_MAX).contains(count))?;
-    let (mut rest, mut subject) = (bytes.get(head..)?, Subject::default());
+    let (mut rest, mut subject) = (bytes.get(head..)?, PrefetchTarget::default());
     let mut name: &[u8] = &[];
     for at in 0..count {
         let (len, head) = parse_short_line(rest, b'$')?;
@@ -74,7 +74,7 @@ fn command(bytes: &[u8]) -> Option<(Subject<'_>, &[u8])> {
             1 => subject.key = Some(argument),
             2 => subject.field = Some(argument),
             3 if name.eq_ignore_ascii_case(b"EVALSHA") => {
-                subject = Subject { key: Some(argument), field: None }
+                subject = PrefetchTarget { key: Some(argument), field: None }
             }
             3 if name.eq_ignore_ascii_case(b"ZADD") => subject.field = Some(argument),
             _ => {}
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_pipeline_have_no_keys() {
+    fn malformed_input_yields_no_keys() {
         for bytes in
             ["", "*", "*2\r\n", "*0\r\n", "PING\r\n", "*2\r\n$3\r\nGET\r\n$999\r\nx\r\n", "*-1\r\n", "$1\r\n"]
         {

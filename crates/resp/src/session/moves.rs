@@ -6,7 +6,7 @@
 use mnemon_table::{MOVED_WITHIN, TRY_AGAIN_EVERY};
 use tokio::time::{Instant, sleep};
 
-use super::{Answering, Session};
+use super::{PendingReply, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run};
@@ -49,7 +49,7 @@ impl Session {
     /// Runs a command on a moving table, retrying until it succeeds at the table's current location or times
     /// out.
     #[cold]
-    pub(super) fn run_on_moving_table(&self, args: Args<'_>) -> Answering {
+    pub(super) fn run_on_moving_table(&self, args: Args<'_>) -> PendingReply {
         let (host, database, version) = (self.host.clone(), self.number, self.version);
         let (name, request) = (table(args).to_owned(), args.to_buf());
         Box::pin(async move {
@@ -59,13 +59,13 @@ impl Session {
                 // Refresh the table's placement first, because other nodes may already be writing to it at
                 // its new location.
                 if let Err(refused) = host.catalog.knows_places().await {
-                    return error_reply::of_table(&refused);
+                    return error_reply::from_table_error(&refused);
                 }
                 let mut session = Session::forwarded(&host, database, version);
                 session.serve_node();
                 let answer = session.answer(request.as_args()).await;
                 if let Err(refused) = host.catalog.own_is_synced().await {
-                    return error_reply::of_table(&refused);
+                    return error_reply::from_table_error(&refused);
                 }
                 if !passes(&answer) || !is_moving || Instant::now() >= until {
                     return answer;

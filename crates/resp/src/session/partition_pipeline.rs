@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::task::JoinSet;
 
 use super::partitions::is_passing;
-use super::{Answering, Execution, Session};
+use super::{Execution, PendingReply, Session};
 use crate::answer::Answer;
 use crate::command::{Command, Run, flag};
 use crate::failure::Failure;
@@ -53,7 +53,7 @@ impl InFlight {
     /// Records a write that was proposed locally, and returns its pending reply. If the write is rejected
     /// because its partition has moved, `again` retries it, unless a later write on the same slot was
     /// proposed.
-    fn proposed(&mut self, slots: &[u16], answering: Answering, again: Answering) -> Answering {
+    fn proposed(&mut self, slots: &[u16], answering: PendingReply, again: PendingReply) -> PendingReply {
         for before in slots.iter().filter_map(|slot| self.slots.get(slot)) {
             if let Pending::Proposed(is_followed) = before {
                 is_followed.store(true, Ordering::Relaxed);
@@ -88,7 +88,7 @@ impl Session {
     }
 
     /// Awaits a locally started command when no other is in flight.
-    pub(super) fn await_first(&mut self, on: OnPartition<'_>, answering: Answering) -> Execution {
+    pub(super) fn await_first(&mut self, on: OnPartition<'_>, answering: PendingReply) -> Execution {
         self.in_flight = InFlight::default();
         let again = self.ask(on.partition, on.args);
         Execution::Later(self.in_flight.proposed(on.slots, answering, again))
@@ -96,14 +96,14 @@ impl Session {
 
     /// Starts a command while others are in flight. Returns `None` if it must wait for them. `propose` starts
     /// a write to a local replica.
-    pub(super) fn begin_behind(
+    pub(super) fn begin_pipelined(
         &mut self,
         on: OnPartition<'_>,
         propose: impl FnOnce(&mut Self) -> Option<Execution>,
     ) -> Option<Execution> {
         let is_here = self.host.catalog.partition_here(on.partition).is_some();
         if is_here && on.command.has(flag::WRITE) && self.in_flight.may_follow(on.slots) {
-            let answering: Option<Answering> = match propose(self) {
+            let answering: Option<PendingReply> = match propose(self) {
                 Some(Execution::Later(answering)) => Some(answering),
                 Some(Execution::Done(answer)) => Some(Box::pin(std::future::ready(answer))),
                 _ => None,
@@ -116,7 +116,7 @@ impl Session {
         let is_free = on.slots.iter().all(|slot| !self.in_flight.slots.contains_key(slot));
         // `READONLY` reads and Redis Cluster redirections are not forwarded. They run normally once the
         // earlier commands have completed.
-        let is_direct = if is_here { self.reads_here } else { self.speaks_cluster };
+        let is_direct = if is_here { self.allows_stale_reads } else { self.speaks_cluster };
         if !is_free || is_direct || on.command.waits != 0 || self.in_flight.forwarded >= FORWARDED_MAX {
             return None;
         }

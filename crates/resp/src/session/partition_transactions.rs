@@ -64,7 +64,8 @@ impl Session {
     ) -> Option<Result<(String, ArgsBuf), Answer>> {
         let name = std::str::from_utf8(arg(args, 1)).ok().filter(|_| KEYED.contains(&command.name))?;
         let of = self.host.catalog.partitioned_table(name)?;
-        let table = self.host.catalog.table_anywhere(name).map_err(|refused| error_reply::of_table(&refused));
+        let table =
+            self.host.catalog.table_anywhere(name).map_err(|refused| error_reply::from_table_error(&refused));
         Some(table.and_then(|table| targets(&of, command, &table, args)).and_then(|places| {
             let place = places.first().filter(|first| places.iter().all(|place| place == *first));
             let partition = &of.names()[*place.ok_or(CROSS_SLOT)?];

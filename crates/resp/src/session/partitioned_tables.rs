@@ -10,7 +10,7 @@ use mnemon_table::{Partitioned, Table, check_whole};
 
 use super::partition_pipeline::OnPartition;
 use super::partitions::is_passing;
-use super::split::{Joined, join_reads, join_writes};
+use super::split::{ReplyMerge, join_reads, join_writes};
 use super::{Execution, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
@@ -72,7 +72,7 @@ impl Session {
         }
         let place = if command.name == "t.copy" { 2 } else { 1 };
         let name = std::str::from_utf8(arg(args, place)).ok()?;
-        check_whole(name).err().map(|refused| error_reply::of_table(&refused))
+        check_whole(name).err().map(|refused| error_reply::from_table_error(&refused))
     }
 
     /// Runs a command on a partitioned table. Returns `None` if the table is not partitioned or the command
@@ -86,13 +86,13 @@ impl Session {
         let of = self.host.catalog.partitioned_table(name)?;
         let table = match self.host.catalog.table_anywhere(name) {
             Ok(table) => table,
-            Err(refused) => return Some(Execution::Done(error_reply::of_table(&refused))),
+            Err(refused) => return Some(Execution::Done(error_reply::from_table_error(&refused))),
         };
         let answer = match command.name {
             _ if is_on_keys(command) => self.run_on_keys(command, &table, &of, args),
             "t.clear" => {
                 let clear = |name: &String| self.ask(name, request(args, name, std::iter::empty()).as_args());
-                Ok(Execution::Later(join_writes(of.names().iter().map(clear).collect(), Joined::Sum)))
+                Ok(Execution::Later(join_writes(of.names().iter().map(clear).collect(), ReplyMerge::Sum)))
             }
             "t.info" => Ok(describe(table, self.host.catalog.risk_of(&of))),
             "t.create" | "t.drop" | "t.place" | "t.subscribe" => Ok(self.run_here(command, args)),
@@ -129,14 +129,14 @@ impl Session {
                 self.ask(partition, request(args, partition, std::iter::once(*word)).as_args())
             };
             let answers = words.iter().zip(&places).map(read).collect();
-            return Ok(Execution::Later(join_reads(answers, Joined::Elements)));
+            return Ok(Execution::Later(join_reads(answers, ReplyMerge::Elements)));
         }
         let mut answers = Vec::new();
         for (place, partition) in of.names().iter().enumerate().filter(|(place, _)| places.contains(place)) {
             let own = words.iter().zip(&places).filter(|(_, of)| **of == place).map(|(word, _)| *word);
             answers.push(self.ask(partition, request(args, partition, own).as_args()));
         }
-        Ok(Execution::Later(join_writes(answers, Joined::Sum)))
+        Ok(Execution::Later(join_writes(answers, ReplyMerge::Sum)))
     }
 
     fn run_in_partition(&mut self, on: OnPartition<'_>) -> Execution {
@@ -168,7 +168,7 @@ impl Session {
         let partition = &of.names()[only];
         let request = request(args, partition, args.skip(2).iter());
         let on = OnPartition { command, args: request.as_args(), partition, slots: &slots };
-        Some(self.begin_behind(on, |session| session.propose(command, on.args)))
+        Some(self.begin_pipelined(on, |session| session.propose(command, on.args)))
     }
 }
 
@@ -181,10 +181,10 @@ fn search(
 ) -> Option<Result<Execution, Answer>> {
     Some(search_of(command, table, args)?.map(|search| {
         let request = Request::search(table.clone(), search).within(&host.bounds());
-        if request.is_short() {
+        if request.is_quick() {
             Execution::Later(Box::pin(request.answer()))
         } else {
-            Execution::Later(Box::pin(request.answer_aside()))
+            Execution::Later(Box::pin(request.answer_on_blocking_thread()))
         }
     }))
 }
@@ -193,7 +193,7 @@ fn describe(table: Arc<Table>, risk: Option<&'static str>) -> Execution {
     Execution::Later(Box::pin(async move {
         match table.count_rows().await {
             Ok(count) => Reply::Map(describe_partitioned(&table, count, risk)).into(),
-            Err(refused) => error_reply::of_table(&refused),
+            Err(refused) => error_reply::from_table_error(&refused),
         }
     }))
 }

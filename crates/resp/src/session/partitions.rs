@@ -10,8 +10,8 @@ use mnemon_table::{Partitioned, Table, database_number, slot, table_of_partition
 use tokio::time::{Instant, sleep};
 
 use super::partition_pipeline::OnPartition;
-use super::split::{Joined, join_reads, join_writes};
-use super::{Answering, Execution, Session};
+use super::split::{ReplyMerge, join_reads, join_writes};
+use super::{Execution, PendingReply, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::key::walk;
@@ -42,13 +42,13 @@ pub(super) fn is_passing(answer: &Answer) -> bool {
 /// The partition that holds all keys of a command; `None` if it has no keys or they are in several
 /// partitions.
 pub(super) fn only_partition(of: &Partitioned, command: &Command, args: Args<'_>) -> Option<usize> {
-    let mut partitions = command.key_places(args).map(|place| of.of_key(arg(args, place)));
+    let mut partitions = command.key_indexes(args).map(|place| of.of_key(arg(args, place)));
     let first = partitions.next()?;
     partitions.all(|other| other == first).then_some(first)
 }
 
 fn slots(command: &Command, args: Args<'_>) -> Vec<u16> {
-    command.key_places(args).map(|place| slot(arg(args, place))).collect()
+    command.key_indexes(args).map(|place| slot(arg(args, place))).collect()
 }
 
 impl Session {
@@ -79,7 +79,7 @@ impl Session {
         let of = self.divided(command)?;
         // A script without keys may run anywhere.
         let is_script = matches!(command.run, Run::Script(_));
-        let any = (is_script && command.key_places(args).next().is_none()).then_some(0);
+        let any = (is_script && command.key_indexes(args).next().is_none()).then_some(0);
         if let Some(partition) = only_partition(&of, command, args).or(any) {
             return Some(self.run_on_partition(command, &of.names()[partition], args));
         }
@@ -89,9 +89,9 @@ impl Session {
         let names = self.asked_of(&of);
         Some(match command.name {
             "mget" | "del" | "unlink" | "exists" | "touch" => self.split(&of, command, args),
-            "dbsize" => Execution::Later(join_reads(self.ask_all(&names, args), Joined::Sum)),
-            "flushdb" => Execution::Later(join_writes(self.ask_all(&names, args), Joined::Alike)),
-            "keys" => Execution::Later(join_reads(self.ask_all(&names, args), Joined::Elements)),
+            "dbsize" => Execution::Later(join_reads(self.ask_all(&names, args), ReplyMerge::Sum)),
+            "flushdb" => Execution::Later(join_writes(self.ask_all(&names, args), ReplyMerge::AllOk)),
+            "keys" => Execution::Later(join_reads(self.ask_all(&names, args), ReplyMerge::Elements)),
             "scan" => self.scan_divided(&names, args),
             "randomkey" => self.random_key(&names, args),
             _ => Execution::Done(CROSS_SLOT),
@@ -121,17 +121,20 @@ impl Session {
     pub(super) fn propose_divided(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
         let of = self.divided(command)?;
         let partition = &of.names()[only_partition(&of, command, args)?];
-        self.begin_behind(OnPartition { command, args, partition, slots: &slots(command, args) }, |session| {
-            let table = session.host.catalog.partition_here(partition)?;
-            session.with_table(table, |session| session.propose(command, args))
-        })
+        self.begin_pipelined(
+            OnPartition { command, args, partition, slots: &slots(command, args) },
+            |session| {
+                let table = session.host.catalog.partition_here(partition)?;
+                session.with_table(table, |session| session.propose(command, args))
+            },
+        )
     }
 
     /// `T.INFO` for a partitioned database.
     fn describe(&self, number: usize, of: &Partitioned) -> Execution {
         let count: ArgsBuf = ["DBSIZE"].iter().collect();
         let counted = of.names().iter().map(|name| self.ask(name, count.as_args())).collect();
-        let (counted, partition_layout) = (join_reads(counted, Joined::Sum), of.partition_layout);
+        let (counted, partition_layout) = (join_reads(counted, ReplyMerge::Sum), of.partition_layout);
         let risk = self.host.catalog.risk_of(of).map_or(Reply::Null, Reply::StaticBulk);
         Execution::Later(Box::pin(async move {
             let Answer::Int(size) = counted.await else {
@@ -164,7 +167,7 @@ impl Session {
     fn run_on_partition(&mut self, command: &'static Command, name: &str, args: Args<'_>) -> Execution {
         let on = OnPartition { command, args, partition: name, slots: &slots(command, args) };
         let Some(table) = self.host.catalog.partition_here(name) else {
-            let moved = || self.sent_on(name, arg(args, command.key_places(args).next()?));
+            let moved = || self.moved_redirect(name, arg(args, command.key_indexes(args).next()?));
             return match moved() {
                 Some(elsewhere) if self.speaks_cluster => Execution::Done(elsewhere),
                 _ => self.forward_first(on),
@@ -180,33 +183,33 @@ impl Session {
     }
 
     /// The `MOVED` redirection for a Redis Cluster client.
-    fn sent_on(&self, name: &str, key: &[u8]) -> Option<Answer> {
+    fn moved_redirect(&self, name: &str, key: &[u8]) -> Option<Answer> {
         let map = self.host.relay()?.map(&[name.to_owned()]);
         let node = map.nodes.get(*map.holders.first()?.first()?)?;
         Some(Answer::failure(format!("MOVED {} {}:{}", slot(key), node.host, node.port)))
     }
 
     /// Runs a command on the node that has a partition, which may be this one.
-    pub(super) fn ask(&self, name: &str, args: Args<'_>) -> Answering {
+    pub(super) fn ask(&self, name: &str, args: Args<'_>) -> PendingReply {
         let (host, name, request) = (self.host.clone(), name.to_owned(), args.to_buf());
         let version = self.version;
         Box::pin(async move { ask(&host, &name, &request, version).await })
     }
 
-    fn ask_all(&self, names: &[String], args: Args<'_>) -> Vec<Answering> {
+    fn ask_all(&self, names: &[String], args: Args<'_>) -> Vec<PendingReply> {
         names.iter().map(|name| self.ask(name, args)).collect()
     }
 
     /// Clears all partitions of a database.
-    pub(crate) fn flush_divided(&self, of: &Partitioned) -> Answering {
+    pub(crate) fn flush_divided(&self, of: &Partitioned) -> PendingReply {
         let flush: ArgsBuf = ["FLUSHDB"].iter().collect();
-        join_writes(self.ask_all(of.names(), flush.as_args()), Joined::Alike)
+        join_writes(self.ask_all(of.names(), flush.as_args()), ReplyMerge::AllOk)
     }
 
     /// Splits a multi-key command by partition.
     fn split(&self, of: &Partitioned, command: &Command, args: Args<'_>) -> Execution {
         let mut parts: Vec<Vec<usize>> = vec![Vec::new(); of.names().len()];
-        command.key_places(args).for_each(|place| parts[of.of_key(arg(args, place))].push(place));
+        command.key_indexes(args).for_each(|place| parts[of.of_key(arg(args, place))].push(place));
         let (mut answers, mut asked) = (Vec::new(), Vec::new());
         for (name, own) in of.names().iter().zip(parts).filter(|(_, own)| !own.is_empty()) {
             let words = std::iter::once(args.name()).chain(own.iter().map(|place| arg(args, *place)));
@@ -216,7 +219,7 @@ impl Session {
             // reply.
             asked.push(own.into_iter().map(|place| place - 1).collect());
         }
-        let joined = if command.name == "mget" { Joined::Places(asked) } else { Joined::Sum };
+        let joined = if command.name == "mget" { ReplyMerge::Places(asked) } else { ReplyMerge::Sum };
         let join = if command.has(flag::WRITE) { join_writes } else { join_reads };
         Execution::Later(join(answers, joined))
     }
@@ -264,7 +267,7 @@ impl Session {
         let first = self.host.rng.roll().checked_rem(count as u64).unwrap_or(0);
         let first = usize::try_from(first).unwrap_or(0);
         let order = names.iter().cycle().skip(first).take(count);
-        let asked: Vec<Answering> = order.map(|name| self.ask(name, args)).collect();
+        let asked: Vec<PendingReply> = order.map(|name| self.ask(name, args)).collect();
         Execution::Later(Box::pin(async move {
             for answer in asked {
                 let answer = answer.await;

@@ -26,7 +26,7 @@ impl Session {
                 other => other,
             };
         }
-        self.spoil();
+        self.fail_transaction();
         refusal
     }
 
@@ -46,7 +46,7 @@ impl Session {
             self.closing = true;
             return Execution::Done(Answer::Static(b""));
         }
-        self.spoil();
+        self.fail_transaction();
         Execution::Done(unknown_command(args))
     }
 }
@@ -59,7 +59,7 @@ pub(super) fn check_subcommand(command: &Command, args: Args<'_>) -> Result<Opti
     match found {
         None => {
             let after = format!("'. Try {} HELP.", command.name.to_ascii_uppercase());
-            Err(error_reply::quoting("ERR unknown subcommand '", name, &after))
+            Err(error_reply::with_quoted_input("ERR unknown subcommand '", name, &after))
         }
         Some((_, sub)) if !entry::fits(sub.arity, args.len()) => {
             Err(error_reply::arity(&format!("{}|{}", command.name, sub.name)))
@@ -83,7 +83,7 @@ fn unknown_command(args: Args<'_>) -> Answer {
     }
     let mut after = b"', with args beginning with: ".to_vec();
     after.extend_from_slice(&shown);
-    match error_reply::quoting("ERR unknown command '", args.name(), "") {
+    match error_reply::with_quoted_input("ERR unknown command '", args.name(), "") {
         Answer::RawError(text) => Answer::RawError([text, after].concat()),
         other => other,
     }

@@ -20,7 +20,7 @@ use crate::error_reply;
 use crate::protocol::Args;
 
 /// Completes when this node has caught up.
-pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send>>;
+pub type CatchUpFuture = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send>>;
 
 /// Identifies a catch-up check: the table's replication group, and whether the main group must also confirm
 /// that the table has not moved.
@@ -57,8 +57,8 @@ impl Session {
     }
 
     /// Sets whether reads use the local replica without catching up first.
-    pub(crate) fn read_here(&mut self, reads_here: bool) {
-        self.reads_here = reads_here;
+    pub(crate) fn read_here(&mut self, allows_stale_reads: bool) {
+        self.allows_stale_reads = allows_stale_reads;
     }
 
     /// Whether the last command's commit is in flight, so that others may be submitted after it.
@@ -67,7 +67,7 @@ impl Session {
     }
 
     /// Runs a command while earlier commits are in flight. Returns `None` if it must wait for them.
-    pub(crate) fn execute_behind(&mut self, found: Found, args: Args<'_>) -> Option<Execution> {
+    pub(crate) fn execute_pipelined(&mut self, found: Found, args: Args<'_>) -> Option<Execution> {
         let (place, command) = found?;
         if self.reply_mode.is_muted() || !command.takes(args.len()) || !matches!(command.run, Run::Data(_)) {
             return None;
@@ -98,7 +98,7 @@ impl Session {
         let Run::Data(plan) = command.run else { return None };
         let context = context(&self.host, &self.database);
         let (plan, epoch) = (plan(&context, args), context.schema_epoch.get());
-        if self.agreeing(&plan).is_none() || reads_rows(&plan) {
+        if self.strongly_consistent_table(&plan).is_none() || reads_rows(&plan) {
             return None;
         }
         self.submit(plan, args, epoch).ok()
@@ -106,13 +106,13 @@ impl Session {
 
     /// Runs a plan on a strongly consistent table. Returns the plan if it should take the ordinary local
     /// path, once the replica has caught up.
-    pub(super) fn run_agreed<'a>(
+    pub(super) fn run_strongly_consistent<'a>(
         &mut self,
         plan: Plan<'a>,
         args: Args<'_>,
         epoch: u64,
     ) -> Result<Execution, Plan<'a>> {
-        let Some(table) = self.agreeing(&plan) else { return Err(plan) };
+        let Some(table) = self.strongly_consistent_table(&plan) else { return Err(plan) };
         if !reads_rows(&plan) {
             return self.submit(plan, args, epoch);
         }
@@ -123,7 +123,7 @@ impl Session {
             Plan::One(Target::Table(table), Op::Get { key }, finish) => {
                 Ok(Execution::Done(match table.row(&key) {
                     Ok(row) => finish(&table, args, Ok(Outcome::Row(row))),
-                    Err(error) => error_reply::of_table(&error),
+                    Err(error) => error_reply::from_table_error(&error),
                 }))
             }
             Plan::One(target, Op::Count, finish) => {
@@ -146,9 +146,9 @@ impl Session {
     pub(super) fn catch_up(&mut self, table: &Table) -> Option<Execution> {
         let group = (table.id().group(), table.may_have_moved());
         match std::mem::take(&mut self.freshness) {
-            _ if self.reads_here => {}
+            _ if self.allows_stale_reads => {}
             Freshness::Fresh(fresh) if fresh == group => {}
-            Freshness::Failed(error) => return Some(Execution::Done(error_reply::of_table(&error))),
+            Freshness::Failed(error) => return Some(Execution::Done(error_reply::from_table_error(&error))),
             _ => match table.catch_up() {
                 CommitResult::Later(caught_up) => {
                     self.freshness = Freshness::Asked(group);
@@ -156,7 +156,7 @@ impl Session {
                 }
                 other => {
                     if let Some(Err(error)) = other.ready() {
-                        return Some(Execution::Done(error_reply::of_table(&error)));
+                        return Some(Execution::Done(error_reply::from_table_error(&error)));
                     }
                 }
             },
@@ -198,7 +198,7 @@ impl Session {
     }
 
     /// A strongly consistent table that the plan accesses, if any.
-    fn agreeing(&self, plan: &Plan<'_>) -> Option<Arc<Table>> {
+    fn strongly_consistent_table(&self, plan: &Plan<'_>) -> Option<Arc<Table>> {
         let table = match plan {
             Plan::Answered(_) => return None,
             Plan::One(target, ..) | Plan::Many(target, ..) => self.table_ref(target),

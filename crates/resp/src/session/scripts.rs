@@ -13,18 +13,18 @@ use super::watching::Watches;
 use super::{Execution, Session, guard};
 use crate::answer::Answer;
 use crate::command::argument::arg;
-use crate::command::script::{ScriptCall, call_of};
+use crate::command::script::{ScriptCall, parse_script_call};
 use crate::command::{self, Family};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
 use crate::script::reply;
-use crate::script::run::{LONGEST, Run, Work, refused, run_in};
+use crate::script::run::{MAX_RUN_TIME, Run, Work, refused, run_in};
 use crate::script::workspace::{Messages, Workspace};
 use crate::users::User;
 
 /// The user and database for commands that a script or transaction runs on a client's behalf.
-pub(crate) struct Base<'s> {
+pub(crate) struct ScriptContext<'s> {
     pub(crate) user: Cow<'s, Arc<User>>,
     pub(crate) number: usize,
     pub(crate) database: Cow<'s, Arc<Table>>,
@@ -34,17 +34,17 @@ pub(crate) struct Base<'s> {
     pub(crate) version: Version,
 }
 
-impl Base<'_> {
-    pub(crate) fn into_owned(self) -> Base<'static> {
+impl ScriptContext<'_> {
+    pub(crate) fn into_owned(self) -> ScriptContext<'static> {
         let Self { user, number, database, partition, reach, version } = self;
         let (user, database) = (Cow::Owned(user.into_owned()), Cow::Owned(database.into_owned()));
-        Base { user, number, database, partition, reach, version }
+        ScriptContext { user, number, database, partition, reach, version }
     }
 }
 
 impl Session {
-    fn base(&self) -> Base<'_> {
-        Base {
+    fn base(&self) -> ScriptContext<'_> {
+        ScriptContext {
             user: Cow::Borrowed(&self.user),
             number: self.number,
             database: Cow::Borrowed(&self.database),
@@ -60,7 +60,7 @@ impl Session {
     }
 
     /// A session with the user and database from `base`.
-    pub(crate) fn on_behalf(host: &Arc<Host>, base: &Base<'_>) -> Self {
+    pub(crate) fn from_script_context(host: &Arc<Host>, base: &ScriptContext<'_>) -> Self {
         let mut session = Self::forwarded(host, base.number, base.version);
         session.user = Arc::clone(&base.user);
         session.database = Arc::clone(&base.database);
@@ -122,7 +122,7 @@ impl Session {
         if self.serves_node
             && let Err(refused) = self.database.check_open()
         {
-            return Execution::Done(error_reply::of_table(&refused));
+            return Execution::Done(error_reply::from_table_error(&refused));
         }
         if !self.database.answers_at_once()
             && let Some(behind) = self.catch_up(&self.database.clone())
@@ -145,7 +145,7 @@ impl Session {
             return Execution::Done(Answer::error(text));
         }
         let base = self.base().into_owned();
-        let is_refused = self.expect_refusal(&queue);
+        let is_refused = self.save_rollback_state(&queue);
         if !watches.is_empty() {
             let held = self.host.catalog.submit(watches.checks().collect(), Vec::new()).applied().ready();
             if matches!(held, Some(Err(TableError::Conflict))) {
@@ -166,7 +166,7 @@ impl Session {
             _ => Step::InWorkspace,
         };
         let steps = queue.commands.iter().enumerate().map(&mut own).collect();
-        let transaction = Scripted { host: self.host.clone(), base, queue, steps, watches };
+        let transaction = ScriptTransaction { host: self.host.clone(), base, queue, steps, watches };
         Execution::Later(Box::pin(async move {
             let answer = Arc::new(transaction).run().await;
             answer.unwrap_or_else(|refusal| {
@@ -188,24 +188,24 @@ enum Step {
 }
 
 /// A transaction with scripts.
-struct Scripted {
+struct ScriptTransaction {
     host: Arc<Host>,
-    base: Base<'static>,
+    base: ScriptContext<'static>,
     queue: Box<Queue>,
     /// The phase of each queued command, in queue order.
     steps: Vec<Step>,
     watches: Watches,
 }
 
-impl Scripted {
+impl ScriptTransaction {
     /// Runs the transaction, retrying on conflicts. `Err` holds the reply for a transaction that was not
     /// applied.
     async fn run(self: Arc<Self>) -> Result<Answer, Answer> {
         let database = &self.base.database;
         if !database.answers_at_once() {
-            database.catch_up().await.map_err(|error| error_reply::of_table(&error))?;
+            database.catch_up().await.map_err(|error| error_reply::from_table_error(&error))?;
         }
-        let mut contender = Contender::new(self.host.catalog.clone(), LONGEST);
+        let mut contender = Contender::new(self.host.catalog.clone(), MAX_RUN_TIME);
         for _ in 0..guard::MAX_ATTEMPTS {
             let own = self.clone();
             let running = mnemon_platform::spawn_blocking(move || (own.attempt(&mut contender), contender));
@@ -229,10 +229,10 @@ impl Scripted {
                     contender.conflicted().await
                 }
                 Err(TableError::Conflict) => return Err(Reply::NullArray.into()),
-                Err(error) => return Err(error_reply::of_table(&error)),
+                Err(error) => return Err(error_reply::from_table_error(&error)),
             }
         }
-        Err(guard::GAVE_UP)
+        Err(guard::TOO_MANY_CONFLICTS)
     }
 
     /// Runs all commands once.
@@ -261,12 +261,12 @@ impl Scripted {
 
     /// Runs a script among the other commands.
     fn run_script(&self, args: Args<'_>, workspace: &mut Workspace<'_>) -> Result<Answer, Answer> {
-        let call = match call_of(&self.host, args) {
+        let call = match parse_script_call(&self.host, args) {
             Ok(call) => call,
             Err(refusal) => return Ok(refusal),
         };
         let selected = workspace.selected();
-        let answer = run_in(&self.host.scripts, &call, args, LONGEST, workspace);
+        let answer = run_in(&self.host.scripts, &call, args, MAX_RUN_TIME, workspace);
         let is_whole = matches!(answer, Ok(_) | Err(ScriptError::Raised(_)));
         let answer = answer.map_or_else(refused, reply::answer_of);
         (workspace.is_script, workspace.may_write) = (false, true);

@@ -21,13 +21,13 @@ pub(super) fn settle_one(
 ) -> Execution {
     match result.applied() {
         CommitResult::Ready(Ok(outcome)) => Execution::Done(finish(&table, args, outcome)),
-        CommitResult::Ready(Err(error)) => Execution::Done(error_reply::of_table(&error)),
+        CommitResult::Ready(Err(error)) => Execution::Done(error_reply::from_table_error(&error)),
         later => {
             let args = args.to_buf();
             Execution::Later(Box::pin(async move {
                 match later.await {
                     Ok(outcome) => finish(&table, args.as_args(), outcome),
-                    Err(error) => error_reply::of_table(&error),
+                    Err(error) => error_reply::from_table_error(&error),
                 }
             }))
         }
@@ -49,7 +49,7 @@ pub(super) fn settle_many(
             let outcomes: &mut Outcomes<'_> = &mut outcomes;
             finish(table, args, outcomes)
         }
-        Err(error) => error_reply::of_table(&error),
+        Err(error) => error_reply::from_table_error(&error),
     };
     match result.applied() {
         CommitResult::Ready(applied) => Execution::Done(done(&table, args, applied)),

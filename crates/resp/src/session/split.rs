@@ -5,18 +5,18 @@
 
 use tokio::task::JoinHandle;
 
-use super::Answering;
+use super::PendingReply;
 use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::operator::decoded;
 use crate::protocol::Reply;
 
 /// How the replies of the parts are combined.
-pub(crate) enum Joined {
+pub(crate) enum ReplyMerge {
     /// Add up the integer replies.
     Sum,
     /// Reply with `OK` if all parts succeed.
-    Alike,
+    AllOk,
     /// Concatenate the array replies.
     Elements,
     /// Merge the array replies in the order of the command's keys. Holds the positions of each part's keys.
@@ -24,7 +24,7 @@ pub(crate) enum Joined {
 }
 
 /// Runs the parts of a read concurrently. Returns the first error, if any.
-pub(super) fn join_reads(parts: Vec<Answering>, joined: Joined) -> Answering {
+pub(super) fn join_reads(parts: Vec<PendingReply>, joined: ReplyMerge) -> PendingReply {
     Box::pin(async move {
         let mut answers = Vec::with_capacity(parts.len());
         for task in spawn_all(parts) {
@@ -39,7 +39,7 @@ pub(super) fn join_reads(parts: Vec<Answering>, joined: Joined) -> Answering {
 }
 
 /// Runs the parts of a write concurrently. Returns a part's own error only if no part was applied.
-pub(crate) fn join_writes(parts: Vec<Answering>, joined: Joined) -> Answering {
+pub(crate) fn join_writes(parts: Vec<PendingReply>, joined: ReplyMerge) -> PendingReply {
     Box::pin(async move {
         let mut answers = Vec::with_capacity(parts.len());
         for task in spawn_all(parts) {
@@ -63,7 +63,7 @@ pub(crate) fn join_writes(parts: Vec<Answering>, joined: Joined) -> Answering {
     })
 }
 
-fn spawn_all(parts: Vec<Answering>) -> Vec<JoinHandle<Answer>> {
+fn spawn_all(parts: Vec<PendingReply>) -> Vec<JoinHandle<Answer>> {
     parts.into_iter().map(tokio::spawn).collect()
 }
 
@@ -76,24 +76,24 @@ fn partly_applied(error: &Answer) -> Answer {
     Answer::failed(Failure::Unknown, text)
 }
 
-fn combine(answers: Vec<Answer>, joined: &Joined) -> Answer {
+fn combine(answers: Vec<Answer>, joined: &ReplyMerge) -> Answer {
     let (mut sum, mut elements, mut placed) = (0, Vec::new(), Vec::new());
     for (part, answer) in answers.into_iter().enumerate() {
         match (decoded(&answer), joined) {
-            (Reply::Int(count), Joined::Sum) => sum += count,
-            (Reply::Array(values), Joined::Elements) => elements.extend(values),
-            (Reply::Array(values), Joined::Places(places)) => {
+            (Reply::Int(count), ReplyMerge::Sum) => sum += count,
+            (Reply::Array(values), ReplyMerge::Elements) => elements.extend(values),
+            (Reply::Array(values), ReplyMerge::Places(places)) => {
                 placed.extend(places[part].iter().copied().zip(values));
             }
-            (_, Joined::Alike) => {}
+            (_, ReplyMerge::AllOk) => {}
             _ => return answer,
         }
     }
     match joined {
-        Joined::Sum => Answer::Int(sum),
-        Joined::Alike => Answer::OK,
-        Joined::Elements => Reply::Array(elements).into(),
-        Joined::Places(_) => {
+        ReplyMerge::Sum => Answer::Int(sum),
+        ReplyMerge::AllOk => Answer::OK,
+        ReplyMerge::Elements => Reply::Array(elements).into(),
+        ReplyMerge::Places(_) => {
             placed.sort_unstable_by_key(|(place, _)| *place);
             Reply::Array(placed.into_iter().map(|(_, value)| value).collect()).into()
         }
@@ -106,8 +106,8 @@ mod tests {
     use crate::failure::Rejection;
 
     async fn write(parts: [&Answer; 2]) -> Answer {
-        let part = |answer: &Answer| Box::pin(std::future::ready(answer.clone())) as Answering;
-        join_writes(parts.into_iter().map(part).collect(), Joined::Sum).await
+        let part = |answer: &Answer| Box::pin(std::future::ready(answer.clone())) as PendingReply;
+        join_writes(parts.into_iter().map(part).collect(), ReplyMerge::Sum).await
     }
 
     #[tokio::test]

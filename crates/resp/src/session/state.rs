@@ -23,7 +23,7 @@ impl Session {
         match host.catalog.partition_of_number(database) {
             Some((name, table)) => {
                 (session.database, session.partition) = (table, Some(name.into()));
-                session.is_late = !session.database.answers_at_once();
+                session.commits_asynchronously = !session.database.answers_at_once();
             }
             None => session.select(database.min(DATABASES - 1)),
         }
@@ -66,7 +66,7 @@ impl Session {
 
     /// Registers the waker for this client. Does nothing if the waker is unchanged.
     #[inline]
-    pub(crate) fn attend(&mut self, waker: &Waker) {
+    pub(crate) fn register_waker(&mut self, waker: &Waker) {
         if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
             self.client_handle.set_waker(waker);
             self.waker = Some(waker.clone());
@@ -105,7 +105,7 @@ impl Session {
 
     pub(crate) fn set_version(&mut self, version: Version) {
         self.version = version;
-        self.look_again();
+        self.refresh_state();
     }
 
     pub(crate) fn name(&self) -> Arc<[u8]> {
@@ -121,7 +121,7 @@ impl Session {
         self.number = number;
         self.client_handle.database.store(u8::try_from(number).unwrap_or(u8::MAX), Relaxed);
         self.database = self.host.catalog.database(number).clone();
-        self.is_late = !self.database.answers_at_once();
+        self.commits_asynchronously = !self.database.answers_at_once();
     }
 
     pub(crate) fn table(&self, name: &[u8]) -> Result<Arc<Table>, Answer> {
@@ -129,7 +129,7 @@ impl Session {
     }
 
     /// Looks up a table to subscribe to. A partitioned table can be subscribed to from any node.
-    pub(crate) fn followable(&self, name: &[u8]) -> Result<Arc<Table>, Answer> {
+    pub(crate) fn subscribable_table(&self, name: &[u8]) -> Result<Arc<Table>, Answer> {
         let whole =
             std::str::from_utf8(name).ok().and_then(|name| self.host.catalog.table_as_whole(name).ok());
         whole.filter(|table| table.partitions().is_some()).map_or_else(|| self.table(name), Ok)
@@ -152,7 +152,7 @@ impl Session {
         self.client_handle.set_user(user.name().clone());
         self.user = user;
         self.authenticated = true;
-        self.look_again();
+        self.refresh_state();
         true
     }
 
@@ -173,7 +173,7 @@ impl Session {
         let Some(user) = self.host.users.find(user) else { return false };
         self.client_handle.set_user(user.name().clone());
         (self.user, self.administers) = (user, administers);
-        self.look_again();
+        self.refresh_state();
         true
     }
 
@@ -181,27 +181,27 @@ impl Session {
     pub(crate) fn reset(&mut self) {
         self.discard();
         self.follows.clear();
-        self.ignore_all();
+        self.unsubscribe_all();
         self.select(0);
         self.client_handle.set_name(b"");
         self.version = Version::Resp2;
         self.reply_mode = ReplyMode::default();
-        self.reads_here = false;
+        self.allows_stale_reads = false;
         self.user = self.host.users.default_user();
         self.client_handle.set_user(self.user.name().clone());
         self.authenticated = !self.host.users.need_password();
         self.client_handle.no_evict.store(false, Relaxed);
-        self.look_again();
+        self.refresh_state();
     }
 
     /// Recomputes whether commands need extra checks, and publishes the state to the shared handle.
-    pub(super) fn look_again(&mut self) {
-        self.special = !self.authenticated
+    pub(super) fn refresh_state(&mut self) {
+        self.needs_extra_checks = !self.authenticated
             || self.queue.is_some()
             || self.return_to.is_some()
             || self.is_subscriber()
             || !self.user.may_do_everything();
         self.client_handle.resp3.store(self.version == Version::Resp3, Relaxed);
-        self.show_subscriptions();
+        self.publish_subscription_counts();
     }
 }

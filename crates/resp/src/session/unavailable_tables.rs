@@ -13,7 +13,7 @@ use crate::session::Session;
 impl Session {
     /// The error if rows that a command needs are unavailable, using Redis's `LOADING` code while they load.
     /// `T.` commands get their errors from the table that they name.
-    pub(super) fn misses_rows(&self, command: &Command) -> Option<Answer> {
+    pub(super) fn unavailable_error(&self, command: &Command) -> Option<Answer> {
         let needs_rows = command.has(flag::READONLY | flag::WRITE) && !command.has(flag::LOADING);
         if !self.host.catalog.has_closed_tables() || !needs_rows || command.family == Family::Table {
             return None;
@@ -49,6 +49,6 @@ impl Session {
         if matches!(command.name, "flushdb" | "flushall") || is_remote() {
             return None;
         }
-        self.database.check_open().err().map(|refused| error_reply::of_table(&refused))
+        self.database.check_open().err().map(|refused| error_reply::from_table_error(&refused))
     }
 }

@@ -12,7 +12,7 @@ use mnemon_store::KeyWaiter;
 use mnemon_table::Table;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Answering, Execution, Session};
+use super::{Execution, PendingReply, Session};
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
 use crate::command::argument::{arg, integer};
@@ -23,9 +23,9 @@ use crate::protocol::{Args, ArgsBuf, Reply, Version};
 
 /// A blocked command is retried at this interval even without a notification, because its table may have been
 /// replaced, for example by a restore.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The initial and maximum polling intervals for remote rows, which send no notifications to this node.
-const LOOK_ELSEWHERE: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
+const REMOTE_POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
 /// The timeout used when a client sets none. It is longer than any process runs.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
@@ -33,11 +33,11 @@ const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 ///
 /// # Errors
 /// Returns an error reply for an invalid timeout, even where the command would not block.
-pub(crate) fn wait_of(command: &Command, args: Args<'_>) -> Result<Duration, Answer> {
+pub(crate) fn blocking_timeout(command: &Command, args: Args<'_>) -> Result<Duration, Answer> {
     let place = usize::from(command.waits.unsigned_abs());
     match command.waits {
         0 => Ok(Duration::ZERO),
-        i16::MAX => match read::timeout_place(args) {
+        i16::MAX => match read::timeout_index(args) {
             None => Ok(Duration::ZERO),
             Some(place) => milliseconds(arg(args, place)),
         },
@@ -70,7 +70,7 @@ fn seconds(text: &[u8]) -> Result<Duration, Answer> {
 }
 
 /// Whether a reply means that no element was available.
-fn is_nothing(answer: &Answer) -> bool {
+fn is_null_reply(answer: &Answer) -> bool {
     match answer {
         Answer::Reply(Reply::Null | Reply::NullArray) => true,
         Answer::Encoded(bytes) => matches!(&**bytes, b"_\r\n" | b"$-1\r\n" | b"*-1\r\n"),
@@ -96,7 +96,7 @@ impl Session {
     /// Tries a command, and blocks if no element is available.
     #[cold]
     pub(super) fn run_waiting(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
-        let wait = match wait_of(command, args) {
+        let wait = match blocking_timeout(command, args) {
             Ok(wait) => wait,
             Err(refusal) => return Execution::Done(refusal),
         };
@@ -118,9 +118,9 @@ impl Session {
     }
 
     /// Runs a blocking `XREAD` once the reply to `START_IDS` has arrived.
-    fn wait_from(&self, ids: Answering, command: &Command, args: Args<'_>, wait: Duration) -> Execution {
+    fn wait_from(&self, ids: PendingReply, command: &Command, args: Args<'_>, wait: Duration) -> Execution {
         let mut waiting = self.waiting(command, args);
-        self.client_handle.may_stop_waiting.store(false, Relaxed);
+        self.client_handle.can_unblock.store(false, Relaxed);
         Execution::Waiting(Box::pin(async move {
             let until = Instant::now() + wait;
             let ids = ids.await;
@@ -130,7 +130,7 @@ impl Session {
             };
             let place = waiting.expect();
             let answer = waiting.attempt().await;
-            if is_nothing(&answer) { waiting.until(until, place).await } else { answer }
+            if is_null_reply(&answer) { waiting.until(until, place).await } else { answer }
         }))
     }
 
@@ -138,9 +138,9 @@ impl Session {
         let waiting = self.waiting(command, args);
         // Register before the first attempt, so that no later element is missed.
         let place = waiting.expect();
-        self.client_handle.may_stop_waiting.store(false, Relaxed);
-        let first: Answering = match self.run_anywhere(command, args) {
-            Execution::Done(answer) if !is_nothing(&answer) => return Execution::Done(answer),
+        self.client_handle.can_unblock.store(false, Relaxed);
+        let first: PendingReply = match self.run_anywhere(command, args) {
+            Execution::Done(answer) if !is_null_reply(&answer) => return Execution::Done(answer),
             Execution::Done(answer) => Box::pin(std::future::ready(answer)),
             Execution::Later(answering) => answering,
             other => return other,
@@ -148,14 +148,14 @@ impl Session {
         Execution::Waiting(Box::pin(async move {
             let until = Instant::now() + wait;
             let answer = first.await;
-            if is_nothing(&answer) { waiting.until(until, place).await } else { answer }
+            if is_null_reply(&answer) { waiting.until(until, place).await } else { answer }
         }))
     }
 
     fn waiting(&self, command: &Command, args: Args<'_>) -> Waiting {
         // For commands such as `BLMOVE`, wait only on the source key, not on the destination.
         let sources = if command.keys == (1, 2, 1) { 1 } else { usize::MAX };
-        let keys = command.key_places(args).take(sources).map(|place| arg(args, place).into());
+        let keys = command.key_indexes(args).take(sources).map(|place| arg(args, place).into());
         let catalog = &self.host.catalog;
         let is_elsewhere = catalog.has_remote_tables()
             && (catalog.partitioned(self.number).is_some()
@@ -188,28 +188,28 @@ impl Waiting {
 
     /// Retries whenever an element may have arrived, until the deadline.
     async fn until(self, until: Instant, mut place: Option<KeyWaiter>) -> Answer {
-        let mut pause = LOOK_ELSEWHERE[0];
+        let mut pause = REMOTE_POLL_INTERVALS[0];
         loop {
-            self.client_handle.may_stop_waiting.store(true, Relaxed);
+            self.client_handle.can_unblock.store(true, Relaxed);
             if Instant::now() >= until {
                 return Reply::NullArray.into();
             }
             if let Some(own) = &mut place {
-                if timeout_at(until.min(Instant::now() + LOOK_AGAIN), own.arrived()).await.is_err()
-                    && let Some(fresh) = self.expect().filter(|fresh| !fresh.is_beside(own))
+                if timeout_at(until.min(Instant::now() + RECHECK_INTERVAL), own.arrived()).await.is_err()
+                    && let Some(fresh) = self.expect().filter(|fresh| !fresh.is_in_same_queue(own))
                 {
                     // The table's wait queue has been replaced.
                     place = Some(fresh);
                 }
             } else {
                 tokio::time::sleep_until(until.min(Instant::now() + pause)).await;
-                pause = (pause * 2).min(LOOK_ELSEWHERE[1]);
+                pause = (pause * 2).min(REMOTE_POLL_INTERVALS[1]);
             }
-            self.client_handle.may_stop_waiting.store(false, Relaxed);
+            self.client_handle.can_unblock.store(false, Relaxed);
             let answer = self.attempt().await;
             // A blocked client ignores a value of another type that was written while it waited.
             let is_other_type = self.ignores_wrong_type && matches!(answer, Answer::WrongType);
-            if !is_nothing(&answer) && !is_other_type {
+            if !is_null_reply(&answer) && !is_other_type {
                 return answer;
             }
             if let Some(own) = place.as_ref().filter(|_| is_other_type) {

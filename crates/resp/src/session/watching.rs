@@ -41,7 +41,7 @@ impl Watches {
     }
 
     /// Whether a key that was absent has existed since it was watched.
-    pub(super) fn came_and_went(&self) -> bool {
+    pub(super) fn absent_key_was_created(&self) -> bool {
         let mut watches = self.keys.iter();
         watches.any(|((_, key), watch)| watch.version == 0 && watch.table.may_have_been(key, watch.clock))
     }

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refused_calls_are_no_calls() {
+    fn rejected_calls_are_counted_separately() {
         let (one, other) = (CommandCounters::default(), CommandCounters::default());
         one.count(0, false, false);
         other.count(0, true, false);

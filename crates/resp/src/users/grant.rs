@@ -20,14 +20,14 @@ pub struct Grant {
 
 impl Grant {
     fn is_for(&self, table: &[u8]) -> bool {
-        self.tables.iter().any(|pattern| glob::matches_exactly(pattern.as_bytes(), table))
+        self.tables.iter().any(|pattern| glob::matches_case_sensitive(pattern.as_bytes(), table))
     }
 
-    pub(crate) fn lets_read(&self, table: &[u8]) -> bool {
+    pub(crate) fn allows_read(&self, table: &[u8]) -> bool {
         self.read && self.is_for(table)
     }
 
-    pub(crate) fn lets_write(&self, table: &[u8]) -> bool {
+    pub(crate) fn allows_write(&self, table: &[u8]) -> bool {
         self.write && self.is_for(table)
     }
 }
@@ -127,13 +127,15 @@ mod tests {
     fn rights_are_by_name() {
         let user: UserSpec = "ada:pw:rw:users,orders*:r:db[0-2]".parse().unwrap();
         let (first, second) = (&user.grants[0], &user.grants[1]);
-        assert!(first.lets_write(b"orders2026") && first.lets_read(b"users") && !first.lets_read(b"users2"));
-        assert!(second.lets_read(b"db2") && !second.lets_write(b"db2") && !second.lets_read(b"db3"));
+        assert!(
+            first.allows_write(b"orders2026") && first.allows_read(b"users") && !first.allows_read(b"users2")
+        );
+        assert!(second.allows_read(b"db2") && !second.allows_write(b"db2") && !second.allows_read(b"db3"));
         assert_eq!(format!("{first} {second}"), "rw:users,orders* r:db[0-2]");
     }
 
     #[test]
-    fn what_cannot_be_is_refused_without_the_password() {
+    fn invalid_specs_are_rejected_without_revealing_the_password() {
         for text in [
             "",
             "ada",

@@ -124,7 +124,9 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
         (b"SCAN" | b"HSCAN" | b"SSCAN" | b"ZSCAN", Reply::Array(ours), Reply::Array(theirs)) => {
             ours.len() == 2 && ours[0] == theirs[0] && sorted(&ours[1]) == sorted(&theirs[1])
         }
-        (b"HRANDFIELD" | b"SRANDMEMBER" | b"ZRANDMEMBER", ours, theirs) => drawn_alike(command, ours, theirs),
+        (b"HRANDFIELD" | b"SRANDMEMBER" | b"ZRANDMEMBER", ours, theirs) => {
+            random_replies_match(command, ours, theirs)
+        }
         (b"SMEMBERS" | b"SUNION" | b"SINTER" | b"SDIFF" | b"SPOP", ours, theirs) => {
             sorted(ours) == sorted(theirs)
         }
@@ -144,7 +146,7 @@ fn is_text(reply: &Reply) -> bool {
     ["int", "embstr", "raw", "intset", "hashtable"].iter().any(|form| *reply == Reply::bulk(form))
 }
 
-fn drawn_alike(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
+fn random_replies_match(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     match (ours, theirs) {
         (Reply::Array(ours_drawn), Reply::Array(theirs_drawn)) => {
             let all = command.get(2).is_some_and(|count| count == b"10000" || count.len() == 19);
@@ -239,10 +241,10 @@ fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) -> usize {
     if random.one_in(2) {
         pair.ask(&random.watch());
         for _ in 0..random.below(3) {
-            let disturbance = random.disturbance();
-            let shown = disturbance.iter().map(|arg| arg.escape_ascii().to_string()).collect::<Vec<_>>();
+            let concurrent_write = random.concurrent_write();
+            let shown = concurrent_write.iter().map(|arg| arg.escape_ascii().to_string()).collect::<Vec<_>>();
             pair.history.push(format!("(another client) {}", shown.join(" ")));
-            other.ask(&disturbance);
+            other.ask(&concurrent_write);
         }
         // Swap last: a key written after a swap may be mistaken for one that moved with the swapped rows.
         for _ in 0..random.below(3) {

@@ -58,7 +58,7 @@ fn ask(make: fn(StoreConfig) -> Triple) {
 }
 
 #[test]
-fn three_stores_do_the_same_whatever_clients_ask() {
+fn three_replicas_agree_on_random_commands() {
     ask(Triple::new);
 }
 

@@ -147,7 +147,7 @@ fn an_unknown_command_is_quoted_with_its_arguments() {
 }
 
 #[test]
-fn a_browser_is_sent_away_unanswered() {
+fn an_http_request_is_closed_without_a_reply() {
     for command in [&[&b"POST"[..], b"/", b"HTTP/1.1"][..], &[b"host:", b"localhost"]] {
         let mut client = Node::new().client();
         assert_eq!(client.call(command), b"");
@@ -156,7 +156,7 @@ fn a_browser_is_sent_away_unanswered() {
 }
 
 #[test]
-fn databases_are_apart_and_reset_goes_back_to_the_first() {
+fn databases_are_separate_and_reset_selects_db0() {
     let mut client = Node::new().client();
     check(
         &mut client,

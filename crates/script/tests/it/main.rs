@@ -97,7 +97,7 @@ fn a_script_can_measure_memory_but_cannot_stop_the_collector() {
 }
 
 #[test]
-fn one_string_many_times_does_not_make_an_unbounded_answer_or_command() {
+fn repeated_strings_count_towards_size_limits() {
     let many = "local s, t = ('x'):rep(2^20), {} for i = 1, 600 do t[i] = s end";
     for end in ["return t", "redis.call(unpack(t))"] {
         let script = Script::new(format!("{many} {end}").as_bytes()).unwrap();
@@ -107,7 +107,7 @@ fn one_string_many_times_does_not_make_an_unbounded_answer_or_command() {
 }
 
 #[test]
-fn answers_are_replies() {
+fn script_results_convert_to_replies() {
     let bulk = |text: &str| Value::Bulk(text.into());
     for (script, answer) in [
         ("return", Value::Nil),
@@ -155,7 +155,7 @@ fn keys_and_arguments_are_told_apart() {
 }
 
 #[test]
-fn errors_say_where_they_are_from() {
+fn errors_include_their_source_line() {
     for (script, text) in [
         ("return x", "ERR user_script:1: Script attempted to access nonexistent global variable 'x'"),
         ("x = 1", "ERR user_script:1: Attempt to modify a readonly table"),
@@ -242,7 +242,7 @@ fn a_script_leaves_nothing_to_the_next_one() {
 }
 
 #[test]
-fn whatever_it_catches_a_script_ends_when_its_time_is_up() {
+fn a_script_cannot_catch_its_timeout() {
     let mut interpreter = interpreter();
     for script in [
         "while true do end",
@@ -278,7 +278,7 @@ fn a_script_takes_no_more_memory_than_it_may() {
 }
 
 #[test]
-fn what_would_take_the_stack_or_all_memory_is_refused() {
+fn stack_and_memory_exhaustion_are_errors() {
     assert!(raised("local v = ('x'):find(('a*'):rep(100000))").ends_with("the pattern is too long"));
     assert_eq!(
         run("return (('x'):rep(5000) .. 'y'):find(('x'):rep(2000) .. 'y', 1, true)"),

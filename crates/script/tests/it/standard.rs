@@ -8,7 +8,7 @@ use mnemon_script::{Script, ScriptError, Value};
 use crate::{Server, assert_same_as_lua, interpreter, raised, run, run_in};
 
 #[test]
-fn guarded_functions_give_what_those_of_lua_give() {
+fn guarded_functions_match_standard_lua() {
     let mut interpreter = interpreter();
     for call in [
         "unpack(t, '1', '2')",

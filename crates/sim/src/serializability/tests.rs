@@ -103,7 +103,7 @@ fn reads_that_go_back_in_time_are_found() {
 }
 
 #[test]
-fn half_of_a_commit_seen_by_a_lost_run_is_found() {
+fn a_partial_commit_seen_by_an_aborted_run_is_found() {
     let history = History::default();
     let mut lost = history.begin("test", history.now());
     let mut both = history.begin("test", history.now());

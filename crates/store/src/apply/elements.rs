@@ -25,11 +25,11 @@ pub(crate) fn change<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
 ) -> R {
-    change_told(slot, change, Vec::new)
+    change_and_report(slot, change, Vec::new)
 }
 
 /// Like `change`, but also reports the changed fields to subscribers.
-pub(crate) fn change_told<T: CollectionType, R: Default>(
+pub(crate) fn change_and_report<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
     fields: impl FnOnce() -> Vec<FieldChange>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mnemon_term::{RecordRef, Term, TermRef};
 
-use crate::apply::holds;
+use crate::apply::condition_holds;
 use crate::collection::{Bag, Collection};
 use crate::event::Cause;
 use crate::kind::Kind;
@@ -31,7 +31,7 @@ pub(super) fn put(
     if over_bytes_only && present.is_some_and(|row| row.as_collection().is_some()) {
         return Err(OpError::WrongType);
     }
-    if !holds(when, present.is_some()) {
+    if !condition_holds(when, present.is_some()) {
         return Ok(Outcome::Put { stored: false, old: present.cloned() });
     }
     let expires_at = slot.expiry(expiry);
@@ -71,7 +71,7 @@ pub(super) fn put_collection(
 /// Adds an object under a key of a bag. The version and expiry are per key, so both are updated too.
 fn put_object(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> Outcome {
     if slot.row().and_then(Row::expires_at) != expires_at {
-        return put_object_until(slot, body, expires_at);
+        return put_object_with_expiry(slot, body, expires_at);
     }
     let stored = slot.change_collection(
         || Collection::Bag(Bag::default()),
@@ -85,7 +85,7 @@ fn put_object(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> 
 }
 
 /// Like `put_object`, when the key's expiry changes. Updates the expiry and the objects as one change.
-fn put_object_until(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> Outcome {
+fn put_object_with_expiry(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> Outcome {
     let mut bag = match slot.row().map(Row::value) {
         Some(Value::Collection(Collection::Bag(bag))) => bag.clone(),
         _ => Bag::default(),

@@ -69,7 +69,7 @@ pub(super) fn append(slot: &mut impl RowSlot, tail: &[u8]) -> Result<i64, OpErro
 }
 
 /// Returns a mutable copy of the string, zero-padded to at least `len` bytes, and its expiry.
-fn grown(slot: &impl RowSlot, len: usize) -> Result<(Vec<u8>, Option<u64>), OpError> {
+fn padded_copy(slot: &impl RowSlot, len: usize) -> Result<(Vec<u8>, Option<u64>), OpError> {
     let present = string(slot)?.unwrap_or_default();
     let mut body = Vec::with_capacity(len.max(present.len()));
     body.extend_from_slice(present);
@@ -88,7 +88,7 @@ pub(super) fn set_range(slot: &mut impl RowSlot, offset: u64, part: &[u8]) -> Re
     if end <= len && slot.alter_bytes(write) {
         return i64::try_from(len).map_err(|_| OpError::TooLong);
     }
-    let (mut body, expires_at) = grown(slot, end)?;
+    let (mut body, expires_at) = padded_copy(slot, end)?;
     write(&mut body);
     slot.put_bytes(&body, expires_at);
     i64::try_from(body.len()).map_err(|_| OpError::TooLong)
@@ -108,7 +108,7 @@ pub(super) fn bits(slot: &mut impl RowSlot, steps: &[BitStep]) -> Result<Vec<Opt
             return Ok(answers);
         }
     }
-    let (mut body, expires_at) = grown(slot, grown_len)?;
+    let (mut body, expires_at) = padded_copy(slot, grown_len)?;
     let answers: Vec<Option<i64>> = steps.iter().map(|step| step.run(&mut body)).collect();
     let wrote = steps.iter().zip(&answers).any(|(step, answer)| step.writes() && answer.is_some());
     if wrote || grown_len > len {

@@ -4,7 +4,7 @@
 //! Group time advances with the monotonic clock. An offset from the system clock is corrected in one of two
 //! ways:
 //!
-//! - An offset of up to [`STEP_THRESHOLD_MS`] is *slewed*: time runs faster or slower by one part in [`SLEW`]
+//! - An offset of up to [`STEP_THRESHOLD_MS`] is *slewed*: time runs faster or slower by one part in [`SLEW_DIVISOR`]
 //!   until the offset is gone. This takes at most ten seconds, follows the corrections of a time service, and
 //!   compensates for drift between the two clocks.
 //! - A larger offset is *stepped*, but only after it has lasted [`STEPOUT_MS`], so a briefly wrong clock has
@@ -16,11 +16,11 @@
 const STEP_THRESHOLD_MS: u64 = 500;
 /// How long a large offset must last before it is stepped.
 pub(super) const STEPOUT_MS: u64 = 10_000;
-/// Slewing changes the time by at most 1 ms for every `SLEW` ms that elapse.
-const SLEW: u64 = 20;
+/// Slewing changes the time by at most 1 ms for every `SLEW_DIVISOR` ms that elapse.
+const SLEW_DIVISOR: u64 = 20;
 /// Offsets up to this size are ignored, because the two clocks are read in whole milliseconds at different
 /// moments.
-const SAME_MS: u64 = 1;
+const TOLERANCE_MS: u64 = 1;
 
 /// The state of the clock discipline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,12 +29,12 @@ pub(super) struct Discipline {
     offset_ms: i64,
     /// Monotonic time at which the time was last corrected or found correct.
     slewed_ms: u64,
-    apart: Option<Apart>,
+    large_offset: Option<LargeOffset>,
 }
 
 /// An offset from the system clock that is too large to correct gradually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Apart {
+struct LargeOffset {
     /// Monotonic time at which the offset was first seen.
     since_ms: u64,
     /// The smallest offset since then. Positive if the system clock is ahead.
@@ -44,7 +44,7 @@ struct Apart {
 impl Discipline {
     /// Creates a state whose time starts at `time_ms`.
     pub(super) fn starting(time_ms: u64, monotonic_ms: u64) -> Self {
-        Self { offset_ms: difference(time_ms, monotonic_ms), slewed_ms: monotonic_ms, apart: None }
+        Self { offset_ms: difference(time_ms, monotonic_ms), slewed_ms: monotonic_ms, large_offset: None }
     }
 
     /// The time at a reading of the monotonic clock.
@@ -59,32 +59,36 @@ impl Discipline {
 
     /// Whether the offset from the system clock is too large to correct gradually.
     pub(super) fn is_apart(&self) -> bool {
-        self.apart.is_some()
+        self.large_offset.is_some()
     }
 
     /// Samples both clocks. Returns the new state and the step that is due, if any. A step stays due until
     /// [`Discipline::step`] applies it.
-    pub(super) fn look(self, system_ms: u64, monotonic_ms: u64) -> (Self, Option<i64>) {
+    pub(super) fn sample(self, system_ms: u64, monotonic_ms: u64) -> (Self, Option<i64>) {
         let ahead_ms = difference(system_ms, self.time_ms(monotonic_ms));
         if ahead_ms.unsigned_abs() <= STEP_THRESHOLD_MS {
-            return (Self { apart: None, ..self }.slew(ahead_ms, monotonic_ms), None);
+            return (Self { large_offset: None, ..self }.slew(ahead_ms, monotonic_ms), None);
         }
-        let apart = match self.apart {
-            Some(apart) if apart.by_ms.signum() == ahead_ms.signum() => {
-                let smallest = apart.by_ms.unsigned_abs().min(ahead_ms.unsigned_abs()).cast_signed();
-                Apart { by_ms: smallest * ahead_ms.signum(), ..apart }
+        let large_offset = match self.large_offset {
+            Some(large_offset) if large_offset.by_ms.signum() == ahead_ms.signum() => {
+                let smallest = large_offset.by_ms.unsigned_abs().min(ahead_ms.unsigned_abs()).cast_signed();
+                LargeOffset { by_ms: smallest * ahead_ms.signum(), ..large_offset }
             }
-            _ => Apart { since_ms: monotonic_ms, by_ms: ahead_ms },
+            _ => LargeOffset { since_ms: monotonic_ms, by_ms: ahead_ms },
         };
-        let has_lasted = monotonic_ms.saturating_sub(apart.since_ms) >= STEPOUT_MS;
-        (Self { apart: Some(apart), slewed_ms: monotonic_ms, ..self }, has_lasted.then_some(apart.by_ms))
+        let has_lasted = monotonic_ms.saturating_sub(large_offset.since_ms) >= STEPOUT_MS;
+        (
+            Self { large_offset: Some(large_offset), slewed_ms: monotonic_ms, ..self },
+            has_lasted.then_some(large_offset.by_ms),
+        )
     }
 
     fn slew(self, ahead_ms: i64, monotonic_ms: u64) -> Self {
-        if ahead_ms.unsigned_abs() <= SAME_MS {
+        if ahead_ms.unsigned_abs() <= TOLERANCE_MS {
             return Self { slewed_ms: monotonic_ms, ..self };
         }
-        let most = (monotonic_ms.saturating_sub(self.slewed_ms) / SLEW).min(STEP_THRESHOLD_MS).cast_signed();
+        let most =
+            (monotonic_ms.saturating_sub(self.slewed_ms) / SLEW_DIVISOR).min(STEP_THRESHOLD_MS).cast_signed();
         if most == 0 {
             // Leave `slewed_ms` unchanged so that short intervals between samples accumulate.
             return self;
@@ -98,14 +102,14 @@ impl Discipline {
 
     /// The state after a step.
     pub(super) fn step(self, by_ms: i64) -> Self {
-        Self { offset_ms: self.offset_ms.saturating_add(by_ms), apart: None, ..self }
+        Self { offset_ms: self.offset_ms.saturating_add(by_ms), large_offset: None, ..self }
     }
 }
 
 /// How far `a` is ahead of `b`.
 pub(super) fn difference(a: u64, b: u64) -> i64 {
-    let apart = i64::try_from(a.abs_diff(b)).unwrap_or(i64::MAX);
-    if a < b { -apart } else { apart }
+    let large_offset = i64::try_from(a.abs_diff(b)).unwrap_or(i64::MAX);
+    if a < b { -large_offset } else { large_offset }
 }
 
 #[cfg(test)]
@@ -120,7 +124,7 @@ mod tests {
         let mut steps = Vec::new();
         for monotonic in (from..to).step_by(100) {
             let before = state.time_ms(monotonic);
-            let (next, step) = state.look(system(monotonic), monotonic);
+            let (next, step) = state.sample(system(monotonic), monotonic);
             assert!(next.time_ms(monotonic).abs_diff(before) <= 5, "what is slewed is never seen as a step");
             *state = step.map_or(next, |by| next.step(by));
             steps.extend(step.map(|by| (monotonic, by)));
@@ -159,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_difference_that_changes_only_what_was_there_all_the_time_is_stepped() {
+    fn a_varying_offset_is_stepped_by_its_minimum() {
         let mut state = Discipline::starting(START, 0);
         let system =
             |monotonic| if monotonic < 5_000 { off(2 * DAY)(monotonic) } else { off(DAY)(monotonic) };
@@ -174,13 +178,13 @@ mod tests {
         for by in [2, -2, 80, -80, 500, -500] {
             let mut state = Discipline::starting(START, 0);
             assert_eq!(run(&mut state, (0, 10_200), off(by)), []);
-            assert!(state.time_ms(10_200).abs_diff(off(by)(10_200)) <= SAME_MS, "{by}: {state:?}");
+            assert!(state.time_ms(10_200).abs_diff(off(by)(10_200)) <= TOLERANCE_MS, "{by}: {state:?}");
         }
         let mut state = Discipline::starting(START, 0);
         for monotonic in 0..2_100 {
-            state = state.look(off(100)(monotonic), monotonic).0;
+            state = state.sample(off(100)(monotonic), monotonic).0;
         }
-        assert!(state.time_ms(2_100).abs_diff(off(100)(2_100)) <= SAME_MS, "looks every ms: {state:?}");
+        assert!(state.time_ms(2_100).abs_diff(off(100)(2_100)) <= TOLERANCE_MS, "looks every ms: {state:?}");
     }
 
     #[test]
@@ -190,14 +194,14 @@ mod tests {
         for monotonic in (0..90 * DAY.unsigned_abs()).step_by(60_000) {
             let system = right(monotonic) + monotonic / 5_000;
             assert!(state.time_ms(monotonic).abs_diff(system) <= 12, "{state:?}");
-            let (next, step) = state.look(system, monotonic);
+            let (next, step) = state.sample(system, monotonic);
             assert_eq!(step, None);
             state = next;
         }
     }
 
     #[test]
-    fn a_state_goes_on_from_the_time_of_the_one_before() {
+    fn a_new_state_resumes_from_the_saved_time() {
         let saved = right(0) + DAY.unsigned_abs();
         let mut state = Discipline::starting(saved, 50);
         assert_eq!(state.time_ms(50), saved);

@@ -19,17 +19,17 @@ use super::discipline::{Discipline, STEPOUT_MS, difference};
 
 /// The number of low bits of a stamp that hold the time. The upper bits count backward steps.
 const TIME_BITS: u32 = 48;
-const TIME: u64 = (1 << TIME_BITS) - 1;
+const TIME_MASK: u64 = (1 << TIME_BITS) - 1;
 /// The stamp value that represents the Unix epoch. It is nonzero so that `base` can hold a negative offset.
 const EPOCH: u64 = 1 << (TIME_BITS - 2);
 /// The latest reading that a stamp can hold, about 4,400 years after the epoch.
 const READING_MAX: u64 = (1 << (TIME_BITS - 1)) - 1;
 /// How long time may pause before a backward step when expired rows cannot be deleted, for example because
 /// the disk is full.
-const STANDSTILL_MAX_MS: u64 = STEPOUT_MS;
+const PAUSE_MAX_MS: u64 = STEPOUT_MS;
 
 fn time_of(stamp: u64) -> u64 {
-    (stamp & TIME).saturating_sub(EPOCH)
+    (stamp & TIME_MASK).saturating_sub(EPOCH)
 }
 
 /// A group's time, which follows a [`Clock`].
@@ -44,24 +44,24 @@ pub struct GroupTime {
     latest: AtomicU64,
     /// The sum of all backward steps in milliseconds. As in a stamp, the high bits count the steps.
     back: AtomicU64,
-    following: Mutex<Following>,
+    sync_state: Mutex<SyncState>,
 }
 
 /// State needed only for following the system clock.
-struct Following {
+struct SyncState {
     discipline: Discipline,
     /// For a source without a monotonic clock: its last reading and its total forward movement.
     read_ms: u64,
     forward_ms: u64,
     /// Set while time is paused before a backward step.
-    standstill: Option<Standstill>,
+    pause: Option<Pause>,
     status: ClockStatus,
     /// The size of the last step and the monotonic time at which it was applied.
     last_step: Option<(i64, u64)>,
 }
 
 #[derive(Clone, Copy)]
-struct Standstill {
+struct Pause {
     since_ms: u64,
     by_ms: i64,
 }
@@ -108,11 +108,11 @@ impl GroupTime {
             base: AtomicU64::new(EPOCH + offset_ms),
             latest: AtomicU64::new(EPOCH),
             back: AtomicU64::new(0),
-            following: Mutex::new(Following {
+            sync_state: Mutex::new(SyncState {
                 discipline: Discipline::starting(started_ms, 0),
                 read_ms: started_ms,
                 forward_ms: 0,
-                standstill: None,
+                pause: None,
                 status: ClockStatus::default(),
                 last_step: None,
             }),
@@ -162,7 +162,7 @@ impl GroupTime {
         loop {
             let (now, back) = (self.stamp(), self.back.load(Ordering::Acquire));
             if now >> TIME_BITS == back >> TIME_BITS {
-                return time_of(now) + (back & TIME);
+                return time_of(now) + (back & TIME_MASK);
             }
             // A backward step is in progress.
             std::thread::yield_now();
@@ -172,29 +172,29 @@ impl GroupTime {
     /// Sets the initial time, for example once the leader's time is known. Call this only before any time
     /// value has been used.
     pub fn begin_at(&self, time_ms: u64) {
-        let following = &mut *self.following.lock();
+        let sync_state = &mut *self.sync_state.lock();
         let by_ms = difference(time_ms.min(READING_MAX), self.now_ms());
         if self.started.is_none() || by_ms == 0 {
             return;
         }
         self.shift(by_ms);
         if by_ms > 0 {
-            following.stepped(by_ms, self.reading());
-        } else if self.can_go_back() {
-            self.go_back(following, by_ms, self.reading());
+            sync_state.stepped(by_ms, self.reading());
+        } else if self.can_step_backward() {
+            self.step_backward(sync_state, by_ms, self.reading());
         }
     }
 
     /// Resumes from the time saved before a restart, if the system clock is behind it. `follow` corrects the
     /// offset later.
     pub fn resume(&self, saved_ms: u64) {
-        let mut following = self.following.lock();
+        let mut sync_state = self.sync_state.lock();
         let behind_ms = saved_ms.min(READING_MAX).saturating_sub(self.now_ms());
         if behind_ms == 0 {
             return;
         }
         if self.started.is_some() {
-            following.discipline = following.discipline.step(behind_ms.cast_signed());
+            sync_state.discipline = sync_state.discipline.step(behind_ms.cast_signed());
             self.base.fetch_add(behind_ms, Ordering::Release);
         } else {
             self.latest.fetch_add(behind_ms, Ordering::Relaxed);
@@ -206,52 +206,52 @@ impl GroupTime {
     /// yet because tables are still loading. `before_back` is called with the current time just before a
     /// backward step.
     pub fn follow(&self, expired: Option<usize>, before_back: impl FnOnce(u64)) -> Option<ClockEvent> {
-        let following = &mut *self.following.lock();
-        let (system_ms, monotonic_ms) = self.look(following);
-        if let Some(standstill) = following.standstill {
-            let waited_ms = monotonic_ms.saturating_sub(standstill.since_ms);
-            if expired != Some(0) && waited_ms < STANDSTILL_MAX_MS {
+        let sync_state = &mut *self.sync_state.lock();
+        let (system_ms, monotonic_ms) = self.sample(sync_state);
+        if let Some(pause) = sync_state.pause {
+            let waited_ms = monotonic_ms.saturating_sub(pause.since_ms);
+            if expired != Some(0) && waited_ms < PAUSE_MAX_MS {
                 return None;
             }
             before_back(self.now_ms());
-            return Some(self.go_back(following, standstill.by_ms, monotonic_ms));
+            return Some(self.step_backward(sync_state, pause.by_ms, monotonic_ms));
         }
-        let was_apart = following.discipline.is_apart();
-        let (next, step) = following.discipline.look(system_ms, monotonic_ms);
-        let slewed_ms = difference(next.time_ms(monotonic_ms), following.discipline.time_ms(monotonic_ms));
-        following.discipline = next;
-        following.status.ahead_ms = difference(system_ms, next.time_ms(monotonic_ms));
-        following.status.is_apart = next.is_apart();
+        let was_apart = sync_state.discipline.is_apart();
+        let (next, step) = sync_state.discipline.sample(system_ms, monotonic_ms);
+        let slewed_ms = difference(next.time_ms(monotonic_ms), sync_state.discipline.time_ms(monotonic_ms));
+        sync_state.discipline = next;
+        sync_state.status.ahead_ms = difference(system_ms, next.time_ms(monotonic_ms));
+        sync_state.status.is_apart = next.is_apart();
         self.shift(slewed_ms);
         match step {
             Some(by_ms) if by_ms > 0 => {
                 self.shift(by_ms);
-                Some(following.stepped(by_ms, monotonic_ms))
+                Some(sync_state.stepped(by_ms, monotonic_ms))
             }
-            Some(by_ms) if expired.is_some() && self.can_go_back() => {
+            Some(by_ms) if expired.is_some() && self.can_step_backward() => {
                 // `latest` is a lower bound on the time, so time is paused from here on.
                 self.shift(by_ms);
-                following.standstill = Some(Standstill { since_ms: monotonic_ms, by_ms });
+                sync_state.pause = Some(Pause { since_ms: monotonic_ms, by_ms });
                 None
             }
-            _ if !was_apart && next.is_apart() => Some(ClockEvent::Apart(following.status.ahead_ms)),
+            _ if !was_apart && next.is_apart() => Some(ClockEvent::Apart(sync_state.status.ahead_ms)),
             _ if was_apart && !next.is_apart() => Some(ClockEvent::Together),
             _ => None,
         }
     }
 
     /// Reads the system clock and the monotonic one.
-    fn look(&self, following: &mut Following) -> (u64, u64) {
+    fn sample(&self, sync_state: &mut SyncState) -> (u64, u64) {
         let system_ms = self.source.now_ms().min(READING_MAX);
         if self.started.is_some() {
             return (system_ms, self.reading());
         }
         // Without a monotonic clock, group time follows forward jumps immediately and pauses while the source
         // is behind. The length of the pause is measured by summing the source's forward movements.
-        following.forward_ms += system_ms.saturating_sub(following.read_ms);
-        following.read_ms = system_ms;
-        following.discipline = following.discipline.at(self.now_ms().max(system_ms), following.forward_ms);
-        (system_ms, following.forward_ms)
+        sync_state.forward_ms += system_ms.saturating_sub(sync_state.read_ms);
+        sync_state.read_ms = system_ms;
+        sync_state.discipline = sync_state.discipline.at(self.now_ms().max(system_ms), sync_state.forward_ms);
+        (system_ms, sync_state.forward_ms)
     }
 
     /// Shifts the offset between group time and the monotonic clock.
@@ -260,37 +260,38 @@ impl GroupTime {
             // Record the current time in `latest` first, so that time does not go back.
             self.stamp();
             let base = self.base.load(Ordering::Relaxed);
-            // `base` is written only under the `following` lock.
+            // `base` is written only under the `sync_state` lock.
             self.base.store(base.saturating_add_signed(by_ms), Ordering::Release);
         }
     }
 
     /// Whether a stamp can count another backward step. The limit is 65,535.
-    fn can_go_back(&self) -> bool {
+    fn can_step_backward(&self) -> bool {
         self.base.load(Ordering::Relaxed) >> TIME_BITS < u64::MAX >> TIME_BITS
     }
 
     /// Moves the time backward. Incrementing the step count makes every new stamp greater than `latest`.
-    fn go_back(&self, following: &mut Following, by_ms: i64, monotonic_ms: u64) -> ClockEvent {
+    fn step_backward(&self, sync_state: &mut SyncState, by_ms: i64, monotonic_ms: u64) -> ClockEvent {
         let held_ms = self.now_ms();
         self.base.fetch_add(1 << TIME_BITS, Ordering::Release);
         let now = self.stamp();
-        let back_ms = (self.back.load(Ordering::Relaxed) & TIME) + held_ms.saturating_sub(time_of(now));
-        self.back.store(now & !TIME | back_ms.min(READING_MAX), Ordering::Release);
-        following.standstill = None;
-        following.stepped(by_ms, monotonic_ms)
+        let back_ms = (self.back.load(Ordering::Relaxed) & TIME_MASK) + held_ms.saturating_sub(time_of(now));
+        self.back.store(now & !TIME_MASK | back_ms.min(READING_MAX), Ordering::Release);
+        sync_state.pause = None;
+        sync_state.stepped(by_ms, monotonic_ms)
     }
 
     /// Returns the state of the time relative to the system clock.
     pub fn status(&self) -> ClockStatus {
-        let following = self.following.lock();
-        let monotonic_ms = if self.started.is_some() { self.reading() } else { following.forward_ms };
-        let last_step = following.last_step.map(|(by_ms, at_ms)| (by_ms, monotonic_ms.saturating_sub(at_ms)));
-        ClockStatus { last_step, ..following.status }
+        let sync_state = self.sync_state.lock();
+        let monotonic_ms = if self.started.is_some() { self.reading() } else { sync_state.forward_ms };
+        let last_step =
+            sync_state.last_step.map(|(by_ms, at_ms)| (by_ms, monotonic_ms.saturating_sub(at_ms)));
+        ClockStatus { last_step, ..sync_state.status }
     }
 }
 
-impl Following {
+impl SyncState {
     fn stepped(&mut self, by_ms: i64, monotonic_ms: u64) -> ClockEvent {
         self.discipline = self.discipline.step(by_ms);
         self.status = ClockStatus { steps: self.status.steps + 1, ..ClockStatus::default() };

@@ -7,11 +7,11 @@ use smallvec::SmallVec;
 use triomphe::ThinArc;
 
 /// Maximum number of objects in a flat array. Larger bags use trees.
-const FEW: usize = 16;
+const SMALL_BAG_MAX: usize = 16;
 /// Overhead per object in the array: its allocation, rounded up, and its slot.
-const FEW_OVERHEAD: usize = 32;
+const ARRAY_OVERHEAD: usize = 32;
 /// Overhead per object in the trees.
-const MANY_OVERHEAD: usize = 80;
+const TREE_OVERHEAD: usize = 80;
 
 type Object = ThinArc<(), u8>;
 
@@ -23,15 +23,15 @@ fn object(bytes: &[u8]) -> Object {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Content(Object);
 
-struct Sought<'a>(&'a [u8]);
+struct Lookup<'a>(&'a [u8]);
 
-impl equivalent::Equivalent<Content> for Sought<'_> {
+impl equivalent::Equivalent<Content> for Lookup<'_> {
     fn equivalent(&self, content: &Content) -> bool {
         self.0 == &content.0.slice
     }
 }
 
-impl equivalent::Comparable<Content> for Sought<'_> {
+impl equivalent::Comparable<Content> for Lookup<'_> {
     fn compare(&self, content: &Content) -> std::cmp::Ordering {
         self.0.cmp(&content.0.slice)
     }
@@ -40,16 +40,16 @@ impl equivalent::Comparable<Content> for Sought<'_> {
 /// Objects indexed by insertion order and by content.
 #[derive(Clone, Default)]
 struct Trees {
-    by_turn: OrdMap<u64, Object>,
+    by_sequence: OrdMap<u64, Object>,
     by_content: OrdMap<Content, u64>,
-    next_turn: u64,
+    next_sequence: u64,
 }
 
 impl Trees {
     fn insert(&mut self, object: Object) {
-        self.by_content.insert(Content(object.clone()), self.next_turn);
-        self.by_turn.insert(self.next_turn, object);
-        self.next_turn += 1;
+        self.by_content.insert(Content(object.clone()), self.next_sequence);
+        self.by_sequence.insert(self.next_sequence, object);
+        self.next_sequence += 1;
     }
 }
 
@@ -95,7 +95,7 @@ impl Bag {
     pub fn len(&self) -> usize {
         match &self.form {
             Form::Few(objects) => objects.len(),
-            Form::Many(trees) => trees.by_turn.len(),
+            Form::Many(trees) => trees.by_sequence.len(),
         }
     }
 
@@ -111,7 +111,7 @@ impl Bag {
             return false;
         }
         if let Form::Few(objects) = &mut self.form
-            && objects.len() == FEW
+            && objects.len() == SMALL_BAG_MAX
         {
             let mut trees = Trees::default();
             objects.drain(..).for_each(|object| trees.insert(object));
@@ -133,8 +133,8 @@ impl Bag {
                 place.map(|place| drop(objects.remove(place))).is_some()
             }
             Form::Many(trees) => {
-                let turn = trees.by_content.remove(&Sought(bytes));
-                turn.map(|turn| drop(trees.by_turn.remove(&turn))).is_some()
+                let turn = trees.by_content.remove(&Lookup(bytes));
+                turn.map(|turn| drop(trees.by_sequence.remove(&turn))).is_some()
             }
         };
         if was_there {
@@ -148,7 +148,7 @@ impl Bag {
     pub fn contains(&self, bytes: &[u8]) -> bool {
         match &self.form {
             Form::Few(objects) => objects.iter().any(|object| object.slice == *bytes),
-            Form::Many(trees) => trees.by_content.contains_key(&Sought(bytes)),
+            Form::Many(trees) => trees.by_content.contains_key(&Lookup(bytes)),
         }
     }
 
@@ -156,7 +156,7 @@ impl Bag {
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let (few, many) = match &self.form {
             Form::Few(objects) => (Some(objects.iter()), None),
-            Form::Many(trees) => (None, Some(trees.by_turn.values())),
+            Form::Many(trees) => (None, Some(trees.by_sequence.values())),
         };
         few.into_iter().flatten().chain(many.into_iter().flatten()).map(|object| &object.slice)
     }
@@ -165,8 +165,8 @@ impl Bag {
     #[must_use]
     pub fn memory(&self) -> usize {
         let overhead = match &self.form {
-            Form::Few(_) => FEW_OVERHEAD,
-            Form::Many(_) => MANY_OVERHEAD,
+            Form::Few(_) => ARRAY_OVERHEAD,
+            Form::Many(_) => TREE_OVERHEAD,
         };
         self.bytes + self.len() * overhead
     }
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_bags_look_alike_whatever_was_in_them_before() {
+    fn equal_bags_have_equal_debug_output() {
         let (mut one, mut other) = (Bag::default(), Bag::default());
         assert!(one.insert(b"gone") && one.remove(b"gone") && one.insert(b"a") && other.insert(b"a"));
         assert_eq!(one, other);
@@ -196,11 +196,11 @@ mod tests {
 
     #[test]
     fn a_bag_is_the_same_with_trees_and_without() {
-        let numbers: Vec<[u8; 4]> = (0..3 * FEW as u32).map(u32::to_be_bytes).collect();
+        let numbers: Vec<[u8; 4]> = (0..3 * SMALL_BAG_MAX as u32).map(u32::to_be_bytes).collect();
         let mut bag = Bag::default();
         for (count, number) in numbers.iter().enumerate() {
             assert!(bag.insert(number) && !bag.insert(number));
-            assert_eq!((bag.len(), matches!(bag.form, Form::Few(_))), (count + 1, count < FEW));
+            assert_eq!((bag.len(), matches!(bag.form, Form::Few(_))), (count + 1, count < SMALL_BAG_MAX));
             assert!(bag.iter().eq(numbers[..=count].iter().map(|number| &number[..])));
         }
         let before = bag.clone();

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_elements_go_from_the_end_that_is_asked_for() {
+    fn remove_starts_from_the_requested_end() {
         for (count, rest) in [(2, "b b a"), (-2, "a b b"), (0, "b b"), (9, "b b"), (-1, "a b a b")] {
             let mut changed = list("a b a b a");
             let removed = changed.remove(count, b"a");

@@ -18,7 +18,7 @@ mod walk;
 
 use std::marker::PhantomData;
 
-use node::{Branch, Node, Put, Sought};
+use node::{Branch, Lookup, Node, Put};
 pub(crate) use rank::{FieldRank, Rank};
 pub(crate) use walk::Elements;
 
@@ -75,12 +75,12 @@ impl<R: Rank> Pages<R> {
 
     /// Returns the value of a field. O(log n), with about two cache misses in addition to the branches.
     pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
-        self.root.get::<R>(Sought::new::<R>(field))
+        self.root.get::<R>(Lookup::new::<R>(field))
     }
 
     /// Sets a field and returns the length of its previous value. O(log n + page size).
     pub(crate) fn insert(&mut self, field: &[u8], value: &[u8]) -> Option<usize> {
-        match self.root.put::<R>(Sought::new::<R>(field), value) {
+        match self.root.put::<R>(Lookup::new::<R>(field), value) {
             Put::Replaced(old) => Some(old),
             Put::New | Put::Full => {
                 self.len += 1;
@@ -93,7 +93,7 @@ impl<R: Rank> Pages<R> {
     pub(crate) fn remove(&mut self, field: &[u8]) -> Option<usize> {
         // Look up first, so that removing an absent field does not copy shared nodes.
         self.get(field)?;
-        let old = self.root.remove::<R>(Sought::new::<R>(field))?;
+        let old = self.root.remove::<R>(Lookup::new::<R>(field))?;
         self.len -= 1;
         if self.len == 0 {
             *self = Self::default();

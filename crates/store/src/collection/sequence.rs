@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use page::Page;
 
-use crate::prefetch::{ROWS_MIN, fetch_all};
+use crate::prefetch::{ROWS_MIN, prefetch_slice};
 
 /// Maximum number of children per branch.
-const FAN: usize = 32;
+const MAX_CHILDREN: usize = 32;
 /// Overhead per element in a full page: its offset, plus its share of the page header and the branches above.
 const ELEMENT_OVERHEAD: usize = 3;
 
@@ -225,7 +225,7 @@ impl Node {
     fn prefetch(&self) {
         match self {
             Self::Page(page) => page.prefetch(),
-            Self::Branch(children) => fetch_all(children),
+            Self::Branch(children) => prefetch_slice(children),
         }
     }
 
@@ -277,7 +277,7 @@ impl Child {
                     Edge::Last => children.len() - 1,
                     Edge::Inside => children.len() / 2,
                 };
-                (children.len() > FAN).then(|| Self::over(children.split_off(middle)))
+                (children.len() > MAX_CHILDREN).then(|| Self::over(children.split_off(middle)))
             }
         };
         if let Some(sibling) = &sibling {
@@ -311,7 +311,7 @@ impl Child {
                 }
                 for before in [Some(place), place.checked_sub(1)].into_iter().flatten() {
                     if let Some([one, other]) = children.get_mut(before..before + 2)
-                        && one.take_over(other)
+                        && one.try_merge(other)
                     {
                         children.remove(before + 1);
                     }
@@ -321,10 +321,10 @@ impl Child {
     }
 
     /// Merges the next sibling into this node if the result is at most half full.
-    fn take_over(&mut self, next: &Self) -> bool {
+    fn try_merge(&mut self, next: &Self) -> bool {
         let merged = match (&mut self.node, &next.node) {
-            (Node::Page(own), Node::Page(other)) => Page::take_over(own, other),
-            (Node::Branch(own), Node::Branch(other)) if own.len() + other.len() <= FAN / 2 => {
+            (Node::Page(own), Node::Page(other)) => Page::try_merge(own, other),
+            (Node::Branch(own), Node::Branch(other)) if own.len() + other.len() <= MAX_CHILDREN / 2 => {
                 Arc::make_mut(own).extend(other.iter().cloned());
                 true
             }

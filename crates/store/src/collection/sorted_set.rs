@@ -18,7 +18,7 @@ use super::{Hash, Sequence};
 const SMALL: usize = 128;
 const SCORE: usize = 8;
 /// The estimated unused bytes per member. Inserting in the middle of the sequence leaves pages partly empty.
-const FREE_ROOM: usize = 5;
+const UNUSED_BYTES_PER_MEMBER: usize = 5;
 const SIGN: u64 = 1 << 63;
 
 /// A bound of a range of scores.
@@ -99,7 +99,7 @@ fn score_of(bytes: [u8; SCORE]) -> f64 {
 }
 
 /// Splits a sequence element into its member and score.
-fn parted(element: &[u8]) -> (&[u8], f64) {
+fn split_member_score(element: &[u8]) -> (&[u8], f64) {
     element.split_first_chunk().map_or((&[], 0.0), |(score, member)| (member, score_of(*score)))
 }
 
@@ -119,7 +119,9 @@ impl SortedSet {
     /// An estimate of the bytes the set takes.
     #[must_use]
     pub fn memory(&self) -> usize {
-        self.in_order.memory() + self.len() * FREE_ROOM + self.scores.as_ref().map_or(0, Hash::memory)
+        self.in_order.memory()
+            + self.len() * UNUSED_BYTES_PER_MEMBER
+            + self.scores.as_ref().map_or(0, Hash::memory)
     }
 
     /// Whether the set has outgrown the representation that is searched linearly.
@@ -130,18 +132,18 @@ impl SortedSet {
 
     /// All members with their scores.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], f64)> {
-        self.in_order.iter().map(parted)
+        self.in_order.iter().map(split_member_score)
     }
 
     /// Iterates over a range of ranks. O(log n + members).
     pub fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = (&[u8], f64)> {
-        self.in_order.iter_from(ranks.start).take(ranks.len()).map(parted)
+        self.in_order.iter_from(ranks.start).take(ranks.len()).map(split_member_score)
     }
 
     /// Returns the member at a rank. O(log n).
     #[must_use]
     pub fn get(&self, rank: usize) -> Option<(&[u8], f64)> {
-        self.in_order.get(rank).map(parted)
+        self.in_order.get(rank).map(split_member_score)
     }
 
     /// A member's score. O(log n).
@@ -225,7 +227,7 @@ impl SortedSet {
             LexBound::Beyond(member) => (&**member, !is_upper),
         };
         self.in_order.partition_point(|element| {
-            let (member, _) = parted(element);
+            let (member, _) = split_member_score(element);
             member < bound || with_equal && member == bound
         })
     }
@@ -234,7 +236,7 @@ impl SortedSet {
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         if let Some(scores) = &mut self.scores {
             for element in self.in_order.iter_from(ranks.start).take(ranks.len()) {
-                scores.remove(parted(element).0);
+                scores.remove(split_member_score(element).0);
             }
         }
         self.in_order.remove_range(ranks.start, ranks.end);
@@ -327,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn members_with_one_score_are_a_dictionary() {
+    fn members_with_equal_scores_sort_lexicographically() {
         let set: SortedSet = ["a", "b", "c", "d"].iter().map(|member| (member.as_bytes(), 0.0)).collect();
         let at = |member: &str| LexBound::At(member.into());
         let beyond = |member: &str| LexBound::Beyond(member.into());

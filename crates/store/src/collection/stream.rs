@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_found_by_their_names() {
+    fn entries_are_found_by_id() {
         let mut stream = Stream::default();
         for number in 1..3_000_u64 {
             let value = number.to_string();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn names_have_neighbours() {
+    fn next_and_previous_ids_carry_over() {
         assert_eq!(id(1, u64::MAX).next(), Some(id(2, 0)));
         assert_eq!(id(2, 0).previous(), Some(id(1, u64::MAX)));
         assert_eq!((StreamId::MAX.next(), StreamId::MIN.previous()), (None, None));

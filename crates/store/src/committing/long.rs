@@ -9,7 +9,7 @@ use crate::copy::TableReplica;
 use crate::store::Store;
 
 /// This many operations take about a millisecond.
-const MANY: usize = 4096;
+const LONG_COMMIT_OPS: usize = 4096;
 
 /// A guard that marks tables as busy with a long commit until it is dropped.
 pub(super) struct LongCommit<'c, 'i>(&'c Counters, &'i [&'c TableReplica]);
@@ -18,7 +18,7 @@ impl<'c, 'i> LongCommit<'c, 'i> {
     /// Call this before taking the locks. Returns `None` for a short commit.
     #[inline]
     pub(super) fn begin(counters: &'c Counters, copies: &'i Copies<'c>, ops: usize) -> Option<Self> {
-        (ops >= MANY).then(|| {
+        (ops >= LONG_COMMIT_OPS).then(|| {
             counters.long_commits.fetch_add(1, Relaxed);
             for copy in copies {
                 copy.long_commits.fetch_add(1, Relaxed);
@@ -68,8 +68,8 @@ mod tests {
         let create = |table| store.create(TableId(table), TableOptions::new(Kind::Set)).unwrap();
         let (one, other) = (create(1), create(2));
         let copies: Copies<'_> = smallvec![&*one];
-        assert!(LongCommit::begin(&store.counters, &copies, MANY - 1).is_none());
-        let long = LongCommit::begin(&store.counters, &copies, MANY);
+        assert!(LongCommit::begin(&store.counters, &copies, LONG_COMMIT_OPS - 1).is_none());
+        let long = LongCommit::begin(&store.counters, &copies, LONG_COMMIT_OPS);
         assert!(long.is_some() && store.has_long_commits() && one.is_held() && !other.is_held());
         drop(long);
         assert!(!store.has_long_commits() && !one.is_held());

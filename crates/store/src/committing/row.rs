@@ -6,7 +6,7 @@ use crate::commit::{Applied, Check, Commit};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::journal::Appended;
-use crate::large::Large;
+use crate::large::LargeRows;
 use crate::lock::lock_indexes;
 use crate::op::Op;
 use crate::precondition::Precondition;
@@ -75,13 +75,14 @@ impl Store {
         checks: &[Check<'_>],
         given: Precondition<'_>,
     ) -> Result<(OpResult, Appended), StoreError> {
-        let large = Large::build(std::iter::once((copy.spec().kind, op)));
+        let large = LargeRows::build(std::iter::once((copy.spec().kind, op)));
         let journal = self.journal();
         let (pending_entry, mut shard) = loop {
-            let pending_entry = journal.map_or(Ok(None), |journal| journal.begin_one(copy, time_ms, op))?;
+            let pending_entry =
+                journal.map_or(Ok(None), |journal| journal.pending_entry_for_op(copy, time_ms, op))?;
             let shard = copy.shards[copy.shard_of(at)].write();
             // The table may have become disk-backed since we decided not to log.
-            if pending_entry.is_some() || journal.is_none() || copy.noting().is_none() {
+            if pending_entry.is_some() || journal.is_none() || copy.log_durability().is_none() {
                 break (pending_entry, shard);
             }
         };
@@ -102,7 +103,7 @@ impl Store {
             }
         }
         given.check(copy, &shard, at.key)?;
-        let indexes = copy.indexes_to_keep();
+        let indexes = copy.indexes_to_update();
         let mut indexes = lock_indexes(indexes.as_deref());
         let subscribed = copy.is_subscribed();
         let sequence = self.sequence(subscribed);

@@ -26,7 +26,7 @@ use crate::versioned::Versioned;
 
 /// The minimum number of swaps remembered per table. They are needed to check whether an absent key has
 /// existed in the meantime.
-const REMEMBERED: usize = 16;
+const MIN_SWAP_HISTORY: usize = 16;
 
 /// Records where a swap moved a replica's rows.
 #[derive(Clone, Copy)]
@@ -41,21 +41,21 @@ struct Moved {
 pub(crate) struct Swaps {
     /// The clock of the last swap, or 0 if there was none.
     last: AtomicU64,
-    past: Mutex<Past>,
+    history: Mutex<SwapHistory>,
 }
 
 #[derive(Default)]
-struct Past {
+struct SwapHistory {
     /// The swaps that open snapshots need, plus the last few, in order.
     moves: VecDeque<Moved>,
     /// The clock of the latest swap that was dropped from `moves`.
     forgotten: u64,
 }
 
-impl Past {
+impl SwapHistory {
     /// Drops the oldest swaps while they are `unneeded`, always keeping the last few.
     fn shorten(&mut self, unneeded: impl Fn(&Moved) -> bool) {
-        while self.moves.len() > REMEMBERED
+        while self.moves.len() > MIN_SWAP_HISTORY
             && let Some(first) = self.moves.front().filter(|first| unneeded(first))
         {
             self.forgotten = first.at.0;
@@ -67,22 +67,22 @@ impl Past {
 impl Swaps {
     /// Returns the first swap after `moment`, which is a commit clock and a swap number within that commit.
     fn after(&self, moment: (u64, u32)) -> Option<Moved> {
-        self.past.lock().moves.iter().find(|moved| moved.at > moment).copied()
+        self.history.lock().moves.iter().find(|moved| moved.at > moment).copied()
     }
 
     /// Records a swap. All shards must be locked.
     fn note(&self, moved: Moved, is_seen: bool) {
-        let mut past = self.past.lock();
-        past.moves.push_back(moved);
+        let mut history = self.history.lock();
+        history.moves.push_back(moved);
         // If `is_seen` is false, no older snapshot is open.
-        past.shorten(|_| !is_seen);
+        history.shorten(|_| !is_seen);
         // Store this last, so that a reader that sees the clock also finds the record.
         self.last.store(moved.at.0, Ordering::SeqCst);
     }
 
     /// Drops the swaps that no open snapshot needs.
     pub(crate) fn purge(&self, retention: &Retention) {
-        self.past.lock().shorten(|moved| !retention.keeps(0, moved.at.0));
+        self.history.lock().shorten(|moved| !retention.keeps(0, moved.at.0));
     }
 
     /// Returns the clock and number of every swap after `clock`, or `None` if some are no longer remembered.
@@ -90,9 +90,9 @@ impl Swaps {
         if self.last.load(Ordering::SeqCst) <= clock {
             return Some(Vec::new());
         }
-        let past = self.past.lock();
-        let moments = past.moves.iter().map(|moved| moved.at).filter(|at| at.0 > clock);
-        (past.forgotten <= clock).then(|| moments.collect())
+        let history = self.history.lock();
+        let moments = history.moves.iter().map(|moved| moved.at).filter(|at| at.0 > clock);
+        (history.forgotten <= clock).then(|| moments.collect())
     }
 }
 
@@ -105,16 +105,16 @@ impl TableReplica {
     }
 
     /// Records that the log contains swaps up to this clock.
-    pub(crate) fn was_swapped(&self, clock: u64) {
+    pub(crate) fn record_swap_clock(&self, clock: u64) {
         self.swaps.last.fetch_max(clock, Ordering::SeqCst);
     }
 
     /// Whether both replicas store their rows in the same way, so that they can be swapped.
-    fn is_like(&self, other: &Self) -> bool {
+    fn can_swap_with(&self, other: &Self) -> bool {
         let plain = |copy: &Self| {
             copy.spec().kind == Kind::Set && !copy.is_bounded() && !copy.is_disc_only() && !copy.has_indexes()
         };
-        plain(self) && plain(other) && self.noting().is_some() == other.noting().is_some()
+        plain(self) && plain(other) && self.log_durability().is_some() == other.log_durability().is_some()
     }
 }
 
@@ -164,7 +164,7 @@ impl Store {
         looks(begun, &|rows| rows.may_have_changed(at, clock).unwrap_or(true))
             || moments
                 .into_iter()
-                .any(|moment| looks(moment, &|rows| rows.may_have_held(at, moment.0, now_ms)))
+                .any(|moment| looks(moment, &|rows| rows.may_have_had_row(at, moment.0, now_ms)))
     }
 
     /// Returns the replica that now holds the rows that `copy` held at `moment`, and the clock of their last
@@ -222,10 +222,10 @@ impl LockSet<'_, '_> {
             for copy in [one, other] {
                 copy.check_writable()?;
             }
-            if !one.is_like(other) {
+            if !one.can_swap_with(other) {
                 return Err(StoreError::Unlike(one.id(), other.id()));
             }
-            for copy in [one, other].into_iter().filter(|copy| copy.noting().is_some()) {
+            for copy in [one, other].into_iter().filter(|copy| copy.log_durability().is_some()) {
                 copy.last_logged.fetch_max(clock + 1, Ordering::SeqCst);
             }
         }
@@ -246,8 +246,8 @@ impl LockSet<'_, '_> {
         let at = (context.version, context.swaps);
         here.swaps.note(Moved { at, to: there.id() }, context.keeping.is_some());
         there.swaps.note(Moved { at, to: here.id() }, context.keeping.is_some());
-        here.arrivals.all_arrived();
-        there.arrivals.all_arrived();
+        here.arrivals.notify_all_keys();
+        there.arrivals.notify_all_keys();
         if context.report_all || here.is_subscribed() || there.is_subscribed() {
             context.changes.push(Change::Swapped { table: here.id(), with });
         }

@@ -169,7 +169,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_a_number_or_none(text in "[-+]?[0-9.eE+-]{0,12}|.{0,8}") {
+        fn parsed_numbers_round_trip(text in "[-+]?[0-9.eE+-]{0,12}|.{0,8}") {
             if let Ok(number) = Exact::parse(text.as_bytes()) {
                 let shown = number.text();
                 prop_assert_eq!(Exact::parse(shown.as_bytes()).unwrap().text(), shown);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn rounding_is_to_the_nearest_and_of_halves_to_the_even() {
+    fn rounding_is_half_to_even() {
         let cases = [("5e-18", "0"), ("15e-18", "0.00000000000000002"), ("25e-18", "0.00000000000000002")];
         let more = [("6e-18", "0.00000000000000001"), ("-6e-18", "-0.00000000000000001"), ("4e-4000", "0")];
         let carried = [
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_or_out_of_range_is_refused() {
+    fn malformed_and_out_of_range_numbers_are_rejected() {
         for text in
             ["", ".", "-", "e5", "1e", "1e+", " 1", "1 ", "1e1.5", "1..2", "0x10", "nan", "1e5000", "1e-5000"]
         {

@@ -12,9 +12,9 @@ use crate::rows::{Position, Span};
 
 /// The minimum number of consecutive tombstones for which an empty range is recorded. One seek in the tree
 /// costs about as much as reading this many entries.
-pub(crate) const WORTH_A_GAP: usize = 64;
+pub(crate) const MIN_TOMBSTONES_PER_GAP: usize = 64;
 /// Maximum number of gaps per map.
-const REMEMBERED: usize = 256;
+const MAX_RANGES: usize = 256;
 
 /// The known empty ranges of a map, from inclusive start to exclusive end. They neither overlap nor touch.
 #[derive(Debug, Default)]
@@ -113,7 +113,7 @@ impl EmptyRanges {
 }
 
 fn insert(gaps: &mut BTreeMap<Position, Position>, from: Position, to: Position) {
-    if gaps.len() >= REMEMBERED {
+    if gaps.len() >= MAX_RANGES {
         // Later scans quickly rediscover the gaps that matter.
         gaps.clear();
     }
@@ -167,7 +167,7 @@ mod tests {
         /// With single-byte keys: every key outside the gaps is visited once and in order, and no written key
         /// is in a gap.
         #[test]
-        fn walks_are_shown_all_that_is_in_no_gap(
+        fn scans_visit_every_key_outside_the_gaps(
             steps in prop::collection::vec((any::<bool>(), any::<u8>(), any::<u8>()), 0..60),
             from in bound(),
             to in bound(),
@@ -217,6 +217,6 @@ mod tests {
         gaps.add(key(5), key(7));
         assert_eq!(gaps.0.lock().len(), 1);
         (0..10_000).for_each(|number| gaps.add(key(10 + 2 * number), key(11 + 2 * number)));
-        assert!(gaps.0.lock().len() <= REMEMBERED);
+        assert!(gaps.0.lock().len() <= MAX_RANGES);
     }
 }

@@ -13,7 +13,7 @@ use mnemon_disc::DiscError;
 use mnemon_disc::rows::{Entries, RowChange, RowTree};
 
 use super::meta::{IndexMeta, META_KEY};
-use super::{Change, Changes, DiscOnlyRows, DiscOnlyTable, Holds, Meta, tree_key};
+use super::{Change, Changes, DiscOnlyRows, DiscOnlyTable, MapKind, Meta, tree_key};
 use crate::checkpoint::failed;
 use crate::copy::TableReplica;
 use crate::error::StoreError;
@@ -23,11 +23,11 @@ use crate::row_image;
 use crate::rows::{Rows, Span};
 use crate::store::Store;
 
-const SYNC_WITHIN: Duration = Duration::from_secs(60);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of entries of a dropped index that one flush deletes.
-const INDEX_TOMBSTONES_A_FLUSH: usize = 10_000;
+const INDEX_TOMBSTONES_PER_FLUSH: usize = 10_000;
 /// Tombstones are flushed early if they free a large part of a tree of at least this size.
-const WORTH_FREEING_BYTES: u64 = 1 << 20;
+const EARLY_FLUSH_MIN_TREE_BYTES: u64 = 1 << 20;
 
 /// The result of a flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,14 +39,14 @@ pub struct FlushReport {
 
 /// Per-table state that persists between flushes.
 #[derive(Default)]
-pub(super) struct Flushing {
+pub(super) struct FlushState {
     /// A frozen batch that has not been written yet.
     waiting: Option<Batch>,
     /// The generation of the most recently created tree.
     newest: u64,
 }
 
-impl Flushing {
+impl FlushState {
     pub(super) fn after(generation: u64) -> Self {
         Self { waiting: None, newest: generation }
     }
@@ -62,7 +62,7 @@ struct Batch {
     /// `None` if the table was cleared or has never been flushed.
     tree: Option<Arc<dyn RowTree>>,
     /// Sorted by key prefix.
-    parts: Vec<(Holds, Arc<Changes>)>,
+    parts: Vec<(MapKind, Arc<Changes>)>,
 }
 
 impl Store {
@@ -88,7 +88,7 @@ impl Store {
         if flushing.waiting.is_some() {
             self.write(copy, disc_table, &mut flushing, &mut report)?;
         }
-        flushing.waiting = copy.set_aside(disc_table, clock);
+        flushing.waiting = copy.freeze_changes(disc_table, clock);
         if flushing.waiting.is_some() {
             self.write(copy, disc_table, &mut flushing, &mut report)?;
         }
@@ -99,18 +99,18 @@ impl Store {
         &self,
         copy: &TableReplica,
         disc_table: &DiscOnlyTable,
-        flushing: &mut Flushing,
+        flushing: &mut FlushState,
         report: &mut FlushReport,
     ) -> Result<(), StoreError> {
-        let Flushing { waiting, newest } = flushing;
+        let FlushState { waiting, newest } = flushing;
         let Some(batch) = waiting else { return Ok(()) };
-        if !copy.is_set_aside(batch) {
+        if !copy.is_frozen(batch) {
             // The table was cleared.
             *waiting = None;
             return Ok(());
         }
         if let Some(journal) = self.journal() {
-            journal.log.sync(SYNC_WITHIN).map_err(failed)?;
+            journal.log.sync(SYNC_TIMEOUT).map_err(failed)?;
         }
         let (tree, generation) = match &batch.tree {
             Some(tree) => (tree.clone(), disc_table.generation()),
@@ -125,10 +125,10 @@ impl Store {
         tree.ingest(&mut batch.changes(&index_tombstones)).map_err(failed)?;
         report.rows += batch.parts.first().map_or(0, |(_, changes)| changes.len() as u64);
         disc_table.dead.lock().retain(|number| {
-            let part = index_tombstones.iter().find(|(holds, _)| *holds == Holds::Entries(*number));
-            part.is_none_or(|(_, changes)| changes.len() >= INDEX_TOMBSTONES_A_FLUSH)
+            let part = index_tombstones.iter().find(|(holds, _)| *holds == MapKind::Entries(*number));
+            part.is_none_or(|(_, changes)| changes.len() >= INDEX_TOMBSTONES_PER_FLUSH)
         });
-        copy.put_back(disc_table, batch, &tree, generation);
+        copy.release_flushed(disc_table, batch, &tree, generation);
         *waiting = None;
         Ok(())
     }
@@ -142,8 +142,9 @@ impl Store {
         let Some(space) = self.space.get() else { return Ok(()) };
         let Some(_at_work) = space.work() else { return Ok(()) };
         let mut answer = Ok(());
-        for copy in self.copies().iter().take_while(|_| !space.has_ended()) {
-            let written = if copy.has_much_to_free() { self.flush_rows(copy).map(drop) } else { Ok(()) };
+        for copy in self.copies().iter().take_while(|_| !space.is_stopped()) {
+            let written =
+                if copy.should_flush_tombstones() { self.flush_rows(copy).map(drop) } else { Ok(()) };
             let compacted = copy.tree().map_or(Ok(()), |tree| tree.compact(&space.ended));
             answer = answer.and(written).and(compacted.map_err(failed));
         }
@@ -157,19 +158,19 @@ impl DiscOnlyTable {
         &self,
         tree: &dyn RowTree,
         batch: &Batch,
-    ) -> Result<Vec<(Holds, Arc<Changes>)>, DiscError> {
+    ) -> Result<Vec<(MapKind, Arc<Changes>)>, DiscError> {
         // If this batch still has changes for a dropped index, delete that index's entries in a later flush.
         let is_written =
-            |number: &u32| batch.parts.iter().any(|(holds, _)| *holds == Holds::Entries(*number));
+            |number: &u32| batch.parts.iter().any(|(holds, _)| *holds == MapKind::Entries(*number));
         let dead: Vec<u32> = self.dead.lock().iter().copied().filter(|number| !is_written(number)).collect();
         let keys_of = |number: u32| {
             let mut changes = Changes::new();
-            let holds = Holds::Entries(number);
+            let holds = MapKind::Entries(number);
             let (prefix, end) = (holds.prefix(), holds.end());
             let span = Span { from: Bound::Included(&prefix), to: Bound::Excluded(&end), reverse: false };
             tree.walk(span, &mut |key, _| {
                 changes.insert(key.get(prefix.len()..).unwrap_or_default().into(), Change::GONE);
-                changes.len() < INDEX_TOMBSTONES_A_FLUSH
+                changes.len() < INDEX_TOMBSTONES_PER_FLUSH
             })?;
             Ok((holds, Arc::new(changes)))
         };
@@ -181,12 +182,12 @@ impl Batch {
     /// Iterates over the whole batch in tree key order.
     fn changes<'b>(
         &'b self,
-        index_tombstones: &'b [(Holds, Arc<Changes>)],
+        index_tombstones: &'b [(MapKind, Arc<Changes>)],
     ) -> impl Iterator<Item = RowChange> + 'b {
-        let mut parts: Vec<&(Holds, Arc<Changes>)> = self.parts.iter().chain(index_tombstones).collect();
+        let mut parts: Vec<&(MapKind, Arc<Changes>)> = self.parts.iter().chain(index_tombstones).collect();
         parts.sort_by_key(|(holds, _)| holds.prefix());
         let meta = (META_KEY.to_vec(), Some(self.meta.encode()));
-        let of_part = |(holds, changes): &'b (Holds, Arc<Changes>)| {
+        let of_part = |(holds, changes): &'b (MapKind, Arc<Changes>)| {
             changes.iter().map(|(key, change)| {
                 (tree_key(*holds, key).to_vec(), change.row.as_ref().map(|row| value(*holds, row)))
             })
@@ -197,8 +198,8 @@ impl Batch {
 
 /// Encodes the value stored under a map key. Expiry queue entries have no value, because the key is
 /// sufficient.
-fn value(holds: Holds, row: &Row) -> Vec<u8> {
-    if holds == Holds::Expiry {
+fn value(holds: MapKind, row: &Row) -> Vec<u8> {
+    if holds == MapKind::Expiry {
         return Vec::new();
     }
     row_image::encode(row, Vec::new()).expect("encoding a row cannot fail")
@@ -206,7 +207,7 @@ fn value(holds: Holds, row: &Row) -> Vec<u8> {
 
 impl TableReplica {
     /// Freezes the pending changes. Returns `None` if there are none.
-    fn set_aside(&self, disc_table: &DiscOnlyTable, clock: impl FnOnce() -> u64) -> Option<Batch> {
+    fn freeze_changes(&self, disc_table: &DiscOnlyTable, clock: impl FnOnce() -> u64) -> Option<Batch> {
         let mut shard = self.shards.first()?.write();
         let indexes = Arc::clone(&self.indexes());
         let mut entries: Vec<_> = indexes.iter().map(|index| (index, index.entries.write())).collect();
@@ -216,7 +217,7 @@ impl TableReplica {
         let (len, bytes, expiring) = (shard.len(), shard.bytes(), shard.expiring());
         let (rows, expiry) = shard.disc_only_mut()?;
         let tree = rows.tree().cloned();
-        let mut parts = vec![(Holds::Rows, rows.freeze()), (Holds::Expiry, expiry.freeze())];
+        let mut parts = vec![(MapKind::Rows, rows.freeze()), (MapKind::Expiry, expiry.freeze())];
         let mut metas = Vec::new();
         for (index, entries) in &mut entries {
             let Rows::DiscOnly(rows) = &mut entries.rows else { continue };
@@ -241,9 +242,10 @@ impl TableReplica {
     }
 
     /// Whether the pending tombstones would free a large part of the tree.
-    fn has_much_to_free(&self) -> bool {
+    fn should_flush_tombstones(&self) -> bool {
         // A table that is being loaded is flushed by its loader.
-        let Some(tree) = self.tree().filter(|tree| self.is_open() && tree.bytes() >= WORTH_FREEING_BYTES)
+        let Some(tree) =
+            self.tree().filter(|tree| self.is_open() && tree.bytes() >= EARLY_FLUSH_MIN_TREE_BYTES)
         else {
             return false;
         };
@@ -258,7 +260,7 @@ impl TableReplica {
         waiting > 0 && Entries { all, tombstones }.is_compaction_due()
     }
 
-    fn is_set_aside(&self, batch: &Batch) -> bool {
+    fn is_frozen(&self, batch: &Batch) -> bool {
         let Some((_, changes)) = batch.parts.first() else { return false };
         match self.shards.first().map(|shard| shard.read()) {
             Some(shard) => matches!(&shard.rows.rows, Rows::DiscOnly(rows) if rows.is_flushing(changes)),
@@ -267,7 +269,13 @@ impl TableReplica {
     }
 
     /// Releases a batch that has been written, so that readers use the tree instead.
-    fn put_back(&self, disc_table: &DiscOnlyTable, batch: &Batch, tree: &Arc<dyn RowTree>, generation: u64) {
+    fn release_flushed(
+        &self,
+        disc_table: &DiscOnlyTable,
+        batch: &Batch,
+        tree: &Arc<dyn RowTree>,
+        generation: u64,
+    ) {
         let mut freed = Vec::new();
         {
             let Some(mut shard) = self.shards.first().map(|shard| shard.write()) else { return };
@@ -278,11 +286,11 @@ impl TableReplica {
                 // The table was cleared during the flush, so any tree created for this batch is ignored.
                 return;
             }
-            freed.extend(rows.thaw(tree));
-            freed.extend(expiry.thaw(tree));
+            freed.extend(rows.finish_flush(tree));
+            freed.extend(expiry.finish_flush(tree));
             for mut entries in entries {
                 if let Rows::DiscOnly(rows) = &mut entries.rows {
-                    freed.extend(rows.thaw(tree));
+                    freed.extend(rows.finish_flush(tree));
                 }
             }
             disc_table.generation.store(generation, Ordering::SeqCst);
@@ -294,6 +302,6 @@ impl TableReplica {
 }
 
 fn index_meta(index: &Index, rows: &DiscOnlyRows) -> Option<IndexMeta> {
-    let Holds::Entries(number) = rows.holds() else { return None };
+    let MapKind::Entries(number) = rows.holds() else { return None };
     Some(IndexMeta { attribute: index.attribute, number, is_complete: index.is_complete() })
 }

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use mnemon_disc::DiscError;
 use mnemon_disc::rows::RowTree;
 
-use super::empty_ranges::{self, EmptyRanges, WORTH_A_GAP};
+use super::empty_ranges::{self, EmptyRanges, MIN_TOMBSTONES_PER_GAP};
 use super::meta::{META_KEY, Meta};
-use super::{Change, Changes, DiscOnlyRows, Holds, TreeKey, decode, tree_key};
+use super::{Change, Changes, DiscOnlyRows, MapKind, TreeKey, decode, tree_key};
 use crate::row::Row;
-use crate::rows::{PAGE_ROWS, Position, Span, Walked};
+use crate::rows::{PAGE_ROWS, Position, ScanStep, Span};
 
 /// Maximum number of entries, including tombstones, that one page reads from a source.
 const PAGE_ENTRIES: usize = 8 * PAGE_ROWS;
 /// Minimum number of rows to read for a page, because the rows in the tree may all have been deleted since.
-const FEW_ROWS: usize = 32;
+const MIN_PAGE_ROWS: usize = 32;
 
 /// The entries that one layer (memory or disk) contributes to a scan page. Tombstones are `None`.
 struct Part<V> {
@@ -50,8 +50,8 @@ impl<V> Part<V> {
 
 /// The tree's entries for a page, read ahead without the row lock so that other threads do not wait for the
 /// disk.
-pub(crate) struct Ahead {
-    turns: u64,
+pub(crate) struct ReadAhead {
+    tree_version: u64,
     most: usize,
     part: Part<Row>,
 }
@@ -59,19 +59,19 @@ pub(crate) struct Ahead {
 /// A handle to a map's tree, captured while the map was locked.
 pub(crate) struct DiscLayer {
     tree: Option<Arc<dyn RowTree>>,
-    holds: Holds,
+    holds: MapKind,
     gaps: Arc<EmptyRanges>,
-    turns: u64,
+    tree_version: u64,
 }
 
 impl DiscLayer {
     /// Reads the tree's entries for a page.
-    pub(crate) fn read(&self, span: Span<'_>, most: usize) -> Result<Ahead, DiscError> {
-        let most = most.clamp(FEW_ROWS, PAGE_ROWS);
+    pub(crate) fn read(&self, span: Span<'_>, most: usize) -> Result<ReadAhead, DiscError> {
+        let most = most.clamp(MIN_PAGE_ROWS, PAGE_ROWS);
         // Skipping empty ranges without the lock is safe: the tree's rows in them stay deleted until the tree
         // changes.
         let part = part_on_disc(self.tree.as_ref(), self.holds, &self.gaps, span, most, decode)?;
-        Ok(Ahead { turns: self.turns, most, part })
+        Ok(ReadAhead { tree_version: self.tree_version, most, part })
     }
 }
 
@@ -81,7 +81,7 @@ type Merged<V> = (Vec<(Position, V)>, Option<Position>);
 impl DiscOnlyRows {
     pub(crate) fn disc_layer(&self) -> DiscLayer {
         let (tree, gaps) = (self.tree().cloned(), self.gaps.clone());
-        DiscLayer { tree, holds: self.holds(), gaps, turns: self.turns }
+        DiscLayer { tree, holds: self.holds(), gaps, tree_version: self.tree_version }
     }
 
     /// Reads one page of the span: about `most` rows, and at most [`PAGE_ROWS`]. Uses `ahead`, which must be
@@ -90,15 +90,16 @@ impl DiscOnlyRows {
         &self,
         span: Span<'_>,
         most: usize,
-        ahead: Option<Ahead>,
-    ) -> Result<Walked, DiscError> {
-        let most = most.clamp(FEW_ROWS, PAGE_ROWS);
-        let on_disc = match ahead.filter(|ahead| ahead.turns == self.turns && ahead.most == most) {
-            Some(ahead) => ahead.part,
-            None => part_on_disc(self.tree(), self.holds(), &self.gaps, span, most, decode)?,
-        };
+        ahead: Option<ReadAhead>,
+    ) -> Result<ScanStep, DiscError> {
+        let most = most.clamp(MIN_PAGE_ROWS, PAGE_ROWS);
+        let on_disc =
+            match ahead.filter(|ahead| ahead.tree_version == self.tree_version && ahead.most == most) {
+                Some(ahead) => ahead.part,
+                None => part_on_disc(self.tree(), self.holds(), &self.gaps, span, most, decode)?,
+            };
         let (found, stopped_at) = self.merge(span, most, on_disc, Row::clone);
-        Ok(Walked { found, stopped_at })
+        Ok(ScanStep { found, stopped_at })
     }
 
     /// Returns the first keys of the span in ascending order, without decoding their values.
@@ -143,7 +144,7 @@ impl DiscOnlyRows {
         // The sort is stable, so the newest entry for each position stays first.
         entries.sort_by(|(one, _), (other, _)| if span.reverse { other.cmp(one) } else { one.cmp(other) });
         entries.dedup_by(|later, first| later.0 == first.0);
-        self.note_gaps(span, &entries, stopped_at.as_ref());
+        self.record_gaps(span, &entries, stopped_at.as_ref());
         let present = |(position, value): (Position, Option<V>)| Some((position, value?));
         let mut found: Vec<(Position, V)> = entries.into_iter().filter_map(present).collect();
         if found.len() > most {
@@ -174,8 +175,13 @@ impl DiscOnlyRows {
     }
 
     /// Records gaps where a page has skipped many tombstones. `entries` are in scan order.
-    fn note_gaps<V>(&self, span: Span<'_>, entries: &[(Position, Option<V>)], stopped_at: Option<&Position>) {
-        if entries.len() < WORTH_A_GAP {
+    fn record_gaps<V>(
+        &self,
+        span: Span<'_>,
+        entries: &[(Position, Option<V>)],
+        stopped_at: Option<&Position>,
+    ) {
+        if entries.len() < MIN_TOMBSTONES_PER_GAP {
             return;
         }
         let upwards =
@@ -192,12 +198,12 @@ impl DiscOnlyRows {
             }
             let behind = empty_ranges::after(position);
             let from = std::mem::replace(&mut from, behind);
-            if tombstones >= WORTH_A_GAP {
+            if tombstones >= MIN_TOMBSTONES_PER_GAP {
                 self.gaps.add(from, position.clone());
             }
             tombstones = 0;
         }
-        if let Some(last) = last.filter(|_| tombstones >= WORTH_A_GAP) {
+        if let Some(last) = last.filter(|_| tombstones >= MIN_TOMBSTONES_PER_GAP) {
             // End the empty range at the last tombstone, so that inserting later keys does not split it. If
             // another empty range starts at the end of the span, extend this one to join it.
             let end = empty_ranges::upper(span.to).filter(|end| span.reverse && self.gaps.begins_at(end));
@@ -207,18 +213,18 @@ impl DiscOnlyRows {
 }
 
 /// A tree entry that is useful for salvaging a damaged tree.
-pub(crate) enum Saved {
+pub(crate) enum SalvagedEntry {
     Meta(Meta),
     Row(Row),
 }
 
 /// Decodes a tree entry for salvage. Returns `None` for entries that can be rebuilt.
-pub(crate) fn saved_of(key: &[u8], value: &[u8]) -> Option<Saved> {
+pub(crate) fn decode_salvaged(key: &[u8], value: &[u8]) -> Option<SalvagedEntry> {
     if key == META_KEY {
-        return Meta::decode(value).ok().map(Saved::Meta);
+        return Meta::decode(value).ok().map(SalvagedEntry::Meta);
     }
-    let is_row = key.starts_with(&Holds::Rows.prefix());
-    if is_row { decode(value).ok().map(Saved::Row) } else { None }
+    let is_row = key.starts_with(&MapKind::Rows.prefix());
+    if is_row { decode(value).ok().map(SalvagedEntry::Row) } else { None }
 }
 
 /// Reads the whole tree, including indexes.
@@ -232,7 +238,7 @@ pub(crate) fn check_all(tree: &dyn RowTree) -> Result<(), DiscError> {
 
 fn part_on_disc<V>(
     tree: Option<&Arc<dyn RowTree>>,
-    holds: Holds,
+    holds: MapKind,
     gaps: &EmptyRanges,
     span: Span<'_>,
     most: usize,
@@ -262,7 +268,7 @@ fn part_on_disc<V>(
 }
 
 /// Converts a span of map keys to a span of tree keys.
-fn bounds(holds: Holds, span: Span<'_>) -> (Bound<TreeKey>, Bound<TreeKey>) {
+fn bounds(holds: MapKind, span: Span<'_>) -> (Bound<TreeKey>, Bound<TreeKey>) {
     let own = |key: &[u8]| tree_key(holds, key);
     let from = match span.from {
         Bound::Unbounded => Bound::Included(holds.prefix()),

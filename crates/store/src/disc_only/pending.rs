@@ -20,7 +20,7 @@ struct Own {
 }
 
 impl Pending {
-    pub(crate) fn of_all(all: Arc<AtomicUsize>) -> Self {
+    pub(crate) fn with_total(all: Arc<AtomicUsize>) -> Self {
         Self { own: Mutex::new(Own { bytes: 0, counted: true }), all }
     }
 

@@ -8,9 +8,9 @@ use mnemon_disc::DiscError;
 use mnemon_disc::rows::{RowTree, RowTrees};
 use parking_lot::{Mutex, RwLock};
 
-use super::flush::Flushing;
+use super::flush::FlushState;
 use super::{
-    DiscOnlyRows, Holds, LoadedRow, MAX_KEY_BYTES, Meta, Pending, Place, SHORT_RECORD_BYTES, WriteBuffer,
+    DiscOnlyRows, LoadedRow, MAX_KEY_BYTES, MapKind, Meta, Pending, Place, SHORT_RECORD_BYTES, WriteBuffer,
 };
 use crate::config::Counters;
 use crate::copy::{TableOptions, TableReplica};
@@ -29,7 +29,7 @@ pub(crate) struct DiscOnlyTable {
     pub(super) trees: Arc<dyn RowTrees>,
     pub(crate) pending: Arc<Pending>,
     /// Serializes flushes.
-    pub(super) flushing: Mutex<Flushing>,
+    pub(super) flushing: Mutex<FlushState>,
     /// The generation of the current tree, or 0 if there is none yet.
     pub(super) generation: AtomicU64,
     /// The clock of the last flush.
@@ -42,7 +42,7 @@ pub(crate) struct DiscOnlyTable {
 }
 
 /// An existing on-disk tree, opened at startup.
-pub(crate) struct Found {
+pub(crate) struct OpenedTree {
     pub(crate) tree: Arc<dyn RowTree>,
     pub(crate) generation: u64,
     pub(crate) meta: Meta,
@@ -50,7 +50,7 @@ pub(crate) struct Found {
 
 impl DiscOnlyTable {
     /// Creates the state for an empty table, or for one with an existing tree.
-    pub(crate) fn new(trees: Arc<dyn RowTrees>, pending: Pending, found: Option<&Found>) -> Self {
+    pub(crate) fn new(trees: Arc<dyn RowTrees>, pending: Pending, found: Option<&OpenedTree>) -> Self {
         let generation = found.map_or(0, |found| found.generation);
         let meta = found.map(|found| &found.meta);
         // An index whose build was interrupted is rebuilt under a new number.
@@ -61,7 +61,7 @@ impl DiscOnlyTable {
         Self {
             trees,
             pending: Arc::new(pending),
-            flushing: Mutex::new(Flushing::after(generation)),
+            flushing: Mutex::new(FlushState::after(generation)),
             generation: AtomicU64::new(generation),
             flushed: AtomicU64::new(meta.map_or(0, |meta| meta.clock)),
             indexes_changed: AtomicBool::new(false),
@@ -76,14 +76,14 @@ impl DiscOnlyTable {
     }
 
     /// Marks the tree of this generation as unusable. It is kept until the table is cleared.
-    pub(crate) fn keep_broken(&self, generation: u64) {
+    pub(crate) fn retain_damaged_tree(&self, generation: u64) {
         self.begin_after(generation);
         self.generation.store(generation, Ordering::SeqCst);
     }
 
     /// An empty map of the table.
-    pub(crate) fn rows(&self, holds: Holds, kind: Kind, found: Option<&Found>) -> DiscOnlyRows {
-        let is_ordered = holds != Holds::Rows || kind == Kind::OrderedSet;
+    pub(crate) fn rows(&self, holds: MapKind, kind: Kind, found: Option<&OpenedTree>) -> DiscOnlyRows {
+        let is_ordered = holds != MapKind::Rows || kind == Kind::OrderedSet;
         DiscOnlyRows::new(holds, is_ordered, found.map(|found| found.tree.clone()), self.pending.clone())
     }
 
@@ -91,7 +91,7 @@ impl DiscOnlyTable {
     pub(crate) fn entries(&self, rows: &DiscOnlyRows) -> DiscOnlyRows {
         let number = self.next_index.fetch_add(1, Ordering::SeqCst);
         let tree = rows.tree().cloned();
-        let mut entries = DiscOnlyRows::new(Holds::Entries(number), true, tree, self.pending.clone());
+        let mut entries = DiscOnlyRows::new(MapKind::Entries(number), true, tree, self.pending.clone());
         entries.set_complete(false);
         entries
     }
@@ -106,7 +106,7 @@ impl DiscOnlyTable {
     }
 
     /// Marks an index as complete. The next flush records this, because startup rebuilds incomplete indexes.
-    pub(crate) fn note_complete(&self, index: &Index) {
+    pub(crate) fn mark_index_complete(&self, index: &Index) {
         if let Rows::DiscOnly(entries) = &mut index.entries.write().rows {
             entries.set_complete(true);
         }
@@ -116,7 +116,7 @@ impl DiscOnlyTable {
     /// Schedules a dropped index's entries for deletion by later flushes.
     pub(crate) fn mark_index_dropped(&self, index: &Index) {
         if let Rows::DiscOnly(rows) = &index.entries.read().rows
-            && let Holds::Entries(number) = rows.holds()
+            && let MapKind::Entries(number) = rows.holds()
         {
             self.dead.lock().push(number);
             self.indexes_changed.store(true, Ordering::SeqCst);
@@ -139,15 +139,15 @@ impl TableReplica {
         spec: TableOptions,
         hasher: Hasher,
         counters: &Arc<Counters>,
-        (space, found): (&WriteBuffer, Option<&Found>),
+        (space, found): (&WriteBuffer, Option<&OpenedTree>),
     ) -> Self {
         let disc_table =
-            DiscOnlyTable::new(space.trees.clone(), Pending::of_all(space.pending.clone()), found);
-        let mut rows = disc_table.rows(Holds::Rows, spec.kind, found);
-        let mut expiry = disc_table.rows(Holds::Expiry, spec.kind, found);
+            DiscOnlyTable::new(space.trees.clone(), Pending::with_total(space.pending.clone()), found);
+        let mut rows = disc_table.rows(MapKind::Rows, spec.kind, found);
+        let mut expiry = disc_table.rows(MapKind::Expiry, spec.kind, found);
         let mut bytes = 0;
         let count = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
-        if let Some(Found { meta, .. }) = found {
+        if let Some(OpenedTree { meta, .. }) = found {
             rows.set_len(count(meta.rows));
             expiry.set_len(count(meta.expiring));
             bytes = count(meta.bytes);
@@ -156,7 +156,7 @@ impl TableReplica {
         copy.shards = [CachePadded::new(RwLock::new(Shard::disc_table(rows, expiry, bytes)))].into();
         let indexes = found.into_iter().flat_map(|found| &found.meta.indexes);
         let complete = indexes.filter(|index| index.is_complete).map(|index| {
-            let entries = disc_table.rows(Holds::Entries(index.number), copy.spec().kind, found);
+            let entries = disc_table.rows(MapKind::Entries(index.number), copy.spec().kind, found);
             let attribute = Arc::new(Index::disc_table(index.attribute, entries));
             attribute.set_complete(0);
             attribute
@@ -194,7 +194,7 @@ impl TableReplica {
 
     /// Looks up a row without holding its lock during the disk read.
     pub(crate) fn load_row(&self, key: &[u8]) -> Result<LoadedRow, StoreError> {
-        self.place(key).look(Holds::Rows, key).map_err(|cause| self.read_failed(&cause))
+        self.place(key).look(MapKind::Rows, key).map_err(|cause| self.read_failed(&cause))
     }
 
     fn place(&self, key: &[u8]) -> Place {
@@ -217,7 +217,7 @@ impl TableReplica {
                 place => place,
             }
         };
-        let found_row = place.look(Holds::Rows, key).map_err(|cause| self.read_failed(&cause))?;
+        let found_row = place.look(MapKind::Rows, key).map_err(|cause| self.read_failed(&cause))?;
         let shard = self.shards[0].read();
         let Rows::DiscOnly(rows) = &shard.rows.rows else { return Ok((None, 0)) };
         let row = match rows.confirm(key, &found_row) {

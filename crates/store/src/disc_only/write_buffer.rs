@@ -16,10 +16,10 @@ use crate::store::Store;
 
 /// How long a commit waits for buffer space while the disk catches up. It does not wait if the disk has
 /// failed.
-const ROOM_WITHIN: Duration = Duration::from_secs(30);
+const SPACE_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Commits wait when the buffer exceeds this multiple of the flush threshold. Commits that only delete rows
 /// may use one more multiple.
-const WAIT_FROM: usize = 2;
+const BACKPRESSURE_FACTOR: usize = 2;
 
 /// The callback that requests a flush.
 type Flusher = Box<dyn Fn() + Send + Sync>;
@@ -34,7 +34,7 @@ pub(crate) struct WriteBuffer {
     last: Mutex<Option<StoreError>>,
     freed: Condvar,
     /// Read-locked during background flushes and compactions.
-    at_work: RwLock<()>,
+    background_lock: RwLock<()>,
     /// Set when background flushes and compactions have been stopped.
     pub(super) ended: Arc<AtomicBool>,
 }
@@ -45,7 +45,7 @@ impl WriteBuffer {
     }
 
     /// Wakes the commits that are waiting for buffer space.
-    fn tell_waiting(&self) {
+    fn wake_waiters(&self) {
         // Take the lock first, so that a waiter that has just found the buffer full cannot miss the
         // notification.
         drop(self.last.lock());
@@ -54,11 +54,11 @@ impl WriteBuffer {
 
     /// Starts background work on the trees. Returns `None` once such work has been stopped.
     pub(crate) fn work(&self) -> Option<RwLockReadGuard<'_, ()>> {
-        let at_work = self.at_work.read();
-        (!self.has_ended()).then_some(at_work)
+        let background_lock = self.background_lock.read();
+        (!self.is_stopped()).then_some(background_lock)
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.ended.load(Ordering::SeqCst)
     }
 }
@@ -67,7 +67,7 @@ impl Store {
     /// Sets the storage for disk-only tables, and the bytes of changes to buffer in memory before a flush.
     /// Commits wait at twice that amount. Call this before creating the first disk-only table. Only the first
     /// call has an effect.
-    pub fn set_rows(&self, trees: Arc<dyn RowTrees>, pending_bytes_max: usize) {
+    pub fn set_row_trees(&self, trees: Arc<dyn RowTrees>, pending_bytes_max: usize) {
         let (pending, flusher) = (Arc::default(), OnceLock::new());
         let space = WriteBuffer {
             trees,
@@ -76,7 +76,7 @@ impl Store {
             flusher,
             last: Mutex::new(None),
             freed: Condvar::new(),
-            at_work: RwLock::new(()),
+            background_lock: RwLock::new(()),
             ended: Arc::default(),
         };
         // A second call is a caller error. Keep the first storage, which may already hold rows.
@@ -107,10 +107,10 @@ impl Store {
     /// Permanently disables [`Store::flush_due`] and [`Store::compact_rows`] and waits for running calls, so
     /// that they cannot interfere with another store that opens the same rows. Checkpoints can still write.
     /// Blocks for at most one flush.
-    pub fn end_rows_work(&self) {
+    pub fn stop_flushes_and_compactions(&self) {
         let Some(space) = self.space.get() else { return };
         space.ended.store(true, Ordering::SeqCst);
-        drop(space.at_work.write());
+        drop(space.background_lock.write());
     }
 
     /// Flushes the tables with the most buffered changes until the buffer is below its threshold. Blocks.
@@ -138,16 +138,16 @@ impl Store {
             }
         }
         // A checkpoint or a table move may have freed space.
-        space.tell_waiting();
+        space.wake_waiters();
         Ok(())
     }
 
     /// Stops counting the unflushed changes of a moved table against the write buffer. They will never be
     /// flushed, and are freed when the last reader finishes.
-    pub fn forgo_pending(&self, moved: &TableReplica) {
+    pub fn release_pending_bytes(&self, moved: &TableReplica) {
         if let (Some(space), Some(disc_table)) = (self.space.get(), moved.disc_only_part()) {
             disc_table.pending.leave();
-            space.tell_waiting();
+            space.wake_waiters();
         }
     }
 
@@ -171,10 +171,10 @@ impl Store {
     ///
     /// # Errors
     /// `DiscFull`, `Disc`. Nothing was applied.
-    pub(crate) fn wait_for_room(&self, purpose: Purpose) -> Result<(), StoreError> {
+    pub(crate) fn wait_for_buffer_space(&self, purpose: Purpose) -> Result<(), StoreError> {
         let from = match purpose {
-            Purpose::Write => WAIT_FROM,
-            Purpose::Delete => WAIT_FROM + 1,
+            Purpose::Write => BACKPRESSURE_FACTOR,
+            Purpose::Delete => BACKPRESSURE_FACTOR + 1,
             Purpose::Clear => return Ok(()),
         };
         let Some(space) = self.space.get().filter(|space| space.is_over(from)) else { return Ok(()) };
@@ -184,14 +184,18 @@ impl Store {
                 wake();
                 let mut last = space.last.lock();
                 let waits = |last: &mut Option<StoreError>| last.is_none() && space.is_over(from);
-                space.freed.wait_while_for(&mut last, waits, ROOM_WITHIN);
-                if space.is_over(from) { Err(last.clone().unwrap_or_else(behind)) } else { Ok(()) }
+                space.freed.wait_while_for(&mut last, waits, SPACE_WAIT_TIMEOUT);
+                if space.is_over(from) {
+                    Err(last.clone().unwrap_or_else(backpressure_error))
+                } else {
+                    Ok(())
+                }
             }
         }
     }
 
     /// Triggers a flush after a commit if the buffer is over its threshold.
-    pub(crate) fn make_rows_room(&self) {
+    pub(crate) fn flush_if_over_threshold(&self) {
         let Some(space) = self.space.get().filter(|space| space.is_over(1)) else { return };
         match space.flusher.get() {
             Some(wake) => wake(),
@@ -210,7 +214,7 @@ impl Store {
     }
 }
 
-fn behind() -> StoreError {
+fn backpressure_error() -> StoreError {
     StoreError::DiscFull("writes to disk-only tables arrive faster than the disk can store them".to_owned())
 }
 

@@ -23,7 +23,7 @@ pub(crate) enum Probe {
     /// The row no longer exists.
     Gone,
     /// The row was just written and must not be evicted.
-    Spared,
+    Protected,
     /// The number of reads since the row was last examined.
     Heat(u8),
 }
@@ -101,7 +101,7 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
             if from_small && let Some(name) = self.small.pop_front() {
                 match probe(&name) {
                     Probe::Gone => {}
-                    Probe::Spared => spared_small.push(name),
+                    Probe::Protected => spared_small.push(name),
                     Probe::Heat(0) => {
                         self.remember(name.clone());
                         return Some(name);
@@ -116,7 +116,7 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
             let name = self.main.pop_front()?;
             match probe(&name) {
                 Probe::Gone => {}
-                Probe::Spared => spared_main.push(name),
+                Probe::Protected => spared_main.push(name),
                 Probe::Heat(0) => return Some(name),
                 Probe::Heat(heat) => {
                     cool(&name, heat - 1);
@@ -232,7 +232,7 @@ mod tests {
         let mut queues = S3Fifo::new();
         (1..=3u64).for_each(|name| queues.insert(name));
         let sparing =
-            |spared: u64| move |name: &u64| if *name == spared { Probe::Spared } else { Probe::Heat(0) };
+            |spared: u64| move |name: &u64| if *name == spared { Probe::Protected } else { Probe::Heat(0) };
         let mut victim = |spared| queues.victim(sparing(spared), |_, _| ());
         assert_eq!(
             [victim(1), victim(3), victim(3), victim(3), victim(0)],

@@ -14,7 +14,7 @@ use crate::replica::SchemaChange;
 
 const CLOCK_LEN: usize = 8;
 /// Initial buffer capacity. It fits most entries, so encoding rarely reallocates.
-const USUAL_LEN: usize = 160;
+const INITIAL_CAPACITY: usize = 160;
 
 /// A borrowed entry for encoding. It has the same serialized form as [`Entry`].
 #[derive(Serialize)]
@@ -47,7 +47,7 @@ pub(crate) enum Entry<'a> {
 
 /// Encodes an entry, with a placeholder for the clock.
 pub(super) fn encode(entry: &EntryRef<'_, '_>) -> Result<Vec<u8>, StoreError> {
-    let mut bytes = Vec::with_capacity(USUAL_LEN);
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     bytes.extend_from_slice(&[0; CLOCK_LEN]);
     encoding::append(entry, bytes)
 }

@@ -27,7 +27,7 @@ use crate::row_image;
 use crate::store::Store;
 
 /// The number of log entries applied between checks of the stop flag.
-const ENTRIES_A_LOOK: usize = 1024;
+const ENTRIES_PER_STOP_CHECK: usize = 1024;
 
 /// The progress of loading a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +96,7 @@ impl TableLoad {
     }
 
     /// Drops on-disk indexes that the table no longer has.
-    pub(super) fn let_indexes_go(&self, store: &Store) -> Result<(), StoreError> {
+    pub(super) fn drop_obsolete_indexes(&self, store: &Store) -> Result<(), StoreError> {
         let gone = self.copy.indexed().into_iter().filter(|attribute| !self.indexes.contains(attribute));
         gone.into_iter().try_for_each(|attribute| store.del_index(&self.copy, attribute))
     }
@@ -283,13 +283,13 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
     /// Leaves a table with an unreadable checkpoint empty and closed, and keeps its log entries.
     fn give_up(&self, load: &TableLoad, cause: &StoreError) -> Result<(), StoreError> {
         let copy = &load.copy;
-        copy.clear_unseen(self.store.clock());
+        copy.clear_without_events(self.store.clock());
         for attribute in &load.indexes {
             self.store.add_index(copy, *attribute)?;
         }
         if load.swapped.is_empty() {
             let carried = load.logged.iter().map(|logged| logged.bytes.clone()).collect();
-            copy.close_for(Damage::of_load(cause, Some(carried)));
+            copy.set_damage(Damage::of_load(cause, Some(carried)));
         } else {
             self.give_up_swapped(load, cause);
         }
@@ -300,10 +300,10 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
 
     /// The on-disk data of swapped tables can only be interpreted together, so all of it is kept.
     fn give_up_swapped(&self, load: &TableLoad, cause: &StoreError) {
-        load.copy.close_for(Damage::of_load(cause, None));
+        load.copy.set_damage(Damage::of_load(cause, None));
         let others = load.swapped.iter().filter_map(|table| self.store.copy(*table).ok());
         for other in others.filter(|other| other.id() != load.copy.id()) {
-            other.close_for(Damage::of_load(&swap::damaged_with(load.copy.id(), cause), None));
+            other.set_damage(Damage::of_load(&swap::damaged_with(load.copy.id(), cause), None));
             (self.loaded)(other.id());
         }
     }
@@ -366,7 +366,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
     /// Applies the log entries, builds the indexes, and opens the table.
     fn finish(&self, load: &TableLoad) -> Result<(), StoreError> {
         let copy = &load.copy;
-        for entries in load.logged.chunks(ENTRIES_A_LOOK) {
+        for entries in load.logged.chunks(ENTRIES_PER_STOP_CHECK) {
             if self.stop.load(Ordering::Relaxed) {
                 return Err(StoreError::Disc("the loading of tables from disk was stopped".to_owned()));
             }

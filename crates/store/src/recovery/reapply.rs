@@ -34,7 +34,7 @@ impl Store {
         };
         let Some(key) = op.key() else {
             if matches!(op, Op::Clear) {
-                copy.clear_unseen(clock);
+                copy.clear_without_events(clock);
             }
             return Ok(());
         };
@@ -45,7 +45,7 @@ impl Store {
         if let (Some(found_row), Some((rows, _))) = (&found_row, shard.disc_only_mut()) {
             rows.pin(key, found_row).map_err(|cause| copy.read_failed(&cause))?;
         }
-        let indexes = if any_disc_only { copy.indexes_to_keep() } else { None };
+        let indexes = if any_disc_only { copy.indexes_to_update() } else { None };
         let mut indexes = lock_indexes(indexes.as_deref());
         let mut guard =
             RowGuard { copy, shard, indexes: &mut indexes, at, context: &mut context, subscribed: false };
@@ -70,7 +70,7 @@ impl TableReplica {
     }
 
     /// Drops all rows of a replica that is not otherwise in use.
-    pub(crate) fn clear_unseen(&self, clock: u64) {
+    pub(crate) fn clear_without_events(&self, clock: u64) {
         for shard in &self.shards {
             let mut shard = shard.write();
             self.count(-(shard.len() as i64), -(shard.bytes() as i64));

@@ -11,7 +11,7 @@ use mnemon_disc::{CheckpointRef, DiscError, Salvage};
 use super::loading::TableLoad;
 use super::{Failure, Recovered, Replay};
 use crate::checkpoint::{StoreImage, TableImage};
-use crate::disc_only::{Saved, check_all, saved_of};
+use crate::disc_only::{SalvagedEntry, check_all, decode_salvaged};
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::row_image;
@@ -104,7 +104,7 @@ impl Store {
         self.resume_time(replay.time.1);
         self.swap_salvaged(&replay)?;
         for (table, cause) in replay.swapped.lost() {
-            self.copy(table)?.clear_unseen(replay.clock);
+            self.copy(table)?.clear_without_events(replay.clock);
             damage.push((table, None, vec![cause]));
         }
         let mut copies = self.copies();
@@ -115,7 +115,7 @@ impl Store {
             let indexes = replay.indexes.remove(&id).unwrap_or_default();
             let load =
                 TableLoad { copy, checkpoint: None, logged, indexes, broken: None, swapped: Vec::new() };
-            load.let_indexes_go(self)?;
+            load.drop_obsolete_indexes(self)?;
             load.apply_all(self)?;
             load.missing_indexes().try_for_each(|attribute| self.add_index(&load.copy, attribute))?;
             // Force a new checkpoint of the table, regardless of its contents.
@@ -141,22 +141,22 @@ impl Store {
         });
         let cause = match checked {
             Ok(found) => {
-                self.create_found(image, found, replay)?;
+                self.create_from_image(image, found, replay)?;
                 return Ok(None);
             }
             Err(cause) => cause,
         };
-        self.create_found(TableImage { rows: Some(0), ..image }, None, replay)?;
+        self.create_from_image(TableImage { rows: Some(0), ..image }, None, replay)?;
         let copy = self.copy(table)?;
         copy.disc_only_part().iter().for_each(|disc_table| disc_table.begin_after(generation));
         let (mut logged, mut newest) = (0, 0);
         let saved = self.space()?.trees.salvage(u64::from(table.0), generation, &mut |key, value| {
-            match saved_of(key, value) {
-                Some(Saved::Meta(meta)) => logged = meta.clock,
-                Some(Saved::Row(row)) => {
+            match decode_salvaged(key, value) {
+                Some(SalvagedEntry::Meta(meta)) => logged = meta.clock,
+                Some(SalvagedEntry::Row(row)) => {
                     newest = newest.max(row.version());
                     copy.restore(row);
-                    self.make_rows_room();
+                    self.flush_if_over_threshold();
                 }
                 // Indexes and expiry queues are rebuilt.
                 None => {}

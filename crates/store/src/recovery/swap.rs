@@ -142,8 +142,8 @@ impl Store {
             for (here, there) in one.shards.iter().zip(&other.shards) {
                 let (mut here, mut there) = (here.write(), there.write());
                 here.swap_rows(&mut there, replay.clock);
-                one.stir();
-                other.stir();
+                one.invalidate_totals();
+                other.invalidate_totals();
             }
         }
         Ok(())

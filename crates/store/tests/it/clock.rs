@@ -33,11 +33,11 @@ fn run(machine: &MachineClock, time: &GroupTime, for_ms: u64) -> Vec<ClockEvent>
 fn a_clock_that_was_a_day_ahead_for_a_moment_leaves_no_trace() {
     let (machine, time) = start();
     assert_eq!(time.now_ms(), START);
-    machine.set_off(A_DAY);
+    machine.set_offset_ms(A_DAY);
     assert_eq!(run(&machine, &time, 300), [ClockEvent::Apart(A_DAY)]);
     assert_eq!(time.now_ms(), START + 300);
     assert!(time.status().is_apart);
-    machine.set_off(0);
+    machine.set_offset_ms(0);
     assert_eq!(run(&machine, &time, 60_000), [ClockEvent::Together]);
     assert_eq!((time.now_ms(), time.status()), (START + 60_300, ClockStatus::default()));
 }
@@ -45,7 +45,7 @@ fn a_clock_that_was_a_day_ahead_for_a_moment_leaves_no_trace() {
 #[test]
 fn the_time_stands_still_while_expired_rows_are_deleted_and_then_goes_back() {
     let (machine, time) = start();
-    machine.set_off(-A_DAY);
+    machine.set_offset_ms(-A_DAY);
     assert_eq!(run(&machine, &time, 10_100), [ClockEvent::Apart(-A_DAY)]);
     let held = START + 10_100;
     for expired in [Some(3), Some(1), None] {
@@ -68,7 +68,7 @@ fn the_time_stands_still_while_expired_rows_are_deleted_and_then_goes_back() {
 #[test]
 fn rows_that_cannot_be_deleted_hold_the_time_for_ten_seconds_at_most() {
     let (machine, time) = start();
-    machine.set_off(-A_DAY);
+    machine.set_offset_ms(-A_DAY);
     let look = |expired| {
         machine.pass(100);
         time.follow(expired, |_| ())
@@ -83,7 +83,7 @@ fn rows_that_cannot_be_deleted_hold_the_time_for_ten_seconds_at_most() {
 fn a_small_correction_is_never_seen_as_a_step() {
     for off in [300, -300] {
         let (machine, time) = start();
-        machine.set_off(off);
+        machine.set_offset_ms(off);
         let mut last = time.now_ms();
         for _ in 0..7_000 {
             machine.pass(1);
@@ -97,7 +97,7 @@ fn a_small_correction_is_never_seen_as_a_step() {
 }
 
 #[test]
-fn a_restart_goes_on_from_the_saved_time_and_is_not_held_there() {
+fn a_restart_resumes_from_the_saved_time_and_then_corrects_it() {
     let (machine, time) = start();
     time.resume(START - 5);
     assert_eq!(time.now_ms(), START, "the system clock has gone on meanwhile");
@@ -112,7 +112,7 @@ fn a_restart_goes_on_from_the_saved_time_and_is_not_held_there() {
 fn a_clock_set_to_the_epoch_is_followed_too() {
     let (machine, time) = start();
     machine.pass(3_600_000);
-    machine.set_off(-machine.right_ms().cast_signed());
+    machine.set_offset_ms(-machine.true_time_ms().cast_signed());
     run(&machine, &time, 20_000);
     assert_eq!((time.now_ms(), time.monotonic_ms()), (20_000, START + 3_620_000));
 }
@@ -127,7 +127,7 @@ impl Clock for Stepping {
 }
 
 #[test]
-fn a_clock_with_one_reading_is_followed_at_once_and_ten_seconds_after_it_steps_back() {
+fn a_wall_only_clock_is_followed_forward_at_once_and_backward_after_ten_seconds() {
     let source = Arc::new(Stepping(AtomicU64::new(50)));
     let time = GroupTime::new(Box::new(source.clone()));
     assert_eq!(time.now_ms(), 50);
@@ -179,7 +179,7 @@ fn a_row_that_had_expired_stays_so_for_a_snapshot_when_the_time_goes_back() {
         (store.get_at(&copy, b"k", &snapshot).unwrap().is_some(), rows)
     };
     assert_eq!(seen(), (true, 1));
-    machine.set_off(-A_DAY);
+    machine.set_offset_ms(-A_DAY);
     let mut events = Vec::new();
     for _ in 0..110 {
         machine.pass(100);

@@ -174,7 +174,7 @@ fn rest(
 }
 
 /// Repeatedly adds and drops an index, and purges before-images, while the other threads run.
-fn tend(triple: &Triple, done: &AtomicBool) {
+fn churn_indexes(triple: &Triple, done: &AtomicBool) {
     let (table, attribute) = (TABLE, 1);
     while !done.load(Ordering::SeqCst) {
         let change = |change: &SchemaChange| triple.change_schema(change).ready().expect("local");
@@ -214,7 +214,7 @@ fn race(kind: Kind, watched: bool, seed: &Seed) {
                 threads.spawn(|| read(triple.store(), &copy, random, &done, &shown))
             })
             .collect();
-        let tender = threads.spawn(|| tend(&triple, &done));
+        let tender = threads.spawn(|| churn_indexes(&triple, &done));
         let writers: Vec<_> = (0..WRITERS)
             .map(|writer| {
                 let random = seed.random(writer);

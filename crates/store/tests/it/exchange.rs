@@ -138,7 +138,7 @@ fn exchanged_tables_are_as_the_model_now_and_in_every_snapshot() {
 }
 
 #[test]
-fn who_has_read_a_table_is_told_that_its_rows_were_exchanged() {
+fn a_swap_conflicts_with_earlier_reads() {
     let machine = Machine::new(4);
     let on = |place: usize, op| TableOp { table: TABLES[place], op };
     // Both rows have the same version, so the version alone cannot distinguish them.
@@ -158,7 +158,7 @@ fn who_has_read_a_table_is_told_that_its_rows_were_exchanged() {
 }
 
 #[test]
-fn an_absence_is_told_from_one_in_between_across_an_exchange() {
+fn a_short_lived_row_is_detected_across_a_swap() {
     let machine = Machine::new(1);
     let on = |place: usize, op| TableOp { table: TABLES[place], op };
     let swap_rows = || on(0, Op::Swap { with: TABLES[1] });
@@ -188,7 +188,7 @@ fn an_absence_is_told_from_one_in_between_across_an_exchange() {
 }
 
 #[test]
-fn tables_that_are_not_kept_alike_are_not_exchanged() {
+fn incompatible_tables_cannot_be_swapped() {
     let machine = Machine::new(4);
     let bounded = TableOptions { max_entries: Some(5), ..TableOptions::new(Kind::Set) };
     for (number, spec) in

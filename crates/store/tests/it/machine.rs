@@ -63,12 +63,12 @@ impl Machine {
             ..StoreConfig::new(Box::new(time.clone()))
         }));
         let replica: Arc<dyn Replica> =
-            if shape.late { Arc::new(Late::from_the_start(triple.clone())) } else { triple.clone() };
+            if shape.late { Arc::new(Late::deferring(triple.clone())) } else { triple.clone() };
         // Disk-only tables have no bounds, and keep only a few bytes of changes in memory.
         let max_entries = (shape.bounded && !shape.on_disc).then_some(BOUND);
         let spec = TableOptions { max_entries, disc_only: shape.on_disc, ..TableOptions::new(shape.kind) };
         if shape.on_disc {
-            triple.store().set_rows(Arc::new(MemoryTrees::default()), PENDING_BYTES);
+            triple.store().set_row_trees(Arc::new(MemoryTrees::default()), PENDING_BYTES);
         }
         change(&*replica, &SchemaChange::Create { table: TABLE, spec }).expect("a new table");
         let copy = triple.store().copy(TABLE).expect("it was just made");

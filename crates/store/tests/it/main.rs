@@ -57,13 +57,13 @@ proptest! {
     #![proptest_config(config(160))]
 
     #[test]
-    fn a_database_does_as_the_model(shape in shape(Kind::Set), steps in vec(step(Content::Strings), 1..60)) {
+    fn a_database_matches_the_model(shape in shape(Kind::Set), steps in vec(step(Content::Strings), 1..60)) {
         let _beside_others = CORES.read();
         Machine::new(shape).run(&steps);
     }
 
     #[test]
-    fn streams_with_their_groups_do_as_the_model(
+    fn streams_and_groups_match_the_model(
         shape in shape(Kind::Set),
         steps in vec(step(Content::Streams), 1..120),
     ) {
@@ -72,13 +72,13 @@ proptest! {
     }
 
     #[test]
-    fn a_set_of_records_does_as_the_model(shape in shape(Kind::Set), steps in vec(step(Content::Records), 1..60)) {
+    fn a_set_of_records_matches_the_model(shape in shape(Kind::Set), steps in vec(step(Content::Records), 1..60)) {
         let _beside_others = CORES.read();
         Machine::new(shape).run(&steps);
     }
 
     #[test]
-    fn an_ordered_set_does_as_the_model(
+    fn an_ordered_set_matches_the_model(
         shape in shape(Kind::OrderedSet),
         steps in vec(step(Content::Records), 1..60),
     ) {
@@ -87,7 +87,7 @@ proptest! {
     }
 
     #[test]
-    fn a_bag_does_as_the_model(shape in shape(Kind::Bag), steps in vec(step(Content::Objects), 1..60)) {
+    fn a_bag_matches_the_model(shape in shape(Kind::Bag), steps in vec(step(Content::Objects), 1..60)) {
         let _beside_others = CORES.read();
         Machine::new(shape).run(&steps);
     }

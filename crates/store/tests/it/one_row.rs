@@ -49,7 +49,7 @@ impl Side {
     }
 
     /// Performs a background event between commits.
-    fn happen(&mut self, event: u64, step: u64) {
+    fn background_event(&mut self, event: u64, step: u64) {
         match event {
             0..=9 => self.time.advance(event),
             10..=12 => self.store.set_schema_version(&self.copy, step, event == 10),
@@ -126,8 +126,8 @@ fn compare(random: &mut Random, kind: Kind, indexed: bool) {
         assert_eq!(one_state.check_indexes(), Ok(()), "{shown}");
         refused += usize::from(one.starts_with("Err"));
         let event = random.below(200);
-        short.happen(event, step);
-        long.happen(event, step);
+        short.background_event(event, step);
+        long.background_event(event, step);
     }
     assert!((300..2_500).contains(&refused), "{refused}");
 }

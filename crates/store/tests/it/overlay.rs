@@ -101,7 +101,7 @@ fn a_rollback_undoes_writes_and_keeps_reads() {
 }
 
 #[test]
-fn many_keys_are_found_as_few_are() {
+fn keys_are_found_beyond_the_linear_search_limit() {
     let mut overlay = Overlay::default();
     for i in 0..100u32 {
         overlay.note_read(TABLE, &i.to_be_bytes(), u64::from(i));

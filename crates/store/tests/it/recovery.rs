@@ -32,7 +32,7 @@ use node::{Node, seen};
 const TABLE: TableId = TableId(7);
 /// The write buffer size for disk-only rows.
 const PENDING_BYTES: usize = 1_500;
-const SYNC_WITHIN: Duration = Duration::from_secs(20);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs steps, simulates a power failure and recovers. The recovered state must be one from the last sync or
 /// later. Tests both in-memory and disk-only tables.
@@ -158,10 +158,10 @@ fn a_power_cut_at_any_step_of_the_disc_loses_nothing_that_was_synced() {
         let Ok(mut node) = started else { return (disc, trees, 0, 0) };
         let before = disc.steps();
         let created = node.create_as(Kind::Set, disc_only);
-        if created.is_ok() && node.log.sync(SYNC_WITHIN).is_ok() {
+        if created.is_ok() && node.log.sync(SYNC_TIMEOUT).is_ok() {
             for number in 0..12u32 {
                 let done = node.perform(&Step::One(put(number)));
-                if done.is_err() || node.log.sync(SYNC_WITHIN).is_err() {
+                if done.is_err() || node.log.sync(SYNC_TIMEOUT).is_err() {
                     break;
                 }
                 acknowledged = number + 1;
@@ -260,7 +260,7 @@ impl Interrupting {
 }
 
 /// Operations that are not idempotent, so applying one twice is detectable.
-fn unrepeatable() -> Vec<Op<'static>> {
+fn non_idempotent_ops() -> Vec<Op<'static>> {
     let key = |name: &'static str| name.as_bytes().into();
     vec![
         Op::Increment { key: key("sum"), by: 7 },
@@ -299,7 +299,7 @@ fn an_entry_that_a_checkpoint_contains_already_is_not_applied_again() {
         let spec = TableOptions { disc: Some(Durability::Commit), ..TableOptions::new(Kind::Set) };
         local.change_schema(&SchemaChange::Create { table: TABLE, spec }).ready().unwrap().unwrap();
         for _ in 0..rounds {
-            *clock.armed.lock() = unrepeatable();
+            *clock.armed.lock() = non_idempotent_ops();
             local.store().checkpoint(&mut directory).unwrap();
             assert!(clock.armed.lock().is_empty(), "a checkpoint reads the clock");
         }
@@ -352,7 +352,7 @@ fn checkpoints_beside_writers_neither_lose_nor_repeat_a_commit() {
         while counting.iter().any(|thread| !thread.is_finished()) {
             local.store().checkpoint(directory).unwrap();
             let _closed = gate.write();
-            log.sync(SYNC_WITHIN).unwrap();
+            log.sync(SYNC_TIMEOUT).unwrap();
             let again = Node::start(&disc.restart(Fate::Lost), 2).unwrap();
             assert_eq!(again.seen(), seen(local.store()));
         }
@@ -360,7 +360,7 @@ fn checkpoints_beside_writers_neither_lose_nor_repeat_a_commit() {
 }
 
 #[test]
-fn a_table_takes_the_place_of_another_at_one_moment_whenever_the_power_goes() {
+fn replacing_a_table_is_atomic_across_power_failures() {
     const NEW: TableId = TableId(8);
     let spec = || TableOptions { disc: Some(Durability::Commit), ..TableOptions::new(Kind::Set) };
     let put = |table, key: &'static [u8]| TableOp {
@@ -386,13 +386,13 @@ fn a_table_takes_the_place_of_another_at_one_moment_whenever_the_power_goes() {
         change(SchemaChange::create(TABLE, spec(0)))?;
         change(SchemaChange::Define { table: TABLE, definition: b"old".to_vec() })?;
         commit(TABLE, b"old")?;
-        node.store().sync_log(SYNC_WITHIN)?;
+        node.store().sync_log(SYNC_TIMEOUT)?;
         change(SchemaChange::create(NEW, spec(1)))?;
         commit(NEW, b"new")?;
         node.store().flush_rows(&*node.store().copy(TABLE)?)?;
         node.store().flush_rows(&*node.store().copy(NEW)?)?;
         change(SchemaChange::Replace { table: NEW, definition: b"new".to_vec(), replaces: TABLE })?;
-        node.store().sync_log(SYNC_WITHIN)?;
+        node.store().sync_log(SYNC_TIMEOUT)?;
         let Node { local, directory, .. } = &mut node;
         local.store().checkpoint(directory).map(drop)
     };

@@ -84,7 +84,7 @@ fn images_of_a_cleared_table_are_not_counted_once_they_are_gone() {
 
 /// A scan of hashed rows must report its position even between two shards.
 #[test]
-fn a_scan_between_two_shards_knows_where_it_stands() {
+fn a_scan_reports_its_position_between_shards() {
     let (triple, copy, _) = table(Kind::Set);
     for number in 0..64u8 {
         let key: &'static [u8] = Box::leak(Box::new([number]));

@@ -23,7 +23,7 @@ impl Catalog {
     pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
         let (catalog, name, attribute) = (self.clone(), name.to_owned(), attribute.to_owned());
         let adding = tokio::spawn(async move {
-            let listed = catalog.list_change(&name, format!("add index {attribute}"));
+            let listed = catalog.register_change(&name, format!("add index {attribute}"));
             let _changing = catalog.changing.lock().await;
             listed.begin()?;
             listed.end(catalog.add_index(&name, &attribute, listed.job()).await)

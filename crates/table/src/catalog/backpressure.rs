@@ -6,17 +6,17 @@ use super::Catalog;
 use crate::table_version::TableVersion;
 
 /// The polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Maximum number of polls, about ten seconds in total.
-const LOOKS: usize = 5_000;
+const MAX_POLLS: usize = 5_000;
 
 /// Polls until the condition is false, for at most about ten seconds. Must be awaited inside a tokio runtime.
-async fn while_so(is_so: impl Fn() -> bool) {
-    for _ in 0..LOOKS {
+async fn poll_while(is_so: impl Fn() -> bool) {
+    for _ in 0..MAX_POLLS {
         if !is_so() {
             return;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -25,11 +25,11 @@ impl Catalog {
     /// is enough space now. A caller that commits without awaiting the future blocks its thread instead.
     #[must_use]
     pub fn log_room(&self, bytes: usize) -> Option<impl Future<Output = ()> + Send + use<>> {
-        if !self.store().is_log_crowded(bytes) {
+        if !self.store().is_log_backlogged(bytes) {
             return None;
         }
         let replica = self.replica.clone();
-        Some(while_so(move || replica.store().is_log_crowded(bytes)))
+        Some(poll_while(move || replica.store().is_log_backlogged(bytes)))
     }
 
     /// Whether a commit of thousands of operations is running. Costs one memory load.
@@ -48,7 +48,7 @@ impl TableVersion {
         let copy = self.shared_copy();
         copy.is_held().then(|| {
             let copy = copy.clone();
-            while_so(move || copy.is_held())
+            poll_while(move || copy.is_held())
         })
     }
 }

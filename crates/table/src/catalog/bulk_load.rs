@@ -36,11 +36,11 @@ pub struct BulkLoad<'c> {
     catalog: &'c Catalog,
     _changing: MutexGuard<'c, ()>,
     table: Arc<Table>,
-    way: Way,
+    way: LoadMode,
     finished: bool,
 }
 
-enum Way {
+enum LoadMode {
     Aside {
         schema: Schema,
         replaces: Option<Arc<Table>>,
@@ -101,7 +101,7 @@ impl Catalog {
             return self.begin_shared(changing, there, None, schema).await;
         }
         let schema = schema.alter().placement(Placement::Local).build()?;
-        self.begin_aside(changing, schema, false).await
+        self.begin_hidden_load(changing, schema, false).await
     }
 
     /// Starts loading a hidden table that receives the rows of an existing table. Afterwards, handles of the
@@ -111,7 +111,7 @@ impl Catalog {
         changing: MutexGuard<'c, ()>,
         schema: Schema,
     ) -> Result<BulkLoad<'c>, TableError> {
-        self.begin_aside(changing, schema, true).await
+        self.begin_hidden_load(changing, schema, true).await
     }
 
     /// Starts loading a reserved replicated table, which opens on all its nodes when the load finishes.
@@ -120,11 +120,11 @@ impl Catalog {
         changing: MutexGuard<'c, ()>,
         table: Arc<Table>,
     ) -> BulkLoad<'c> {
-        let way = Way::Reserved { sealed: table.schema().version(), fences: None, name: None };
+        let way = LoadMode::Reserved { sealed: table.schema().version(), fences: None, name: None };
         BulkLoad { catalog: self, _changing: changing, table, way, finished: false }
     }
 
-    async fn begin_aside<'c>(
+    async fn begin_hidden_load<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
         schema: Schema,
@@ -142,7 +142,9 @@ impl Catalog {
         let replaces = self.tables.load().get(&name).cloned();
         if let Some(old) = &replaces {
             old.check_replaceable()?;
-            old.check_own("a replicated table cannot be replaced; load the rows into it, or drop it first")?;
+            old.check_local(
+                "a replicated table cannot be replaced; load the rows into it, or drop it first",
+            )?;
         }
         if *schema.placement() != Placement::Local {
             let cause = "a replicated table must be created before rows are loaded into it";
@@ -157,7 +159,7 @@ impl Catalog {
             Some(old) if moves => Table::after(old, schema.clone(), copy, self.replica.clone()),
             _ => Table::new(schema.clone(), copy, self.replica.clone(), self.shared()),
         };
-        let way = Way::Aside { schema, replaces, moves };
+        let way = LoadMode::Aside { schema, replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
         let bulk_load = BulkLoad { catalog: self, _changing: changing, table, way, finished: false };
@@ -184,13 +186,13 @@ impl Catalog {
             table.ask(Request::Schema).await?;
         }
         if table.is_remote() || table.schema().is_eventual() {
-            let way = Way::Elsewhere;
+            let way = LoadMode::Elsewhere;
             return Ok(BulkLoad { catalog: self, _changing: changing, table, way, finished: true });
         }
         // A damaged table must be cleared first.
         table.check_replaceable()?;
         let sealed = table.next_schema_version();
-        let way = Way::InPlace { sealed, begun: false };
+        let way = LoadMode::InPlace { sealed, begun: false };
         // Create the guard first, so that writes are unblocked if this future is dropped.
         let bulk_load = BulkLoad { catalog: self, _changing: changing, table, way, finished: false };
         self.set_version(&bulk_load.table, sealed, true).await?;
@@ -215,12 +217,12 @@ impl BulkLoad<'_> {
     /// Whether the rows are sent to other nodes as ordinary commits.
     #[must_use]
     pub fn is_elsewhere(&self) -> bool {
-        matches!(self.way, Way::Elsewhere)
+        matches!(self.way, LoadMode::Elsewhere)
     }
 
     /// Attaches the table's reserved name, which becomes visible on all nodes when the load completes.
-    pub(super) fn name_with(&mut self, reserved: ReservedName) {
-        if let Way::Reserved { name, .. } = &mut self.way {
+    pub(super) fn attach_reserved_name(&mut self, reserved: ReservedName) {
+        if let LoadMode::Reserved { name, .. } = &mut self.way {
             *name = Some(reserved);
         }
     }
@@ -228,7 +230,7 @@ impl BulkLoad<'_> {
     /// Blocks writes to `old`, the table that the loaded table will replace. Returns the fence to put on the
     /// partitions of `old`.
     pub(super) async fn fence_replaced(&mut self, old: &Arc<Table>) -> Result<Fence, TableError> {
-        let Way::Reserved { fences, name, .. } = &mut self.way else {
+        let LoadMode::Reserved { fences, name, .. } = &mut self.way else {
             return Err(TableError::NoTable(old.name()));
         };
         let decider = match name {
@@ -275,13 +277,13 @@ impl BulkLoad<'_> {
             return self.table.commit_elsewhere(ops).await.map(drop);
         }
         let mut checks = Vec::new();
-        if let Way::InPlace { sealed, .. } | Way::Reserved { sealed, .. } = &self.way {
+        if let LoadMode::InPlace { sealed, .. } | LoadMode::Reserved { sealed, .. } = &self.way {
             checks.push(Check::Schema { table: self.table.id(), version: *sealed });
         }
         let time_ms = self.table.now_ms();
         let commit = Commit { time_ms, checks, ops, with_before: false };
         let applied = self.table.replica().commit(&commit).await;
-        if let Way::InPlace { begun, .. } = &mut self.way {
+        if let LoadMode::InPlace { begun, .. } = &mut self.way {
             *begun |= matches!(applied, Ok(_) | Err(StoreError::OutcomeUnknown(_)));
         }
         match applied {
@@ -289,7 +291,7 @@ impl BulkLoad<'_> {
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => {
                 Err(TableError::NoTable(self.table.name()))
             }
-            Err(cause) if matches!(self.way, Way::Reserved { .. }) => {
+            Err(cause) if matches!(self.way, LoadMode::Reserved { .. }) => {
                 Err(TableError::from(cause).before_switch())
             }
             answer => Ok(answer.map(drop)?),
@@ -306,7 +308,7 @@ impl BulkLoad<'_> {
         self.complete(&Arc::default()).await?;
         match self.way {
             // The catalog creates its own handle for a replicated table, as on every other node.
-            Way::Reserved { .. } => self.catalog.table(&self.table.name()),
+            LoadMode::Reserved { .. } => self.catalog.table(&self.table.name()),
             _ => Ok(self.table.clone()),
         }
     }
@@ -315,14 +317,14 @@ impl BulkLoad<'_> {
     /// can be cancelled until just before the table becomes visible.
     pub(super) async fn complete(&mut self, job: &Arc<SchemaJob>) -> Result<(), TableError> {
         match &self.way {
-            Way::InPlace { sealed, .. } => {
+            LoadMode::InPlace { sealed, .. } => {
                 self.catalog.set_version(&self.table, sealed + 1, false).await?;
                 self.finished = true;
                 // The caller removes its load-in-progress marker next, so sync the rows regardless of the
                 // table's durability.
                 Ok(self.table.store().all_synced().await?)
             }
-            Way::Reserved { .. } => {
+            LoadMode::Reserved { .. } => {
                 job.decide()?;
                 self.open_reserved().await?;
                 self.finished = true;
@@ -331,18 +333,18 @@ impl BulkLoad<'_> {
                 self.catalog.tell_all().await;
                 Ok(())
             }
-            Way::Aside { schema, .. } => {
+            LoadMode::Aside { schema, .. } => {
                 self.index(schema, job).await?;
                 job.decide()?;
                 self.install().await
             }
-            Way::Elsewhere => Ok(()),
+            LoadMode::Elsewhere => Ok(()),
         }
     }
 
     /// Makes a reserved table visible on all nodes, in place of the fenced table if there is one.
     async fn open_reserved(&mut self) -> Result<(), TableError> {
-        let Self { catalog, table, way: Way::Reserved { sealed, fences, name }, .. } = self else {
+        let Self { catalog, table, way: LoadMode::Reserved { sealed, fences, name }, .. } = self else {
             return Ok(());
         };
         let Some(name) = name else {
@@ -351,7 +353,7 @@ impl BulkLoad<'_> {
                 None => Ok(catalog.set_version(table, *sealed + 1, false).await?),
             };
         };
-        let as_of = catalog.group_with(table.store()).map_or(0, |group| group.position());
+        let as_of = catalog.group_of_store(table.store()).map_or(0, |group| group.position());
         let opened = match catalog.set_version(table, *sealed + 1, false).await {
             Ok(()) => name.open(fences.as_mut()).await,
             Err(cause) => Err(TableError::from(cause).before_switch()),
@@ -372,7 +374,8 @@ impl BulkLoad<'_> {
 
     /// Defines the loaded table, replacing the old one if there is one.
     async fn install(&mut self) -> Result<(), TableError> {
-        let Self { catalog, table, way: Way::Aside { schema, replaces, moves }, finished, .. } = self else {
+        let Self { catalog, table, way: LoadMode::Aside { schema, replaces, moves }, finished, .. } = self
+        else {
             return Ok(());
         };
         let (catalog, id, definition) = (*catalog, table.id(), definition(schema)?);
@@ -420,14 +423,16 @@ impl Drop for BulkLoad<'_> {
     fn drop(&mut self) {
         match &self.way {
             _ if self.finished => {}
-            Way::Aside { .. } => self.catalog.take_back(self.table.id()),
-            Way::InPlace { begun: true, .. } | Way::Elsewhere => {}
+            LoadMode::Aside { .. } => self.catalog.discard_undefined_table(self.table.id()),
+            LoadMode::InPlace { begun: true, .. } | LoadMode::Elsewhere => {}
             // Releasing the reservation does nothing if the table is already visible, which is possible after
             // an unknown outcome.
-            Way::Reserved { .. } => {
+            LoadMode::Reserved { .. } => {
                 drop(self.table.replica().change_guarded(GuardedChange::Release(self.table.id())))
             }
-            Way::InPlace { sealed, .. } => drop(self.catalog.set_version(&self.table, sealed + 1, false)),
+            LoadMode::InPlace { sealed, .. } => {
+                drop(self.catalog.set_version(&self.table, sealed + 1, false))
+            }
         }
     }
 }

@@ -46,13 +46,13 @@ pub(crate) struct Change {
     what: String,
     since_ms: u64,
     /// The request time on the monotonic clock.
-    began_ms: u64,
+    started_ms: u64,
     job: Arc<SchemaJob>,
     ended: watch::Sender<bool>,
 }
 
 /// A guard that keeps a change listed until it is dropped.
-pub(crate) struct Listed<'c> {
+pub(crate) struct ChangeGuard<'c> {
     changes: &'c Changes,
     change: Arc<Change>,
 }
@@ -63,7 +63,7 @@ impl Catalog {
     #[must_use]
     pub fn changes(&self) -> Vec<TableChange> {
         let now_ms = self.store().monotonic_ms();
-        self.under_way.0.lock().iter().map(|change| change.show(now_ms)).collect()
+        self.in_progress.0.lock().iter().map(|change| change.show(now_ms)).collect()
     }
 
     /// Cancels a table's changes and waits for them to end. Returns `true` if one was rolled back: it leaves
@@ -74,7 +74,7 @@ impl Catalog {
     /// `NoChange` if the table has no running or queued change.
     pub async fn cancel_change(&self, table: &str) -> Result<bool, TableError> {
         let of_table: Vec<Arc<Change>> =
-            self.under_way.0.lock().iter().filter(|change| change.table == table).cloned().collect();
+            self.in_progress.0.lock().iter().filter(|change| change.table == table).cloned().collect();
         if of_table.is_empty() {
             return Err(TableError::NoChange(table.to_owned()));
         }
@@ -88,14 +88,14 @@ impl Catalog {
     }
 
     /// Lists a change until the returned guard is dropped.
-    pub(crate) fn list_change(&self, table: &str, what: String) -> Listed<'_> {
+    pub(crate) fn register_change(&self, table: &str, what: String) -> ChangeGuard<'_> {
         let job = Arc::new(SchemaJob::default());
         job.enter(WAITING, 0);
         let (since_ms, ended) = (self.store().now_ms(), watch::Sender::new(false));
-        let began_ms = self.store().monotonic_ms();
-        let change = Arc::new(Change { table: table.to_owned(), what, since_ms, began_ms, job, ended });
-        self.under_way.0.lock().push(change.clone());
-        Listed { changes: &self.under_way, change }
+        let started_ms = self.store().monotonic_ms();
+        let change = Arc::new(Change { table: table.to_owned(), what, since_ms, started_ms, job, ended });
+        self.in_progress.0.lock().push(change.clone());
+        ChangeGuard { changes: &self.in_progress, change }
     }
 }
 
@@ -109,13 +109,13 @@ impl Change {
             done: progress.done,
             total: progress.total,
             since_ms: self.since_ms,
-            age_ms: now_ms.saturating_sub(self.began_ms),
+            age_ms: now_ms.saturating_sub(self.started_ms),
             is_cancelled: self.job.is_cancelled(),
         }
     }
 }
 
-impl Listed<'_> {
+impl ChangeGuard<'_> {
     pub(crate) fn job(&self) -> &Arc<SchemaJob> {
         &self.change.job
     }
@@ -167,7 +167,7 @@ impl Listed<'_> {
     }
 }
 
-impl Drop for Listed<'_> {
+impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
         self.changes.0.lock().retain(|change| !Arc::ptr_eq(change, &self.change));
         self.change.ended.send_replace(true);

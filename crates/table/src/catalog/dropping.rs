@@ -71,7 +71,7 @@ impl Catalog {
 
     /// Drops a table of a data group. Succeeds once the name is gone, even if the rows must be deleted later.
     pub(super) async fn drop_placed(&self, table: &Arc<Table>) -> Result<(), TableError> {
-        let (name, group) = (table.name(), table.id().group().zip(self.group_with(table.store())));
+        let (name, group) = (table.name(), table.id().group().zip(self.group_of_store(table.store())));
         self.drop_name(&name).await?;
         if let Some((number, group)) = group
             && let Err(cause) = self.drop_orphans((number, &group), std::slice::from_ref(&name), None).await

@@ -26,9 +26,9 @@ pub(super) type Groups = ArcSwap<Vec<Arc<dyn Group>>>;
 
 /// Applies a group's schema changes to the catalog. The reference is weak, so the group does not keep the
 /// catalog alive.
-struct Follower(Weak<Catalog>);
+struct CatalogSchemaWatcher(Weak<Catalog>);
 
-impl Follower {
+impl CatalogSchemaWatcher {
     fn with_catalog(&self, follow: impl FnOnce(&Catalog)) {
         if let Some(catalog) = self.0.upgrade() {
             let _following = catalog.following.lock();
@@ -37,7 +37,7 @@ impl Follower {
     }
 }
 
-impl SchemaWatcher for Follower {
+impl SchemaWatcher for CatalogSchemaWatcher {
     fn table_changed(&self, store: &Store, table: TableId) {
         self.with_catalog(|catalog| catalog.follow(store, table));
     }
@@ -66,7 +66,7 @@ impl Catalog {
     /// Returns the watcher through which a group's engine reports table changes to this catalog.
     #[must_use]
     pub fn follower(self: &Arc<Self>) -> Arc<dyn SchemaWatcher> {
-        Arc::new(Follower(Arc::downgrade(self)))
+        Arc::new(CatalogSchemaWatcher(Arc::downgrade(self)))
     }
 
     /// Whether replicated tables may exist. Costs one memory load.
@@ -87,20 +87,20 @@ impl Catalog {
 
     /// Marks the catalog as incomplete until its replication groups and their tables have been added.
     pub fn expect_groups(&self) {
-        self.are_groups_here.store(false, Ordering::Relaxed);
+        self.are_groups_loaded.store(false, Ordering::Relaxed);
     }
 
     /// Whether the catalog is still waiting for its replication groups and their tables.
     #[must_use]
     pub fn awaits_groups(&self) -> bool {
-        !self.are_groups_here.load(Ordering::Relaxed)
+        !self.are_groups_loaded.load(Ordering::Relaxed)
     }
 
     /// Records that this node has applied everything its groups had committed when it started. Until then, a
     /// missing table may still appear.
     pub fn groups_are_here(&self) {
         self.open_awaited();
-        self.are_groups_here.store(true, Ordering::Relaxed);
+        self.are_groups_loaded.store(true, Ordering::Relaxed);
     }
 
     /// Detaches all groups. Their tables return errors from now on.
@@ -109,7 +109,7 @@ impl Catalog {
     }
 
     /// The group that this store belongs to, while this node has a replica of it.
-    pub(super) fn group_with(&self, store: &Store) -> Option<Arc<dyn Group>> {
+    pub(super) fn group_of_store(&self, store: &Store) -> Option<Arc<dyn Group>> {
         self.groups.load().iter().find(|group| std::ptr::eq(group.store(), store)).cloned()
     }
 
@@ -122,7 +122,7 @@ impl Catalog {
         wanted: usize,
         within: Option<Duration>,
     ) -> impl Future<Output = usize> + Send + use<> {
-        let group = self.group_with(table.store()).or_else(|| self.groups.load().first().cloned());
+        let group = self.group_of_store(table.store()).or_else(|| self.groups.load().first().cloned());
         async move {
             match group {
                 Some(group) => group.copied(Some(wanted), within).await,
@@ -134,14 +134,14 @@ impl Catalog {
     /// Returns the nodes with replicas of a table, or `None` for a local table.
     #[must_use]
     pub fn holders(&self, table: &Table) -> Option<Holders> {
-        self.group_with(table.store()).map(|group| group.holders())
+        self.group_of_store(table.store()).map(|group| group.holders())
     }
 
     /// Returns the writes from other nodes that were overridden by later writes on this node, or `None` for a
     /// strong table.
     #[must_use]
     pub fn lost_writes(&self, table: &Table) -> Option<Conflicts> {
-        self.group_with(table.store())?.conflicts(table.id())
+        self.group_of_store(table.store())?.conflicts(table.id())
     }
 
     /// Waits until all reachable nodes have synced every earlier write.
@@ -216,7 +216,7 @@ impl Catalog {
                 return;
             }
         };
-        let is_named = self.is_of_all(store) || self.note_opened(schema.name(), id, placeholder);
+        let is_named = self.belongs_to_main_group(store) || self.note_opened(schema.name(), id, placeholder);
         // A database that moves back to a group has its old ID, so the existing handle may still refer to the
         // dropped rows. Ignore such a handle.
         match known.filter(|table| table.is_in_store() && !table.is_dropped()) {
@@ -224,14 +224,14 @@ impl Catalog {
             Some(table) if !is_named => self.hide(store, &table),
             Some(table) if **table.schema() == schema => {}
             Some(table) => table.set_schema(schema),
-            None if self.is_of_all(store) && self.note_placeholder(id, &copy.definition()) => {}
+            None if self.belongs_to_main_group(store) && self.note_placeholder(id, &copy.definition()) => {}
             None if is_named && !self.is_leaving(&copy) => self.take_in(store, copy, schema),
             None => {}
         }
     }
 
     fn follow_drop(&self, store: &Store, id: TableId, known: Option<Arc<Table>>) {
-        if self.is_of_all(store) {
+        if self.belongs_to_main_group(store) {
             self.forget_placeholder(id);
         } else {
             self.forget_opened(id);
@@ -247,7 +247,7 @@ impl Catalog {
     /// Stops serving a table whose rows are gone from this store.
     fn hide(&self, store: &Store, table: &Arc<Table>) {
         let name = table.name();
-        if !self.is_of_all(store) && !table.is_numbered() && self.group_of(&name).is_some() {
+        if !self.belongs_to_main_group(store) && !table.is_numbered() && self.group_of(&name).is_some() {
             // This node lags behind the main group, which will report whether the table was moved or dropped.
             return self.let_go(table);
         }
@@ -321,7 +321,7 @@ impl TableVersion {
 
 impl Table {
     /// Whether one commit can span both tables.
-    pub(crate) fn is_in_group_of(&self, other: &Self) -> bool {
+    pub(crate) fn is_in_same_group(&self, other: &Self) -> bool {
         std::ptr::eq(self.store(), other.store())
     }
 
@@ -335,7 +335,7 @@ impl Table {
     ///
     /// # Errors
     /// `Unsupported`.
-    pub(crate) fn check_own(&self, cause: &'static str) -> Result<(), TableError> {
+    pub(crate) fn check_local(&self, cause: &'static str) -> Result<(), TableError> {
         if self.id().is_shared() {
             Err(TableError::Unsupported { table: self.name(), cause })
         } else {

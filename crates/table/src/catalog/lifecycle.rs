@@ -17,23 +17,23 @@ use crate::table_version::TableVersion;
 
 /// A table in the store that has no definition yet. Dropping this guard before [`defined`](Self::defined)
 /// removes the table.
-pub(super) struct Undefined<'c> {
+pub(super) struct UndefinedTableGuard<'c> {
     catalog: &'c Catalog,
     pub(super) id: TableId,
     is_defined: bool,
 }
 
-impl Undefined<'_> {
+impl UndefinedTableGuard<'_> {
     /// Disarms the guard, so that the table is kept.
     pub(super) fn defined(&mut self) {
         self.is_defined = true;
     }
 }
 
-impl Drop for Undefined<'_> {
+impl Drop for UndefinedTableGuard<'_> {
     fn drop(&mut self) {
         if !self.is_defined {
-            self.catalog.take_back(self.id);
+            self.catalog.discard_undefined_table(self.id);
         }
     }
 }
@@ -68,7 +68,7 @@ impl Catalog {
             if schema.is_eventual() {
                 return self.create_eventual(schema).await.map(Some);
             }
-            if *schema.placement() == Placement::Local || schema.is_of_all() {
+            if *schema.placement() == Placement::Local || schema.belongs_to_main_group() {
                 self.create_here(schema).await.map(Some)
             } else {
                 self.create_placed(schema).await
@@ -138,9 +138,9 @@ impl Catalog {
         if self.drops_only_name(name) {
             return self.drop_name(name).await;
         }
-        let table = self.shapeable(name)?;
+        let table = self.alterable_table(name)?;
         table.check_replaceable()?;
-        if table.is_shared() && !self.is_of_all(table.store()) {
+        if table.is_shared() && !self.belongs_to_main_group(table.store()) {
             return self.drop_placed(&table).await;
         }
         let in_force = || {
@@ -178,16 +178,16 @@ impl Catalog {
     }
 
     /// Creates a table in the store, without indexes.
-    pub(super) async fn make(&self, schema: &Schema) -> Result<Undefined<'_>, TableError> {
+    pub(super) async fn make(&self, schema: &Schema) -> Result<UndefinedTableGuard<'_>, TableError> {
         let id = TableId(self.next_id.fetch_add(1, Ordering::SeqCst));
-        let made = Undefined { catalog: self, id, is_defined: false };
+        let made = UndefinedTableGuard { catalog: self, id, is_defined: false };
         self.change(&*self.replica, &SchemaChange::create(id, schema.copy_spec()), || ()).await?;
         Ok(made)
     }
 
     /// Removes a table that was never defined, even if the log is full: recovery drops tables without a
     /// definition.
-    pub(super) fn take_back(&self, table: TableId) {
+    pub(super) fn discard_undefined_table(&self, table: TableId) {
         // With an asynchronous replica, the creation may still be pending. Submit the drop anyway; it runs
         // after the creation.
         if self.store().copy(table).is_err() && self.replica.answers_at_once() {
@@ -207,7 +207,7 @@ impl Catalog {
         let define = SchemaChange::Define { table: table.id(), definition: definition(&schema)? };
         let mut enforced = None;
         let in_force = || enforced = Some(self.enforce(table, schema));
-        self.change(&**table.replica_here()?, &define, in_force).await.map_err(|refused| match refused {
+        self.change(&**table.local_replica()?, &define, in_force).await.map_err(|refused| match refused {
             TableError::Store(refused) => table.explain(refused),
             other => other,
         })?;
@@ -263,7 +263,7 @@ impl Catalog {
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         job.enter("indexing", table.size() as u64);
-        let (replica, id, job) = (table.replica_here()?.clone(), table.id(), job.clone());
+        let (replica, id, job) = (table.local_replica()?.clone(), table.id(), job.clone());
         let built = mnemon_platform::spawn_blocking(move || replica.build_index(id, attribute, &job)).await;
         match built {
             Ok(result) => result.await.map_err(|refused| match refused {
@@ -278,7 +278,7 @@ impl Catalog {
     /// but it stays unused.
     pub(crate) async fn drop_index(&self, table: &TableVersion, attribute: u16) -> Result<(), TableError> {
         let del = SchemaChange::DelIndex { table: table.id(), attribute };
-        match table.replica_here()?.change_schema(&del).await {
+        match table.local_replica()?.change_schema(&del).await {
             Err(StoreError::DiscFull(_) | StoreError::Disc(_)) => {
                 Ok(table.store().del_index(table.copy(), attribute)?)
             }

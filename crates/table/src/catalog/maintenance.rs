@@ -10,7 +10,7 @@ use super::Catalog;
 use crate::table::Table;
 
 /// The maximum interval between expiry checks. It is needed because a group's clock may be adjusted.
-const LOOK_EVERY_MS: u64 = 1_000;
+const MAX_CHECK_INTERVAL_MS: u64 = 1_000;
 
 /// When the next rows expire if there are no further writes. Idle tables are not scanned before then.
 #[derive(Default)]
@@ -18,17 +18,18 @@ pub(super) struct NextRemoval {
     /// The earliest expiry time, on the local store's clock.
     due_ms: AtomicU64,
     /// The monotonic time at which the tables are checked again even if no row is due.
-    look_ms: AtomicU64,
+    next_check_ms: AtomicU64,
 }
 
 impl NextRemoval {
     fn is_later(&self, now_ms: u64, monotonic_ms: u64) -> bool {
-        now_ms < self.due_ms.load(Ordering::SeqCst) && monotonic_ms < self.look_ms.load(Ordering::SeqCst)
+        now_ms < self.due_ms.load(Ordering::SeqCst)
+            && monotonic_ms < self.next_check_ms.load(Ordering::SeqCst)
     }
 
     fn note(&self, due_ms: u64, monotonic_ms: u64) {
         self.due_ms.store(due_ms, Ordering::SeqCst);
-        self.look_ms.store(monotonic_ms.saturating_add(LOOK_EVERY_MS), Ordering::SeqCst);
+        self.next_check_ms.store(monotonic_ms.saturating_add(MAX_CHECK_INTERVAL_MS), Ordering::SeqCst);
     }
 }
 

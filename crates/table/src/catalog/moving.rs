@@ -10,7 +10,7 @@ use std::sync::Arc;
 use mnemon_store::{Row, Scan, SchemaJob, TableId};
 use tokio::sync::MutexGuard;
 
-use super::changes::Listed;
+use super::changes::ChangeGuard;
 use super::{BulkLoad, Catalog};
 use crate::error::TableError;
 use crate::schema::{Schema, Storage};
@@ -41,7 +41,7 @@ impl Catalog {
         changing: MutexGuard<'_, ()>,
         schema: Schema,
         mapping: Option<RowMapping>,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<u64, TableError> {
         let old = self.user_table(schema.name())?.newest_handle();
         let is_reshaped = mapping.is_some();
@@ -50,7 +50,7 @@ impl Catalog {
         // Wait for running commits and block further writes.
         self.set_version(&old, old.next_schema_version(), true).await?;
         if is_reshaped {
-            bulk_load.table().begin_shape(&bulk_load.table().schema());
+            bulk_load.table().begin_layout_change(&bulk_load.table().schema());
         }
         let job = listed.job();
         let moved = match copy_rows(&old, &mut bulk_load, mapping, job).await {
@@ -80,16 +80,16 @@ impl Catalog {
         // Use the clock of the new store, which may differ from the old one.
         let clock = new.store().clock();
         // The new table has no history of deletions, so treat any absent key as possibly deleted up to now.
-        new.copy().note_removals(clock);
-        new.begin_here(old, clock);
+        new.copy().record_removals(clock);
+        new.take_over_from(old, clock);
         old.hand_over_subscribers(new);
         for moved in self.moved.lock().iter_mut().filter(|moved| Arc::ptr_eq(&moved.table, old)) {
             moved.clock = Some(old.first_version().store().clock());
         }
         if !old.first_version().id().is_shared() {
-            self.store().forgo_pending(old.copy());
+            self.store().release_pending_bytes(old.copy());
         }
-        old.lead_to(new.clone());
+        old.redirect_to(new.clone());
         if !old.first_version().is_numbered() {
             self.show(|tables| tables.insert(name.to_owned(), new.clone()));
         }
@@ -102,8 +102,8 @@ impl Catalog {
             let is_unseen = |moved: &mut Moved| {
                 let old = moved.table.first_version();
                 // A replica that lags still applies commits to the old rows, until its group drops them.
-                let is_replicated = self.group_with(old.store()).is_some() && old.is_in_store();
-                !is_replicated && moved.clock.is_some_and(|clock| old.store().sees_nothing_before(clock))
+                let is_replicated = self.group_of_store(old.store()).is_some() && old.is_in_store();
+                !is_replicated && moved.clock.is_some_and(|clock| old.store().has_no_snapshot_before(clock))
             };
             moved.extract_if(.., is_unseen).map(|moved| moved.table).collect()
         };

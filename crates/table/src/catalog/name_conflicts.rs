@@ -23,8 +23,8 @@ impl Catalog {
     /// Frees a name that another node has reserved, or reports the local data that occupies it. Called on the
     /// group's apply thread.
     pub(super) fn make_way(&self, store: &Store, table: TableId, name: &str) {
-        let Some(group) = self.group_with(store) else { return };
-        if !self.is_of_all(store) {
+        let Some(group) = self.group_of_store(store) else { return };
+        if !self.belongs_to_main_group(store) {
             // A Raft snapshot can turn a visible database back into a reserved one with the same ID.
             self.forget_opened(table);
             // Names are assigned by the main group. In a data group, a reservation only signals a
@@ -80,7 +80,7 @@ impl Catalog {
 
     /// Undoes `make_way` after the reservation was released.
     pub(super) fn take_back_way(&self, store: &Store, name: &str) {
-        if !self.is_of_all(store) && !name.ends_with(ASIDE) {
+        if !self.belongs_to_main_group(store) && !name.ends_with(ASIDE) {
             return;
         }
         self.reserved.lock().remove(name);
@@ -124,7 +124,7 @@ impl Catalog {
     /// for it.
     pub(super) fn take_in(&self, store: &Store, copy: Arc<TableReplica>, schema: Schema) {
         let name = schema.name().to_owned();
-        let Some(group) = self.group_with(store) else { return };
+        let Some(group) = self.group_of_store(store) else { return };
         self.reserved.lock().remove(&name);
         let own = match database_number(&name) {
             Some(number) => Some(self.database(number).clone()),

@@ -15,7 +15,7 @@ use std::sync::{Arc, Weak};
 use mnemon_store::{Cause, Kind, Op, Row, Scan, SchemaChange, TableOp};
 
 use super::bulk_load::put_row;
-use super::changes::Listed;
+use super::changes::ChangeGuard;
 use super::fencing::check_current;
 use super::placeholders::PARTITIONS;
 use super::reservation::ReservedName;
@@ -76,7 +76,8 @@ impl Catalog {
         let schema = schema.version(table.next_schema_version()).build()?;
         let catalog = self.clone();
         let partitioned = tokio::spawn(async move {
-            let listed = catalog.list_change(&table.name(), format!("partitions {count}, copies {copies}"));
+            let listed =
+                catalog.register_change(&table.name(), format!("partitions {count}, copies {copies}"));
             listed.end(catalog.divide_table((&table, before.version()), schema, &listed).await)
         });
         partitioned.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
@@ -87,7 +88,7 @@ impl Catalog {
         &self,
         (table, before): (&Arc<Table>, u64),
         schema: Schema,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
         let placements = self.placements_of_partitions(&schema)?;
         listed.begin()?;
@@ -115,7 +116,7 @@ impl Catalog {
         (table, before): (&Arc<Table>, u64),
         schema: &Schema,
         reserved: &mut ReservedName,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         table.check_exists()?;
@@ -304,7 +305,7 @@ impl<'t> Filling<'t> {
     }
 
     /// Copies all rows from a new snapshot.
-    async fn copy_all(&self, changed: &mut ChangedKeys, listed: &Listed<'_>) -> Result<(), TableError> {
+    async fn copy_all(&self, changed: &mut ChangedKeys, listed: &ChangeGuard<'_>) -> Result<(), TableError> {
         let snapshot = self.table.store().snapshot(SNAPSHOT_TTL_MS);
         let (mut scan, mut rows, mut bytes) = (Scan::all(), Vec::new(), 0);
         loop {

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_store::Kind;
-use mnemon_store::group::FIRST_UNNUMBERED;
+use mnemon_store::group::FIRST_AUTO_TABLE_NUMBER;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -34,7 +34,7 @@ pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does
 pub const SLOTS: u16 = 16_384;
 /// The maximum number of partitions across all databases. It is limited because each partition takes a table
 /// number from the range below those of user tables.
-pub const PARTITIONS_MAX: u32 = FIRST_UNNUMBERED - DATABASES as u32;
+pub const PARTITIONS_MAX: u32 = FIRST_AUTO_TABLE_NUMBER - DATABASES as u32;
 
 /// How long to wait while another database is being partitioned.
 const TURN_WITHIN: Duration = Duration::from_secs(30);
@@ -150,7 +150,7 @@ pub fn partition_number(name: &str) -> Option<(usize, u32)> {
     let (database, number) = name.split_once(':')?;
     let database = database_number(database)?;
     let number: u32 = number.parse().ok()?;
-    let is_one = (DATABASES as u32..FIRST_UNNUMBERED).contains(&number);
+    let is_one = (DATABASES as u32..FIRST_AUTO_TABLE_NUMBER).contains(&number);
     (is_one && partition_name(database, number) == name).then_some((database, number))
 }
 
@@ -369,7 +369,7 @@ impl Catalog {
         let places = self.places.lock();
         let begun = places.placeholders.keys().filter_map(|name| partition_number(name));
         taken.extend(begun.filter(|(of, _)| *of != database).map(|(_, number)| number));
-        let last = FIRST_UNNUMBERED.checked_sub(count).filter(|_| count > 0)?;
+        let last = FIRST_AUTO_TABLE_NUMBER.checked_sub(count).filter(|_| count > 0)?;
         (DATABASES as u32..=last).find(|first| taken.range(*first..first + count).next().is_none())
     }
 

@@ -348,7 +348,7 @@ impl Catalog {
     }
 
     /// Whether a store belongs to the main group.
-    pub(super) fn is_of_all(&self, store: &Store) -> bool {
+    pub(super) fn belongs_to_main_group(&self, store: &Store) -> bool {
         self.groups.load().first().is_some_and(|main| std::ptr::eq(main.store(), store))
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use mnemon_store::{Group, NewTable, Occupied, SchemaJob, Store, StoreError, TableId};
 use tokio::sync::MutexGuard;
 
-use super::changes::Listed;
+use super::changes::ChangeGuard;
 use super::moving::{RowMapping, copy_rows};
 use super::placeholders::{Located, MAIN};
 use super::reservation::ReservedName;
@@ -110,7 +110,7 @@ impl Catalog {
             }
             let catalog = self.clone();
             let placed = tokio::spawn(async move {
-                let listed = catalog.list_change(&table.name(), format!("copies {placement}"));
+                let listed = catalog.register_change(&table.name(), format!("copies {placement}"));
                 let changing = catalog.changing.lock().await;
                 listed.end(catalog.place(changing, &table, placement, &listed).await)
             });
@@ -123,12 +123,12 @@ impl Catalog {
         changing: MutexGuard<'_, ()>,
         own: &Arc<Table>,
         placement: Placement,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
         listed.begin()?;
         let own = &own.newest_handle();
         own.check_exists()?;
-        own.check_own("another request has just replicated the table; retry")?;
+        own.check_local("another request has just replicated the table; retry")?;
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
@@ -196,7 +196,7 @@ impl Catalog {
         source: &Schema,
         schema: Schema,
         mapping: RowMapping,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<u64, TableError> {
         listed.begin()?;
         let old = self.user_table(schema.name())?.newest_handle();
@@ -251,7 +251,7 @@ impl Catalog {
 
     /// Redirects all users of a replicated table to its replacement.
     pub(super) fn follow_replacement(&self, store: &Store, old: TableId, new: TableId) {
-        if self.is_of_all(store) && self.follow_to_group(store, old, new) {
+        if self.belongs_to_main_group(store) && self.follow_to_group(store, old, new) {
             return;
         }
         let Some(own) = self.tables().into_iter().find(|table| table.id() == old) else {
@@ -259,16 +259,16 @@ impl Catalog {
             self.forget_opened(old);
             return self.follow(store, new);
         };
-        let Some((group, copy)) = self.group_with(store).zip(store.copy(new).ok()) else { return };
-        if !self.is_of_all(store) {
+        let Some((group, copy)) = self.group_of_store(store).zip(store.copy(new).ok()) else { return };
+        if !self.belongs_to_main_group(store) {
             self.note_opened(&own.name(), new, None);
         }
         self.end_aside(&own.name());
         match serde_json::from_slice::<Schema>(&copy.definition()) {
             Ok(schema) => {
-                let (made_at, shape) = (copy.made_at(), schema.clone());
+                let (created_at_clock, shape) = (copy.created_at_clock(), schema.clone());
                 let next = Table::after(&own, schema, copy, group);
-                next.begin_shape_after(made_at, &shape);
+                next.begin_layout_change_after(created_at_clock, &shape);
                 self.expect_move(&own);
                 self.lead_on(&own.name(), &own, &next);
             }
@@ -303,8 +303,8 @@ impl Catalog {
         by_all: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
         let group = match replaces.map(Table::first_version) {
-            Some(old) => self.group_with(old.store()).ok_or_else(|| TableError::NoTable(old.name()))?,
-            None if schema.is_of_all() => self.main_group(schema.name())?,
+            Some(old) => self.group_of_store(old.store()).ok_or_else(|| TableError::NoTable(old.name()))?,
+            None if schema.belongs_to_main_group() => self.main_group(schema.name())?,
             None => {
                 let in_ram = schema.storage() == Storage::Ram;
                 let placer = self.placer(schema.name())?;
@@ -376,7 +376,7 @@ impl Catalog {
             Located { placeholder: Some(placeholder.id), ..Located::new(&schema, MAIN) }.to_bytes()?;
         let new = NewTable { definition, ..new_table(&name, &schema)? };
         let mut bulk_load = self.reserve_of(changing, group, new, schema, false).await?;
-        bulk_load.name_with(placeholder);
+        bulk_load.attach_reserved_name(placeholder);
         Ok(bulk_load)
     }
 
@@ -393,7 +393,7 @@ impl Catalog {
         let filled = Table::new(schema, group.store().copy(table)?, group.clone(), self.shared());
         // From here on, dropping `bulk_load` releases the reservation.
         let bulk_load = self.bulk_load_reserved(changing, filled);
-        if self.is_of_all(group.store()) {
+        if self.belongs_to_main_group(group.store()) {
             group.vacated(table, by_all).await.map_err(|refused| reservation_refused(name, refused))?;
         }
         Ok(bulk_load)

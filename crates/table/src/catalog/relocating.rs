@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mnemon_store::{Store, TableId};
 
-use super::changes::Listed;
+use super::changes::ChangeGuard;
 use super::moving::copy_rows;
 use super::placeholders::MAIN;
 use super::placer::GroupPlace;
@@ -119,7 +119,7 @@ impl Catalog {
         let placer = self.placer(&name)?;
         let schema = table.schema().alter().placement(placement.clone()).storage(storage).build()?;
         let is_kept_alike = storage == table.schema().storage();
-        if own_group != MAIN && !schema.is_of_all() && is_kept_alike && self.is_alone(own_group) {
+        if own_group != MAIN && !schema.belongs_to_main_group() && is_kept_alike && self.is_alone(own_group) {
             // Record the new placement first, because this node may not be a member of the group after the
             // move.
             let before = table.schema().placement().clone();
@@ -134,7 +134,7 @@ impl Catalog {
                 }
             }
         }
-        let place = if schema.is_of_all() {
+        let place = if schema.belongs_to_main_group() {
             GroupPlace { number: MAIN, here: Some(self.main_group(&name)?) }
         } else {
             placer.group(&name, &placement, storage == Storage::Ram).await?
@@ -152,7 +152,7 @@ impl Catalog {
         }
         let catalog = self.clone();
         let moved = tokio::spawn(async move {
-            let listed = catalog.list_change(&name, format!("copies {placement}, storage {storage}"));
+            let listed = catalog.register_change(&name, format!("copies {placement}, storage {storage}"));
             listed.end(catalog.copy_to_group(&handle, schema, place, &listed).await)
         });
         moved.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
@@ -169,7 +169,7 @@ impl Catalog {
         old: &Arc<Table>,
         schema: Schema,
         place: GroupPlace,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
         let changing = self.changing.lock().await;
         listed.begin()?;

@@ -119,7 +119,7 @@ impl Catalog {
     pub(super) fn renew_remote(&self, name: &str, before: Option<&Arc<Table>>) {
         let Some(before) = before else { return };
         if let Ok(next) = self.remote_table(name, Some(before)) {
-            before.newest_handle().go_on_as(next);
+            before.newest_handle().redirect_without_locking(next);
         }
     }
 
@@ -132,8 +132,8 @@ impl Catalog {
             None => Table::new(schema, copy, replica, self.shared()),
         };
         if let Some(remote) = remote {
-            table.begin_here(&remote, 0);
-            remote.go_on_as(table.clone());
+            table.take_over_from(&remote, 0);
+            remote.redirect_without_locking(table.clone());
         }
         self.show(|tables| tables.insert(name, table));
     }
@@ -180,7 +180,7 @@ impl Catalog {
         self.feed.close(table.id());
         // If there is no placeholder, the table was dropped.
         if let Ok(remote) = self.remote_table(&name, Some(table)) {
-            table.newest_handle().go_on_as(remote);
+            table.newest_handle().redirect_without_locking(remote);
         }
     }
 }

@@ -77,7 +77,7 @@ impl Catalog {
         for TableSnapshot { table, .. } in &tables {
             if table.id().is_shared()
                 && table.partitions().is_none()
-                && !groups.iter().any(|(other, _)| table.is_in_group_of(other))
+                && !groups.iter().any(|(other, _)| table.is_in_same_group(other))
             {
                 groups.push((table.clone(), table.store().snapshot(ttl_ms)));
             }
@@ -116,7 +116,7 @@ impl CatalogSnapshot {
         {
             return Box::new(PartitionPages::read(remote.placer.clone(), partitions.clone()));
         }
-        let group = self.groups.iter().find(|(table, _)| of.table.is_in_group_of(table));
+        let group = self.groups.iter().find(|(table, _)| of.table.is_in_same_group(table));
         Box::new(of.table.pages(group.map_or(&self.snapshot, |(_, snapshot)| snapshot)))
     }
 }

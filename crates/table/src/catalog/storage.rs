@@ -74,7 +74,7 @@ impl Catalog {
         let table = self.user_table(name)?;
         if table.is_shared() {
             if storage == Storage::DiscOnly {
-                table.check_own("replicated tables must use disc or ram storage")?;
+                table.check_local("replicated tables must use disc or ram storage")?;
             }
             let placement = table.schema().placement().clone();
             return if storage == table.schema().storage() {
@@ -89,7 +89,7 @@ impl Catalog {
                 Storage::Ram => "storage ram".to_owned(),
                 other => format!("storage {other}, durability {}", durability_text(durability)),
             };
-            let listed = catalog.list_change(&table.name(), what);
+            let listed = catalog.register_change(&table.name(), what);
             let changing = catalog.changing.lock().await;
             if copies_rows(table.schema().storage(), storage) {
                 let schema = table.schema().alter().storage(storage).durability(durability).build();

@@ -13,14 +13,14 @@ use crate::error::TableError;
 use crate::table::Table;
 
 /// The tables that a commit may touch, captured when it was submitted.
-struct Concerned {
+struct CommitTables {
     databases: Vec<Arc<Table>>,
     users: Arc<Tables>,
 }
 
-impl Concerned {
+impl CommitTables {
     fn table(&self, id: TableId) -> Option<&Arc<Table>> {
-        self.databases.iter().chain(self.users.values()).find(|table| table.began_as(id))
+        self.databases.iter().chain(self.users.values()).find(|table| table.was_created_for(id))
     }
 
     /// Converts a store error to a `TableError`.
@@ -36,7 +36,7 @@ impl Concerned {
             return error.into();
         };
         match self.table(*id) {
-            Some(table) => table.explain_first(error),
+            Some(table) => table.explain_for_first_version(error),
             None => error.into(),
         }
     }
@@ -103,19 +103,19 @@ impl Catalog {
             return result;
         }
         let CommitResult::Later(answer) = result else {
-            self.make_room(commit);
+            self.evict_if_over_limit(commit);
             return result;
         };
-        let written = self.written_in_bounds(replica.store(), commit);
+        let written = self.keys_written_in_bounded_tables(replica.store(), commit);
         CommitResult::Later(Box::pin(async move {
             let answer = answer.await;
-            written.iter().for_each(|(table, key)| table.make_room(key.as_deref()));
+            written.iter().for_each(|(table, key)| table.evict_if_over_limit(key.as_deref()));
             answer
         }))
     }
 
     /// Converts the store errors in a commit's result to `TableError`s.
-    pub(crate) fn explained(
+    pub(crate) fn with_table_errors(
         &self,
         commit: &Commit<'_>,
         result: CommitResult<Result<Applied, StoreError>>,
@@ -128,21 +128,21 @@ impl Catalog {
                 failed: |cause| Err(cause.into()),
             }),
             CommitResult::Later(answer) => {
-                let concerned = self.concerned(commit);
+                let commit_tables = self.commit_tables(commit);
                 CommitResult::Later(Box::pin(async move {
-                    answer.await.map_err(|error| concerned.explain(error))
+                    answer.await.map_err(|error| commit_tables.explain(error))
                 }))
             }
         }
     }
 
-    fn concerned(&self, commit: &Commit<'_>) -> Concerned {
+    fn commit_tables(&self, commit: &Commit<'_>) -> CommitTables {
         let ops = commit.ops.iter().map(|op| op.table);
         let mut ids: Vec<TableId> = ops.chain(commit.checks.iter().map(|check| check.table())).collect();
         ids.sort_unstable();
         ids.dedup();
         let databases = ids.into_iter().filter_map(|id| self.database_of(id)).cloned().collect();
-        Concerned { databases, users: self.tables.load_full() }
+        CommitTables { databases, users: self.tables.load_full() }
     }
 
     /// Converts a store error, naming the table if it is loading, damaged, write-locked or has just moved.
@@ -165,21 +165,25 @@ impl Catalog {
         found.map_or_else(|| error.clone().into(), |table| table.explain(error.clone()))
     }
 
-    fn make_room(&self, commit: &Commit<'_>) {
+    fn evict_if_over_limit(&self, commit: &Commit<'_>) {
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
             let over = self.store().copy(op.table).is_ok_and(|copy| copy.is_over_bounds());
             if over && let Some(table) = self.tables().into_iter().find(|table| table.id() == op.table) {
-                table.make_room(op.op.key());
+                table.evict_if_over_limit(op.op.key());
             }
         }
     }
 
     /// Returns the keys that a commit writes in size-limited tables.
-    fn written_in_bounds(&self, store: &Store, commit: &Commit<'_>) -> Vec<(Arc<Table>, Option<Vec<u8>>)> {
-        let concerned = self.concerned(commit);
+    fn keys_written_in_bounded_tables(
+        &self,
+        store: &Store,
+        commit: &Commit<'_>,
+    ) -> Vec<(Arc<Table>, Option<Vec<u8>>)> {
+        let commit_tables = self.commit_tables(commit);
         let written = |table: TableId, key: Option<&[u8]>| {
             let is_bounded = store.copy(table).is_ok_and(|copy| copy.spec().is_bounded());
-            let table = concerned.table(table).filter(|_| is_bounded)?;
+            let table = commit_tables.table(table).filter(|_| is_bounded)?;
             Some((table.clone(), key.map(<[u8]>::to_vec)))
         };
         let writes = commit.ops.iter().filter(|op| !op.op.is_read());

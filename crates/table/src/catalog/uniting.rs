@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use mnemon_store::Fence;
 
-use super::changes::Listed;
+use super::changes::ChangeGuard;
 use super::placeholders::MAIN;
 use super::placer::GroupPlace;
 use super::{BulkLoad, Catalog, Partitioned, Placer};
@@ -36,7 +36,7 @@ impl Catalog {
         let schema = table.schema().unpartitioned()?.alter().storage(table.schema().storage());
         let schema = schema.placement(placement.clone()).version(table.next_schema_version()).build()?;
         let placer = self.placer(name)?;
-        let place = if schema.is_of_all() {
+        let place = if schema.belongs_to_main_group() {
             GroupPlace { number: MAIN, here: Some(self.main_group(name)?) }
         } else {
             placer.group(name, &placement, schema.storage() == Storage::Ram).await?
@@ -47,7 +47,7 @@ impl Catalog {
         }
         let catalog = self.clone();
         let united = tokio::spawn(async move {
-            let listed = catalog.list_change(&table.name(), format!("copies {placement}"));
+            let listed = catalog.register_change(&table.name(), format!("copies {placement}"));
             listed.end(catalog.copy_partitions(&table, schema, place, &listed).await)
         });
         united.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
@@ -58,7 +58,7 @@ impl Catalog {
         table: &Arc<Table>,
         schema: Schema,
         place: GroupPlace,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
         let name = table.name();
         let of = self.partitioned_table(&name).ok_or_else(|| TableError::NoTable(name.clone()))?;
@@ -95,7 +95,7 @@ impl FencedPartitions {
         &self,
         table: &Table,
         bulk_load: &mut BulkLoad<'_>,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
         for fenced in self.ask_all(Request::Fence(self.fence)).await {
             fenced?;
@@ -132,7 +132,7 @@ impl FencedPartitions {
         &self,
         partition: usize,
         bulk_load: &mut BulkLoad<'_>,
-        listed: &Listed<'_>,
+        listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
         let scan = self.fence.id;
         self.ask(partition, Request::Page { scan, page: 0 }).await?;

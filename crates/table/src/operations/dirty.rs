@@ -10,7 +10,7 @@ use crate::prepared::Prepared;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
 use crate::table_version::TableVersion;
-use crate::view::{Present, View};
+use crate::view::{CurrentView, View};
 
 /// Synchronous variants. They do not yield to contended transactions, and multi-row reads use no snapshot.
 impl TableVersion {
@@ -49,7 +49,7 @@ impl TableVersion {
         &self,
         record: impl Into<Prepared<RecordRef<'r>>>,
     ) -> Result<bool, TableError> {
-        removed(self.take_out(Self::perform_now, record.into())?)
+        removed(self.delete_record(Self::perform_now, record.into())?)
     }
 
     /// See [`TableVersion::update_counter`].
@@ -73,7 +73,7 @@ impl TableVersion {
     /// `NoTable`, `Loading`, `Damaged`, `Transforming`; `Disc` for rows on disk.
     pub fn row(&self, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.check_exists()?;
-        Present(self.store()).row(self, key)
+        CurrentView(self.store()).row(self, key)
     }
 
     /// The record under a key, from this node's copy. One short lock; no allocation beyond the key's bytes.
@@ -82,7 +82,7 @@ impl TableVersion {
     /// `NoTable`.
     pub fn dirty_read(&self, key: &Term) -> Result<Option<Object>, TableError> {
         self.check_exists()?;
-        reading::read(&mut Present(self.store()), self, key)
+        reading::read(&mut CurrentView(self.store()), self, key)
     }
 
     /// All records under a key, from this node's copy.
@@ -91,7 +91,7 @@ impl TableVersion {
     /// `NoTable`.
     pub fn dirty_lookup(&self, key: &Term) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
-        reading::lookup(&mut Present(self.store()), self, key)
+        reading::lookup(&mut CurrentView(self.store()), self, key)
     }
 
     /// The first key: the smallest in an `ordered_set`, and an arbitrary one otherwise.
@@ -128,7 +128,7 @@ impl TableVersion {
 
     pub(crate) fn step(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
         self.check_exists()?;
-        reading::step(&mut Present(self.store()), self, step, key)
+        reading::step(&mut CurrentView(self.store()), self, step, key)
     }
 
     /// Like [`TableVersion::range`], without a snapshot.
@@ -137,7 +137,7 @@ impl TableVersion {
     /// Same as `range`.
     pub fn dirty_range(&self, range: &KeyRange) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
-        reading::range(&mut Present(self.store()), self, range)
+        reading::range(&mut CurrentView(self.store()), self, range)
     }
 
     /// Like [`TableVersion::index_read`], without a snapshot.
@@ -147,7 +147,7 @@ impl TableVersion {
     pub fn dirty_index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
         let attribute = self.indexed_place(attribute)?;
-        reading::index_read(&mut Present(self.store()), self, attribute, value)
+        reading::index_read(&mut CurrentView(self.store()), self, attribute, value)
     }
 
     /// Like [`TableVersion::match_object`], without a snapshot.
@@ -156,7 +156,7 @@ impl TableVersion {
     /// Same as `match_object`.
     pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
-        reading::match_object(&mut Present(self.store()), self, pattern)
+        reading::match_object(&mut CurrentView(self.store()), self, pattern)
     }
 
     /// Like [`TableVersion::select`], without a snapshot.
@@ -165,6 +165,6 @@ impl TableVersion {
     /// Same as `select`.
     pub fn dirty_select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
-        reading::select(&mut Present(self.store()), self, query)
+        reading::select(&mut CurrentView(self.store()), self, query)
     }
 }

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn names_inside_are_equal_but_keys_of_maps_are_exact() {
+    fn nested_atoms_equal_strings_except_in_map_keys() {
         let pair = |name: Term, number: Term| Term::tuple([number, Term::list([name])]);
         let float = || Term::float(1.0).unwrap();
         assert_eq!(both(&pair(Term::atom("a"), 1.into()), &pair("a".into(), 1.into())), [true; 2]);

@@ -33,7 +33,7 @@ impl KeyBounds {
     pub(crate) fn of(place: u16, test: &Test, keying: Keying, ordered: bool) -> Option<Self> {
         let keys = if place == 0 { keys(test, keying) } else { None };
         let spans = if ordered { BTreeMap::from([(place, Spans::of(test))]) } else { BTreeMap::new() };
-        Self { keys, spans }.unless_nothing()
+        Self { keys, spans }.if_satisfiable()
     }
 
     /// The intersection of two bounds.
@@ -50,7 +50,7 @@ impl KeyBounds {
             };
             spans.insert(place, both);
         }
-        Self { keys, spans }.unless_nothing()
+        Self { keys, spans }.if_satisfiable()
     }
 
     /// The union of two bounds.
@@ -66,9 +66,9 @@ impl KeyBounds {
         Self { keys: keys.filter(|keys| keys.len() <= MAX_KEYS), spans: spans.collect() }
     }
 
-    fn unless_nothing(self) -> Option<Self> {
-        let nothing =
-            self.keys.as_ref().is_some_and(BTreeSet::is_empty) || self.spans.values().any(Spans::is_nothing);
+    fn if_satisfiable(self) -> Option<Self> {
+        let nothing = self.keys.as_ref().is_some_and(BTreeSet::is_empty)
+            || self.spans.values().any(Spans::is_empty_range);
         (!nothing).then_some(self)
     }
 }

@@ -15,7 +15,7 @@ use crate::query::{Condition, MAX_NESTING, Test};
 use crate::schema::{Schema, shortened};
 
 const OPERATORS: [&str; 10] = ["==", "=:=", "!=", "<", "<=", ">", ">=", "in", "prefix", "exists"];
-const JOINTS: &str = "$and, $or, $not";
+const LOGICAL_OPERATORS: &str = "$and, $or, $not";
 
 /// Parses a condition. Limits its nesting depth, but not its number of nodes.
 pub(crate) fn parse(input: &[u8], schema: &Schema) -> Result<Condition, TableError> {
@@ -99,7 +99,7 @@ fn tests(name: &str, raw: &RawValue, schema: &Schema, all: &mut Vec<Condition>) 
     let Some(place) = schema.place_of(name) else {
         let known = schema.attribute_names().join(", ");
         return Err(bad(format!(
-            "unknown attribute {name:?} of table {:?}; the attributes are {known}, and conditions are joined by {JOINTS}",
+            "unknown attribute {name:?} of table {:?}; the attributes are {known}, and conditions are joined by {LOGICAL_OPERATORS}",
             schema.name()
         )));
     };

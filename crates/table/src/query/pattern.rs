@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_want_anything_or_an_equal_term() {
+    fn slots_match_wildcards_and_equal_terms() {
         let record = Record::new(&[Term::from(1), Term::from("a")]).unwrap();
         let table = [
             (vec![any(), any()], true),
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn holes_inside_tuples_and_lists_match() {
+    fn variables_inside_tuples_and_lists_match() {
         let inner = |value: Term| Term::tuple([Term::atom("at"), Term::list([value, Term::from(2)])]);
         let pattern = pattern([Term::atom("$1"), inner(Term::atom("$1"))]);
         let of =
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_is_refused() {
+    fn invalid_patterns_are_rejected() {
         assert!(refusal(&Term::from(1)).contains("found 1"));
         assert!(refusal(&Term::list([])).contains("one entry per attribute"));
         assert!(refusal(&Term::list([Term::map([(Term::from("a"), any())])])).contains("inside a map"));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_plan_of_a_pattern_is_by_its_fixed_slots() {
+    fn a_pattern_is_planned_from_its_fixed_slots() {
         let by_key = pattern([Term::from(1), any()]).to_condition();
         assert!(matches!(Plan::choose(&by_key, Kind::Set, &[]), Plan::Key(_)));
         let by_index = pattern([any(), Term::from(1)]).to_condition();

@@ -10,7 +10,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::query::Test;
 use crate::query::key_bounds::encode;
-use crate::query::variants::{twins, with_twins};
+use crate::query::variants::{replace_twins, twins};
 
 /// Maximum number of spans to walk. Above it, spans with the same first byte are merged, leaving about one
 /// per type.
@@ -27,11 +27,11 @@ struct Span {
 }
 
 impl Span {
-    fn beginning_with(bytes: Vec<u8>) -> Self {
+    fn with_prefix(bytes: Vec<u8>) -> Self {
         Self { to: key::successor_of_prefix(&bytes), from: bytes }
     }
 
-    fn is_nothing(&self) -> bool {
+    fn is_empty_range(&self) -> bool {
         self.to.as_ref().is_some_and(|to| self.from >= *to)
     }
 
@@ -66,7 +66,7 @@ impl Spans {
                 let mut bytes = encode(TermRef::Binary(prefix), Keying::Numeric);
                 // Without its terminator, the encoding is a prefix of all longer binaries.
                 bytes.pop();
-                Self::new([Span::beginning_with(bytes)])
+                Self::new([Span::with_prefix(bytes)])
             }
             Test::Exists(false) => Self::equal_to(&Term::nil()),
             Test::Ne(_) | Test::Exists(true) => one(Vec::new(), None),
@@ -78,14 +78,14 @@ impl Spans {
         // Numbers that are equal have the same bytes.
         let names = twins(term, Keying::Exact);
         if names == 0 {
-            return Self(smallvec![Span::beginning_with(encode(term.view(), Keying::Numeric))]);
+            return Self(smallvec![Span::with_prefix(encode(term.view(), Keying::Numeric))]);
         }
         let split = names.min(MAX_SPLIT);
         // Beyond the first `split` atoms or strings, the atom form gives the lower bound and the string form
         // gives the upper bound.
         let end = |texts: usize, is_upper: bool| {
             let mut place = 0;
-            let value = with_twins(term, Keying::Exact, &mut |own, twin| {
+            let value = replace_twins(term, Keying::Exact, &mut |own, twin| {
                 place += 1;
                 let is_text = if place > split { is_upper } else { texts >> (place - 1) & 1 == 1 };
                 if is_text == matches!(own, Term::Binary(_)) { own.clone() } else { twin }
@@ -101,7 +101,8 @@ impl Spans {
     }
 
     fn new(spans: impl IntoIterator<Item = Span>) -> Self {
-        let mut sorted: SmallVec<[Span; 2]> = spans.into_iter().filter(|span| !span.is_nothing()).collect();
+        let mut sorted: SmallVec<[Span; 2]> =
+            spans.into_iter().filter(|span| !span.is_empty_range()).collect();
         sorted.sort_unstable_by(|one, other| one.from.cmp(&other.from));
         let touch = |before: &Span, after: &Span| before.to.as_ref().is_none_or(|to| after.from <= *to);
         join(&mut sorted, touch);
@@ -128,7 +129,7 @@ impl Spans {
         Self::new(self.0.iter().flat_map(|one| other.0.iter().map(move |other| both(one, other))))
     }
 
-    pub(crate) fn is_nothing(&self) -> bool {
+    pub(crate) fn is_empty_range(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_looked_for_at_two_places_and_a_number_at_one() {
+    fn a_string_has_two_spans_and_a_number_has_one() {
         let spans = Spans::equal_to(&Term::from("b"));
         assert_eq!(spans, Spans::equal_to(&Term::atom("b")));
         assert_eq!(spans.points(), Some(2));
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_many_names_is_between_the_ends_of_a_few_spans() {
+    fn a_few_spans_cover_a_value_with_many_strings() {
         let names: Vec<Term> = ["a", "b", "c", "d", "e", "f"].map(Term::from).into();
         let spans = Spans::equal_to(&Term::list(names.clone()));
         assert_eq!((spans.0.len(), spans.points()), (8, None));
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_values_of_in_are_points_and_many_of_them_one_span_a_type() {
+    fn a_long_in_list_merges_into_one_span_per_type() {
         let names = |count: i64| Test::In((0..count).map(|at| Term::from(format!("n{at:02}"))).collect());
         let few = Spans::of(&names(8));
         assert_eq!(few.points(), Some(16));
@@ -238,7 +239,7 @@ mod tests {
         for (number, is_inside) in [(1, false), (2, true), (3, false), (7, false), (8, true)] {
             assert_eq!(middle.contains(&bytes(&Term::from(number))), is_inside, "{number}");
         }
-        assert!(middle.intersection(&of(Test::Eq(Term::from(5)))).is_nothing());
+        assert!(middle.intersection(&of(Test::Eq(Term::from(5)))).is_empty_range());
         let all = of(Test::Le(Term::from(5))).union(of(Test::Gt(Term::from(5))));
         assert_eq!(all, of(Test::Ne(Term::nil())));
     }

@@ -7,10 +7,10 @@ use crate::query::equality::is_name;
 use crate::query::key_bounds::encode;
 
 /// Up to this many variants are always listed, regardless of their size.
-const FEW_VARIANTS: usize = 1 << 4;
+const ALWAYS_LISTED_VARIANTS: usize = 1 << 4;
 /// Maximum number of variants listed per term.
 const MAX_VARIANTS: usize = 1 << 10;
-/// Maximum total size of the variants if there are more than `FEW_VARIANTS`.
+/// Maximum total size of the variants if there are more than `ALWAYS_LISTED_VARIANTS`.
 const MAX_BYTES: usize = 1 << 20;
 
 /// Returns all terms that are [`equal`](crate::query::equality::equal) to `term`, starting with itself.
@@ -18,11 +18,11 @@ const MAX_BYTES: usize = 1 << 20;
 pub(crate) fn variants(term: &Term, numbers: Keying) -> Option<Vec<Term>> {
     let twins = twins(term, numbers);
     let count = u32::try_from(twins).ok().and_then(|twins| 1_usize.checked_shl(twins))?;
-    let is_worth = count <= FEW_VARIANTS
+    let is_worth = count <= ALWAYS_LISTED_VARIANTS
         || count <= MAX_VARIANTS && encode(term.view(), Keying::Exact).len() * count <= MAX_BYTES;
     let variant = |chosen: usize| {
         let mut place = 0;
-        with_twins(term, numbers, &mut |own, twin| {
+        replace_twins(term, numbers, &mut |own, twin| {
             place += 1;
             if chosen >> (place - 1) & 1 == 1 { twin } else { own.clone() }
         })
@@ -47,17 +47,21 @@ pub(crate) fn twins(term: &Term, numbers: Keying) -> usize {
 }
 
 /// Rebuilds the term, replacing each part that has a twin with `choose(part, twin)`.
-pub(crate) fn with_twins(term: &Term, numbers: Keying, choose: &mut dyn FnMut(&Term, Term) -> Term) -> Term {
+pub(crate) fn replace_twins(
+    term: &Term,
+    numbers: Keying,
+    choose: &mut dyn FnMut(&Term, Term) -> Term,
+) -> Term {
     match term {
         Term::Tuple(elements) => {
-            Term::Tuple(elements.iter().map(|element| with_twins(element, numbers, choose)).collect())
+            Term::Tuple(elements.iter().map(|element| replace_twins(element, numbers, choose)).collect())
         }
         Term::List(elements) => {
-            Term::List(elements.iter().map(|element| with_twins(element, numbers, choose)).collect())
+            Term::List(elements.iter().map(|element| replace_twins(element, numbers, choose)).collect())
         }
         // Keys of maps always compare exactly.
         Term::Map(pairs) => Term::Map(
-            pairs.iter().map(|(key, value)| (key.clone(), with_twins(value, numbers, choose))).collect(),
+            pairs.iter().map(|(key, value)| (key.clone(), replace_twins(value, numbers, choose))).collect(),
         ),
         _ => match twin(term, numbers) {
             Some(twin) => choose(term, twin),
@@ -112,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_an_atom_and_a_text() {
+    fn an_atom_and_its_string_are_variants() {
         let (atom, text) = (Term::atom("Book"), Term::from("Book"));
         assert_eq!(variants(&atom, Keying::Exact), Some(vec![atom.clone(), text.clone()]));
         assert_eq!(all(&text), Some(vec![text, atom]));

@@ -18,7 +18,7 @@ pub struct SchemaBuilder {
     /// The placement of a RAM-and-disk table, unless one is set explicitly.
     default_placement: Option<Placement>,
     /// Whether the table already exists, so that its name needs no validation.
-    is_known: bool,
+    is_existing_table: bool,
 }
 
 impl SchemaBuilder {
@@ -42,7 +42,13 @@ impl SchemaBuilder {
             partitions: 0,
             record_type: RecordTypeCell::default(),
         };
-        Self { definition, indexes: Vec::new(), has_storage: false, default_placement: None, is_known: false }
+        Self {
+            definition,
+            indexes: Vec::new(),
+            has_storage: false,
+            default_placement: None,
+            is_existing_table: false,
+        }
     }
 
     pub(crate) fn from_definition(definition: &Definition) -> Self {
@@ -50,7 +56,7 @@ impl SchemaBuilder {
         let indexes = definition.indexes.iter().filter_map(name).collect();
         let version = definition.version.saturating_add(1);
         let definition = Definition { version, ..definition.clone() };
-        Self { definition, indexes, has_storage: true, default_placement: None, is_known: true }
+        Self { definition, indexes, has_storage: true, default_placement: None, is_existing_table: true }
     }
 
     /// Sets the table kind. Default: `set`.
@@ -200,8 +206,8 @@ impl SchemaBuilder {
     /// [`MAX_ARITY`](mnemon_term::MAX_ARITY) attributes or duplicate names; if an index is on the key, on an
     /// unknown attribute or duplicated; or if a limit is 0.
     pub fn build(self) -> Result<Schema, TableError> {
-        let Self { mut definition, indexes, has_storage, default_placement, is_known } = self;
-        if !is_known {
+        let Self { mut definition, indexes, has_storage, default_placement, is_existing_table } = self;
+        if !is_existing_table {
             check_new_name(&definition.name)?;
         }
         if definition.consistency == Consistency::Eventual && definition.placement == Placement::Local {

@@ -9,7 +9,7 @@ use crate::TableError;
 use crate::schema::{Attribute, AttributeType, FieldType, Schema, Storage};
 
 /// Maximum number of characters of a value shown in an error message.
-const SHOWN: usize = 64;
+const MAX_SHOWN_CHARS: usize = 64;
 
 impl Schema {
     /// Checks the number and types of a record's attributes. O(attributes + bytes of `string` attributes).
@@ -101,11 +101,11 @@ impl Schema {
         if attribute.attribute_type().admits(term) || (term.is_nil() && !key) {
             return Ok(());
         }
-        Err(self.refuse_attribute(attribute, key, term))
+        Err(self.attribute_type_error(attribute, key, term))
     }
 
     #[cold]
-    fn refuse_attribute(&self, attribute: &Attribute, key: bool, term: TermRef<'_>) -> TableError {
+    fn attribute_type_error(&self, attribute: &Attribute, key: bool, term: TermRef<'_>) -> TableError {
         let takes = attribute.attribute_type();
         let (role, name) = (if key { "the key" } else { "attribute" }, attribute.name());
         self.refuse(format!(
@@ -120,10 +120,10 @@ impl Schema {
     }
 }
 
-/// Formats a term for a message, truncated to `SHOWN` characters. The time taken is proportional to the
+/// Formats a term for a message, truncated to `MAX_SHOWN_CHARS` characters. The time taken is proportional to the
 /// output.
 pub(crate) fn shortened(term: TermRef<'_>) -> String {
-    let mut text = Shortened { text: String::new(), left: SHOWN };
+    let mut text = TruncatingWriter { text: String::new(), left: MAX_SHOWN_CHARS };
     if write!(text, "{term:?}").is_err() {
         text.text.push('…');
     }
@@ -131,12 +131,12 @@ pub(crate) fn shortened(term: TermRef<'_>) -> String {
 }
 
 /// A writer that fails after `left` characters, which stops the formatting.
-struct Shortened {
+struct TruncatingWriter {
     text: String,
     left: usize,
 }
 
-impl Write for Shortened {
+impl Write for TruncatingWriter {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for char in text.chars() {
             self.left = self.left.checked_sub(1).ok_or(fmt::Error)?;
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_another_type_is_refused_by_both_types() {
+    fn a_key_is_checked_against_attribute_and_rust_types() {
         let text = schema().check_key(&Term::from("7")).unwrap_err().to_string();
         for part in ["\"users\"", "type int", "the string \"7\""] {
             assert!(text.contains(part), "{text}");

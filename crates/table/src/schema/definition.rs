@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn table_names_are_of_a_few_signs() {
+    fn table_names_allow_only_certain_characters() {
         for name in ["a", "shop.users:v-2_x", "0", ":", &"n".repeat(255)] {
             assert!(Schema::builder(name).build().is_ok(), "{name}");
         }
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn attribute_names_are_of_a_few_signs_without_colon() {
+    fn attribute_names_allow_only_certain_characters() {
         assert!(of(&["a-b.c_D9"]).build().is_ok());
         for name in ["", "-a", "a:b", "$1", "a b", &"n".repeat(256)] {
             assert!(refusal(of(&["id", name])).contains("is not a valid attribute name"), "{name}");
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_are_unique_and_as_many_as_a_record_holds() {
+    fn attributes_are_unique_and_limited_in_number() {
         assert!(refusal(of(&["a", "b", "a"])).contains("\"a\" is given twice"));
         let names: Vec<String> = (0..=MAX_ARITY).map(|at| format!("a{at}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn indexes_are_on_other_attributes_than_the_key_and_once() {
+    fn key_duplicate_and_unknown_indexes_are_rejected() {
         assert!(of(&["id", "age"]).index("age").build().is_ok());
         assert!(refusal(of(&["id", "age"]).index("id")).contains("is the key"));
         assert!(refusal(of(&["id", "age"]).index("age").index("age")).contains("two indexes"));
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_on_disc_only_is_not_evicted() {
+    fn disc_only_tables_reject_size_limits() {
         let on_disc = || of(&["id"]).storage(Storage::DiscOnly);
         assert!(on_disc().ttl_ms(1).build().is_ok());
         assert!(refusal(on_disc().max_entries(1)).contains("max_entries with storage disc_only"));
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_several_nodes_have_is_in_ram() {
+    fn replicated_tables_cannot_be_disc_only() {
         let everywhere = || of(&["id"]).placement(Placement::All);
         for storage in [Storage::Disc, Storage::Ram] {
             assert!(everywhere().storage(storage).build().is_ok());

@@ -58,7 +58,7 @@ impl TableVersion {
             return Err(TableError::Unsupported { table: self.name(), cause });
         }
         let given = Precondition::of_epoch(schema_epoch);
-        let result = self.submit_given(given, self.store().now_ms(), op);
+        let result = self.submit_with_precondition(given, self.store().now_ms(), op);
         result.ready().expect("`answers_at_once` guarantees a ready result")
     }
 
@@ -77,12 +77,12 @@ impl TableVersion {
     /// # Errors
     /// Same as `submit`; `Transforming` if the table's shape has changed since.
     pub fn submit_prepared(&self, schema_epoch: u64, time_ms: u64, op: &Op<'_>) -> CommitResult<Answer> {
-        if self.retry_queues.are_any_closed()
-            && let Some(later) = self.submit_in_turn(schema_epoch, time_ms, op)
+        if self.retry_queues.has_blocked_rows()
+            && let Some(later) = self.submit_behind_transactions(schema_epoch, time_ms, op)
         {
             return later;
         }
-        self.submit_given(Precondition::of_epoch(schema_epoch), time_ms, op)
+        self.submit_with_precondition(Precondition::of_epoch(schema_epoch), time_ms, op)
     }
 
     /// Like `submit_prepared`, for pipelined operations, which are applied in call order. Returns `None`
@@ -94,13 +94,18 @@ impl TableVersion {
         op: &Op<'_>,
     ) -> Option<CommitResult<Answer>> {
         let given = Precondition::of_epoch(schema_epoch);
-        (!self.retry_queues.are_any_closed()).then(|| self.submit_given(given, time_ms, op))
+        (!self.retry_queues.has_blocked_rows()).then(|| self.submit_with_precondition(given, time_ms, op))
     }
 
     /// Queues the operation behind the transactions that have exclusive access to its row. Returns `None` if
     /// there are none, or if the operation would be rejected.
     #[cold]
-    fn submit_in_turn(&self, epoch: u64, time_ms: u64, op: &Op<'_>) -> Option<CommitResult<Answer>> {
+    fn submit_behind_transactions(
+        &self,
+        epoch: u64,
+        time_ms: u64,
+        op: &Op<'_>,
+    ) -> Option<CommitResult<Answer>> {
         self.allows(op).ok()?;
         let table = self.id();
         let checks = vec![Check::SchemaEpoch { table, epoch }];
@@ -114,18 +119,23 @@ impl TableVersion {
         })))
     }
 
-    fn submit_given(&self, given: Precondition<'_>, time_ms: u64, op: &Op<'_>) -> CommitResult<Answer> {
+    fn submit_with_precondition(
+        &self,
+        given: Precondition<'_>,
+        time_ms: u64,
+        op: &Op<'_>,
+    ) -> CommitResult<Answer> {
         let allowed = self.allows(op);
         if let Err(error) = allowed {
             return CommitResult::Ready(Err(error));
         }
         match self.replica.commit_prepared(&self.copy, given, time_ms, op) {
             CommitResult::Ready(answer) => {
-                self.make_room(op.key());
+                self.evict_if_over_limit(op.key());
                 CommitResult::Ready(answer.map(|(_, outcome)| outcome).map_err(|error| self.explain(error)))
             }
             CommitResult::Unsynced(Unsynced { answer, synced, .. }) => {
-                self.make_room(op.key());
+                self.evict_if_over_limit(op.key());
                 let answer = answer.map(|(_, outcome)| outcome).map_err(|error| self.explain(error));
                 CommitResult::Unsynced(Unsynced { answer, synced, failed: |cause| Err(cause.into()) })
             }
@@ -133,7 +143,7 @@ impl TableVersion {
                 let (current, key) = (self.kept(), op.key().map(<[u8]>::to_vec));
                 CommitResult::Later(Box::pin(async move {
                     let answer = answer.await;
-                    current.make_room(key.as_deref());
+                    current.evict_if_over_limit(key.as_deref());
                     answer.map(|(_, outcome)| outcome).map_err(|error| current.explain(error))
                 }))
             }
@@ -160,8 +170,8 @@ impl TableVersion {
         let (key, body) = ((&*key).into(), record.as_bytes().into());
         let put = Op::Put { key, body, expiry, when: When::Always, over_bytes_only: false };
         let given = Precondition { schema_epoch, lease: Some(lease) };
-        let result = self.submit_given(given, self.store().now_ms(), &put);
-        self.refusable(result).await.map(drop)
+        let result = self.submit_with_precondition(given, self.store().now_ms(), &put);
+        self.flatten_op_error(result).await.map(drop)
     }
 
     /// Converts a store error to a `TableError` that names this table.
@@ -174,7 +184,7 @@ impl TableVersion {
             StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
             // The rows are being rewritten, have just moved, or are about to move.
             StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
-            StoreError::Loading(_) | StoreError::Damaged { .. } => self.closed_error(),
+            StoreError::Loading(_) | StoreError::Damaged { .. } => self.unavailable_error(),
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
             StoreError::Eventual(_) => TableError::eventual(&self.name()),
             StoreError::Unmergeable(_) => {
@@ -195,7 +205,7 @@ impl TableVersion {
         schema_epoch: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<Outcome, TableError>> {
-        self.refusable(self.submit_prepared(schema_epoch, self.store().now_ms(), op))
+        self.flatten_op_error(self.submit_prepared(schema_epoch, self.store().now_ms(), op))
     }
 
     /// The synchronous variant of `perform`.
@@ -206,7 +216,7 @@ impl TableVersion {
         self.refusal(self.submit_prepared_now(schema_epoch, op))
     }
 
-    fn refusable(&self, result: CommitResult<Answer>) -> CommitResult<Result<Outcome, TableError>> {
+    fn flatten_op_error(&self, result: CommitResult<Answer>) -> CommitResult<Result<Outcome, TableError>> {
         match result {
             CommitResult::Ready(answer) => CommitResult::Ready(self.refusal(answer)),
             CommitResult::Unsynced(Unsynced { answer, synced, .. }) => CommitResult::Unsynced(Unsynced {

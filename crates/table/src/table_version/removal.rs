@@ -57,7 +57,7 @@ impl Removal {
 impl TableVersion {
     /// Evicts rows while the table is over its bounds.
     #[inline]
-    pub(crate) fn make_room(&self, near: Option<&[u8]>) {
+    pub(crate) fn evict_if_over_limit(&self, near: Option<&[u8]>) {
         if self.copy.is_over_bounds() {
             self.evict(near.unwrap_or_default());
         }
@@ -108,7 +108,7 @@ impl TableVersion {
             return 0;
         }
         // Writes that queued behind a transaction do not evict, so do it here.
-        self.make_room(None);
+        self.evict_if_over_limit(None);
         if !self.replica.answers_at_once() {
             return self.propose_expired(limit);
         }

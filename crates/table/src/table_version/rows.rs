@@ -18,7 +18,7 @@ impl TableVersion {
     /// Prefetches the rows of up to 32 keys into the CPU cache. Does nothing if the table is small enough to
     /// be cached already. O(keys).
     pub fn prefetch<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
-        if self.copy.outgrows_caches() {
+        if self.copy.exceeds_cpu_cache() {
             self.copy.prefetch(keys);
         }
     }

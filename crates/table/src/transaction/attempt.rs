@@ -16,7 +16,7 @@ use crate::error::TableError;
 use crate::table_version::TableVersion;
 use crate::transaction::consistent::AttemptView;
 use crate::transaction::partition::PartitionRead;
-use crate::transaction::retry_queues::Contested;
+use crate::transaction::retry_queues::ContestedRow;
 use crate::view::View;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,12 +24,12 @@ pub(crate) enum Phase {
     #[default]
     Running,
     /// Data that was read has changed, so the attempt can no longer commit.
-    Lost,
+    Conflicted,
     Ended,
 }
 
 /// The row or table that caused a conflict.
-pub(crate) type ConflictedOn = Option<Contested>;
+pub(crate) type ConflictedOn = Option<ContestedRow>;
 
 /// A scan in the read set.
 pub(super) struct ScanRead {
@@ -105,14 +105,14 @@ impl Attempt {
     }
 
     /// Adds the table's schema to the read set.
-    pub(crate) fn note_schema(&mut self, table: &TableVersion) -> Result<(), TableError> {
+    pub(crate) fn record_schema_read(&mut self, table: &TableVersion) -> Result<(), TableError> {
         let version = table.copy().schema_version();
         match self.schemas.iter().find(|noted| noted.table == table.id()) {
-            Some(noted) if noted.version != version => Err(self.lose(table.id(), None)),
+            Some(noted) if noted.version != version => Err(self.mark_conflict(table.id(), None)),
             Some(_) => Ok(()),
             // The table was used before its rows moved, so the buffered writes target the old location.
             None if self.schemas.iter().any(|noted| noted.lasting == table.lasting_id()) => {
-                Err(self.lose(table.id(), None))
+                Err(self.mark_conflict(table.id(), None))
             }
             None => {
                 // Read the lock flag after the schema version: see `Store::set_schema_version`.
@@ -126,14 +126,14 @@ impl Attempt {
         }
     }
 
-    pub(super) fn note_expiry(&mut self, row: &Row) {
+    pub(super) fn record_expiry(&mut self, row: &Row) {
         if let Some(at_ms) = row.expires_at() {
             self.first_expiry = Some(self.first_expiry.map_or(at_ms, |first| first.min(at_ms)));
         }
     }
 
-    pub(crate) fn lose(&mut self, table: TableId, key: Option<&[u8]>) -> TableError {
-        self.phase = Phase::Lost;
+    pub(crate) fn mark_conflict(&mut self, table: TableId, key: Option<&[u8]>) -> TableError {
+        self.phase = Phase::Conflicted;
         self.conflicted_on = Some((table, key.map(Into::into)));
         TableError::Conflict
     }
@@ -142,10 +142,10 @@ impl Attempt {
         Savepoint { overlay: self.overlay.savepoint(), bag_ops: self.bag_ops.len() }
     }
 
-    /// Ends a nested transaction, and rolls back its writes if `undone` is set.
-    pub(crate) fn leave(&mut self, savepoint: Savepoint, undone: bool) {
-        self.overlay.close_savepoint(savepoint.overlay, undone);
-        if undone {
+    /// Ends a nested transaction, and rolls back its writes if `rolls_back` is set.
+    pub(crate) fn leave(&mut self, savepoint: Savepoint, rolls_back: bool) {
+        self.overlay.close_savepoint(savepoint.overlay, rolls_back);
+        if rolls_back {
             self.bag_ops.truncate(savepoint.bag_ops);
         }
     }
@@ -220,13 +220,13 @@ impl Attempt {
     }
 
     /// The rows that the attempt has read or written, and the tables that it has scanned.
-    pub(super) fn touched(&self) -> Vec<Contested> {
+    pub(super) fn touched(&self) -> Vec<ContestedRow> {
         let rows = self.overlay.entries().iter().map(|entry| (entry.table, Some(Box::from(entry.key()))));
         rows.chain(self.scans.iter().map(|scan| (scan.table, None))).collect()
     }
 
     /// Whether the attempt writes to a table that was write-locked when the attempt first used it.
-    pub(crate) fn writes_to_locked(&self) -> bool {
+    pub(crate) fn writes_to_locked_table(&self) -> bool {
         let mut sealed = self.schemas.iter().filter(|noted| noted.is_write_locked);
         sealed.any(|noted| self.overlay.writes().any(|(entry, _)| entry.table == noted.table))
     }

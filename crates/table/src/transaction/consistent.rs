@@ -20,7 +20,7 @@ use crate::view::{Span, View, Walk};
 /// Maximum number of rows that a transaction may read in scans. All are revalidated under locks at commit.
 pub(crate) const SCANNED_MAX: usize = 10_000;
 /// Maximum number of retries of one read on a table that changes faster than it can be read.
-const CHASES_MAX: usize = 32;
+const MAX_READ_RETRIES: usize = 32;
 
 /// An attempt and the store that it reads from.
 pub(crate) struct AttemptView<'a> {
@@ -35,52 +35,52 @@ impl AttemptView<'_> {
             let ReadSchema { table, version, .. } = self.attempt.schemas[place];
             // A table whose rows have moved is no longer in the store.
             if !self.store.copy(table).is_ok_and(|copy| copy.schema_version() == version) {
-                return Err(self.attempt.lose(table, None));
+                return Err(self.attempt.mark_conflict(table, None));
             }
         }
         for place in 0..self.attempt.swapped.len() {
             let (table, noted) = self.attempt.swapped[place];
             if self.store.copy(table)?.swapped() != noted {
-                return Err(self.attempt.lose(table, None));
+                return Err(self.attempt.mark_conflict(table, None));
             }
         }
-        for _ in 0..CHASES_MAX {
+        for _ in 0..MAX_READ_RETRIES {
             // Read the clock first, so that any later change is newer and is detected when it is read.
             let clock = self.store.clock();
-            if self.held_at(clock)? {
+            if self.is_read_set_valid_at(clock)? {
                 self.attempt.clock = clock;
                 return Ok(());
             }
         }
         let table = self.attempt.overlay.entries().first().map(|entry| entry.table);
         let table = table.or_else(|| self.attempt.scans.first().map(|scan| scan.table));
-        Err(table.map_or(TableError::Conflict, |table| self.attempt.lose(table, None)))
+        Err(table.map_or(TableError::Conflict, |table| self.attempt.mark_conflict(table, None)))
     }
 
     /// Whether the whole read set was valid at `clock`. Fails if it has changed. Returns `false` if a
     /// concurrent removal means that an absent key may not have been absent at `clock`.
-    fn held_at(&mut self, clock: u64) -> Result<bool, TableError> {
+    fn is_read_set_valid_at(&mut self, clock: u64) -> Result<bool, TableError> {
         let mut held = true;
         for entry in self.attempt.overlay.entries() {
             let Some(seen) = entry.seen else { continue };
             let Ok(copy) = self.store.copy(entry.table) else {
                 let table = entry.table;
-                return Err(self.attempt.lose(table, None));
+                return Err(self.attempt.mark_conflict(table, None));
             };
             let (row, last_removal) = self.store.get_versioned(&copy, entry.key())?;
             if row.as_ref().map_or(0, Row::version) != seen {
                 let (table, key) = (entry.table, entry.key().to_vec());
-                return Err(self.attempt.lose(table, Some(&key)));
+                return Err(self.attempt.mark_conflict(table, Some(&key)));
             }
             held &= row.is_some() || last_removal <= clock;
         }
         for place in 0..self.attempt.scans.len() {
             let scan = &self.attempt.scans[place];
-            match self.youngest_removal(scan)? {
+            match self.latest_removal_in_scan(scan)? {
                 Some(removal) => held &= removal <= clock,
                 None => {
                     let table = scan.table;
-                    return Err(self.attempt.lose(table, None));
+                    return Err(self.attempt.mark_conflict(table, None));
                 }
             }
         }
@@ -88,7 +88,7 @@ impl AttemptView<'_> {
     }
 
     /// Repeats a scan. Returns the clock of the last removal in its range, or `None` if the results differ.
-    fn youngest_removal(&self, read: &ScanRead) -> Result<Option<u64>, TableError> {
+    fn latest_removal_in_scan(&self, read: &ScanRead) -> Result<Option<u64>, TableError> {
         let Ok(copy) = self.store.copy(read.table) else { return Ok(None) };
         let source = read.index.map_or(Source::Rows, Source::Index);
         let bound = |bound: &Bound<Box<[u8]>>| bound.as_ref().map(|bytes| bytes.to_vec());
@@ -111,15 +111,15 @@ impl AttemptView<'_> {
 
     /// Fails the attempt if a row that it read has since expired, because later reads would miss other rows
     /// that expired at the same time.
-    fn check_time(&mut self, table: &TableVersion) -> Result<(), TableError> {
+    fn check_no_read_expired(&mut self, table: &TableVersion) -> Result<(), TableError> {
         let expired = self.attempt.first_expiry.is_some_and(|at_ms| at_ms <= self.store.now_ms());
-        if expired { Err(self.attempt.lose(table.id(), None)) } else { Ok(()) }
+        if expired { Err(self.attempt.mark_conflict(table.id(), None)) } else { Ok(()) }
     }
 
     /// Converts a store error. If the table's rows moved during the attempt, the result is a conflict.
     fn refused(&mut self, table: &TableVersion, cause: StoreError) -> TableError {
         match cause {
-            StoreError::NoTable(_) => self.attempt.lose(table.id(), None),
+            StoreError::NoTable(_) => self.attempt.mark_conflict(table.id(), None),
             other => other.into(),
         }
     }
@@ -162,8 +162,8 @@ impl AttemptView<'_> {
             let newest = page.rows.iter().map(Row::version).max().unwrap_or(0).max(page.last_removal);
             if newest > self.attempt.clock {
                 chases += 1;
-                if chases > CHASES_MAX {
-                    return Err(self.attempt.lose(table.id(), None));
+                if chases > MAX_READ_RETRIES {
+                    return Err(self.attempt.mark_conflict(table.id(), None));
                 }
                 self.revalidate_with_open_scan(place, (pages > 0).then_some(&scan), span)?;
                 continue;
@@ -176,9 +176,9 @@ impl AttemptView<'_> {
             }
             let seen = page.rows.iter().map(|row| (row.key().into(), row.version()));
             self.attempt.scans[place].seen.extend(seen);
-            page.rows.iter().for_each(|row| self.attempt.note_expiry(row));
-            if page.rows.iter().any(|row| visit(self, row) == Walk::Enough) && self.may_stop(table, span) {
-                self.cover(place, &scan, span);
+            page.rows.iter().for_each(|row| self.attempt.record_expiry(row));
+            if page.rows.iter().any(|row| visit(self, row) == Walk::Stop) && self.may_stop(table, span) {
+                self.narrow_scan_range(place, &scan, span);
                 break;
             }
         }
@@ -192,7 +192,7 @@ impl AttemptView<'_> {
     }
 
     /// Narrows a scan's range in the read set to the part that has been read.
-    fn cover(&mut self, place: usize, scan: &Scan, span: &Span) {
+    fn narrow_scan_range(&mut self, place: usize, scan: &Scan, span: &Span) {
         let Some(rest) = scan.rest() else { return };
         let read = &mut self.attempt.scans[place];
         let walked = match rest {
@@ -221,7 +221,7 @@ impl AttemptView<'_> {
             return answer;
         };
         let whole = (self.attempt.scans[place].from.clone(), self.attempt.scans[place].to.clone());
-        self.cover(place, scan, span);
+        self.narrow_scan_range(place, scan, span);
         self.revalidate()?;
         (self.attempt.scans[place].from, self.attempt.scans[place].to) = whole;
         Ok(())
@@ -256,12 +256,12 @@ impl View for AttemptView<'_> {
             return Ok(row.cloned());
         }
         let seen = touched.and_then(|entry| entry.seen);
-        for _ in 0..CHASES_MAX {
+        for _ in 0..MAX_READ_RETRIES {
             let found = self.store.get_versioned(table.copy(), key);
             let (row, last_removal) = found.map_err(|cause| self.refused(table, cause))?;
             let version = row.as_ref().map_or(0, Row::version);
             if seen.is_some_and(|seen| seen != version) {
-                return Err(self.attempt.lose(table.id(), Some(key)));
+                return Err(self.attempt.mark_conflict(table.id(), Some(key)));
             }
             // Rows keep their versions when tables are swapped, so include the clock of the swap.
             let changed_at = row.as_ref().map_or(last_removal, Row::version).max(table.copy().swapped());
@@ -269,13 +269,13 @@ impl View for AttemptView<'_> {
                 if seen.is_none() {
                     self.attempt.overlay.note_read(table.id(), key, version);
                 }
-                row.iter().for_each(|row| self.attempt.note_expiry(row));
-                self.check_time(table)?;
+                row.iter().for_each(|row| self.attempt.record_expiry(row));
+                self.check_no_read_expired(table)?;
                 return Ok(row);
             }
             self.revalidate()?;
         }
-        Err(self.attempt.lose(table.id(), Some(key)))
+        Err(self.attempt.mark_conflict(table.id(), Some(key)))
     }
 
     fn walk(
@@ -306,7 +306,7 @@ impl View for AttemptView<'_> {
         let mut last: Option<Vec<u8>> = None;
         let mut enough = Walk::On;
         self.walk_stored(table, &stored, &mut |view, row| {
-            if enough == Walk::Enough {
+            if enough == Walk::Stop {
                 return enough;
             }
             if places_matter {
@@ -324,12 +324,12 @@ impl View for AttemptView<'_> {
             enough
         })?;
         for (_, row) in own {
-            if enough == Walk::Enough {
+            if enough == Walk::Stop {
                 break;
             }
             enough = visit(&row);
         }
-        self.check_time(table)
+        self.check_no_read_expired(table)
     }
 }
 

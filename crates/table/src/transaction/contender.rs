@@ -17,16 +17,16 @@ use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::table::Table;
 use crate::transaction::retry::ROWS_MAX;
-use crate::transaction::retry_queues::{Contested, RetryTurn, within};
+use crate::transaction::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 
-/// The contender blocks other writers of its rows while its conflict count, modulo [`CYCLE`], is in this
+/// The contender blocks other writers of its rows while its conflict count, modulo [`BLOCKING_CYCLE`], is in this
 /// range.
-const CLOSING: Range<u32> = 2..8;
+const BLOCKING_CONFLICTS: Range<u32> = 2..8;
 /// The number of conflicts after which the contender tries blocking other writers again. Blocking does not
 /// stop writers on other nodes, so it is suspended for the rest of the cycle if it has not helped.
-const CYCLE: u32 = 32;
+const BLOCKING_CYCLE: u32 = 32;
 /// After this many conflicts on previously uncontested rows, a contender queues for whole tables.
-const WIDENINGS_MAX: u32 = 3;
+const MAX_ROW_SET_EXTENSIONS: u32 = 3;
 
 /// The state of one commit that is rebuilt after each conflict. Dropping it releases its rows.
 pub struct Contender {
@@ -35,7 +35,7 @@ pub struct Contender {
     /// The rows that the last commit read, with their versions.
     reads: Vec<(TableId, Box<[u8]>, u64)>,
     /// The rows to queue for.
-    rows: BTreeSet<Contested>,
+    rows: BTreeSet<ContestedRow>,
     turn: Option<RetryTurn>,
     conflicts: u32,
     widenings: u32,
@@ -64,36 +64,36 @@ impl Contender {
             _ => None,
         };
         self.reads = checks.iter().filter_map(read).collect();
-        if self.turn.is_none() || self.writes_rows_closed_by_others(&ops) {
+        if self.turn.is_none() || self.writes_rows_blocked_by_others(&ops) {
             self.turn = None;
             return self.catalog.submit(checks, ops);
         }
         let commit = Commit { time_ms: self.catalog.store().now_ms(), checks, ops, with_before: false };
-        self.catalog.explained(&commit, self.catalog.submit_commit(&commit))
+        self.catalog.with_table_errors(&commit, self.catalog.submit_commit(&commit))
     }
 
     /// Records that the last commit conflicted, and waits until the next attempt should start.
     pub async fn conflicted(&mut self) {
         self.conflicts += 1;
-        let closes = CLOSING.contains(&(self.conflicts % CYCLE));
+        let closes = BLOCKING_CONFLICTS.contains(&(self.conflicts % BLOCKING_CYCLE));
         if self.add_changed_rows() || !closes || self.turn.is_none() {
             // Release the current rows first. This lets waiting writers proceed and preserves the lock order.
             self.turn = None;
-            self.turn = within(self.longest_attempt, self.catalog.retry_queues.take(&self.rows)).await;
+            self.turn = with_timeout(self.longest_attempt, self.catalog.retry_queues.take(&self.rows)).await;
         }
         if closes && let Some(turn) = &mut self.turn {
-            turn.close_for(self.longest_attempt);
+            turn.block_writers_for(self.longest_attempt);
         }
     }
 
-    fn writes_rows_closed_by_others(&self, ops: &[TableOp<'_>]) -> bool {
+    fn writes_rows_blocked_by_others(&self, ops: &[TableOp<'_>]) -> bool {
         let retry_queues = &self.catalog.retry_queues;
-        if !retry_queues.are_any_closed() {
+        if !retry_queues.has_blocked_rows() {
             return false;
         }
         let written: Vec<_> =
             ops.iter().filter(|op| !op.op.is_read()).map(|op| (op.table, op.op.key())).collect();
-        !retry_queues.closed_among(&written).is_subset(&self.rows)
+        !retry_queues.blocked_among(&written).is_subset(&self.rows)
     }
 
     /// Adds the rows that changed since they were read. Returns whether there were new ones.
@@ -111,7 +111,7 @@ impl Contender {
             return false;
         }
         self.widenings += 1;
-        if self.rows.len() > ROWS_MAX || self.widenings > WIDENINGS_MAX {
+        if self.rows.len() > ROWS_MAX || self.widenings > MAX_ROW_SET_EXTENSIONS {
             self.rows = self.rows.iter().map(|(table, _)| (*table, None)).collect();
         }
         true
@@ -138,7 +138,7 @@ mod tests {
 
     /// Runs an attempt whose row is overwritten by a writer that does not queue, like a writer on another
     /// node.
-    async fn lose(contender: &mut Contender, key: &[u8]) {
+    async fn mark_conflict(contender: &mut Contender, key: &[u8]) {
         let catalog = contender.catalog.clone();
         let (table, checks) = (catalog.database(0), read(&catalog, key));
         table.submit_now(&put(table.id(), key)[0].op).unwrap().unwrap();
@@ -159,9 +159,9 @@ mod tests {
     #[tokio::test]
     async fn only_writers_of_the_contested_row_wait_after_two_conflicts() {
         let (catalog, mut contender) = contender();
-        lose(&mut contender, b"hot").await;
+        mark_conflict(&mut contender, b"hot").await;
         assert!(!writer_waits(&catalog, b"hot"));
-        lose(&mut contender, b"hot").await;
+        mark_conflict(&mut contender, b"hot").await;
         assert!(writer_waits(&catalog, b"hot") && !writer_waits(&catalog, b"other"));
         let result = contender.submit(read(&catalog, b"hot"), put(catalog.database(0).id(), b"hot"));
         assert!(matches!(result.ready(), Some(Ok(_))));
@@ -170,11 +170,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn conflicts_on_ever_new_rows_close_the_table() {
+    async fn conflicts_on_changing_rows_block_the_whole_table() {
         let (catalog, mut contender) = contender();
-        for key in 0..=WIDENINGS_MAX {
+        for key in 0..=MAX_ROW_SET_EXTENSIONS {
             assert!(!writer_waits(&catalog, b"other"));
-            lose(&mut contender, &key.to_le_bytes()).await;
+            mark_conflict(&mut contender, &key.to_le_bytes()).await;
         }
         assert!(writer_waits(&catalog, b"other"));
     }
@@ -182,11 +182,11 @@ mod tests {
     #[tokio::test]
     async fn rows_are_reopened_when_closing_does_not_help() {
         let (catalog, mut contender) = contender();
-        for _ in 1..CLOSING.end {
-            lose(&mut contender, b"hot").await;
+        for _ in 1..BLOCKING_CONFLICTS.end {
+            mark_conflict(&mut contender, b"hot").await;
         }
         assert!(writer_waits(&catalog, b"hot"));
-        lose(&mut contender, b"hot").await;
+        mark_conflict(&mut contender, b"hot").await;
         assert!(!writer_waits(&catalog, b"hot"));
     }
 }

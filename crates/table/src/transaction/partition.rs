@@ -56,11 +56,11 @@ impl Transaction {
             let mut attempt = self.0.attempt.lock();
             match attempt.phase {
                 Phase::Running => {}
-                Phase::Lost => return Err(TableError::Conflict),
+                Phase::Conflicted => return Err(TableError::Conflict),
                 Phase::Ended => return Err(TableError::NoTransaction),
             }
             if !attempt.is_on(&name) {
-                return Err(attempt.lose_if_moved(table, TableError::CrossPartition(table.name())));
+                return Err(attempt.conflict_if_moved(table, TableError::CrossPartition(table.name())));
             }
             let placer = remote.placer.clone();
             let read = attempt.partition.get_or_insert_with(|| {
@@ -83,7 +83,7 @@ impl Transaction {
             read.rows.iter().find(is_changed).map(|(key, _)| key.clone())
         });
         if let Some(changed) = changed {
-            return Err(attempt.lose(table.id(), Some(&changed)));
+            return Err(attempt.mark_conflict(table.id(), Some(&changed)));
         }
         if let Some(read) = &mut attempt.partition {
             let row = found.remove(&key);
@@ -97,18 +97,18 @@ impl Transaction {
     /// The error for a table outside the transaction's replication group. It is `Conflict` if the table moved
     /// there during this attempt.
     #[cold]
-    pub(super) fn refuse_other_group(&self, table: &Table) -> TableError {
+    pub(super) fn cross_group_error(&self, table: &Table) -> TableError {
         let refused = TableError::CrossGroup(table.name());
         let mut attempt = self.0.attempt.lock();
-        if attempt.phase == Phase::Ended || table.store().catalog_mark() != self.0.catalog {
+        if attempt.phase == Phase::Ended || table.store().catalog_id() != self.0.catalog {
             return refused;
         }
         // An attempt that has used no table was just bound to this table's group, so the table must have
         // moved since.
         if attempt.is_unused() {
-            attempt.lose(table.id(), None)
+            attempt.mark_conflict(table.id(), None)
         } else {
-            attempt.lose_if_moved(table, refused)
+            attempt.conflict_if_moved(table, refused)
         }
     }
 }
@@ -117,7 +117,7 @@ impl Attempt {
     /// Fails the attempt with a conflict if it used the table at a previous location. Otherwise returns
     /// `refused`.
     #[cold]
-    pub(super) fn lose_if_moved(&mut self, table: &Table, refused: TableError) -> TableError {
+    pub(super) fn conflict_if_moved(&mut self, table: &Table, refused: TableError) -> TableError {
         let lasting_ids = [table.first_version().lasting_id(), table.lasting_id()];
         let has_moved = self
             .schemas
@@ -125,7 +125,7 @@ impl Attempt {
             .any(|noted| lasting_ids.contains(&noted.lasting) && noted.table != table.id());
         let divided = self.partition.as_ref().and_then(|read| table_of_partition(&read.name));
         let was_united = table.partitions().is_none() && divided == Some(table.name().as_str());
-        if has_moved || was_united { self.lose(table.id(), None) } else { refused }
+        if has_moved || was_united { self.mark_conflict(table.id(), None) } else { refused }
     }
 
     /// Whether the attempt may use this partition.

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use crate::error::TableError;
 use crate::transaction::Attempt;
-use crate::transaction::retry_queues::{Contested, RetryQueues, RetryTurn, within};
+use crate::transaction::retry_queues::{ContestedRow, RetryQueues, RetryTurn, with_timeout};
 
 /// Number of conflicts after which a transaction queues for the rows it conflicted on.
-const CONFLICTS_BEFORE_TURN: u32 = 2;
+const CONFLICTS_BEFORE_QUEUEING: u32 = 2;
 /// Number of conflicts after which a transaction blocks other writers of all rows that it has touched. This
 /// is a last resort, because most transactions succeed without it.
-const CONFLICTS_BEFORE_CLOSING: u32 = 5;
+const CONFLICTS_BEFORE_BLOCKING: u32 = 5;
 /// Maximum number of rows to queue for individually. Above it, the transaction queues for whole tables.
 pub(super) const ROWS_MAX: usize = 64;
 
@@ -26,7 +26,7 @@ pub(super) struct Retry<'c> {
     first_ms: Option<u64>,
     waited_ms: u64,
     conflicts: u32,
-    rows: BTreeSet<Contested>,
+    rows: BTreeSet<ContestedRow>,
     turn: Option<RetryTurn>,
 }
 
@@ -45,7 +45,7 @@ impl<'c> Retry<'c> {
     /// Runs the closure while at the head of the retry queues, and leaves the queues if the deadline passes.
     pub(super) async fn run<F: Future>(&mut self, body: F) -> F::Output {
         let mut body = std::pin::pin!(body);
-        match within(self.left(), body.as_mut()).await {
+        match with_timeout(self.left(), body.as_mut()).await {
             Some(answer) => answer,
             None => {
                 self.turn = None;
@@ -68,12 +68,12 @@ impl<'c> Retry<'c> {
                 format!("it conflicted with other writers {conflicts} times in {waited_ms} ms; retry it");
             return Err(TableError::Aborted(cause));
         }
-        if conflicts < CONFLICTS_BEFORE_TURN {
+        if conflicts < CONFLICTS_BEFORE_QUEUEING {
             tokio::task::yield_now().await;
             return Ok(());
         }
-        let mut rows: BTreeSet<Contested> = touched.conflicted_on.into_iter().collect();
-        if conflicts >= CONFLICTS_BEFORE_CLOSING {
+        let mut rows: BTreeSet<ContestedRow> = touched.conflicted_on.into_iter().collect();
+        if conflicts >= CONFLICTS_BEFORE_BLOCKING {
             rows.extend(touched.all);
         }
         let is_queued = self.turn.is_some() || self.rows.is_empty();
@@ -82,7 +82,7 @@ impl<'c> Retry<'c> {
         } else {
             self.queue_for(rows).await;
         }
-        if conflicts >= CONFLICTS_BEFORE_CLOSING
+        if conflicts >= CONFLICTS_BEFORE_BLOCKING
             && let Some(turn) = &mut self.turn
         {
             turn.close();
@@ -92,7 +92,7 @@ impl<'c> Retry<'c> {
 
     /// Adds `rows` to the contested rows, and waits until this transaction is at the head of all their queues
     /// or the deadline passes.
-    pub(super) async fn queue_for(&mut self, rows: BTreeSet<Contested>) {
+    pub(super) async fn queue_for(&mut self, rows: BTreeSet<ContestedRow>) {
         // Release all rows and reacquire them in order. Waiting for one row while holding another could
         // deadlock.
         self.turn = None;
@@ -101,7 +101,7 @@ impl<'c> Retry<'c> {
             self.rows = self.rows.iter().map(|(table, _)| (*table, None)).collect();
         }
         if !self.rows.is_empty() {
-            self.turn = within(self.left(), self.retry_queues.take(&self.rows)).await;
+            self.turn = with_timeout(self.left(), self.retry_queues.take(&self.rows)).await;
         }
     }
 
@@ -110,9 +110,9 @@ impl<'c> Retry<'c> {
     }
 
     /// The rows that the attempt writes and on which other transactions block writers.
-    pub(super) fn closed_to(&self, attempt: &Attempt) -> BTreeSet<Contested> {
+    pub(super) fn rows_blocked_for(&self, attempt: &Attempt) -> BTreeSet<ContestedRow> {
         let written = attempt.written();
-        let mut closed = self.retry_queues.closed_among(&written);
+        let mut closed = self.retry_queues.blocked_among(&written);
         if self.turn.is_some() {
             closed.retain(|row| !self.rows.contains(row));
         }
@@ -124,7 +124,7 @@ impl<'c> Retry<'c> {
 #[derive(Default)]
 pub(super) struct Touched {
     /// The row or table that changed.
-    pub(super) conflicted_on: Option<Contested>,
+    pub(super) conflicted_on: Option<ContestedRow>,
     /// Everything that the attempt read or wrote.
-    pub(super) all: Vec<Contested>,
+    pub(super) all: Vec<ContestedRow>,
 }

@@ -17,14 +17,14 @@ use parking_lot::Mutex;
 use tokio::sync::{Mutex as Queue, OwnedMutexGuard};
 
 /// A row that writers contend for, as a table and a key. A key of `None` means all rows of the table.
-pub(crate) type Contested = (TableId, Option<Box<[u8]>>);
+pub(crate) type ContestedRow = (TableId, Option<Box<[u8]>>);
 
 /// How long a non-transactional write waits for a transaction that blocks its row. The limit is needed
 /// because the transaction may itself be waiting for that write.
-const GIVE_WAY_FOR: Duration = Duration::from_secs(1);
+const DEFAULT_WRITER_WAIT: Duration = Duration::from_secs(1);
 
 /// Awaits `work` with a timeout. Outside a tokio runtime there is no timer, so it waits indefinitely.
-pub(super) async fn within<F: Future>(limit: Duration, work: F) -> Option<F::Output> {
+pub(super) async fn with_timeout<F: Future>(limit: Duration, work: F) -> Option<F::Output> {
     match tokio::runtime::Handle::try_current() {
         Ok(_) => tokio::time::timeout(limit, work).await.ok(),
         Err(_) => Some(work.await),
@@ -39,27 +39,27 @@ pub(crate) type Queued = Pin<Box<dyn Future<Output = Result<Applied, StoreError>
 pub(crate) struct RetryQueues {
     /// The number of rows on which a transaction blocks other writers.
     closed: AtomicUsize,
-    rows: Mutex<HashMap<Contested, Queueing>>,
+    rows: Mutex<HashMap<ContestedRow, RowQueue>>,
 }
 
 /// The queue of a row.
 #[derive(Default)]
-struct Queueing {
+struct RowQueue {
     queue: Arc<Queue<()>>,
     /// The number of waiters, including the holder of the turn.
     count: usize,
     /// Set while a transaction blocks other writers of the row: how long a non-transactional write waits.
-    closed_for: Option<Duration>,
+    blocked_for: Option<Duration>,
 }
 
 /// The head positions in the queues of some rows. Dropping this leaves the queues.
 #[derive(Default)]
-pub(crate) struct RetryTurn(Vec<Place>);
+pub(crate) struct RetryTurn(Vec<QueueEntry>);
 
 /// A place in the queue of a row.
-struct Place {
+struct QueueEntry {
     retry_queues: Arc<RetryQueues>,
-    row: Contested,
+    row: ContestedRow,
     closes: bool,
     /// Held while this place is at the head of the queue.
     first: Option<OwnedMutexGuard<()>>,
@@ -68,31 +68,31 @@ struct Place {
 impl RetryQueues {
     /// Whether a transaction blocks other writers of any row.
     #[inline]
-    pub(crate) fn are_any_closed(&self) -> bool {
+    pub(crate) fn has_blocked_rows(&self) -> bool {
         self.closed.load(Ordering::Relaxed) > 0
     }
 
     /// Returns the rows in `written` on which a transaction blocks other writers. A `None` key stands for the
     /// whole table.
-    pub(crate) fn closed_among(&self, written: &[(TableId, Option<&[u8]>)]) -> BTreeSet<Contested> {
-        let concerns = |(table, key): &Contested| {
+    pub(crate) fn blocked_among(&self, written: &[(TableId, Option<&[u8]>)]) -> BTreeSet<ContestedRow> {
+        let concerns = |(table, key): &ContestedRow| {
             let mut same_table = written.iter().filter(|(written, _)| written == table);
             same_table.any(|(_, written)| key.is_none() || written.is_none() || key.as_deref() == *written)
         };
         let rows = self.rows.lock();
-        let closed = rows.iter().filter(|(_, queueing)| queueing.closed_for.is_some()).map(|(row, _)| row);
+        let closed = rows.iter().filter(|(_, queueing)| queueing.blocked_for.is_some()).map(|(row, _)| row);
         closed.filter(|row| concerns(row)).cloned().collect()
     }
 
     /// How long a non-transactional write waits for these rows.
-    fn give_way_for(&self, closed: &BTreeSet<Contested>) -> Duration {
+    fn writer_wait_limit(&self, closed: &BTreeSet<ContestedRow>) -> Duration {
         let rows = self.rows.lock();
-        closed.iter().filter_map(|row| rows.get(row)?.closed_for).max().unwrap_or(GIVE_WAY_FOR)
+        closed.iter().filter_map(|row| rows.get(row)?.blocked_for).max().unwrap_or(DEFAULT_WRITER_WAIT)
     }
 
     /// Waits until the caller is at the head of the queues of all these rows. The queues are first-in,
     /// first-out.
-    pub(crate) async fn take(self: &Arc<Self>, rows: &BTreeSet<Contested>) -> RetryTurn {
+    pub(crate) async fn take(self: &Arc<Self>, rows: &BTreeSet<ContestedRow>) -> RetryTurn {
         let mut turn = RetryTurn::default();
         for row in rows {
             let (mut place, queue) = self.enter(row);
@@ -102,11 +102,11 @@ impl RetryQueues {
         turn
     }
 
-    fn enter(self: &Arc<Self>, row: &Contested) -> (Place, Arc<Queue<()>>) {
+    fn enter(self: &Arc<Self>, row: &ContestedRow) -> (QueueEntry, Arc<Queue<()>>) {
         let mut rows = self.rows.lock();
         let queueing = rows.entry(row.clone()).or_default();
         queueing.count += 1;
-        let place = Place { retry_queues: self.clone(), row: row.clone(), closes: false, first: None };
+        let place = QueueEntry { retry_queues: self.clone(), row: row.clone(), closes: false, first: None };
         (place, queueing.queue.clone())
     }
 
@@ -120,15 +120,15 @@ impl RetryQueues {
     ) -> Option<Queued> {
         let writes = commit.ops.iter().filter(|op| !op.op.is_read());
         let written: Vec<_> = writes.map(|op| (op.table, op.op.key())).collect();
-        let rows = self.closed_among(&written);
+        let rows = self.blocked_among(&written);
         if rows.is_empty() {
             return None;
         }
         // The commit borrows from the caller, which returns immediately, so encode it to get an owned copy.
         let bytes = commit.encode().ok()?;
-        let (retry_queues, replica, limit) = (self.clone(), replica.clone(), self.give_way_for(&rows));
+        let (retry_queues, replica, limit) = (self.clone(), replica.clone(), self.writer_wait_limit(&rows));
         Some(Box::pin(async move {
-            let turn = within(limit, retry_queues.take(&rows)).await;
+            let turn = with_timeout(limit, retry_queues.take(&rows)).await;
             let result = {
                 let mut commit = Commit::decode(&bytes)?;
                 commit.time_ms = replica.store().now_ms();
@@ -144,28 +144,28 @@ impl RetryQueues {
 impl RetryTurn {
     /// Closes these rows: all other writers must queue behind this transaction.
     pub(crate) fn close(&mut self) {
-        self.close_for(GIVE_WAY_FOR);
+        self.block_writers_for(DEFAULT_WRITER_WAIT);
     }
 
     /// Like `close`, but non-transactional writes wait up to `limit`.
-    pub(super) fn close_for(&mut self, limit: Duration) {
+    pub(super) fn block_writers_for(&mut self, limit: Duration) {
         for place in self.0.iter_mut().filter(|place| !place.closes) {
             place.closes = true;
             if let Some(queueing) = place.retry_queues.rows.lock().get_mut(&place.row) {
-                queueing.closed_for = Some(limit);
+                queueing.blocked_for = Some(limit);
             }
             place.retry_queues.closed.fetch_add(1, Ordering::SeqCst);
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
         let mut rows = self.retry_queues.rows.lock();
         if let Some(queueing) = rows.get_mut(&self.row) {
             queueing.count -= 1;
             if self.closes {
-                queueing.closed_for = None;
+                queueing.blocked_for = None;
                 self.retry_queues.closed.fetch_sub(1, Ordering::SeqCst);
             }
             if queueing.count == 0 {
@@ -181,39 +181,39 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    fn row(key: u8) -> Contested {
+    fn row(key: u8) -> ContestedRow {
         (TableId(1), Some(Box::new([key])))
     }
 
     #[test]
     fn outside_of_a_runtime_there_is_no_timer() {
-        let mut work = std::pin::pin!(within(Duration::ZERO, std::future::ready(1)));
+        let mut work = std::pin::pin!(with_timeout(Duration::ZERO, std::future::ready(1)));
         let context = &mut std::task::Context::from_waker(std::task::Waker::noop());
         assert_eq!(work.as_mut().poll(context), std::task::Poll::Ready(Some(1)));
     }
 
     #[tokio::test]
-    async fn a_closed_row_is_open_again_when_its_turn_is_over() {
+    async fn a_blocked_row_is_released_with_its_turn() {
         let retry_queues = Arc::new(RetryQueues::default());
         let rows = BTreeSet::from([row(1), row(2)]);
         let mut turn = retry_queues.take(&rows).await;
-        assert!(!retry_queues.are_any_closed());
+        assert!(!retry_queues.has_blocked_rows());
         turn.close();
         turn.close();
-        let written = |key: &'static [u8]| retry_queues.closed_among(&[(TableId(1), Some(key))]);
+        let written = |key: &'static [u8]| retry_queues.blocked_among(&[(TableId(1), Some(key))]);
         assert_eq!((written(&[1]), written(&[3])), (BTreeSet::from([row(1)]), BTreeSet::new()));
-        assert_eq!(retry_queues.closed_among(&[(TableId(1), None)]), rows);
-        assert!(retry_queues.closed_among(&[(TableId(2), None)]).is_empty());
+        assert_eq!(retry_queues.blocked_among(&[(TableId(1), None)]), rows);
+        assert!(retry_queues.blocked_among(&[(TableId(2), None)]).is_empty());
         drop(turn);
-        assert!(!retry_queues.are_any_closed() && retry_queues.rows.lock().is_empty());
+        assert!(!retry_queues.has_blocked_rows() && retry_queues.rows.lock().is_empty());
     }
 
     #[tokio::test]
-    async fn a_wait_that_is_given_up_leaves_the_queue() {
+    async fn a_cancelled_wait_leaves_the_queue() {
         let retry_queues = Arc::new(RetryQueues::default());
         let rows = BTreeSet::from([row(1)]);
         let turn = retry_queues.take(&rows).await;
-        let waiting = within(Duration::from_millis(1), retry_queues.take(&rows)).await;
+        let waiting = with_timeout(Duration::from_millis(1), retry_queues.take(&rows)).await;
         assert!(waiting.is_none());
         assert_eq!(retry_queues.rows.lock().get(&row(1)).map(|queueing| queueing.count), Some(1));
         drop(turn);

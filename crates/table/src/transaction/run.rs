@@ -11,7 +11,7 @@ use crate::error::TableError;
 use crate::partitioned::Answering;
 use crate::remote::Reply;
 use crate::transaction::retry::Retry;
-use crate::transaction::retry_queues::Contested;
+use crate::transaction::retry_queues::ContestedRow;
 use crate::transaction::{Phase, Transaction};
 
 /// Pause before retrying on a table that is being transformed.
@@ -34,10 +34,10 @@ impl Default for TransactionOptions {
 }
 
 /// The state of an attempt after its closure has returned.
-enum Ending {
+enum AttemptEnd {
     /// The closure's result is final: its writes were applied, or there were none to apply.
     Done,
-    Lost,
+    Conflicted,
     /// The outcome of the commit is still pending. Boxed to keep the other variants cheap to move.
     Open(Box<Submitted>),
 }
@@ -77,9 +77,9 @@ impl Catalog {
                 if retry.has_turn() { Box::pin(retry.run(body(handle))).await } else { body(handle).await };
             attempt.ended = true;
             let is_done = match self.end_attempt(&attempt.handle, answer.is_ok(), &retry) {
-                Ending::Done => true,
-                Ending::Lost => false,
-                Ending::Open(submitted) => {
+                AttemptEnd::Done => true,
+                AttemptEnd::Conflicted => false,
+                AttemptEnd::Open(submitted) => {
                     Box::pin(self.settle(&attempt.handle, *submitted, &mut retry)).await?
                 }
             };
@@ -96,31 +96,31 @@ impl Catalog {
     }
 
     /// Submits an attempt's writes, unless it conflicted or its closure failed.
-    fn end_attempt(&self, handle: &Transaction, has_succeeded: bool, retry: &Retry<'_>) -> Ending {
+    fn end_attempt(&self, handle: &Transaction, has_succeeded: bool, retry: &Retry<'_>) -> AttemptEnd {
         let mut attempt = handle.0.attempt.lock();
-        if std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Lost {
-            return Ending::Lost;
+        if std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Conflicted {
+            return AttemptEnd::Conflicted;
         }
         // All reads are of the state at the attempt's clock, so without writes there is nothing to validate.
         if !has_succeeded || !attempt.has_writes() {
-            return Ending::Done;
+            return AttemptEnd::Done;
         }
-        let open = |submitted| Ending::Open(Box::new(submitted));
+        let open = |submitted| AttemptEnd::Open(Box::new(submitted));
         let commit = attempt.commit(self.store().now_ms());
         if let Some(partition) = &attempt.partition {
             return open(Submitted::Elsewhere(partition.submit(&commit)));
         }
-        if attempt.writes_to_locked() {
+        if attempt.writes_to_locked_table() {
             return open(Submitted::WriteLocked);
         }
-        if self.retry_queues.are_any_closed() {
-            let closed = retry.closed_to(&attempt);
+        if self.retry_queues.has_blocked_rows() {
+            let closed = retry.rows_blocked_for(&attempt);
             if !closed.is_empty() {
                 return open(Submitted::Closed(closed));
             }
         }
         match self.submit_commit(&commit) {
-            CommitResult::Ready(Ok(_)) => Ending::Done,
+            CommitResult::Ready(Ok(_)) => AttemptEnd::Done,
             result => open(Submitted::Committed(result)),
         }
     }
@@ -184,7 +184,7 @@ enum Submitted {
     /// The attempt writes to a table that is currently write-locked.
     WriteLocked,
     /// The attempt writes rows on which other transactions block writers.
-    Closed(BTreeSet<Contested>),
+    Closed(BTreeSet<ContestedRow>),
 }
 
 struct EndOnDrop {

@@ -36,7 +36,7 @@ fn now<T>(work: impl Future<Output = T>) -> T {
 }
 
 /// Runs expiry and settles all proposals until no work is left.
-fn hash_scan(catalog: &Catalog, late: &Late) {
+fn settle_maintenance(catalog: &Catalog, late: &Late) {
     while catalog.maintain() > 0 || late.proposed() > 0 {
         late.settle();
     }
@@ -64,7 +64,7 @@ async fn a_dirty_write_that_would_have_to_wait_writes_nothing() {
 }
 
 #[tokio::test]
-async fn evicted_rows_are_counted_and_those_that_stay_are_known_to_the_policy() {
+async fn evictions_are_counted_and_the_policy_tracks_remaining_rows() {
     let (catalog, late, _, table) = made(shape(&["id", "count"]).max_entries(BOUND)).await;
     for key in 0..500 {
         table.write(record(key).as_ref()).await.unwrap();
@@ -72,7 +72,7 @@ async fn evicted_rows_are_counted_and_those_that_stay_are_known_to_the_policy() 
         // Rows above the limit are about to be evicted.
         assert!(table.size() as u64 <= BOUND + 2, "{} rows", table.size());
     }
-    hash_scan(&catalog, &late);
+    settle_maintenance(&catalog, &late);
     assert_eq!((table.size() as u64, table.info().evicted), (BOUND, 500 - BOUND));
     // Overwrite all rows before the next victims can be deleted.
     for key in 1_000..1_010 {
@@ -86,7 +86,7 @@ async fn evicted_rows_are_counted_and_those_that_stay_are_known_to_the_policy() 
         });
         table.write(record(key).as_ref()).await.unwrap();
     }
-    hash_scan(&catalog, &late);
+    settle_maintenance(&catalog, &late);
     assert_eq!(table.size() as u64, BOUND);
     let mut known = 0;
     let copy = catalog.local_store().copy(table.id()).unwrap();
@@ -99,7 +99,7 @@ async fn evicted_rows_are_counted_and_those_that_stay_are_known_to_the_policy() 
 }
 
 #[tokio::test]
-async fn a_commit_of_several_rows_makes_room_when_it_is_applied() {
+async fn a_multi_row_commit_evicts_when_it_is_applied() {
     let (catalog, late, _, table) = made(shape(&["id", "count"]).max_entries(BOUND)).await;
     let records: Vec<Record> = (0..400).map(record).collect();
     for records in records.chunks(50) {
@@ -138,7 +138,7 @@ async fn expired_rows_are_deleted_once_and_counted_when_they_have_gone() {
 }
 
 #[tokio::test]
-async fn only_the_node_in_charge_deletes_what_has_expired_or_makes_room() {
+async fn only_the_leader_expires_and_evicts_rows() {
     let schema = shape(&["id", "count"]).ttl_ms(Some(50)).max_entries(BOUND);
     let (catalog, late, clock, table) = made(schema).await;
     late.set_deletes_expired(false);
@@ -148,12 +148,12 @@ async fn only_the_node_in_charge_deletes_what_has_expired_or_makes_room() {
     clock.advance(50);
     assert_eq!((catalog.maintain(), late.proposed(), table.size()), (0, 0, 150));
     late.set_deletes_expired(true);
-    hash_scan(&catalog, &late);
+    settle_maintenance(&catalog, &late);
     assert_eq!(table.size(), 0);
 }
 
 #[tokio::test]
-async fn a_late_refusal_names_the_table() {
+async fn an_asynchronous_rejection_names_the_table() {
     type Change = fn(&Catalog);
     let changes: [(Change, TableError); 2] = [
         (
@@ -192,7 +192,7 @@ async fn a_late_refusal_names_the_table() {
 }
 
 #[tokio::test]
-async fn a_creation_that_its_caller_gives_up_leaves_no_table() {
+async fn a_cancelled_creation_leaves_no_table() {
     let (catalog, late, _, _) = made(shape(&["id", "count"])).await;
     let tables = catalog.local_store().copies().len();
     {

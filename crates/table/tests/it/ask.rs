@@ -38,7 +38,7 @@ fn gathered(mut all: Vec<Record>, record: RecordRef<'_>) -> Vec<Record> {
 }
 
 /// Reads through the async API.
-pub(crate) async fn plainly(table: &Table, read: &Read) -> Answer {
+pub(crate) async fn read_async(table: &Table, read: &Read) -> Answer {
     match read {
         Read::One(key) => records(table.read(key).await),
         Read::Lookup(key) => records(table.lookup(key).await),
@@ -49,12 +49,12 @@ pub(crate) async fn plainly(table: &Table, read: &Read) -> Answer {
         Read::Match(pattern) => records(table.match_object(pattern).await),
         Read::Select(query) => records(table.select(query).await),
         Read::Fold => table.fold(Vec::new(), gathered).await.map_or_else(Answer::Refused, Answer::Records),
-        Read::First | Read::Last | Read::Next(_) | Read::Prev(_) | Read::Walk => dirtily(table, read),
+        Read::First | Read::Last | Read::Next(_) | Read::Prev(_) | Read::Walk => read_dirty(table, read),
     }
 }
 
 /// Reads through the dirty API.
-pub(crate) fn dirtily(table: &Table, read: &Read) -> Answer {
+pub(crate) fn read_dirty(table: &Table, read: &Read) -> Answer {
     match read {
         Read::One(key) => records(table.dirty_read(key)),
         Read::Lookup(key) => records(table.dirty_lookup(key)),
@@ -118,7 +118,7 @@ pub(crate) async fn within(transaction: &Transaction, table: &Table, read: &Read
 }
 
 /// Compares an answer with what the model holds.
-pub(crate) fn judge(model: &ModelTable, read: &Read, answer: &Answer) {
+pub(crate) fn assert_answer(model: &ModelTable, read: &Read, answer: &Answer) {
     let ordered = model.kind == Kind::OrderedSet;
     match (read, answer) {
         (Read::One(key), Answer::Records(found)) => {
@@ -141,7 +141,7 @@ pub(crate) fn judge(model: &ModelTable, read: &Read, answer: &Answer) {
         (Read::Match(pattern), Answer::Records(found)) => {
             same_records(found, matching(model, |record| pattern.matches(record)));
         }
-        (Read::Select(query), Answer::Records(found)) => judge_select(model, query, found),
+        (Read::Select(query), Answer::Records(found)) => assert_select(model, query, found),
         (Read::Fold, Answer::Records(found)) => same_records(found, model.all()),
         (Read::First | Read::Last, Answer::Key(found)) => {
             let keys = model.keys();
@@ -187,7 +187,7 @@ fn same_records(found: &[Record], expected: Vec<Record>) {
     assert_eq!(sorted(found.to_vec()), sorted(expected));
 }
 
-fn judge_select(model: &ModelTable, query: &Query, found: &[Record]) {
+fn assert_select(model: &ModelTable, query: &Query, found: &[Record]) {
     let mut expected = matching(model, |record| query.matches(record));
     let count = expected.len().min(query.max_records().unwrap_or(usize::MAX));
     assert_eq!(found.len(), count, "the number of records of {query:?}: {found:?} of {expected:?}");
@@ -219,14 +219,14 @@ fn judge_select(model: &ModelTable, query: &Query, found: &[Record]) {
                 .zip(values(&expected))
                 .all(|(one, other)| Term::compare(one, &other).is_eq());
             assert!(same, "{query:?} gives {found:?} of {expected:?}");
-            all_inside(found, &expected);
+            assert_distinct_subset(found, &expected);
         }
-        _ => all_inside(found, &expected),
+        _ => assert_distinct_subset(found, &expected),
     }
 }
 
 /// Asserts that `found` is a subset of `expected` and has no duplicates.
-fn all_inside(found: &[Record], expected: &[Record]) {
+fn assert_distinct_subset(found: &[Record], expected: &[Record]) {
     let found = sorted(found.to_vec());
     let twice = found.windows(2).find(|pair| pair[0] == pair[1]);
     assert!(twice.is_none(), "{twice:?} is there twice");

@@ -28,12 +28,12 @@ fn record(key: i64, value: i64) -> Record {
 
 /// A table reconstructed from its events, by encoded key, and the number of evictions.
 #[derive(Default)]
-struct Told {
+struct EventModel {
     rows: BTreeMap<Vec<u8>, u64>,
     evicted: usize,
 }
 
-impl Told {
+impl EventModel {
     fn follow(&mut self, events: &mut Subscription) {
         while let Some(event) = events.try_recv() {
             match event {
@@ -78,7 +78,7 @@ proptest! {
     /// Runs random writes, reads and deletes on more keys than the table can hold. Reads mark rows as
     /// recently used.
     #[test]
-    fn a_bounded_table_keeps_its_bound_and_tells_what_it_evicts(
+    fn a_bounded_table_stays_within_its_limit_and_reports_evictions(
         kind in kind(),
         steps in vec((0..60i64, 0..10u8), 1..250),
     ) {
@@ -86,7 +86,7 @@ proptest! {
         runtime.block_on(async {
             let (catalog, triple, table) = bounded(kind).await;
             let mut events = table.subscribe(Detail::Detailed, Some(10_000)).unwrap();
-            let mut told = Told::default();
+            let mut told = EventModel::default();
             for (key, choice) in steps {
                 match choice {
                     0..7 => {
@@ -110,13 +110,13 @@ proptest! {
 }
 
 #[test]
-fn a_full_table_evicts_as_many_rows_as_come() {
+fn a_full_table_evicts_one_row_per_insert() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async {
         for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
             let (catalog, triple, table) = bounded(kind).await;
             let mut events = table.subscribe(Detail::Detailed, Some(10_000)).unwrap();
-            let mut told = Told::default();
+            let mut told = EventModel::default();
             for key in 0..500 {
                 table.dirty_write(record(key, key).as_ref()).unwrap();
                 assert!(table.dirty_read(&Term::Int(key)).unwrap().is_some(), "it made room for itself");

@@ -77,7 +77,7 @@ fn held_at(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transformation_tells_how_far_it_is_and_is_gone_when_it_is_cancelled() {
+async fn a_transformation_reports_progress_and_can_be_cancelled() {
     for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
         let (catalog, table, _) = filled(kind).await;
         let before = seen(&table).await;
@@ -122,13 +122,13 @@ async fn a_transformation_tells_how_far_it_is_and_is_gone_when_it_is_cancelled()
 
 /// With several threads, the change may be at any stage when it is cancelled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_is_cancelled_from_another_thread_is_made_or_not_made() {
+async fn a_change_cancelled_from_another_thread_is_atomic() {
     cancelled_at_many_moments().await;
 }
 
 /// On one thread, the change cannot advance between the test's checks.
 #[tokio::test]
-async fn a_change_that_is_cancelled_at_any_moment_is_made_or_not_made() {
+async fn a_change_cancelled_at_any_point_is_atomic() {
     let (made, taken_back) = cancelled_at_many_moments().await;
     assert!(taken_back > 0, "none of the changes was cancelled in time; {made} were made");
 }
@@ -196,7 +196,7 @@ async fn cancelled_at_many_moments() -> (u32, u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_whose_time_passes_while_it_is_transformed_does_not_live_for_ever() {
+async fn a_record_that_expires_during_a_transformation_stays_expired() {
     let (catalog, table, clock) = filled(Kind::Set).await;
     let (done, reached, go) = held_at(&catalog, &table, 500);
     reached.recv_timeout(DEADLINE).unwrap();

@@ -100,7 +100,7 @@ async fn records_that_are_read_by_key_or_index_stay_in_a_full_table() {
 }
 
 #[tokio::test]
-async fn a_scan_of_the_table_keeps_no_record_in_it() {
+async fn a_full_scan_does_not_protect_records_from_eviction() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         assert_eq!(left(kind, Read::Scan).await, 0, "{kind:?}");
     }

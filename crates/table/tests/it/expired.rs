@@ -10,7 +10,7 @@ use mnemon_term::{Record, TermRef};
 /// Regression: a table with one lock deleted only 256 records per pass, ten times per second, regardless of
 /// the backlog.
 #[tokio::test]
-async fn a_pass_takes_away_all_records_whose_time_is_over() {
+async fn one_pass_deletes_all_expired_records() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         let clock = Arc::new(ManualClock::at(1_000));
         let catalog = Catalog::local(Box::new(clock.clone()));
@@ -26,7 +26,7 @@ async fn a_pass_takes_away_all_records_whose_time_is_over() {
 
 /// Regression: with ten thousand tables, checking every shard ten times per second used half a core.
 #[tokio::test]
-async fn tables_that_nobody_writes_are_counted_once() {
+async fn idle_tables_are_not_recounted() {
     let clock = Arc::new(ManualClock::at(1_000));
     let catalog = Catalog::local(Box::new(clock.clone()));
     let record = Record::new([TermRef::from(1), TermRef::from("x")]).unwrap();
@@ -39,7 +39,7 @@ async fn tables_that_nobody_writes_are_counted_once() {
         let rows: usize = catalog.tables().iter().map(|table| table.info().size).sum();
         (rows, catalog.memory_bytes())
     };
-    let counted = || catalog.local_store().copies().iter().map(|copy| copy.times_counted()).sum::<u64>();
+    let counted = || catalog.local_store().copies().iter().map(|copy| copy.totals_recomputed()).sum::<u64>();
     let (rows, bytes) = look();
     let before = counted();
     assert!(rows == 100 && bytes > 0);

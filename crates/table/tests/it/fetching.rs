@@ -60,7 +60,7 @@ async fn a_newer_write_stays_when_an_older_load_ends() {
 }
 
 #[tokio::test]
-async fn what_was_deleted_does_not_come_back_with_an_older_load() {
+async fn a_stale_load_does_not_restore_a_deleted_record() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         for change in 0..5 {
             let (catalog, table, clock) = pages(kind).await;
@@ -94,7 +94,7 @@ async fn what_was_deleted_does_not_come_back_with_an_older_load() {
 }
 
 #[tokio::test]
-async fn who_comes_after_a_change_loads_anew() {
+async fn a_fetch_after_a_change_starts_a_new_load() {
     let (_catalog, table, _) = pages(Kind::Set).await;
     let (end_first, first) = begin(&table).await;
     table.delete(&key()).await.unwrap();

@@ -24,7 +24,7 @@ const GROUPS: u64 = 3;
 
 /// The kind of transaction that a client runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Manner {
+enum TransactionKind {
     ReadWrite,
     /// A transaction that happens to write nothing.
     Reading,
@@ -34,7 +34,7 @@ enum Manner {
 
 /// One workload: tables `0` (a set) and `1` (an ordered set) with one index each, and `receipts`, with one
 /// row per client.
-struct Arena {
+struct Workload {
     catalog: Arc<Catalog>,
     tables: [Arc<Table>; 2],
     receipts: Arc<Table>,
@@ -44,7 +44,7 @@ struct Arena {
 /// The error of a transaction that aborted.
 #[derive(Debug)]
 enum Failure {
-    Wanted,
+    Deliberate,
     Table(TableError),
 }
 
@@ -80,7 +80,7 @@ fn range(from: u64, to: u64) -> KeyRange {
     KeyRange { from: Bound::Included(key(from)), to: Bound::Excluded(key(to)), ..KeyRange::default() }
 }
 
-impl Arena {
+impl Workload {
     async fn new(make: fn(StoreConfig) -> Triple) -> (Self, Arc<Triple>) {
         let (catalog, triple) = Triple::catalog(make, &Arc::new(ManualClock::at(1_000)));
         let schema = |name: &str, kind| {
@@ -177,7 +177,7 @@ impl Arena {
         tx: &Transaction,
         attempt: &mut Attempt,
         random: &mut Random,
-        (manner, write): (Manner, u64),
+        (manner, write): (TransactionKind, u64),
     ) -> Result<(), Failure> {
         for step in 0..1 + random.below(6) {
             if random.chance(40) {
@@ -186,15 +186,15 @@ impl Arena {
             if random.chance(20) {
                 std::thread::yield_now();
             }
-            if manner == Manner::ReadWrite && random.chance(40) {
+            if manner == TransactionKind::ReadWrite && random.chance(40) {
                 self.write(tx, attempt, random, write * 16 + step).await?;
-            } else if manner == Manner::ReadWrite && random.chance(15) {
+            } else if manner == TransactionKind::ReadWrite && random.chance(15) {
                 self.undone(tx, attempt, random).await?;
             } else {
                 self.read(tx, attempt, random).await?;
             }
         }
-        if random.chance(5) { Err(Failure::Wanted) } else { Ok(()) }
+        if random.chance(5) { Err(Failure::Deliberate) } else { Ok(()) }
     }
 
     /// A nested transaction that writes and then fails. Its reads count, and its writes do not.
@@ -210,21 +210,23 @@ impl Arena {
                 let terms = [key(random.below(KEYS)), key(u64::MAX >> 1), key(0)];
                 let record = Record::new(&terms).map_err(TableError::from)?;
                 tx.write(&self.tables[random.below(2) as usize], record.as_ref()).await?;
-                Err::<(), _>(Failure::Wanted)
+                Err::<(), _>(Failure::Deliberate)
             })
             .await;
         match answer {
-            Err(Failure::Wanted) | Ok(()) => Ok(()),
+            Err(Failure::Deliberate) | Ok(()) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     /// One transaction, with all its attempts.
-    async fn transact(&self, client: u64, turn: u64, random: &Mutex<Random>, manner: Manner) {
+    async fn transact(&self, client: u64, turn: u64, random: &Mutex<Random>, manner: TransactionKind) {
         let called = self.history.now();
         let last: Mutex<Option<Attempt>> = Mutex::default();
-        let options =
-            TransactionOptions { read_only: manner == Manner::ReadOnly, ..TransactionOptions::default() };
+        let options = TransactionOptions {
+            read_only: manner == TransactionKind::ReadOnly,
+            ..TransactionOptions::default()
+        };
         let write = client * 1_000_000 + turn;
         let answer = self
             .catalog
@@ -258,7 +260,7 @@ impl Arena {
                 assert_eq!(int(receipt.record(), 1), turn, "the receipt of another transaction");
                 self.history.committed(attempt, receipt.version());
             }
-            Err(Failure::Wanted) => self.history.end(attempt),
+            Err(Failure::Deliberate) => self.history.end(attempt),
             Err(Failure::Table(error)) => panic!("a transaction: {error}"),
         }
     }
@@ -290,9 +292,9 @@ impl Arena {
         for turn in 0..transactions {
             let choice = random.lock().below(20);
             match choice {
-                0..12 => self.transact(client, turn, &random, Manner::ReadWrite).await,
-                12..15 => self.transact(client, turn, &random, Manner::Reading).await,
-                15..18 => self.transact(client, turn, &random, Manner::ReadOnly).await,
+                0..12 => self.transact(client, turn, &random, TransactionKind::ReadWrite).await,
+                12..15 => self.transact(client, turn, &random, TransactionKind::Reading).await,
+                15..18 => self.transact(client, turn, &random, TransactionKind::ReadOnly).await,
                 _ => {
                     let mut own = split(&random);
                     self.read_plainly(&mut own).await;
@@ -320,7 +322,7 @@ fn split(random: &Mutex<Random>) -> Random {
 /// Runs several clients on each thread and checks their history.
 fn run(make: fn(StoreConfig) -> Triple, seed: &Seed, round: u64, transactions: u64) -> Summary {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    let (arena, triple) = runtime().block_on(Arena::new(make));
+    let (arena, triple) = runtime().block_on(Workload::new(make));
     let arena = &arena;
     std::thread::scope(|threads| {
         for thread in 0..THREADS {

@@ -48,7 +48,7 @@ const WRITES: [(&str, Write); 9] = [
 ];
 
 /// Changes the table in the middle of a write. Returns the write's result and the records afterwards.
-fn meddle(
+fn write_during_change(
     kind: Kind,
     write: Write,
     change: impl FnOnce(Arc<Catalog>) + Send + 'static,
@@ -72,7 +72,7 @@ fn meddle(
 fn a_record_that_was_checked_by_the_old_schema_is_not_in_the_transformed_table() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         for (name, write) in WRITES {
-            let (answer, records) = meddle(kind, write, move |catalog| {
+            let (answer, records) = write_during_change(kind, write, move |catalog| {
                 let (old, new) = (shape(&["id", "count", "name"], kind), shape(&["id", "name"], kind));
                 let reshape = Reshape::by_name(&old, &new);
                 run(catalog.transform_table("t", new, move |record| reshape.apply(record))).unwrap();
@@ -85,7 +85,7 @@ fn a_record_that_was_checked_by_the_old_schema_is_not_in_the_transformed_table()
 #[test]
 fn a_write_that_was_allowed_is_refused_when_the_table_is_read_only_by_then() {
     for (name, write) in WRITES {
-        let (answer, records) = meddle(Kind::Set, write, |catalog| {
+        let (answer, records) = write_during_change(Kind::Set, write, |catalog| {
             run(catalog.change_table_access_mode("t", AccessMode::ReadOnly)).unwrap();
         });
         assert_eq!((answer, records), (Err(TableError::ReadOnly("t".to_owned())), vec![3]), "{name}");
@@ -95,16 +95,18 @@ fn a_write_that_was_allowed_is_refused_when_the_table_is_read_only_by_then() {
 #[test]
 fn a_write_that_was_allowed_is_refused_when_the_table_is_dropped_by_then() {
     for (name, write) in WRITES {
-        let (answer, _) = meddle(Kind::Set, write, |catalog| run(catalog.drop_table("t")).unwrap());
+        let (answer, _) =
+            write_during_change(Kind::Set, write, |catalog| run(catalog.drop_table("t")).unwrap());
         assert_eq!(answer, Err(TableError::NoTable("t".to_owned())), "{name}");
     }
 }
 
 #[test]
-fn a_write_goes_on_when_only_an_index_was_added_meanwhile() {
+fn a_write_succeeds_when_an_index_is_added_concurrently() {
     for (name, write) in WRITES {
-        let (answer, _) =
-            meddle(Kind::Set, write, |catalog| run(catalog.add_table_index("t", "name")).unwrap());
+        let (answer, _) = write_during_change(Kind::Set, write, |catalog| {
+            run(catalog.add_table_index("t", "name")).unwrap()
+        });
         assert_eq!(answer, Ok(()), "{name}");
     }
 }

@@ -10,7 +10,7 @@ use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
 use parking_lot::Mutex;
 
-use crate::ask::{dirtily, judge, plainly, within};
+use crate::ask::{assert_answer, read_async, read_dirty, within};
 use crate::model::{Counted, ModelTable};
 use crate::step::{ATTRIBUTES, Inside, Read, Step, Write};
 
@@ -40,7 +40,7 @@ pub(crate) struct Machine {
 /// The error of a transaction that the test aborts deliberately.
 #[derive(Debug)]
 enum Failure {
-    Wanted,
+    Deliberate,
     Table(TableError),
 }
 
@@ -85,7 +85,7 @@ impl Machine {
             self.step(step).await;
             for (table, model) in self.tables.iter().zip(&self.models) {
                 for read in [Read::Fold, Read::Walk] {
-                    judge(model, &read, &plainly(table, &read).await);
+                    assert_answer(model, &read, &read_async(table, &read).await);
                 }
             }
         }
@@ -99,8 +99,8 @@ impl Machine {
     async fn step(&mut self, step: &Step) {
         match step {
             Step::Read(table, read) => {
-                judge(&self.models[*table], read, &plainly(&self.tables[*table], read).await);
-                judge(&self.models[*table], read, &dirtily(&self.tables[*table], read));
+                assert_answer(&self.models[*table], read, &read_async(&self.tables[*table], read).await);
+                assert_answer(&self.models[*table], read, &read_dirty(&self.tables[*table], read));
             }
             Step::Write(table, write, dirty) => self.write(*table, write, *dirty).await,
             Step::WriteWithTtl(table, record, ttl_ms) => {
@@ -210,13 +210,13 @@ impl Machine {
                     let done = perform(&transaction, tables, &mut models, steps, expires_at).await;
                     *after.lock() = Some(models);
                     done?;
-                    if fails { Err(Failure::Wanted) } else { Ok(()) }
+                    if fails { Err(Failure::Deliberate) } else { Ok(()) }
                 }
             })
             .await;
         match answer {
             Ok(()) => self.models = after.into_inner().expect("it has run"),
-            Err(Failure::Wanted) => assert!(fails),
+            Err(Failure::Deliberate) => assert!(fails),
             Err(Failure::Table(error)) => panic!("a transaction that nobody disturbs: {error}"),
         }
     }
@@ -228,7 +228,7 @@ impl Machine {
             .catalog
             .transaction_with(options, |transaction| async move {
                 for (table, read) in reads {
-                    judge(&models[*table], read, &within(&transaction, &tables[*table], read).await);
+                    assert_answer(&models[*table], read, &within(&transaction, &tables[*table], read).await);
                 }
                 Ok(())
             })
@@ -258,7 +258,7 @@ fn perform<'a>(
         for step in steps {
             match step {
                 Inside::Read(table, read) => {
-                    judge(&models[*table], read, &within(transaction, &tables[*table], read).await);
+                    assert_answer(&models[*table], read, &within(transaction, &tables[*table], read).await);
                 }
                 Inside::Write(table, write) => {
                     let (table, model) = (&tables[*table], &mut models[*table]);
@@ -271,13 +271,13 @@ fn perform<'a>(
                             let theirs = &mut theirs;
                             async move {
                                 perform(&transaction, tables, theirs, inner, expires_at).await?;
-                                if *fails { Err(Failure::Wanted) } else { Ok(()) }
+                                if *fails { Err(Failure::Deliberate) } else { Ok(()) }
                             }
                         })
                         .await;
                     match answer {
                         Ok(()) => *models = theirs,
-                        Err(Failure::Wanted) => assert!(fails),
+                        Err(Failure::Deliberate) => assert!(fails),
                         Err(error) => return Err(error),
                     }
                 }

@@ -35,7 +35,7 @@ use step::step;
 static CORES: RwLock<()> = RwLock::new(());
 
 #[test]
-fn tables_do_the_same_where_commits_are_answered_later() {
+fn tables_behave_the_same_with_asynchronous_commits() {
     let _beside_others = CORES.read();
     mnemon_sim::run_again_late(&["changes::", "eviction::", "fetching::", "turns::"], &[]);
 }
@@ -53,7 +53,7 @@ proptest! {
     })]
 
     #[test]
-    fn tables_do_as_the_model(shape in shape(), steps in vec(step(), 1..40)) {
+    fn tables_match_the_model(shape in shape(), steps in vec(step(), 1..40)) {
         let _beside_others = CORES.read();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async { Machine::new(shape).await.run(&steps).await });

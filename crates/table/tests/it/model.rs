@@ -59,12 +59,14 @@ pub(crate) fn key_of(record: RecordRef<'_>) -> Term {
 }
 
 /// Replaces each atom that equals a string with that string. Map keys are unchanged.
-pub(crate) fn with_texts(term: &Term) -> Term {
+pub(crate) fn atoms_to_strings(term: &Term) -> Term {
     match term {
         Term::Atom(name) if !["nil", "true", "false"].contains(&name.as_str()) => Term::from(name.as_str()),
-        Term::Tuple(elements) => Term::tuple(elements.iter().map(with_texts)),
-        Term::List(elements) => Term::list(elements.iter().map(with_texts)),
-        Term::Map(pairs) => Term::map(pairs.iter().map(|(key, value)| (key.clone(), with_texts(value)))),
+        Term::Tuple(elements) => Term::tuple(elements.iter().map(atoms_to_strings)),
+        Term::List(elements) => Term::list(elements.iter().map(atoms_to_strings)),
+        Term::Map(pairs) => {
+            Term::map(pairs.iter().map(|(key, value)| (key.clone(), atoms_to_strings(value))))
+        }
         other => other.clone(),
     }
 }
@@ -199,9 +201,9 @@ impl ModelTable {
 
     /// Whether an index read of `value` should return the record.
     pub(crate) fn is_indexed_under(&self, record: RecordRef<'_>, attribute: u16, value: &Term) -> bool {
-        let value = with_texts(value);
+        let value = atoms_to_strings(value);
         record.get(usize::from(attribute)).is_some_and(|found| {
-            let found = with_texts(&found.to_term().expect("flat"));
+            let found = atoms_to_strings(&found.to_term().expect("flat"));
             if self.kind == Kind::OrderedSet { Term::compare(&found, &value).is_eq() } else { found == value }
         })
     }

@@ -149,7 +149,7 @@ async fn a_row_that_expires_before_the_commit_has_changed() {
 
 /// Regression: a record created by a counter update never expired, regardless of the table's time to live.
 #[tokio::test]
-async fn a_counter_expires_as_the_table_says() {
+async fn a_counter_expires_with_the_table_ttl() {
     let (_, triple, table, time) = table(Kind::Set, Some(10)).await;
     table.update_counter(&Term::Int(1), 1, 5).await.unwrap();
     time.advance(5);

@@ -13,8 +13,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::ask::{Answer, dirtily, plainly, within};
-use crate::model::{ModelTable, with_texts};
+use crate::ask::{Answer, read_async, read_dirty, within};
+use crate::model::{ModelTable, atoms_to_strings};
 use crate::step::{ATTRIBUTES, Read};
 
 fn word() -> impl Strategy<Value = Term> {
@@ -39,7 +39,7 @@ fn record() -> impl Strategy<Value = Record> {
 
 /// A simple reference implementation of equality.
 fn are_equal(one: &Term, other: &Term, one_is_float: bool) -> bool {
-    let (one, other) = (with_texts(one), with_texts(other));
+    let (one, other) = (atoms_to_strings(one), atoms_to_strings(other));
     if one_is_float { Term::compare(&one, &other).is_eq() } else { one == other }
 }
 
@@ -72,7 +72,7 @@ fn questions(model: &ModelTable, place: u16, value: &Term, other: &Term) -> Vec<
 }
 
 #[track_caller]
-fn judge(read: &Read, is_indexed: bool, answer: Answer, expected: &[Record]) {
+fn assert_answer(read: &Read, is_indexed: bool, answer: Answer, expected: &[Record]) {
     let sorted = |mut records: Vec<Record>| {
         records.sort_by(|one, other| one.as_bytes().cmp(other.as_bytes()));
         records
@@ -138,7 +138,7 @@ async fn ask_everywhere(kind: Kind, first: &[Record], then: &[Record], value: &T
         let (catalog, queue) = table(kind, is_indexed, first).await;
         for (read, expected) in &questions {
             if let Some(answer) = queued_behind(&catalog, &queue, then, read) {
-                judge(read, is_indexed, answer, expected);
+                assert_answer(read, is_indexed, answer, expected);
             }
         }
         let (catalog, table) = table(kind, is_indexed, first).await;
@@ -149,15 +149,15 @@ async fn ask_everywhere(kind: Kind, first: &[Record], then: &[Record], value: &T
                     tx.write(table, record.as_ref()).await?;
                 }
                 for (read, expected) in questions {
-                    judge(read, is_indexed, within(&tx, table, read).await, expected);
+                    assert_answer(read, is_indexed, within(&tx, table, read).await, expected);
                 }
                 Ok(())
             })
             .await;
         committed.unwrap();
         for (read, expected) in questions {
-            judge(read, is_indexed, plainly(table, read).await, expected);
-            judge(read, is_indexed, dirtily(table, read), expected);
+            assert_answer(read, is_indexed, read_async(table, read).await, expected);
+            assert_answer(read, is_indexed, read_dirty(table, read), expected);
         }
     }
 }

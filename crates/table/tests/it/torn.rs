@@ -124,7 +124,7 @@ fn a_scan_sees_all_or_nothing_of_a_commit() {
 /// While a third row holds `1`, exactly one of two keys exists. A transaction must never see both as absent
 /// then.
 #[test]
-fn absences_of_two_moments_are_not_taken_for_one() {
+fn keys_absent_at_different_times_are_not_both_seen_as_absent() {
     let _alone = CORES.write();
     const BETWEEN: i64 = 40;
     for kind in [Kind::Set, Kind::OrderedSet] {
@@ -217,7 +217,7 @@ fn hooked(kind: Kind) -> (Arc<Hook>, Arc<Catalog>, Arc<Table>) {
 /// Deletes a row while a transaction is revalidating two absent keys. Each key is absent when it is checked,
 /// but the two were never absent at the same time.
 #[tokio::test]
-async fn a_removal_while_absences_are_looked_at_again_is_noticed() {
+async fn a_deletion_during_revalidation_of_absent_keys_is_detected() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         let (hook, catalog, table) = tokio::task::spawn_blocking(move || hooked(kind)).await.unwrap();
         let (one, timed, other, witness) = (1, 2, 3, 4);
@@ -247,7 +247,7 @@ async fn a_removal_while_absences_are_looked_at_again_is_noticed() {
 /// One commit inserts a row in a range that a scan found empty, and another row in a range that it has not
 /// reached yet.
 #[tokio::test]
-async fn a_row_behind_a_scan_that_has_met_none_is_noticed() {
+async fn an_insert_into_an_already_scanned_empty_range_is_detected() {
     let (hook, catalog, table) = tokio::task::spawn_blocking(|| hooked(Kind::Set)).await.unwrap();
     // In scan order: the position of the first new row, the expired row, and the second new row.
     let mut keys: Vec<i64> = (0..1_000).collect();

@@ -16,7 +16,7 @@ use mnemon_table::{Catalog, Reshape, TableError};
 use mnemon_term::{Record, Term, TermRef};
 
 /// A group with this node as its only member.
-struct Unsure {
+struct UnconfirmingGroup {
     local: LocalReplica,
     watcher: Arc<dyn SchemaWatcher>,
     made: AtomicU32,
@@ -24,13 +24,13 @@ struct Unsure {
     is_unsure: AtomicBool,
 }
 
-impl Unsure {
+impl UnconfirmingGroup {
     fn apply(&self, change: &SchemaChange) -> Result<(), StoreError> {
         self.local.change_schema(change).ready().unwrap_or(Ok(()))
     }
 }
 
-impl Replica for Unsure {
+impl Replica for UnconfirmingGroup {
     fn store(&self) -> &Store {
         self.local.store()
     }
@@ -87,7 +87,7 @@ impl Replica for Unsure {
     }
 }
 
-impl Group for Unsure {
+impl Group for UnconfirmingGroup {
     fn holders(&self) -> Holders {
         Holders::default()
     }
@@ -130,7 +130,7 @@ fn schema(names: &[&str]) -> Schema {
 async fn a_transformation_whose_outcome_is_not_known_leaves_the_table_there() {
     let catalog = Arc::new(Catalog::local(Box::new(ManualClock::at(1))));
     let store = Store::new(catalog.group_store(Box::new(ManualClock::at(1))));
-    let group = Arc::new(Unsure {
+    let group = Arc::new(UnconfirmingGroup {
         local: LocalReplica::new(store),
         watcher: catalog.follower(),
         made: AtomicU32::new(0),

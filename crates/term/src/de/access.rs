@@ -8,7 +8,7 @@ use serde::de::{
 
 use crate::de::TermDeserializer;
 use crate::error::{Error, Result};
-use crate::view::{MapIter, MapRef, SeqIter, SeqRef, TermRef, unreadable};
+use crate::view::{MapIter, MapRef, SeqIter, SeqRef, TermRef, malformed_view_error};
 
 /// The elements of a tuple, list or record.
 pub(crate) struct Elements<'de> {
@@ -56,7 +56,7 @@ impl<'de> SeqAccess<'de> for Elements<'de> {
             };
         }
         let index = self.read;
-        let term = self.terms.next().ok_or_else(unreadable)?;
+        let term = self.terms.next().ok_or_else(malformed_view_error)?;
         self.read += 1;
         let value = seed.deserialize(TermDeserializer(term));
         value.map(Some).map_err(|error| match self.attributes {
@@ -99,7 +99,7 @@ impl<'de> MapAccess<'de> for Pairs<'de> {
         if self.left == 0 {
             return Ok(None);
         }
-        let (key, value) = self.pairs.next().ok_or_else(unreadable)?;
+        let (key, value) = self.pairs.next().ok_or_else(malformed_view_error)?;
         self.left -= 1;
         self.value = Some(value);
         seed.deserialize(TermDeserializer(key)).map(Some)
@@ -137,7 +137,7 @@ impl<'de> Variant<'de> {
 
     /// The only value of the content.
     fn only(self) -> Result<TermDeserializer<'de>> {
-        self.content(1)?.next().map(TermDeserializer).ok_or_else(unreadable)
+        self.content(1)?.next().map(TermDeserializer).ok_or_else(malformed_view_error)
     }
 }
 

@@ -55,7 +55,7 @@ impl<'de> EnumAccess<'de> for Tagged<'de> {
     }
 }
 
-fn misread() -> Error {
+fn exact_only_error() -> Error {
     Error::Shape(format!(
         "this lossless term encoding can only be deserialized into {}",
         std::any::type_name::<Term>()
@@ -66,7 +66,7 @@ impl<'de> VariantAccess<'de> for Tagged<'de> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<()> {
-        Err(misread())
+        Err(exact_only_error())
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value> {
@@ -76,18 +76,18 @@ impl<'de> VariantAccess<'de> for Tagged<'de> {
                     serde::de::value::BorrowedStrDeserializer::new(name);
                 seed.deserialize(name)
             }
-            Self::Tuple(_) => Err(misread()),
+            Self::Tuple(_) => Err(exact_only_error()),
         }
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value> {
         match self {
             Self::Tuple(elements) => Elements::new(elements).visit(visitor),
-            Self::Atom(_) => Err(misread()),
+            Self::Atom(_) => Err(exact_only_error()),
         }
     }
 
     fn struct_variant<V: Visitor<'de>>(self, _: &'static [&'static str], _: V) -> Result<V::Value> {
-        Err(misread())
+        Err(exact_only_error())
     }
 }

@@ -7,7 +7,7 @@ use serde::forward_to_deserialize_any;
 use crate::de::TermDeserializer;
 use crate::error::{Error, Result};
 use crate::record::RecordRef;
-use crate::view::{SeqIter, unreadable};
+use crate::view::{SeqIter, malformed_view_error};
 
 /// Reads a record whose attributes have these names.
 pub(crate) struct NamedDeserializer<'n, 'de, N> {
@@ -62,7 +62,7 @@ impl<'de, N: AsRef<str>> MapAccess<'de> for Attributes<'_, 'de, N> {
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
         let index = self.index;
         self.index += 1;
-        let term = self.terms.next().ok_or_else(unreadable)?;
+        let term = self.terms.next().ok_or_else(malformed_view_error)?;
         seed.deserialize(TermDeserializer(term))
             .map_err(|error| Error::Attribute { index, source: Box::new(error) })
     }

@@ -99,16 +99,19 @@ impl Source<'_> {
         text
     }
 
-    fn int<E: serde::de::Error>(&self, value: impl TryInto<i64> + fmt::Display + Copy) -> Result<Tall, E> {
+    fn int<E: serde::de::Error>(
+        &self,
+        value: impl TryInto<i64> + fmt::Display + Copy,
+    ) -> Result<TermWithDepth, E> {
         self.passed.set(self.passed.get() + 1);
         match value.try_into() {
-            Ok(value) => Ok(Tall::flat(Term::Int(value))),
+            Ok(value) => Ok(TermWithDepth::flat(Term::Int(value))),
             Err(_) => Err(self.fail(Error::JsonInteger(value.to_string()))),
         }
     }
 
     /// Converts a number that the tokenizer reports as a float, unless its source text is an integer.
-    fn float<E: serde::de::Error>(&self, value: f64) -> Result<Tall, E> {
+    fn float<E: serde::de::Error>(&self, value: f64) -> Result<TermWithDepth, E> {
         let index = self.passed.replace(self.passed.get() + 1);
         // `serde_json` reports -0 and integers beyond 64 bits as floats, so check the source text.
         if value == 0.0 || value.abs() >= 9.2e18 {
@@ -117,22 +120,22 @@ impl Source<'_> {
             if !text.iter().any(|byte| matches!(byte, b'.' | b'e' | b'E')) {
                 let text = String::from_utf8_lossy(text).into_owned();
                 return match text.as_str() {
-                    "-0" => Ok(Tall::flat(Term::Int(0))),
+                    "-0" => Ok(TermWithDepth::flat(Term::Int(0))),
                     _ => Err(self.fail(Error::JsonInteger(text))),
                 };
             }
         }
-        Term::float(value).map(Tall::flat).map_err(|error| self.fail(error))
+        Term::float(value).map(TermWithDepth::flat).map_err(|error| self.fail(error))
     }
 }
 
 /// A term and its nesting depth.
-pub(crate) struct Tall {
+pub(crate) struct TermWithDepth {
     pub(crate) term: Term,
     pub(crate) height: usize,
 }
 
-impl Tall {
+impl TermWithDepth {
     pub(crate) fn flat(term: Term) -> Self {
         Self { term, height: 0 }
     }
@@ -160,58 +163,58 @@ impl Value<'_, '_> {
 }
 
 impl<'de> DeserializeSeed<'de> for Value<'_, '_> {
-    type Value = Tall;
+    type Value = TermWithDepth;
 
-    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<Tall, D::Error> {
+    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<TermWithDepth, D::Error> {
         deserializer.deserialize_any(self)
     }
 }
 
 impl<'de> Visitor<'de> for Value<'_, '_> {
-    type Value = Tall;
+    type Value = TermWithDepth;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a JSON value")
     }
 
-    fn visit_unit<E>(self) -> Result<Tall, E> {
-        Ok(Tall::flat(Term::nil()))
+    fn visit_unit<E>(self) -> Result<TermWithDepth, E> {
+        Ok(TermWithDepth::flat(Term::nil()))
     }
 
-    fn visit_bool<E>(self, value: bool) -> Result<Tall, E> {
-        Ok(Tall::flat(Term::from(value)))
+    fn visit_bool<E>(self, value: bool) -> Result<TermWithDepth, E> {
+        Ok(TermWithDepth::flat(Term::from(value)))
     }
 
-    fn visit_i64<E: serde::de::Error>(self, value: i64) -> Result<Tall, E> {
+    fn visit_i64<E: serde::de::Error>(self, value: i64) -> Result<TermWithDepth, E> {
         self.source.int(value)
     }
 
-    fn visit_u64<E: serde::de::Error>(self, value: u64) -> Result<Tall, E> {
+    fn visit_u64<E: serde::de::Error>(self, value: u64) -> Result<TermWithDepth, E> {
         self.source.int(value)
     }
 
-    fn visit_f64<E: serde::de::Error>(self, value: f64) -> Result<Tall, E> {
+    fn visit_f64<E: serde::de::Error>(self, value: f64) -> Result<TermWithDepth, E> {
         self.source.float(value)
     }
 
-    fn visit_str<E>(self, value: &str) -> Result<Tall, E> {
-        Ok(Tall::flat(Term::from(value)))
+    fn visit_str<E>(self, value: &str) -> Result<TermWithDepth, E> {
+        Ok(TermWithDepth::flat(Term::from(value)))
     }
 
-    fn visit_string<E>(self, value: String) -> Result<Tall, E> {
-        Ok(Tall::flat(Term::from(value)))
+    fn visit_string<E>(self, value: String) -> Result<TermWithDepth, E> {
+        Ok(TermWithDepth::flat(Term::from(value)))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Tall, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<TermWithDepth, A::Error> {
         let (mut terms, mut height) = (Vec::new(), 0);
         while let Some(element) = elements.next_element_seed(self.inner()?)? {
             height = height.max(element.height);
             terms.push(element.term);
         }
-        Ok(Tall { term: Term::List(terms), height: height + 1 })
+        Ok(TermWithDepth { term: Term::List(terms), height: height + 1 })
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Tall, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<TermWithDepth, A::Error> {
         let (mut pairs, mut height) = (BTreeMap::new(), 0);
         while let Some(name) = members.next_key::<String>()? {
             let value = members.next_value_seed(self.inner()?)?;
@@ -223,11 +226,11 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
         {
             let tag = String::from_utf8(name).map_err(A::Error::custom)?;
             if tag.starts_with('$') {
-                return untag(&tag, Tall { term, height }).map_err(|error| self.source.fail(error));
+                return untag(&tag, TermWithDepth { term, height }).map_err(|error| self.source.fail(error));
             }
             pairs.insert(Term::from(tag), term);
         }
-        Ok(Tall { term: Term::Map(pairs), height: height + 1 })
+        Ok(TermWithDepth { term: Term::Map(pairs), height: height + 1 })
     }
 }
 
@@ -293,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_json_but_no_term_is_refused() {
+    fn a_json_key_that_is_not_a_valid_term_is_rejected() {
         for key in [
             "9223372036854775808",
             "-9223372036854775809",
@@ -310,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_no_json_is_taken_as_it_is() {
+    fn a_non_json_key_is_taken_literally() {
         assert_eq!(parse_key(b"user:1").unwrap(), Term::from("user:1"));
         assert_eq!(parse_key(b"\xFF\x00").unwrap(), Term::from(vec![0xFF, 0x00]));
         assert_eq!(parse_key(b"").unwrap(), Term::from(""));

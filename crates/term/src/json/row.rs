@@ -55,7 +55,7 @@ pub fn write_record(record: RecordRef<'_>, attributes: &[impl AsRef<str>], out: 
     }
     if written != attributes.len() {
         out.truncate(start);
-        return Err(crate::view::unreadable());
+        return Err(crate::view::malformed_view_error());
     }
     out.push(b'}');
     Ok(())

@@ -7,32 +7,32 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::atom::Atom;
 use crate::error::{Error, Result};
-use crate::json::read::Tall;
+use crate::json::read::TermWithDepth;
 use crate::json::{TAG_ATOM, TAG_BINARY, TAG_MAP, TAG_TUPLE};
 use crate::term::Term;
 
 /// Converts a tag and its value into a term.
-pub(crate) fn untag(tag: &str, value: Tall) -> Result<Tall> {
+pub(crate) fn untag(tag: &str, value: TermWithDepth) -> Result<TermWithDepth> {
     let refuse = |reason| Error::JsonTag { tag: tag.to_owned(), reason };
     let height = value.height;
     Ok(match (tag, value.term) {
         (TAG_ATOM, Term::Binary(name)) => {
             let name = String::from_utf8(name).map_err(|_| refuse("its value must be valid UTF-8"))?;
-            Tall::flat(Term::Atom(Atom::new(name)?))
+            TermWithDepth::flat(Term::Atom(Atom::new(name)?))
         }
         (TAG_ATOM, _) => return Err(refuse("its value must be a string")),
-        (TAG_TUPLE, Term::List(elements)) => Tall { term: Term::Tuple(elements), height },
+        (TAG_TUPLE, Term::List(elements)) => TermWithDepth { term: Term::Tuple(elements), height },
         (TAG_TUPLE, _) => return Err(refuse("its value must be an array")),
         (TAG_BINARY, Term::Binary(text)) => {
             let bytes = STANDARD.decode(text).map_err(|_| refuse("its value must be padded base64"))?;
-            Tall::flat(Term::Binary(bytes))
+            TermWithDepth::flat(Term::Binary(bytes))
         }
         (TAG_BINARY, _) => return Err(refuse("its value must be a string")),
         (TAG_MAP, Term::List(pairs)) => {
             let pairs = pairs.into_iter().map(pair).collect::<Option<BTreeMap<_, _>>>();
             let term = Term::Map(pairs.ok_or_else(|| refuse("each element must be an array [key, value]"))?);
             // The list of pairs and the pairs are two JSON levels, but the map is one term level.
-            Tall { term, height: height.saturating_sub(1).max(1) }
+            TermWithDepth { term, height: height.saturating_sub(1).max(1) }
         }
         (TAG_MAP, _) => return Err(refuse("its value must be an array")),
         _ => return Err(refuse("the tag is unknown")),

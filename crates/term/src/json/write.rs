@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_json_cannot_say_is_tagged() {
+    fn terms_without_a_json_equivalent_are_tagged() {
         check(Term::atom("ok"), r#"{"$atom":"ok"}"#);
         check(Term::tuple([]), r#"{"$tuple":[]}"#);
         check(Term::from(vec![0xFF, 0x00]), r#"{"$binary":"/wA="}"#);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_float_that_is_no_number_is_null() {
+    fn nan_is_written_as_null() {
         assert_eq!(TermRef::Float(f64::NAN).to_string(), "null");
     }
 }

@@ -7,7 +7,7 @@ use crate::key::{self, Keying, NumberKey};
 use crate::view::TermRef;
 
 /// Capacity of a new buffer: enough for most keys.
-const USUAL: usize = 64;
+const INITIAL_CAPACITY: usize = 64;
 /// A buffer that has grown beyond this is not kept.
 const KEPT_MAX: usize = 4096;
 
@@ -56,7 +56,7 @@ impl Buffer {
         let mut bytes = SPARE.try_with(Cell::take).unwrap_or_default();
         bytes.clear();
         if bytes.capacity() == 0 {
-            bytes.reserve(USUAL);
+            bytes.reserve(INITIAL_CAPACITY);
         }
         key::encode(term, keying, &mut bytes);
         Self(bytes)
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_of_a_key_serves_the_next() {
+    fn key_buffers_are_reused() {
         let first = key(b"first");
         let place = first.as_ptr();
         drop(first);

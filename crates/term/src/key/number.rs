@@ -96,7 +96,7 @@ impl NumberKey {
     #[inline]
     fn of_small(value: u64, keying: Keying) -> Self {
         let zeros = value.leading_zeros();
-        let (groups, free) = joined(spread((value << zeros) << 1));
+        let (groups, free) = add_continuation_bits(spread((value << zeros) << 1));
         let mut word = u64::from(ZERO + UNIT + (63 - zeros) as u8) << 56 | groups >> 8;
         let mut len = 9 - free as usize / 8;
         if keying == Keying::Exact {
@@ -183,7 +183,7 @@ impl Parts {
         // The lowest of the 64 bits is always zero, because the number's leading one is not stored.
         let ninth = self.fraction as u8;
         let (groups, count) = if ninth == 0 {
-            let (groups, free) = joined(spread(self.fraction));
+            let (groups, free) = add_continuation_bits(spread(self.fraction));
             (u128::from(groups) << 64, 8 - free / 8)
         } else {
             // All of the first eight groups have the continuation bit, even if the eighth is zero.
@@ -197,7 +197,7 @@ impl Parts {
 
 /// Sets the continuation bits of `groups`. Also returns the number of unused bits after the last group.
 #[inline]
-fn joined(groups: u64) -> (u64, u32) {
+fn add_continuation_bits(groups: u64) -> (u64, u32) {
     // The first group is present even if it is zero.
     let free = (groups | 1 << 56).trailing_zeros() & !7;
     (groups | (LOWEST_BITS << 8) << free, free)
@@ -258,14 +258,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn integers_are_their_groups(shift in 0..64u32, value in any::<i64>(), trailing in 0..64u32) {
+        fn integers_match_the_reference_encoder(shift in 0..64u32, value in any::<i64>(), trailing in 0..64u32) {
             let value = value >> shift >> trailing << trailing;
             prop_assume!(value != 0);
             check_int(value)?;
         }
 
         #[test]
-        fn floats_are_their_groups(
+        fn floats_match_the_reference_encoder(
             value in POSITIVE | NEGATIVE | NORMAL,
             trailing in 0..53u32,
         ) {
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_where_a_key_gets_longer_are_their_groups() {
+    fn boundary_integers_match_the_reference_encoder() {
         let edges = (0..63).map(|bit| 1_i64 << bit).flat_map(|power| [power - 1, power, power + 1]);
         for value in edges.chain([i64::MAX, 1_000_003]).filter(|value| *value > 0) {
             check_int(value).unwrap();

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::key::{KeyBytes, Keying};
 use crate::ser::scalar::scalars;
 use crate::ser::{ATOM, encoded};
-use crate::view::{TermRef, unreadable};
+use crate::view::{TermRef, malformed_view_error};
 use crate::wire;
 
 /// The key bytes of a value.
@@ -19,7 +19,7 @@ pub(crate) fn of<T: Serialize + ?Sized>(value: &T, keying: Keying) -> Result<Key
         Err(KeyError::Failed(error)) => Err(error),
         Err(KeyError::Compound | KeyError::Other) => {
             let bytes = encoded(value)?;
-            let (term, _) = wire::read(&bytes, 0).ok_or_else(unreadable)?;
+            let (term, _) = wire::read(&bytes, 0).ok_or_else(malformed_view_error)?;
             Ok(KeyBytes::of(term, keying))
         }
     }
@@ -32,19 +32,19 @@ pub(crate) fn int<T: Serialize + ?Sized>(value: &T) -> Option<i64> {
 
 /// The conversion to apply to a scalar.
 trait Target {
-    type Made;
+    type Output;
 
     /// Whether the target rejects text, so that `Display` values need not be formatted.
     const IS_NUMBER: bool = false;
 
-    fn make(self, term: TermRef<'_>) -> Result<Self::Made, KeyError>;
+    fn make(self, term: TermRef<'_>) -> Result<Self::Output, KeyError>;
 }
 
 /// Converts a scalar to its key bytes.
 struct Key(Keying);
 
 impl Target for Key {
-    type Made = KeyBytes;
+    type Output = KeyBytes;
 
     fn make(self, term: TermRef<'_>) -> Result<KeyBytes, KeyError> {
         Ok(KeyBytes::of(term, self.0))
@@ -55,7 +55,7 @@ impl Target for Key {
 struct Int;
 
 impl Target for Int {
-    type Made = i64;
+    type Output = i64;
 
     const IS_NUMBER: bool = true;
 
@@ -104,11 +104,11 @@ struct ScalarSerializer<M> {
 }
 
 impl<M: Target> ScalarSerializer<M> {
-    fn put(self, term: TermRef<'_>) -> Result<M::Made, KeyError> {
+    fn put(self, term: TermRef<'_>) -> Result<M::Output, KeyError> {
         self.target.make(term)
     }
 
-    fn put_text(self, text: &str) -> Result<M::Made, KeyError> {
+    fn put_text(self, text: &str) -> Result<M::Output, KeyError> {
         if !self.atom {
             return self.put(TermRef::from(text));
         }
@@ -118,23 +118,23 @@ impl<M: Target> ScalarSerializer<M> {
 }
 
 impl<M: Target> Serializer for ScalarSerializer<M> {
-    type Ok = M::Made;
+    type Ok = M::Output;
     type Error = KeyError;
-    type SerializeSeq = Impossible<M::Made, KeyError>;
-    type SerializeTuple = Impossible<M::Made, KeyError>;
-    type SerializeTupleStruct = Impossible<M::Made, KeyError>;
-    type SerializeTupleVariant = Impossible<M::Made, KeyError>;
-    type SerializeMap = Impossible<M::Made, KeyError>;
-    type SerializeStruct = Impossible<M::Made, KeyError>;
-    type SerializeStructVariant = Impossible<M::Made, KeyError>;
+    type SerializeSeq = Impossible<M::Output, KeyError>;
+    type SerializeTuple = Impossible<M::Output, KeyError>;
+    type SerializeTupleStruct = Impossible<M::Output, KeyError>;
+    type SerializeTupleVariant = Impossible<M::Output, KeyError>;
+    type SerializeMap = Impossible<M::Output, KeyError>;
+    type SerializeStruct = Impossible<M::Output, KeyError>;
+    type SerializeStructVariant = Impossible<M::Output, KeyError>;
 
     scalars!();
 
-    fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<M::Made, KeyError> {
+    fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<M::Output, KeyError> {
         if M::IS_NUMBER { Err(KeyError::Other) } else { self.serialize_str(&value.to_string()) }
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<M::Made, KeyError> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<M::Output, KeyError> {
         value.serialize(self)
     }
 
@@ -142,7 +142,7 @@ impl<M: Target> Serializer for ScalarSerializer<M> {
         self,
         name: &'static str,
         value: &T,
-    ) -> Result<M::Made, KeyError> {
+    ) -> Result<M::Output, KeyError> {
         value.serialize(ScalarSerializer { atom: name == ATOM, ..self })
     }
 
@@ -152,7 +152,7 @@ impl<M: Target> Serializer for ScalarSerializer<M> {
         _: u32,
         _: &'static str,
         _: &T,
-    ) -> Result<M::Made, KeyError> {
+    ) -> Result<M::Output, KeyError> {
         Err(KeyError::Compound)
     }
 

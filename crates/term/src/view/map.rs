@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::key;
 use crate::order::{Mode, order};
 use crate::term::Term;
-use crate::view::{SeqIter, SeqRef, TermRef, unreadable};
+use crate::view::{SeqIter, SeqRef, TermRef, malformed_view_error};
 
 /// The pairs of a map.
 #[derive(Clone, Copy)]
@@ -90,7 +90,7 @@ impl<'a> MapRef<'a> {
             pairs.insert(key.to_term()?, value.to_term()?);
             count += 1;
         }
-        if count == self.len() { Ok(pairs) } else { Err(unreadable()) }
+        if count == self.len() { Ok(pairs) } else { Err(malformed_view_error()) }
     }
 }
 

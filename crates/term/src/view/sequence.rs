@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::error::Result;
 use crate::term::Term;
-use crate::view::{TermRef, unreadable};
+use crate::view::{TermRef, malformed_view_error};
 use crate::wire;
 
 /// The elements of a tuple or list.
@@ -77,7 +77,7 @@ impl<'a> SeqRef<'a> {
         for term in self.iter() {
             terms.push(term.to_term()?);
         }
-        if terms.len() == self.len() { Ok(terms) } else { Err(unreadable()) }
+        if terms.len() == self.len() { Ok(terms) } else { Err(malformed_view_error()) }
     }
 }
 

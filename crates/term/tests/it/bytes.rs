@@ -175,7 +175,7 @@ fn map_keys_are_written_integers_first() {
 }
 
 #[test]
-fn records_of_any_size_and_only_those_are_made() {
+fn records_have_1_to_255_attributes_of_any_size() {
     assert_eq!(Record::new([0_i64; 0]), Err(Error::EmptyRecord));
     assert!(Record::new([7_i64; 255]).is_ok());
     assert_eq!(Record::new([7_i64; 256]), Err(Error::TooManyAttributes));
@@ -185,7 +185,7 @@ fn records_of_any_size_and_only_those_are_made() {
 }
 
 #[test]
-fn a_view_that_is_no_term_is_refused_and_leaves_the_record_as_it_was() {
+fn an_invalid_term_leaves_the_builder_unchanged() {
     let mut builder = mnemon_term::RecordBuilder::new();
     builder.push(1).unwrap();
     assert_eq!(builder.push(TermRef::Float(f64::NAN)), Err(Error::NotFinite));

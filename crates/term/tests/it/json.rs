@@ -36,7 +36,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_are_told_apart_in_any_company(
+    fn integers_and_floats_are_distinguished_after_other_values(
         before in prop::collection::vec(prop_oneof!["[0-9\"\\\\]{0,3}".prop_map(Term::from), any::<i64>().prop_map(Term::from)], 0..6),
         exponent in 19..300_u32,
         digits in "[1-9][0-9]{19,40}",
@@ -53,7 +53,7 @@ proptest! {
     }
 
     #[test]
-    fn what_reads_can_be_stored_and_reads_again(text in "[\\[\\]{}:,\"$a-e0-9.e\\- ]{0,24}") {
+    fn parsed_json_can_be_stored_and_round_trips(text in "[\\[\\]{}:,\"$a-e0-9.e\\- ]{0,24}") {
         if let Ok(term) = json::parse(text.as_bytes()) {
             let record = Record::new([&term]).unwrap();
             prop_assert_eq!(json::parse(term.to_string().as_bytes()).unwrap(), term.clone());

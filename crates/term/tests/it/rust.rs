@@ -193,7 +193,7 @@ struct Flattened {
 }
 
 #[test]
-fn what_has_no_positions_is_no_record() {
+fn types_without_positional_fields_are_rejected_as_records() {
     let flattened = Flattened { id: 1, rest: BTreeMap::new() };
     let refused = [
         to_record(&flattened),

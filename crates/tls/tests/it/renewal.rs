@@ -62,7 +62,7 @@ async fn is_served(acceptor: &Acceptor, certificate: &str) -> bool {
     let addr = listener.local_addr().unwrap();
     let server = async {
         let (stream, _) = listener.accept().await.unwrap();
-        if let Some(mut stream) = acceptor.shake_hands(stream, "client").await {
+        if let Some(mut stream) = acceptor.handshake(stream, "client").await {
             let _ = stream.write_all(b"hello").await;
             let _ = stream.shutdown().await;
         }
@@ -108,7 +108,7 @@ async fn later() {
 }
 
 #[tokio::test]
-async fn a_client_that_says_nothing_is_given_up() {
+async fn a_silent_client_times_out() {
     let files = Files::new("silent");
     let acceptor = Acceptor::new(files.settings.clone(), &[]).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -116,7 +116,7 @@ async fn a_client_that_says_nothing_is_given_up() {
     let (stream, _) = listener.accept().await.unwrap();
     // With nothing else to do, the paused clock moves on to the deadline.
     tokio::time::pause();
-    assert!(acceptor.shake_hands(stream, "client").await.is_none());
+    assert!(acceptor.handshake(stream, "client").await.is_none());
     drop(silent);
 }
 

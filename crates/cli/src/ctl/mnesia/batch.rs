@@ -13,7 +13,7 @@ use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 use super::check::exceeded_limit;
 use super::run;
-use crate::ctl::escaped;
+use crate::ctl::percent_encode;
 use crate::error::CliError;
 use crate::operator::Target;
 
@@ -87,7 +87,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Encodes the record as a JSON line. Returns `None` if it exceeds a limit.
-    fn put_line(&mut self, record: RecordRef<'_>) -> Result<Option<()>, CliError> {
+    fn encode_line(&mut self, record: RecordRef<'_>) -> Result<Option<()>, CliError> {
         if exceeded_limit(self.schema, record, &mut self.line).is_some() {
             return Ok(None);
         }
@@ -97,7 +97,7 @@ impl<'a> Batch<'a> {
     }
 
     fn write(&mut self, record: RecordRef<'_>) -> Result<(), CliError> {
-        if self.put_line(record)?.is_none() {
+        if self.encode_line(record)?.is_none() {
             return Ok(());
         }
         if self.count >= BATCH_COUNT || self.count > 0 && self.lines.len() + self.line.len() > BATCH_BYTES {
@@ -117,25 +117,25 @@ impl<'a> Batch<'a> {
         let mut bytes = Vec::new();
         self.schema.encode_key(key, &mut bytes);
         let text = key.to_string();
-        self.make_room(&bytes, text.len())?;
+        self.send_before_delete(&bytes, text.len())?;
         self.deletions.push(text);
         Ok(())
     }
 
     fn delete_object(&mut self, record: RecordRef<'_>) -> Result<(), CliError> {
-        if self.put_line(record)?.is_none() {
+        if self.encode_line(record)?.is_none() {
             return Ok(());
         }
         let text = String::from_utf8_lossy(&self.line).trim_end().to_owned();
         let mut key = Vec::new();
         self.schema.key_of(record, &mut key);
-        self.make_room(&key, text.len())?;
+        self.send_before_delete(&key, text.len())?;
         self.objects.push(text);
         Ok(())
     }
 
     /// Sends the batch if a deletion of `bytes` bytes for this key cannot be added to it.
-    fn make_room(&mut self, key: &[u8], bytes: usize) -> Result<(), CliError> {
+    fn send_before_delete(&mut self, key: &[u8], bytes: usize) -> Result<(), CliError> {
         let is_in_batch = match &self.keys {
             Some(keys) => keys.contains(key),
             // Keys are not tracked before the first deletion, so assume that any buffered record has this key.
@@ -156,7 +156,7 @@ impl<'a> Batch<'a> {
     /// # Errors
     /// `Unreachable`, `Refused`.
     pub(super) fn clear(&mut self) -> Result<(), CliError> {
-        self.forget();
+        self.reset();
         run(self.target, ["T.CLEAR", self.schema.name()])
     }
 
@@ -173,16 +173,16 @@ impl<'a> Batch<'a> {
             }
         }
         if self.count > 0 {
-            let path = format!("/api/v1/tables/{}/import", escaped(name));
-            let taken: Imported = self.target.understand(&self.target.post(&path, &self.lines)?)?;
+            let path = format!("/api/v1/tables/{}/import", percent_encode(name));
+            let taken: Imported = self.target.decode_response(&self.target.post(&path, &self.lines)?)?;
             self.done.records += taken.records;
             self.done.replaced += taken.replaced;
         }
-        self.forget();
+        self.reset();
         Ok(())
     }
 
-    fn forget(&mut self) {
+    fn reset(&mut self) {
         self.deletions.clear();
         self.objects.clear();
         self.deletion_bytes = 0;

@@ -6,7 +6,7 @@ use mnemon_http::api::Table;
 use mnemon_table::schema::Kind;
 
 use super::plan::TablePlan;
-use crate::ctl::escaped;
+use crate::ctl::percent_encode;
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, print, table};
@@ -14,8 +14,8 @@ use crate::output::{note, print, table};
 /// The record counts of one table, in Mnesia and on the Mnemon node.
 pub(super) struct Count<'a> {
     pub(super) table: &'a str,
-    pub(super) there: u64,
-    pub(super) here: u64,
+    pub(super) source_count: u64,
+    pub(super) target_count: u64,
     /// The reason for a difference, if one is known.
     pub(super) reason: Option<&'static str>,
 }
@@ -25,11 +25,12 @@ pub(super) struct Count<'a> {
 /// # Errors
 /// `Refused` if a difference has no reason.
 pub(super) fn report(header: &[&str; 3], counts: &[Count<'_>]) -> Result<(), CliError> {
-    let row =
-        |count: &Count<'_>| vec![count.table.to_owned(), count.there.to_string(), count.here.to_string()];
+    let row = |count: &Count<'_>| {
+        vec![count.table.to_owned(), count.source_count.to_string(), count.target_count.to_string()]
+    };
     print(&format!("\n{}", table(header, counts.iter().map(row))));
     let mut unexplained = Vec::new();
-    for count in counts.iter().filter(|count| count.there != count.here) {
+    for count in counts.iter().filter(|count| count.source_count != count.target_count) {
         match count.reason {
             Some(reason) => note(&format!("the counts of {} differ because {reason}", count.table)),
             None => unexplained.push(count.table),
@@ -46,8 +47,8 @@ pub(super) fn report(header: &[&str; 3], counts: &[Count<'_>]) -> Result<(), Cli
 }
 
 /// The number of records in the table on the Mnemon node.
-pub(super) fn records_of(target: &Target, planned: &TablePlan) -> Result<u64, CliError> {
-    let path = format!("/api/v1/tables/{}", escaped(planned.schema.name()));
+pub(super) fn count_records(target: &Target, planned: &TablePlan) -> Result<u64, CliError> {
+    let path = format!("/api/v1/tables/{}", percent_encode(planned.schema.name()));
     if planned.schema.kind() != Kind::Bag {
         return Ok(target.read::<Table>(&path)?.summary.rows);
     }

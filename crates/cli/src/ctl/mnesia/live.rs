@@ -14,16 +14,16 @@ use indicatif::ProgressBar;
 use mnemon_erlang::NodeName;
 
 use self::backup::RemoteBackup;
-use self::following::Following;
+use self::following::ChangeFollower;
 use self::node::ErlangNode;
 use self::spool::Spool;
-use super::counts::{self, Count, records_of};
+use super::counts::{self, Count, count_records};
 use super::plan::{Plan, TablePlan};
 use super::{MnesiaImport, create, existing, loader, make_read_only, reading};
 use crate::erlang::cookie_of;
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::progress::tell;
+use crate::progress::print_status;
 
 const RECOUNT_AFTER: Duration = Duration::from_millis(500);
 
@@ -41,14 +41,14 @@ pub(super) fn copy(
 ) -> Result<(), CliError> {
     let cookie = cookie_of(cookie)?;
     let spool = Spool::default();
-    let node = ErlangNode::connect(name, cookie, wanted.epmd_port, spool.filling())?;
+    let node = ErlangNode::connect(name, cookie, wanted.epmd_port, spool.producer())?;
     let plan = wanted.plan(node.tables()?)?;
     let existing = if wanted.dry_run { Vec::new() } else { existing(target, &plan, replace)? };
     let tables: Vec<&str> = sources(&plan).map(|(name, _)| name).collect();
     if tables.is_empty() {
         return Err(CliError::Refused(format!("Mnesia on {name} has no tables")));
     }
-    check_places(&node, &tables)?;
+    check_tables_are_local(&node, &tables)?;
     if !wanted.dry_run {
         // Subscribe before the backup begins, so that no change is missed.
         ["schema"].iter().chain(&tables).try_for_each(|table| node.subscribe(table))?;
@@ -70,10 +70,10 @@ pub(super) fn copy(
     drop(backup);
     let records: u64 = done.iter().map(|done| done.records).sum();
     if !once {
-        tell(&bar, &format!("{records} records copied; now following changes"));
+        print_status(&bar, &format!("{records} records copied; now following changes"));
     }
     bar.enable_steady_tick(Duration::from_millis(200));
-    let mut following = Following::new(&node, &spool, &plan, target, wanted);
+    let mut following = ChangeFollower::new(&node, &spool, &plan, target, wanted);
     let followed = following.run(once, &bar);
     bar.finish_and_clear();
     followed?;
@@ -97,10 +97,10 @@ fn sources(plan: &Plan) -> impl Iterator<Item = (&str, usize)> {
 
 /// # Errors
 /// `Refused` if the node does not store all of the tables. The message names the nodes that do.
-fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
+fn check_tables_are_local(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     let mut elsewhere = Vec::new();
     for table in tables {
-        match node.others_with(table)? {
+        match node.remote_holders(table)? {
             None => {}
             Some(others) if others.is_empty() => {
                 elsewhere.push(format!("{table} is not on any running node"))
@@ -122,21 +122,21 @@ fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
 /// they are taken once more, because a change may have been in flight.
 fn count<'a>(
     (node, spool, target): (&ErlangNode, &Spool, &Target),
-    following: &mut Following<'_>,
+    following: &mut ChangeFollower<'_>,
     (plan, place, planned): (&Plan, usize, &'a TablePlan),
 ) -> Result<Count<'a>, CliError> {
     let changes_before = following.applied(place).changes;
     let mut count_both = || {
         let sources = sources(plan).filter(|(_, destination)| *destination == place);
-        let there: u64 = sources.map(|(name, _)| node.size(name)).sum::<Result<_, _>>()?;
+        let source_count: u64 = sources.map(|(name, _)| node.size(name)).sum::<Result<_, _>>()?;
         // Mnesia's counts include all changes received so far, so apply those before counting in Mnemon.
         following.apply_until(spool.added())?;
-        Ok::<_, CliError>((there, records_of(target, planned)?))
+        Ok::<_, CliError>((source_count, count_records(target, planned)?))
     };
-    let (mut there, mut here) = count_both()?;
-    if there != here {
+    let (mut source_count, mut target_count) = count_both()?;
+    if source_count != target_count {
         std::thread::park_timeout(RECOUNT_AFTER);
-        (there, here) = count_both()?;
+        (source_count, target_count) = count_both()?;
     }
     let applied = following.applied(place);
     let left_out =
@@ -144,7 +144,8 @@ fn count<'a>(
     let reason = if applied.changes > changes_before {
         Some("the table is still being written to")
     } else {
-        (here < there && there - here <= left_out).then_some("unsupported records were left out")
+        (target_count < source_count && source_count - target_count <= left_out)
+            .then_some("unsupported records were left out")
     };
-    Ok(Count { table: planned.schema.name(), there, here, reason })
+    Ok(Count { table: planned.schema.name(), source_count, target_count, reason })
 }

@@ -149,7 +149,7 @@ impl TablePlan {
     }
 
     /// The command that creates the table.
-    pub(super) fn creation(&self) -> Vec<String> {
+    pub(super) fn create_command(&self) -> Vec<String> {
         let (schema, attributes) = (&self.schema, self.schema.attribute_names().join(","));
         let indexes = self.indexes();
         let (storage, order) = (schema.storage().to_string(), schema.load_order().to_string());

@@ -47,10 +47,12 @@ impl Source for BackupFile<'_> {
 
 fn open(source: &dyn Source) -> Result<Backup<BufReader<Box<dyn Read + '_>>>, CliError> {
     let opened = source.open().map_err(MnesiaError::from);
-    opened.and_then(|input| Backup::open(BufReader::with_capacity(READ_BYTES, input))).map_err(told(source))
+    opened
+        .and_then(|input| Backup::open(BufReader::with_capacity(READ_BYTES, input)))
+        .map_err(source_error(source))
 }
 
-fn told(source: &dyn Source) -> impl Fn(MnesiaError) -> CliError {
+fn source_error(source: &dyn Source) -> impl Fn(MnesiaError) -> CliError {
     move |cause| CliError::Refused(format!("{}: {cause}", source.name()))
 }
 
@@ -81,7 +83,7 @@ pub(super) fn each(
     }
     let bar = bar(Some(source.length()), "{msg} {bar:32} {percent:>3} % of {binary_total_bytes}, {eta} left");
     bar.set_message(doing);
-    while let Some(item) = backup.next_item().map_err(told(source))? {
+    while let Some(item) = backup.next_item().map_err(source_error(source))? {
         if item.number % STEP == 0 {
             bar.set_position(backup.offset());
         }

@@ -15,9 +15,9 @@ pub(super) type Sizes = BTreeMap<u64, u64>;
 
 /// The key counts of one database, at the source and on the Mnemon node.
 struct Count {
-    there: u64,
+    source_count: u64,
     /// The count on the Mnemon node; `None` if the node could not provide it.
-    here: Option<u64>,
+    target_count: Option<u64>,
     /// At most this many keys have expired on the node and are still counted at the source.
     expired: u64,
     /// An upper bound on the node's keys that did not come from this import.
@@ -26,16 +26,17 @@ struct Count {
 
 impl Count {
     fn is_equal(&self) -> bool {
-        self.here.unwrap_or(0) == self.there
+        self.target_count.unwrap_or(0) == self.source_count
     }
 
     /// The reason for the difference, if one is known.
     fn reason(&self) -> Option<&'static str> {
-        let here = self.here?;
-        if here < self.there {
-            (self.there - here <= self.expired).then_some("keys have expired")
+        let target_count = self.target_count?;
+        if target_count < self.source_count {
+            (self.source_count - target_count <= self.expired).then_some("keys have expired")
         } else {
-            (here - self.there <= self.foreign).then_some("the node also has keys from other sources")
+            (target_count - self.source_count <= self.foreign)
+                .then_some("the node also has keys from other sources")
         }
     }
 
@@ -44,38 +45,39 @@ impl Count {
     }
 }
 
-fn count(sink: &mut Sink, there: &Sizes, is_shard: bool) -> Result<Vec<(String, Count)>, CliError> {
-    let here = sink.sizes()?;
-    let mut databases: Vec<u64> = there.keys().chain(here.keys()).copied().collect();
+fn count(sink: &mut Sink, source_count: &Sizes, is_shard: bool) -> Result<Vec<(String, Count)>, CliError> {
+    let target_count = sink.sizes()?;
+    let mut databases: Vec<u64> = source_count.keys().chain(target_count.keys()).copied().collect();
     databases.sort_unstable();
     databases.dedup();
     let count = |database: u64| Count {
-        there: there.get(&database).copied().unwrap_or(0),
-        here: here.get(&database).copied(),
+        source_count: source_count.get(&database).copied().unwrap_or(0),
+        target_count: target_count.get(&database).copied(),
         expired: sink.expired(database),
         // The other shards may be imported at the same time.
         foreign: if is_shard { u64::MAX } else { sink.keys_before(database) },
     };
     let counts = databases.into_iter().map(|database| (format!("db{database}"), count(database)));
-    Ok(counts.filter(|(_, count)| count.there > 0 || count.here != Some(0)).collect())
+    Ok(counts.filter(|(_, count)| count.source_count > 0 || count.target_count != Some(0)).collect())
 }
 
 /// Compares the node's databases with the sizes at the source, and prints both.
 ///
 /// # Errors
 /// `Lost`; `Refused` if anything was left out, or if a difference has no reason.
-pub(super) fn report(sink: &mut Sink, there: &Sizes, is_shard: bool) -> Result<(), CliError> {
-    let mut counts = count(sink, there, is_shard)?;
+pub(super) fn report(sink: &mut Sink, source_count: &Sizes, is_shard: bool) -> Result<(), CliError> {
+    let mut counts = count(sink, source_count, is_shard)?;
     if counts.iter().any(|(_, count)| count.is_unexplained()) {
         std::thread::park_timeout(RECOUNT_AFTER);
-        counts = count(sink, there, is_shard)?;
+        counts = count(sink, source_count, is_shard)?;
     }
     let rows = counts.iter().map(|(name, count)| {
-        let here = count.here.map_or_else(|| "unknown".to_owned(), |here| here.to_string());
-        vec![name.clone(), count.there.to_string(), here]
+        let target_count =
+            count.target_count.map_or_else(|| "unknown".to_owned(), |target_count| target_count.to_string());
+        vec![name.clone(), count.source_count.to_string(), target_count]
     });
     print(&table(&["database", "source keys", "imported keys"], rows));
-    sink.check_left_out()?;
+    sink.check_skipped()?;
     let mut unexplained = Vec::new();
     for (name, count) in counts.iter().filter(|(_, count)| !count.is_equal()) {
         match count.reason() {
@@ -113,8 +115,9 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_explains_only_as_many_keys_as_it_concerns() {
-        let is_unexplained = |here| Count { there: 10, here, expired: 2, foreign: 3 }.is_unexplained();
+    fn a_difference_beyond_expired_or_foreign_keys_is_unexplained() {
+        let is_unexplained =
+            |target_count| Count { source_count: 10, target_count, expired: 2, foreign: 3 }.is_unexplained();
         assert_eq!([7, 8, 10, 13, 14].map(Some).map(is_unexplained), [true, false, false, false, true]);
         assert!(is_unexplained(None));
     }

@@ -12,25 +12,25 @@ use tokio::time::Instant;
 
 use super::counts::{self, Sizes, sizes_of};
 use super::sink::{Sink, text_of};
-use super::source::{Begun, Source, of_source};
-use super::{Failed, Present, drawn, take_over};
+use super::source::{Source, SyncKind, as_source_error};
+use super::{Failed, OnExistingKeys, import_snapshot, progress_bar};
 use crate::client::{Client, Server};
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::progress::{tell, tell_in_step};
+use crate::progress::{print_caught_up, print_status};
 use crate::stop::Stop;
 
 /// How long to retry after the connection is lost.
-const TRY_FOR: Duration = Duration::from_secs(60);
-const TRY_EVERY: Duration = Duration::from_secs(1);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The grace period added to every expiry time until the import has caught up. Replication may lag this long
 /// without a key expiring early on the node.
 const CATCH_UP_GRACE_MS: u64 = 24 * 3_600_000;
 /// The grace period after the copy has caught up. It is long enough to detect a lost connection and reconnect.
-const IN_STEP_GRACE_MS: u64 = 3 * 60_000;
+const CAUGHT_UP_GRACE_MS: u64 = 3 * 60_000;
 
 /// Parses `redis://[[user]:password@]host[:port]`, or `rediss://` for TLS.
-fn server_of(url: &str) -> Result<Server, CliError> {
+fn parse_redis_url(url: &str) -> Result<Server, CliError> {
     let wrong = |what: &str| {
         CliError::Usage(format!("--from: {what}; expected redis://[[USER]:PASSWORD@]HOST[:PORT]"))
     };
@@ -61,14 +61,14 @@ fn server_of(url: &str) -> Result<Server, CliError> {
 }
 
 /// A second connection to the server, used to read its replication offset.
-struct Watch {
+struct OffsetMonitor {
     server: Server,
     client: Client,
 }
 
-impl Watch {
+impl OffsetMonitor {
     fn open(server: &Server) -> Result<Self, CliError> {
-        let client = Client::connect(server).map_err(of_source)?;
+        let client = Client::connect(server).map_err(as_source_error)?;
         Ok(Self { server: server.clone(), client })
     }
 
@@ -109,11 +109,11 @@ fn lost(url: &str, cause: &io::Error) -> CliError {
 pub(in super::super) fn follow(
     target: &Target,
     url: &str,
-    present: Present,
+    present: OnExistingKeys,
     (once, one_shard): (bool, bool),
 ) -> Result<(), CliError> {
-    let server = server_of(url)?;
-    let mut watch = Watch::open(&server)?;
+    let server = parse_redis_url(url)?;
+    let mut watch = OffsetMonitor::open(&server)?;
     if !one_shard && watch.is_cluster_node()? {
         return Err(CliError::Refused(format!(
             "{} is a node of a Redis Cluster and has only the keys of its own slots; nothing was imported. \
@@ -123,7 +123,7 @@ pub(in super::super) fn follow(
     }
     let mut sink = Sink::open(target, present, CATCH_UP_GRACE_MS)?;
     let (source, begun) = Source::open(&server, None)?;
-    let bar = drawn(if let Begun::Snapshot(Some(length)) = begun { length } else { 0 });
+    let bar = progress_bar(if let SyncKind::Snapshot(Some(length)) = begun { length } else { 0 });
     let copied = copy(&server, source, &begun, &mut watch, &mut sink, once, &bar);
     bar.finish_and_clear();
     // Count before removing the grace period, so that the node still has the expired keys that Redis also
@@ -131,30 +131,30 @@ pub(in super::super) fn follow(
     let compared = copied.and_then(|there| counts::report(&mut sink, &there, one_shard));
     // Restore the true expiry times even if the import failed, because the imported keys stay on the node.
     let corrected = sink.set_grace(0, || ());
-    compared.and(corrected).and_then(|()| sink.check_left_out())
+    compared.and(corrected).and_then(|()| sink.check_skipped())
 }
 
 /// Applies the snapshot and the changes. Returns the sizes of the source's databases as of the last change that was applied.
 fn copy(
     server: &Server,
     mut source: Source,
-    begun: &Begun,
-    watch: &mut Watch,
+    begun: &SyncKind,
+    watch: &mut OffsetMonitor,
     sink: &mut Sink,
     once: bool,
     bar: &ProgressBar,
 ) -> Result<Sizes, CliError> {
-    if let Begun::Snapshot(length) = begun {
+    if let SyncKind::Snapshot(length) = begun {
         let url = source.url().to_owned();
         let refused = |cause| CliError::Refused(format!("cannot read the snapshot from {url}: {cause}"));
         let mut snapshot = Snapshot::open(source).map_err(refused)?;
-        take_over(&mut snapshot, sink, bar).map_err(|failed| match failed {
+        import_snapshot(&mut snapshot, sink, bar).map_err(|failed| match failed {
             Failed::Reading(cause) => refused(cause),
             Failed::Writing(cause) => cause,
         })?;
         source = snapshot.into_inner();
         source.end_snapshot(*length).map_err(|cause| lost(&url, &cause))?;
-        tell(bar, &format!("{} keys copied; now following changes", sink.keys()));
+        print_status(bar, &format!("{} keys copied; now following changes", sink.keys()));
     }
     // Before this point, a signal terminates the process immediately.
     let stop = Stop::on_signals()?;
@@ -177,15 +177,15 @@ fn copy(
                 bar.set_message(format!("{behind} bytes behind; press Ctrl-C to stop"));
                 if behind == 0 && !std::mem::replace(&mut was_in_step, true) {
                     // A failed heartbeat is ignored, because the next read detects the lost connection.
-                    sink.set_grace(IN_STEP_GRACE_MS, || drop(source.say()))?;
-                    tell_in_step(bar, source.url());
+                    sink.set_grace(CAUGHT_UP_GRACE_MS, || drop(source.send_heartbeat()))?;
+                    print_caught_up(bar, source.url());
                 }
             }
             Ok(Step::Applied) => {}
             Err(Failed::Writing(cause)) => return Err(cause),
             Err(Failed::Reading(cause)) => {
-                tell(bar, &format!("lost the connection to {}: {cause}; reconnecting", source.url()));
-                source = again(server, &source)?;
+                print_status(bar, &format!("lost the connection to {}: {cause}; reconnecting", source.url()));
+                source = reconnect(server, &source)?;
             }
         }
     }
@@ -209,7 +209,7 @@ fn step(source: &mut Source, sink: &mut Sink, goal: u64) -> Result<Step, Failed>
         is_idle = false;
     }
     if !is_idle {
-        sink.settle()?;
+        sink.flush_and_wait()?;
     }
     let has_more = source.place().offset >= goal || source.fill().map_err(reading)?;
     Ok(if is_idle && !has_more { Step::Idle } else { Step::Applied })
@@ -232,8 +232,8 @@ fn apply(command: &[u8], words: &[Reply], sink: &mut Sink) -> Result<(), CliErro
 }
 
 /// Reconnects and resumes at the offset where the connection was lost.
-fn again(server: &Server, lost: &Source) -> Result<Source, CliError> {
-    let until = Instant::now() + TRY_FOR;
+fn reconnect(server: &Server, lost: &Source) -> Result<Source, CliError> {
+    let until = Instant::now() + RECONNECT_TIMEOUT;
     loop {
         match Source::open(server, Some(lost.place())) {
             Ok((source, _)) => return Ok(source),
@@ -241,12 +241,12 @@ fn again(server: &Server, lost: &Source) -> Result<Source, CliError> {
             Err(CliError::Refused(text))
                 if text.starts_with("LOADING") || text.starts_with("NOMASTERLINK") =>
             {
-                std::thread::park_timeout(TRY_EVERY);
+                std::thread::park_timeout(RECONNECT_INTERVAL);
             }
             Err(refused @ CliError::Refused(_)) => return Err(refused),
             Err(cause) if Instant::now() >= until => return Err(cause),
             // Nothing unparks this thread, so this is a sleep.
-            Err(_) => std::thread::park_timeout(TRY_EVERY),
+            Err(_) => std::thread::park_timeout(RECONNECT_INTERVAL),
         }
     }
 }
@@ -257,17 +257,17 @@ mod tests {
 
     #[test]
     fn a_url_names_server_and_login() {
-        let server = server_of("redis://ann:p%40ss:w@cache:7000/").unwrap();
+        let server = parse_redis_url("redis://ann:p%40ss:w@cache:7000/").unwrap();
         let login = (server.user.as_str(), server.password.as_deref());
         assert_eq!(
             (server.connect.as_str(), login, server.tls),
             ("cache:7000", ("ann", Some("p@ss:w")), false)
         );
-        let server = server_of("rediss://:secret@[::1]").unwrap();
+        let server = parse_redis_url("rediss://:secret@[::1]").unwrap();
         assert_eq!((server.connect.as_str(), server.password.as_deref()), ("[::1]:6379", Some("secret")));
         assert!(server.tls && server.user == "default");
         for wrong in ["cache:6379", "http://cache", "redis://cache/3", "redis://:%zz@cache"] {
-            assert!(server_of(wrong).is_err(), "{wrong}");
+            assert!(parse_redis_url(wrong).is_err(), "{wrong}");
         }
     }
 }

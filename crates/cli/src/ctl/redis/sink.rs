@@ -8,11 +8,11 @@ use mnemon_resp::protocol::Reply;
 use mnemon_table::DATABASES;
 use tokio::time::Instant;
 
-use super::Present;
+use super::OnExistingKeys;
 use super::counts::Sizes;
 use super::deadlines::{Deadlines, with_grace};
 use crate::client::{Client, encode};
-use crate::ctl::left_out::LeftOut;
+use crate::ctl::left_out::SkippedItems;
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, printable};
@@ -32,10 +32,10 @@ pub(super) struct Sink {
     client: Client,
     batch: Vec<u8>,
     /// A description of each command that awaits a reply. The last `unsent` have not been sent yet.
-    awaited: VecDeque<String>,
+    pending: VecDeque<String>,
     unsent: usize,
     keys: u64,
-    left_out: LeftOut,
+    left_out: SkippedItems,
     /// The selected database.
     database: u64,
     deadlines: Deadlines,
@@ -51,16 +51,16 @@ impl Sink {
     ///
     /// # Errors
     /// `Unreachable`; `Refused` if the node has keys and `present` forbids that.
-    pub(super) fn open(target: &Target, present: Present, grace_ms: u64) -> Result<Self, CliError> {
-        let mut client = Client::connect(&target.for_redis_clients()?)?;
+    pub(super) fn open(target: &Target, present: OnExistingKeys, grace_ms: u64) -> Result<Self, CliError> {
+        let mut client = Client::connect(&target.resp_server()?)?;
         let clock = (time_ms(&mut client)?, Instant::now());
         let mut sink = Self {
             client,
             batch: Vec::new(),
-            awaited: VecDeque::new(),
+            pending: VecDeque::new(),
             unsent: 0,
             keys: 0,
-            left_out: LeftOut::default(),
+            left_out: SkippedItems::default(),
             database: 0,
             deadlines: Deadlines::new(grace_ms),
             clock,
@@ -68,7 +68,7 @@ impl Sink {
         };
         sink.before = sink.sizes()?;
         match sink.before.iter().find(|(_, keys)| **keys > 0) {
-            Some((database, keys)) if present == Present::Refused => Err(CliError::Refused(format!(
+            Some((database, keys)) if present == OnExistingKeys::Refused => Err(CliError::Refused(format!(
                 "the node already has keys ({keys} in db{database}); pass --replace to overwrite keys with the same name"
             ))),
             _ => Ok(sink),
@@ -99,7 +99,7 @@ impl Sink {
                 let commands: Vec<[&[u8]; 2]> =
                     some.iter().map(|(key, _)| [&b"PEXPIRETIME"[..], key]).collect();
                 for (&(key, &at_ms), reply) in some.iter().zip(self.ask_all(&commands)?) {
-                    self.judge(&reply, &shown(key))?;
+                    self.check_reply(&reply, &shown(key))?;
                     if matches!(reply, Reply::Int(found) if u64::try_from(found) == Ok(with_grace(at_ms, old_ms)))
                     {
                         let expiry = with_grace(at_ms, grace_ms).to_string();
@@ -111,12 +111,12 @@ impl Sink {
         }
         self.deadlines.times = times;
         self.select(selected)?;
-        self.settle()
+        self.flush_and_wait()
     }
 
     /// Runs commands after all pending ones, and returns their replies.
     fn ask_all<'a>(&mut self, commands: &[impl AsRef<[&'a [u8]]>]) -> Result<Vec<Reply>, CliError> {
-        self.settle()?;
+        self.flush_and_wait()?;
         let mut encoded = Vec::new();
         commands.iter().for_each(|words| encode(words.as_ref(), &mut encoded));
         let sent = self.client.send_encoded(&encoded);
@@ -150,7 +150,7 @@ impl Sink {
         payload: &[u8],
     ) -> Result<(), CliError> {
         if payload.len() > VALUE_MAX {
-            self.leave_out("a value is larger than 512 MiB", &shown(key));
+            self.skip_item("a value is larger than 512 MiB", &shown(key));
             return Ok(());
         }
         let expiry =
@@ -183,7 +183,7 @@ impl Sink {
     }
 
     fn sent(&mut self, about: String) -> Result<(), CliError> {
-        self.awaited.push_back(about);
+        self.pending.push_back(about);
         self.unsent += 1;
         if self.unsent >= BATCH_COMMANDS || self.batch.len() >= BATCH_BYTES { self.flush() } else { Ok(()) }
     }
@@ -193,30 +193,30 @@ impl Sink {
         self.client.send_encoded(&self.batch).map_err(|cause| lost(&self.client, cause))?;
         self.batch.clear();
         let sent_now = std::mem::take(&mut self.unsent);
-        self.hear(sent_now)
+        self.read_replies(sent_now)
     }
 
     /// Checks replies until only `left` are outstanding.
-    fn hear(&mut self, left: usize) -> Result<(), CliError> {
-        while self.awaited.len() > left {
+    fn read_replies(&mut self, left: usize) -> Result<(), CliError> {
+        while self.pending.len() > left {
             let reply = self.client.receive().map_err(|cause| lost(&self.client, cause))?;
             if !matches!(reply, Reply::Push(_)) {
-                let about = self.awaited.pop_front().unwrap_or_default();
-                self.judge(&reply, &about)?;
+                let about = self.pending.pop_front().unwrap_or_default();
+                self.check_reply(&reply, &about)?;
             }
         }
         Ok(())
     }
 
     /// Sends all pending commands and waits for their replies.
-    pub(super) fn settle(&mut self) -> Result<(), CliError> {
+    pub(super) fn flush_and_wait(&mut self) -> Result<(), CliError> {
         self.flush()?;
-        self.hear(0)
+        self.read_replies(0)
     }
 
-    fn judge(&mut self, reply: &Reply, about: &str) -> Result<(), CliError> {
+    fn check_reply(&mut self, reply: &Reply, about: &str) -> Result<(), CliError> {
         match reply {
-            Reply::Array(replies) => replies.iter().try_for_each(|reply| self.judge(reply, about)),
+            Reply::Array(replies) => replies.iter().try_for_each(|reply| self.check_reply(reply, about)),
             Reply::Error(text) => {
                 // An error that affects one key or command only skips that item. Any other error aborts the
                 // import.
@@ -228,7 +228,7 @@ impl Sink {
                     )));
                 }
                 let reason = text.strip_prefix("ERR ").unwrap_or(text).to_owned();
-                self.leave_out(&reason, about);
+                self.skip_item(&reason, about);
                 Ok(())
             }
             _ => Ok(()),
@@ -236,7 +236,7 @@ impl Sink {
     }
 
     /// Records an item that Mnemon does not support.
-    pub(super) fn leave_out(&mut self, reason: &str, about: &str) {
+    pub(super) fn skip_item(&mut self, reason: &str, about: &str) {
         self.left_out.add(reason.to_owned(), Some(about));
     }
 
@@ -268,7 +268,7 @@ impl Sink {
     ///
     /// # Errors
     /// `Refused` if there are any.
-    pub(super) fn check_left_out(&self) -> Result<(), CliError> {
+    pub(super) fn check_skipped(&self) -> Result<(), CliError> {
         if self.left_out.is_empty() {
             return Ok(());
         }

@@ -11,25 +11,25 @@ use crate::client::{Link, Server, encode};
 use crate::error::CliError;
 
 /// The heartbeat interval. The server drops replicas that are silent for a minute.
-const SAY_EVERY: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the server may be silent.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of one read, in bytes.
-const PIECE: usize = 256 << 10;
+const READ_CHUNK_BYTES: usize = 256 << 10;
 /// The length of the marker that follows a snapshot of unknown length.
 const DELIMITER: usize = 40;
 
 /// A position in a server's replication stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct StreamPosition {
     /// The replication ID.
-    pub(super) history: String,
+    pub(super) replication_id: String,
     /// The replication offset: the number of bytes read.
     pub(super) offset: u64,
 }
 
 /// The data that follows the handshake.
-pub(super) enum Begun {
+pub(super) enum SyncKind {
     /// A snapshot, with its length in bytes if known.
     Snapshot(Option<u64>),
     /// The changes since the requested position.
@@ -41,7 +41,7 @@ pub(super) enum Begun {
 enum Stage {
     /// The handshake. No heartbeats are sent, because the server starts the snapshot only after the replica has
     /// been silent for several seconds.
-    Greeting,
+    Handshake,
     Snapshot,
     Changes,
 }
@@ -50,10 +50,10 @@ enum Stage {
 pub(super) struct Source {
     link: Link,
     url: String,
-    place: Place,
+    place: StreamPosition,
     stage: Stage,
-    said: Instant,
-    heard: Instant,
+    last_sent: Instant,
+    last_received: Instant,
     unread: Vec<u8>,
     /// The number of bytes of `unread` that have been consumed.
     taken: usize,
@@ -65,29 +65,29 @@ impl Source {
     ///
     /// # Errors
     /// `Source`; `Refused` with the server's error message.
-    pub(super) fn open(server: &Server, from: Option<&Place>) -> Result<(Self, Begun), CliError> {
-        let link = Link::open(server).map_err(of_source)?;
+    pub(super) fn open(server: &Server, from: Option<&StreamPosition>) -> Result<(Self, SyncKind), CliError> {
+        let link = Link::open(server).map_err(as_source_error)?;
         let failed =
             |cause: io::Error| CliError::Source { url: server.connect.clone(), cause: cause.to_string() };
-        link.wait_at_most(SAY_EVERY).map_err(failed)?;
-        let place = from.cloned().unwrap_or(Place { history: "?".to_owned(), offset: 0 });
+        link.set_receive_timeout(HEARTBEAT_INTERVAL).map_err(failed)?;
+        let place = from.cloned().unwrap_or(StreamPosition { replication_id: "?".to_owned(), offset: 0 });
         let mut source = Self {
             link,
             url: server.connect.clone(),
             place,
-            stage: Stage::Greeting,
-            said: Instant::now(),
-            heard: Instant::now(),
+            stage: Stage::Handshake,
+            last_sent: Instant::now(),
+            last_received: Instant::now(),
             unread: Vec::new(),
             taken: 0,
             decoder: Decoder::new(DecodeLimits::default()),
         };
-        let begun = source.greet(server, from.is_some()).map_err(failed)?;
+        let begun = source.handshake(server, from.is_some()).map_err(failed)?;
         Ok((source, begun.map_err(CliError::Refused)?))
     }
 
     /// Performs the handshake. The inner error is the server's error message.
-    fn greet(&mut self, server: &Server, goes_on: bool) -> io::Result<Result<Begun, String>> {
+    fn handshake(&mut self, server: &Server, goes_on: bool) -> io::Result<Result<SyncKind, String>> {
         if let Some(password) = &server.password {
             let user = (server.user != "default").then_some(server.user.as_str());
             let words: Vec<&str> = ["AUTH"].into_iter().chain(user).chain([password.as_str()]).collect();
@@ -99,27 +99,27 @@ impl Source {
         // Servers that do not know a capability ignore it.
         self.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
         let next = if goes_on { (self.place.offset + 1).to_string() } else { "-1".to_owned() };
-        let history = self.place.history.clone();
-        let answer = self.ask(&["PSYNC", &history, &next])?;
+        let replication_id = self.place.replication_id.clone();
+        let answer = self.ask(&["PSYNC", &replication_id, &next])?;
         let words: Vec<&str> = answer.split_whitespace().collect();
         match words.as_slice() {
-            ["+FULLRESYNC", history, offset] if !goes_on => {
-                let offset = offset.parse().map_err(|_| senseless(&answer))?;
-                self.place = Place { history: (*history).to_owned(), offset };
+            ["+FULLRESYNC", replication_id, offset] if !goes_on => {
+                let offset = offset.parse().map_err(|_| protocol_error(&answer))?;
+                self.place = StreamPosition { replication_id: (*replication_id).to_owned(), offset };
                 let head = self.line()?;
                 self.stage = Stage::Snapshot;
-                let length = head.strip_prefix('$').ok_or_else(|| senseless(&head))?;
+                let length = head.strip_prefix('$').ok_or_else(|| protocol_error(&head))?;
                 if length.starts_with("EOF:") {
-                    return Ok(Ok(Begun::Snapshot(None)));
+                    return Ok(Ok(SyncKind::Snapshot(None)));
                 }
-                Ok(Ok(Begun::Snapshot(Some(length.parse().map_err(|_| senseless(&head))?))))
+                Ok(Ok(SyncKind::Snapshot(Some(length.parse().map_err(|_| protocol_error(&head))?))))
             }
             ["+CONTINUE", rest @ ..] if goes_on => {
-                if let Some(history) = rest.first() {
-                    (*history).clone_into(&mut self.place.history);
+                if let Some(replication_id) = rest.first() {
+                    (*replication_id).clone_into(&mut self.place.replication_id);
                 }
                 self.stage = Stage::Changes;
-                Ok(Ok(Begun::Changes))
+                Ok(Ok(SyncKind::Changes))
             }
             ["+FULLRESYNC", ..] => Ok(Err(
                 "the Redis server no longer has the changes made since the connection was lost; empty the Mnemon node \
@@ -147,7 +147,7 @@ impl Source {
             match byte {
                 [b'\n'] if !line.is_empty() => return Ok(String::from_utf8_lossy(&line).into_owned()),
                 [b'\n' | b'\r'] => {}
-                _ if line.len() > 4_096 => return Err(senseless("an unterminated line")),
+                _ if line.len() > 4_096 => return Err(protocol_error("an unterminated line")),
                 [byte] => line.push(byte),
             }
         }
@@ -159,10 +159,10 @@ impl Source {
             self.read_exact(&mut [0; DELIMITER])?;
         }
         self.stage = Stage::Changes;
-        self.say()
+        self.send_heartbeat()
     }
 
-    pub(super) fn place(&self) -> &Place {
+    pub(super) fn place(&self) -> &StreamPosition {
         &self.place
     }
 
@@ -171,36 +171,36 @@ impl Source {
     }
 
     /// Sends a heartbeat. After the snapshot, it acknowledges the current offset.
-    pub(super) fn say(&mut self) -> io::Result<()> {
+    pub(super) fn send_heartbeat(&mut self) -> io::Result<()> {
         let mut out = Vec::new();
         match self.stage {
-            Stage::Greeting => return Ok(()),
+            Stage::Handshake => return Ok(()),
             Stage::Snapshot => out.push(b'\n'),
             Stage::Changes => encode(&["REPLCONF", "ACK", &self.place.offset.to_string()], &mut out),
         }
         self.link.write_all(&out)?;
-        self.said = Instant::now();
+        self.last_sent = Instant::now();
         self.link.flush()
     }
 
     /// Waits up to a second for more data. Returns whether any arrived.
     pub(super) fn fill(&mut self) -> io::Result<bool> {
-        if self.said.elapsed() >= SAY_EVERY {
-            self.say()?;
+        if self.last_sent.elapsed() >= HEARTBEAT_INTERVAL {
+            self.send_heartbeat()?;
         }
         self.unread.drain(..std::mem::take(&mut self.taken));
         let start = self.unread.len();
-        self.unread.resize(start + PIECE, 0);
+        self.unread.resize(start + READ_CHUNK_BYTES, 0);
         let read = self.link.read(self.unread.get_mut(start..).unwrap_or_default());
         self.unread.truncate(start + read.as_ref().map_or(0, |count| *count));
         match read {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(_) => {
-                self.heard = Instant::now();
+                self.last_received = Instant::now();
                 Ok(true)
             }
             Err(cause) if matches!(cause.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                if self.heard.elapsed() < SILENCE_MAX {
+                if self.last_received.elapsed() < IDLE_TIMEOUT {
                     Ok(false)
                 } else {
                     Err(cause)
@@ -223,14 +223,16 @@ impl Source {
         else {
             return Ok(None);
         };
-        let Reply::Array(words) = command else { return Err(senseless("a command that is not an array")) };
+        let Reply::Array(words) = command else {
+            return Err(protocol_error("a command that is not an array"));
+        };
         let done = each(unread.get(..length).unwrap_or_default(), &words);
         self.taken += length;
         self.place.offset += length as u64;
         if matches!(words.as_slice(), [Reply::Bulk(name), Reply::Bulk(what), ..]
             if name.eq_ignore_ascii_case(b"REPLCONF") && what.eq_ignore_ascii_case(b"GETACK"))
         {
-            self.say()?;
+            self.send_heartbeat()?;
         }
         Ok(Some(done))
     }
@@ -241,8 +243,8 @@ impl Read for Source {
         while self.taken == self.unread.len() {
             self.fill()?;
         }
-        if self.said.elapsed() >= SAY_EVERY {
-            self.say()?;
+        if self.last_sent.elapsed() >= HEARTBEAT_INTERVAL {
+            self.send_heartbeat()?;
         }
         let count = self.unread.get(self.taken..).unwrap_or_default().read(into)?;
         self.taken += count;
@@ -251,13 +253,13 @@ impl Read for Source {
 }
 
 /// Attributes a connection error to the Redis server instead of a Mnemon node.
-pub(super) fn of_source(cause: CliError) -> CliError {
+pub(super) fn as_source_error(cause: CliError) -> CliError {
     match cause {
         CliError::UnreachableResp { url, cause } => CliError::Source { url, cause },
         other => other,
     }
 }
 
-fn senseless(answer: &str) -> io::Error {
+fn protocol_error(answer: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("unexpected reply from the server: {answer}"))
 }

@@ -7,23 +7,23 @@ use mnemon_http::api::BODY_BYTES_MAX;
 use mnemon_table::database_number;
 use mnemon_table::schema::Schema;
 
-use super::Transfer;
+use super::ExportArgs;
 use crate::ctl::import::text_schema;
 use crate::output::{human_bytes, note, printable};
 
 /// CSV rows below this size always fit in an import request, because converting to JSON grows them at most
 /// sixfold.
-const FITTING_BYTES: usize = BODY_BYTES_MAX / 8;
+const ALWAYS_FITS_BYTES: usize = BODY_BYTES_MAX / 8;
 /// The most bytes buffered per record. A longer CSV row cannot fit in an import request, even if half of it is
 /// quote escaping.
-const KEPT_BYTES: usize = 2 * BODY_BYTES_MAX;
+const MAX_BUFFERED_BYTES: usize = 2 * BODY_BYTES_MAX;
 /// The number of leading bytes of a record that a warning shows. They include the key.
 const SHOWN_BYTES: usize = 60;
 
 /// A writer that measures each record.
 pub(super) struct SizeCheck<'t, W> {
     out: W,
-    export: &'t Transfer,
+    export: &'t ExportArgs,
     is_csv: bool,
     heading: Vec<u8>,
     /// The table's schema, fetched when the first long CSV row is seen.
@@ -36,7 +36,7 @@ pub(super) struct SizeCheck<'t, W> {
 }
 
 impl<'t, W> SizeCheck<'t, W> {
-    pub(super) fn new(out: W, export: &'t Transfer) -> Self {
+    pub(super) fn new(out: W, export: &'t ExportArgs) -> Self {
         let is_csv = export.format() == TextFormat::Csv;
         Self {
             out,
@@ -69,10 +69,10 @@ impl<'t, W> SizeCheck<'t, W> {
 
     /// The size of the current CSV row as JSON. `None` if the row is clearly short enough or clearly too long.
     fn converted_bytes(&mut self) -> Option<usize> {
-        if !self.is_csv || !(FITTING_BYTES..KEPT_BYTES).contains(&self.record.len()) {
+        if !self.is_csv || !(ALWAYS_FITS_BYTES..MAX_BUFFERED_BYTES).contains(&self.record.len()) {
             return None;
         }
-        let Transfer { target, table, .. } = self.export;
+        let ExportArgs { target, table, .. } = self.export;
         if self.schema.is_none() {
             self.schema = text_schema(target, table).ok();
         }
@@ -90,7 +90,7 @@ impl<W: Write> Write for SizeCheck<'_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.out.write_all(bytes)?;
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            if self.record.len() < KEPT_BYTES {
+            if self.record.len() < MAX_BUFFERED_BYTES {
                 self.record.extend_from_slice(piece);
             }
             self.is_in_quotes ^= self.is_csv && piece.iter().filter(|byte| **byte == b'"').count() % 2 == 1;

@@ -25,7 +25,7 @@ pub(super) fn connect(address: SocketAddr, database: u8) -> RedisResult<Connecti
 
 /// The clients' counters.
 #[derive(Default)]
-pub(super) struct Met {
+pub(super) struct ClientCounters {
     pub(super) acknowledged: AtomicU64,
     /// Connections that the service routed to a node that did not accept them.
     pub(super) unanswered: AtomicU64,
@@ -37,33 +37,33 @@ pub(super) struct Met {
 }
 
 pub(super) struct Load {
-    pub(super) met: Arc<Met>,
+    pub(super) met: Arc<ClientCounters>,
     writers: Vec<JoinHandle<Vec<u64>>>,
 }
 
 impl Load {
     /// Begins to write into a database.
     pub(super) fn begin(machines: &Arc<Machines>, database: u8) -> Self {
-        let met = Arc::new(Met::default());
+        let met = Arc::new(ClientCounters::default());
         let start = |writer| {
             let (met, machines) = (met.clone(), machines.clone());
             spawn(move || write(&met, &machines, database, writer))
         };
         let load = Self { writers: (0..WRITERS).map(start).collect(), met };
-        load.goes_on();
+        load.wait_for_progress();
         load
     }
 
     /// Waits until more has been written.
-    pub(super) fn goes_on(&self) {
+    pub(super) fn wait_for_progress(&self) {
         let before = self.met.acknowledged.load(Ordering::SeqCst);
         wait_until(|| self.met.acknowledged.load(Ordering::SeqCst) > before + 20);
     }
 
     /// Stops the writers, and checks that each of these nodes has every acknowledged write.
     #[expect(clippy::print_stdout, reason = "the figures of a trial")]
-    pub(super) fn check(self, nodes: &[SocketAddr], database: u8) -> Arc<Met> {
-        self.goes_on();
+    pub(super) fn check(self, nodes: &[SocketAddr], database: u8) -> Arc<ClientCounters> {
+        self.wait_for_progress();
         self.met.is_over.store(true, Ordering::SeqCst);
         let written: Vec<_> =
             self.writers.into_iter().map(|writer| writer.join().expect("it does not panic")).collect();
@@ -97,7 +97,7 @@ fn key(writer: u64, number: u64) -> String {
 }
 
 /// Writes consecutive numbers, and returns the acknowledged ones.
-fn write(met: &Met, machines: &Machines, database: u8, writer: u64) -> Vec<u64> {
+fn write(met: &ClientCounters, machines: &Machines, database: u8, writer: u64) -> Vec<u64> {
     let (mut number, mut turn, mut written, mut last) = (0, writer as usize, Vec::new(), Instant::now());
     while !met.is_over.load(Ordering::SeqCst) {
         let nodes = machines.service();

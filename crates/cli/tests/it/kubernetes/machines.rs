@@ -23,7 +23,7 @@ use super::pod::Pod;
 
 const ROUND: Duration = Duration::from_millis(100);
 /// The propagation delay of a change.
-const LATE: Duration = Duration::from_secs(3);
+const PROPAGATION_DELAY: Duration = Duration::from_secs(3);
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// The current name resolution and routing.
@@ -75,12 +75,12 @@ impl Machines {
             if let Some(wanted) = wanted.as_ref().and_then(Value::as_array) {
                 self.follow(wanted);
             }
-            recent.push_back((Instant::now() + LATE, self.names()));
+            recent.push_back((Instant::now() + PROPAGATION_DELAY, self.names()));
             while recent.front().is_some_and(|(due, _)| *due <= Instant::now()) {
                 let (_, names) = recent.pop_front().expect("it was looked at");
                 *self.known.lock().expect("no thread panics") = names;
             }
-            self.tell_names();
+            self.publish_names();
             std::thread::park_timeout(ROUND);
         }
     }
@@ -225,7 +225,7 @@ impl Machines {
         names
     }
 
-    fn tell_names(&self) {
+    fn publish_names(&self) {
         let known = self.known.lock().expect("no thread panics").hosts.clone();
         for (pod, _) in self.pods.lock().expect("no thread panics").values() {
             let file = pod.container.hosts();

@@ -14,7 +14,7 @@ use super::network::Host;
 use super::probe::Probe;
 
 /// The polling interval.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(30);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(30);
 
 pub(super) struct Pod {
     pub(super) name: String,
@@ -60,7 +60,7 @@ impl Pod {
             let restarts = self.restarts.fetch_add(1, Ordering::SeqCst);
             start += if restarts == 0 { Duration::ZERO } else { Duration::from_secs(5 << restarts.min(6)) };
             while Instant::now() < start && !self.is_deleted.load(Ordering::SeqCst) {
-                std::thread::park_timeout(LOOK_EVERY);
+                std::thread::park_timeout(POLL_INTERVAL);
             }
             if self.is_deleted.load(Ordering::SeqCst) {
                 break;
@@ -96,7 +96,7 @@ impl Pod {
             if told != Some(is_ready) && self.report(is_ready) {
                 told = Some(is_ready);
             }
-            std::thread::park_timeout(LOOK_EVERY);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         true
     }
@@ -110,14 +110,14 @@ impl Pod {
         let hook = &self.container.part()["lifecycle"]["preStop"]["exec"]["command"];
         let mut hook = self.container.execute(process.id(), hook);
         while ended(&mut hook).is_none() && ended(&mut process).is_none() && !is_late() {
-            std::thread::park_timeout(LOOK_EVERY);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         // Both calls fail only if the process has already exited.
         drop(hook.kill());
         drop(hook.wait());
         self.signal("TERM");
         while ended(&mut process).is_none() && !is_late() {
-            std::thread::park_timeout(LOOK_EVERY);
+            std::thread::park_timeout(POLL_INTERVAL);
         }
         drop(process.kill());
         drop(process.wait());

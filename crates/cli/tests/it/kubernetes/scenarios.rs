@@ -41,7 +41,7 @@ const TABLES: [(&str, &str); 4] = [("2", "ram"), ("3", "disc"), ("4", "ram"), ("
 
 #[test]
 #[ignore = "takes minutes: `just all` runs it"]
-fn nodes_come_with_their_copies_and_hand_over_before_they_go() {
+fn scaling_adds_replicas_and_moves_them_before_removing_nodes() {
     let Some(kubernetes) = Kubernetes::start("kubernetes_scale") else { return };
     kubernetes.apply();
     kubernetes.settle();

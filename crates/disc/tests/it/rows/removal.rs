@@ -6,7 +6,7 @@ fn removed(from: u32, count: u32) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
     many(from, count, "").into_keys().map(|key| (key, None)).collect()
 }
 
-fn bytes_on_disc(place: &Place) -> u64 {
+fn bytes_on_disc(place: &TempDirectory) -> u64 {
     files(&place.0).iter().map(|file| fs::metadata(file).unwrap().len()).sum()
 }
 
@@ -14,7 +14,7 @@ fn bytes_on_disc(place: &Place) -> u64 {
 /// files.
 #[test]
 fn a_tree_whose_rows_are_removed_gives_their_room_back() {
-    let place = Place::new();
+    let place = TempDirectory::new();
     let tree = place.trees().create(1, 1).unwrap();
     ingest(&*tree, &many(0, 20_000, &"some text ".repeat(10))).unwrap();
     tree.compact(&Arc::default()).unwrap();
@@ -29,7 +29,7 @@ fn a_tree_whose_rows_are_removed_gives_their_room_back() {
 
 #[test]
 fn a_tree_that_is_written_at_one_end_and_emptied_at_the_other_keeps_its_size() {
-    let place = Place::new();
+    let place = TempDirectory::new();
     let tree = place.trees().create(1, 1).unwrap();
     for round in 0..60 {
         let mut changes = many(round * 500, 500, "job ");
@@ -43,7 +43,7 @@ fn a_tree_that_is_written_at_one_end_and_emptied_at_the_other_keeps_its_size() {
 
 #[test]
 fn a_compaction_that_is_ended_leaves_all_rows_and_no_file() {
-    let place = Place::new();
+    let place = TempDirectory::new();
     let tree = place.trees().create(1, 1).unwrap();
     ingest(&*tree, &many(0, 60_000, "first ")).unwrap();
     ingest(&*tree, &removed(0, 20_000)).unwrap();

@@ -27,7 +27,7 @@ fn layered(tree: &dyn RowTree, mut compacts: impl FnMut(u32) -> bool) -> Model {
     model
 }
 
-fn salvaged(place: &Place) -> Result<Model, DiscError> {
+fn salvaged(place: &TempDirectory) -> Result<Model, DiscError> {
     let mut found = Rows::new();
     place.trees().salvage(1, 1, &mut |key, value| found.push((key.to_vec(), value.to_vec())))?;
     assert!(found.is_sorted_by(|one, other| one.0 < other.0), "not in order, or twice");
@@ -37,7 +37,7 @@ fn salvaged(place: &Place) -> Result<Model, DiscError> {
 #[test]
 fn an_intact_tree_is_salvaged_whole() {
     for compacts in [|_| false, |round: u32| round == 2, |_| true] {
-        let place = Place::new();
+        let place = TempDirectory::new();
         let model = {
             let trees = place.trees();
             layered(&*trees.create(1, 1).unwrap(), compacts)
@@ -47,7 +47,7 @@ fn an_intact_tree_is_salvaged_whole() {
 }
 
 #[test]
-fn of_a_damaged_tree_nothing_is_salvaged_but_what_is_in_it_and_most_of_that() {
+fn salvage_recovers_most_rows_and_no_wrong_ones() {
     let seed = std::env::var("MNEMON_SEED").ok().and_then(|text| text.parse().ok());
     let seed = seed.unwrap_or_else(|| std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0));
     println!("MNEMON_SEED={seed}");
@@ -56,7 +56,7 @@ fn of_a_damaged_tree_nothing_is_salvaged_but_what_is_in_it_and_most_of_that() {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) as usize % bound
     };
-    let place = Place::new();
+    let place = TempDirectory::new();
     let model = {
         let trees = place.trees();
         layered(&*trees.create(1, 1).unwrap(), |round| round == 2)
@@ -68,7 +68,7 @@ fn of_a_damaged_tree_nothing_is_salvaged_but_what_is_in_it_and_most_of_that() {
             // Also target the last bytes, which locate everything else in the file.
             let at =
                 if flip < 40 { below(bytes.len()) } else { bytes.len() - 1 - below(bytes.len().min(300)) };
-            let damaged = Place::new();
+            let damaged = TempDirectory::new();
             copy(&place.0, &damaged.0).unwrap();
             let mut flipped = bytes.clone();
             flipped[at] ^= 1 << below(8);
@@ -92,8 +92,8 @@ fn of_a_damaged_tree_nothing_is_salvaged_but_what_is_in_it_and_most_of_that() {
 }
 
 #[test]
-fn what_a_cut_or_missing_run_had_is_not_made_up_for_by_older_ones() {
-    let place = Place::new();
+fn salvage_does_not_replace_lost_rows_with_older_versions() {
+    let place = TempDirectory::new();
     let model = {
         let trees = place.trees();
         layered(&*trees.create(1, 1).unwrap(), |_| false)
@@ -101,7 +101,7 @@ fn what_a_cut_or_missing_run_had_is_not_made_up_for_by_older_ones() {
     for file in files(&place.0.join("1.1/tables")) {
         let bytes = fs::read(&file).unwrap();
         for len in [0, 1, bytes.len() / 3, bytes.len() / 2, bytes.len() - 1] {
-            let damaged = Place::new();
+            let damaged = TempDirectory::new();
             copy(&place.0, &damaged.0).unwrap();
             let target = damaged.0.join(file.strip_prefix(&place.0).unwrap());
             if len == 0 {
@@ -121,8 +121,8 @@ fn what_a_cut_or_missing_run_had_is_not_made_up_for_by_older_ones() {
 
 /// Regression: such a byte made the library allocate 100 GB, which aborted the process.
 #[test]
-fn a_flipped_byte_in_the_table_of_contents_of_a_run_is_found_and_ends_nothing() {
-    let place = Place::new();
+fn a_corrupt_table_of_contents_is_an_error_not_an_abort() {
+    let place = TempDirectory::new();
     let model = {
         let trees = place.trees();
         let tree = trees.create(1, 1).unwrap();

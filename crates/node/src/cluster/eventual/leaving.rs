@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::partitions::send_all;
-use super::{EventualReplicas, PAUSE, TELL_ALL_WITHIN};
+use super::{CONFIRM_TIMEOUT, EventualReplicas, PAUSE};
 use crate::cluster::groups::GroupController;
 use crate::cluster::joining::blocking;
 use crate::cluster::peers::Peers;
@@ -66,7 +66,7 @@ impl GroupController {
     ) -> Result<HandedOver, NotReady> {
         let replica = replicas.everywhere.clone();
         // Loading can take long, so writes continue until it is done.
-        let loading = self.lacking_rows(replicas).await;
+        let loading = self.members_missing_rows(replicas).await;
         if !loading.is_empty() {
             sleep(PAUSE).await;
             return Err(NotReady::Loading(names(loading)));
@@ -77,11 +77,11 @@ impl GroupController {
         if partitions > 0 {
             return Err(NotReady::Partitions(partitions));
         }
-        let until = Instant::now() + TELL_ALL_WITHIN;
+        let until = Instant::now() + CONFIRM_TIMEOUT;
         loop {
-            let mut missing = self.lacking_writes(replicas);
+            let mut missing = self.members_missing_writes(replicas);
             if missing.is_empty() {
-                missing = self.lacking_rows(replicas).await;
+                missing = self.members_missing_rows(replicas).await;
             }
             if missing.is_empty() {
                 // Without eventual tables, a failed disk must not keep the node from leaving.
@@ -114,7 +114,7 @@ impl GroupController {
 
     /// The members that must still confirm this node's writes. An unavailable member is required only if all
     /// available members are leaving too. Otherwise it later gets the rows from one of them.
-    fn lacking_writes(&self, replicas: &EventualReplicas) -> Vec<Member> {
+    fn members_missing_writes(&self, replicas: &EventualReplicas) -> Vec<Member> {
         let (mut needed, absent) = self.available_and_absent(replicas);
         let do_all_leave = needed.iter().all(|member| self.peers.leaving.has(NodeId(member.node)));
         let lagging = replicas.everywhere.lagging();
@@ -126,7 +126,7 @@ impl GroupController {
     }
 
     /// The available members that do not report that they have loaded this node's rows.
-    async fn lacking_rows(&self, replicas: &EventualReplicas) -> Vec<Member> {
+    async fn members_missing_rows(&self, replicas: &EventualReplicas) -> Vec<Member> {
         let ask = |member: Member| {
             let links = self.peers.links().clone();
             let request = encode(&Request::Eventual(HandOver::has_rows_request()));
@@ -162,7 +162,7 @@ pub(in crate::cluster) async fn hand_over_after_removal(peers: &Peers, members: 
             // Connect by address, because the members have closed their links to this node.
             let ask = |message| async move {
                 let request = encode(&Request::Eventual(message));
-                let asked = peers.links().call_address(&member.address, request, TELL_ALL_WITHIN).await;
+                let asked = peers.links().call_address(&member.address, request, CONFIRM_TIMEOUT).await;
                 match decode(&asked.ok()?.1) {
                     Some(Reply::Ran(answer)) => Some(answer),
                     _ => None,

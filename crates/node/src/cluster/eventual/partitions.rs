@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::replication::{Remote, Replication, Route};
-use super::{EventualReplicas, PAUSE, answer_by, new_replica};
+use super::{EventualReplicas, PAUSE, handle_replica_message, new_replica};
 use crate::cluster::groups::GroupController;
 use crate::cluster::peers::Peers;
 use crate::cluster::service::Reply;
@@ -79,7 +79,7 @@ impl PartitionRequest {
             Self::Message { from, message, .. }
                 if own.others.contains(&from) || HandOver::is_message(&message) =>
             {
-                answer_by(own.replica, from, message).await
+                handle_replica_message(own.replica, from, message).await
             }
             Self::HasRows { of, .. } if own.phase == Phase::Serving && of.iter().all(has_all) => Reply::Taken,
             _ => Reply::NoCopy,

@@ -17,7 +17,7 @@ use crate::cluster::service::{Reply, Request, decode, encode};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// How often replicas exchange their progress while one of them is waiting for it.
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of full anti-entropy, which runs even when no rows are known to be missing.
 const COMPARE_EVERY: Duration = Duration::from_secs(600);
 /// Batching delay between two messages of a partition. A node has many partitions with few writes each, so
@@ -81,7 +81,7 @@ impl Replication {
         for (gone, task) in self.senders.extract_if(|remote, _| !remotes.contains(remote)) {
             task.abort();
             // A new node with the same name inherits the ID and must not wait for the old node's reply.
-            self.replica.not_told(gone.id);
+            self.replica.mark_unanswered(gone.id);
         }
         self.replica.set_peers(remotes.iter().map(|remote| (remote.id, remote.name.clone())).collect());
         for remote in &remotes {
@@ -97,7 +97,7 @@ impl Replication {
 async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
     let mut told_at = Instant::now();
     loop {
-        let news = replica.has_news();
+        let news = replica.writes_notified();
         tokio::pin!(news);
         news.as_mut().enable();
         if !replica.is_used() {
@@ -108,9 +108,9 @@ async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
             sleep(PAUSE).await;
             continue;
         }
-        let (own, is_due) = (replica.clone(), told_at.elapsed() >= TELL_EVERY);
-        let Ok(Some(message)) = spawn_blocking(move || own.news_for(to.id, is_due)).await else {
-            drop(timeout(TELL_EVERY, news).await);
+        let (own, is_due) = (replica.clone(), told_at.elapsed() >= PROGRESS_INTERVAL);
+        let Ok(Some(message)) = spawn_blocking(move || own.next_message_for(to.id, is_due)).await else {
+            drop(timeout(PROGRESS_INTERVAL, news).await);
             continue;
         };
         told_at = Instant::now();
@@ -121,10 +121,10 @@ async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
                 if let Some(replicas) = route.peers.eventual.get() {
                     *replicas.refused.lock() = Some((Instant::now(), by_ms));
                 }
-                sleep(TELL_EVERY).await;
+                sleep(PROGRESS_INTERVAL).await;
             }
             _ => {
-                replica.not_told(to.id);
+                replica.mark_unanswered(to.id);
                 sleep(PAUSE).await;
             }
         }
@@ -136,7 +136,9 @@ async fn maintain(route: Route, replica: Arc<EventualReplica>, mut remotes: watc
     let (mut forgot_at, mut compared_at) = (Instant::now(), Instant::now());
     loop {
         let is_complete = route.partition.is_some() && replica.incomplete().is_empty();
-        if let Ok(Err(_)) = timeout(if is_complete { TELL_EVERY } else { PAUSE }, remotes.changed()).await {
+        if let Ok(Err(_)) =
+            timeout(if is_complete { PROGRESS_INTERVAL } else { PAUSE }, remotes.changed()).await
+        {
             return;
         }
         if !replica.is_used() {
@@ -150,7 +152,7 @@ async fn maintain(route: Route, replica: Arc<EventualReplica>, mut remotes: watc
         for from in all.iter().filter(|of| incomplete.contains(&of.id) && route.peers.can_reach(of.node)) {
             repair(&route, &replica, from).await;
         }
-        if forgot_at.elapsed() >= TELL_EVERY {
+        if forgot_at.elapsed() >= PROGRESS_INTERVAL {
             forgot_at = Instant::now();
             let replica = replica.clone();
             drop(spawn_blocking(move || replica.forget()).await);

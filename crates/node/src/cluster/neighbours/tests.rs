@@ -17,9 +17,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const MEASURED: Duration = Duration::from_secs(4);
 
 /// Receives gossip messages.
-struct Ear(Weak<Peers>, Copies);
+struct GossipHandler(Weak<Peers>, Copies);
 
-impl Handler for Ear {
+impl Handler for GossipHandler {
     fn receive(&self, from: &Peer, message: Vec<u8>) {
         if let Some(peers) = self.0.upgrade() {
             peers.receive(&self.1, from, message);
@@ -33,9 +33,9 @@ impl Handler for Ear {
     fn lost(&self, _: NodeId) {}
 }
 
-struct Crowd(Vec<Arc<Peers>>);
+struct TestCluster(Vec<Arc<Peers>>);
 
-impl Crowd {
+impl TestCluster {
     async fn start(count: u128) -> Self {
         let (mut all, mut members) = (Vec::new(), Vec::new());
         for node in 1..=count {
@@ -45,7 +45,7 @@ impl Crowd {
             let address = links.local_addr().to_string();
             members.push(Member { number: node as u64, node, name, address });
             let peers = Arc::new(Peers::new(links, NodeId(node), None));
-            peers.links().serve(Arc::new(Ear(Arc::downgrade(&peers), Copies::new(Path::new("")))));
+            peers.links().serve(Arc::new(GossipHandler(Arc::downgrade(&peers), Copies::new(Path::new("")))));
             all.push(peers);
         }
         for peers in &all {
@@ -60,7 +60,7 @@ impl Crowd {
     async fn until(&self, what: &str, is_so: impl Fn(&Peers) -> bool) {
         let (until, mut next) = (Instant::now() + PATIENCE, interval(Duration::from_millis(200)));
         loop {
-            self.0.iter().for_each(|peers| peers.look(peers.partners(&[])));
+            self.0.iter().for_each(|peers| peers.check_reachability(peers.partners(&[])));
             if self.0.iter().all(|peers| is_so(peers)) {
                 return;
             }
@@ -82,11 +82,11 @@ impl Crowd {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_says_as_much_among_a_hundred_as_among_ten_and_all_hear_of_one_that_ends() {
+async fn idle_traffic_is_constant_and_all_nodes_detect_a_stopped_node() {
     rlimit::increase_nofile_limit(4_000).unwrap();
     let mut measured = Vec::new();
     for count in [10, 30, 100] {
-        let mut crowd = Crowd::start(count).await;
+        let mut crowd = TestCluster::start(count).await;
         crowd.until("all have their neighbours", |peers| peers.links().connected().len() == 6).await;
         measured.push((count, crowd.traffic().await));
         let last = crowd.0.pop().unwrap();
@@ -103,7 +103,7 @@ async fn a_node_says_as_much_among_a_hundred_as_among_ten_and_all_hear_of_one_th
 }
 
 #[test]
-fn every_node_has_six_neighbours_that_have_it_and_reaches_all_in_a_few_steps() {
+fn every_node_has_six_mutual_neighbours_and_reaches_all_in_few_hops() {
     for (count, steps) in [(10, 2), (30, 4), (100, 8), (300, 10), (1_000, 15)] {
         let nodes = || (0..count).map(|number| NodeId(number * 7_919 % 1_000_003));
         let all: Vec<(NodeId, BTreeSet<NodeId>)> =

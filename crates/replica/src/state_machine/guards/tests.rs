@@ -24,7 +24,7 @@ impl Group {
     fn with_table() -> (Self, TableId) {
         let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
         let mut group =
-            Self { machine: StateMachine::knowing(1, &[]), shared: Shared::new(store, 9), index: 0 };
+            Self { machine: StateMachine::with_members(1, &[]), shared: Shared::new(store, 9), index: 0 };
         let table = group.create_database();
         (group, table)
     }

@@ -21,7 +21,7 @@ pub(in crate::command) fn bitfield<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<
                     Reply::Array(numbers.into_iter().map(reply).collect()).into()
                 }
                 Ok(_) => Answer::NULL,
-                Err(error) => error_reply::of_string(error),
+                Err(error) => error_reply::from_string_error(error),
             })
         }
         Ok(_) => read(args),

@@ -1,7 +1,7 @@
 //! `CLIENT KILL`: closes one connection by address, or all connections that match every filter.
 
 use crate::answer::Answer;
-use crate::client_handle::{ClientHandle, Order};
+use crate::client_handle::{ClientHandle, CloseReason};
 use crate::command::argument::{arg, integer, is};
 use crate::command::client::listing::ClientType;
 use crate::error_reply;
@@ -15,7 +15,7 @@ struct Filters<'a> {
     local: Option<&'a [u8]>,
     kind: Option<ClientType>,
     user: Option<&'a [u8]>,
-    spare_me: bool,
+    skip_self: bool,
 }
 
 impl Filters<'_> {
@@ -32,10 +32,10 @@ impl Filters<'_> {
 
 fn parse<'a>(session: &Session, args: Args<'a>) -> Result<Filters<'a>, Answer> {
     let mut filters =
-        Filters { id: None, address: None, local: None, kind: None, user: None, spare_me: true };
+        Filters { id: None, address: None, local: None, kind: None, user: None, skip_self: true };
     if args.len() == 1 {
         filters.address = Some(arg(args, 0));
-        filters.spare_me = false;
+        filters.skip_self = false;
         return Ok(filters);
     }
     let mut place = 0;
@@ -52,11 +52,11 @@ fn parse<'a>(session: &Session, args: Args<'a>) -> Result<Filters<'a>, Answer> {
             filters.local = Some(value);
         } else if is("USER", option) {
             if session.host().users.find(value).is_none() {
-                return Err(error_reply::quoting("ERR No such user '", value, "'"));
+                return Err(error_reply::with_quoted_input("ERR No such user '", value, "'"));
             }
             filters.user = Some(value);
         } else if is("SKIPME", option) {
-            filters.spare_me = if is("YES", value) {
+            filters.skip_self = if is("YES", value) {
                 true
             } else if is("NO", value) {
                 false
@@ -80,8 +80,8 @@ pub(super) fn kill(session: &mut Session, args: Args<'_>) -> Answer {
     let mut killed = 0;
     for client in session.host().clone().client_registry.iter().filter(|client| filters.fit(client)) {
         if client.id != session.id() {
-            client.order(Order::Kill);
-        } else if filters.spare_me {
+            client.order(CloseReason::Kill);
+        } else if filters.skip_self {
             continue;
         } else {
             // The client must still receive the reply to this command.

@@ -33,7 +33,7 @@ impl ClientType {
         } else if ["MASTER", "REPLICA", "SLAVE"].iter().any(|other| is(other, name)) {
             Ok(Self::Other)
         } else {
-            Err(error_reply::quoting("ERR Unknown client type '", name, "'"))
+            Err(error_reply::with_quoted_input("ERR Unknown client type '", name, "'"))
         }
     }
 
@@ -88,7 +88,7 @@ fn line(client: &ClientHandle, now_ms: u64, text: &mut String) {
         client.peer,
         client.local,
         String::from_utf8_lossy(&client.name()),
-        since(client.born_ms),
+        since(client.connected_at_ms),
         since(client.active_ms.load(Relaxed)),
         client.database.load(Relaxed),
         client.subscribed.channels.load(Relaxed),

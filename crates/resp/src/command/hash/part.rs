@@ -36,7 +36,7 @@ fn drawn(draw: &RandomCount, hash: Option<&Hash>) -> Answer {
     if draw.count.is_none() {
         return elements.next().map_or(Reply::Null, |element| field(&element)).into();
     }
-    if draw.with_more {
+    if draw.with_values {
         return Reply::Pairs(
             elements.map(|element| (field(&element), Reply::bulk(element.value()))).collect(),
         )

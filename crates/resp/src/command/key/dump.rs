@@ -88,7 +88,7 @@ pub(in crate::command) fn restored<'a>(context: &Context<'_>, args: Args<'a>) ->
 }
 
 fn done(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
-    outcome.map_or_else(error_reply::of_string, |_| Answer::OK)
+    outcome.map_or_else(error_reply::from_string_error, |_| Answer::OK)
 }
 
 /// The operation that stores the value. The options have already been validated.

@@ -19,7 +19,7 @@ const NO_SUCH_KEY: Answer = Answer::error("ERR no such key");
 const SAME: Answer = Answer::error("ERR source and destination objects are the same");
 
 /// The operation that writes a row's value and expiry under another key.
-pub(in crate::command) fn carried<'a>(row: &Row, key: impl Into<Cow<'a, [u8]>>) -> Op<'a> {
+pub(in crate::command) fn copy_op<'a>(row: &Row, key: impl Into<Cow<'a, [u8]>>) -> Op<'a> {
     let key = key.into();
     let expiry = row.expires_at().map_or(Expiry::Never, Expiry::At);
     match row.as_collection() {
@@ -62,7 +62,7 @@ fn decide_rename<'a>(args: Args<'a>, rows: &[Option<Row>], only_new: bool) -> De
     if from == to {
         return Decision::Answered(Answer::OK);
     }
-    let ops = vec![removed(from), carried(row, to)];
+    let ops = vec![removed(from), copy_op(row, to)];
     if only_new {
         return Decision::Commit(ops, |_, _, outcomes| done(outcomes, Answer::ONE));
     }
@@ -111,7 +111,7 @@ fn decide_copy<'a>(places: &[TableKey<'a>], args: Args<'a>, rows: &[Option<Row>]
     if there.is_some() && !replaces(args) {
         return Decision::Answered(Answer::ZERO);
     }
-    let ops = vec![TableOp { table: to.id(), op: carried(row, arg(args, 2)) }];
+    let ops = vec![TableOp { table: to.id(), op: copy_op(row, arg(args, 2)) }];
     Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
 }
 
@@ -135,7 +135,7 @@ pub(in crate::command) fn move_key<'a>(context: &Context<'_>, args: Args<'a>) ->
                 table: from.id(),
                 op: Op::Delete { key: bytes(args, 1), cause: Cause::Delete, version: 0 },
             },
-            TableOp { table: to.id(), op: carried(row, key) },
+            TableOp { table: to.id(), op: copy_op(row, key) },
         ];
         Decision::CommitAcross(ops, |_, _, outcomes| done(outcomes, Answer::ONE))
     })

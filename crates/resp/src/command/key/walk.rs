@@ -16,14 +16,14 @@ use crate::protocol::{Args, Reply};
 use crate::random_source;
 
 /// Maximum number of rows examined on the I/O thread.
-const SHORT: usize = 4096;
+const MAX_INLINE_ROWS: usize = 4096;
 /// Number of rows that `RANDOMKEY` chooses from.
-const DRAWN_FROM: usize = 64;
+const RANDOM_SAMPLE_SIZE: usize = 64;
 /// Width of a cursor position in bits.
-const PLACE_BITS: u32 = 53;
+const POSITION_BITS: u32 = 53;
 
 /// A request for keys.
-pub(crate) enum KeyWalk {
+pub(crate) enum KeyQuery {
     /// Approximately `count` keys, starting at a cursor.
     Scan(Scan),
     /// All keys that match a pattern, from one consistent state.
@@ -88,43 +88,43 @@ pub(crate) fn scan_options(from: u64, options: Args<'_>, of_keys: bool) -> Resul
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(in crate::command) fn scan<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     match cursor(arg(args, 1)).and_then(|from| scan_options(from, args.skip(2), true)) {
-        Ok(scan) => ask(context, KeyWalk::Scan(scan)),
+        Ok(scan) => ask(context, KeyQuery::Scan(scan)),
         Err(refusal) => refusal.into(),
     }
 }
 
 /// `KEYS pattern`
 pub(in crate::command) fn keys<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(context, KeyWalk::Keys(arg(args, 1).to_vec()))
+    ask(context, KeyQuery::Keys(arg(args, 1).to_vec()))
 }
 
 /// `RANDOMKEY`
 pub(in crate::command) fn randomkey<'a>(context: &Context<'_>, _: Args<'a>) -> Plan<'a> {
-    ask(context, KeyWalk::Random(context.rng.roll()))
+    ask(context, KeyQuery::Random(context.rng.roll()))
 }
 
-fn ask<'a>(context: &Context<'_>, walk: KeyWalk) -> Plan<'a> {
+fn ask<'a>(context: &Context<'_>, walk: KeyQuery) -> Plan<'a> {
     Plan::Query(Box::new(Request::keys(context.database.clone(), walk)))
 }
 
 impl Scan {
     /// Whether a name matches the pattern.
-    pub(crate) fn wants_name(&self, name: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| glob::matches_exactly(pattern, name))
+    pub(crate) fn matches_name(&self, name: &[u8]) -> bool {
+        self.pattern.as_ref().is_none_or(|pattern| glob::matches_case_sensitive(pattern, name))
     }
 
     fn wants(&self, row: &Row) -> bool {
         let kind = || row.as_collection().map_or("string", |collection| collection.type_name());
-        self.wants_name(row.key()) && self.kind.as_ref().is_none_or(|wanted| is(kind(), wanted))
+        self.matches_name(row.key()) && self.kind.as_ref().is_none_or(|wanted| is(kind(), wanted))
     }
 }
 
-impl KeyWalk {
+impl KeyQuery {
     /// Whether the request examines few enough rows to run on the I/O thread.
-    pub(crate) fn is_short(&self, table: &Table) -> bool {
+    pub(crate) fn is_quick(&self, table: &Table) -> bool {
         match self {
-            Self::Scan(scan) => scan.count <= SHORT,
-            Self::Keys(_) => table.size() <= SHORT,
+            Self::Scan(scan) => scan.count <= MAX_INLINE_ROWS,
+            Self::Keys(_) => table.size() <= MAX_INLINE_ROWS,
             Self::Random(_) => true,
         }
     }
@@ -135,7 +135,7 @@ impl KeyWalk {
             // Only a snapshot gives a consistent view of all keys.
             Self::Keys(_) => match table.snapshot() {
                 Ok(snapshot) => self.answer_in(table, State::Snapshot(&snapshot)),
-                Err(error) => error_reply::of_table(&error),
+                Err(error) => error_reply::from_table_error(&error),
             },
             _ => self.answer_in(table, State::Present),
         }
@@ -148,29 +148,33 @@ impl KeyWalk {
             Self::Keys(pattern) => matching(pattern, table, state),
             Self::Random(random) => any_key(*random, table, state),
         };
-        answer.unwrap_or_else(|error| error_reply::of_table(&error))
+        answer.unwrap_or_else(|error| error_reply::from_table_error(&error))
     }
 }
 
-impl KeyWalk {
+impl KeyQuery {
     /// Computes the reply from the current state plus the writes in an overlay.
-    pub(crate) fn answer_after(&self, table: &Table, overlay: &Overlay) -> Answer {
+    pub(crate) fn answer_with_overlay(&self, table: &Table, overlay: &Overlay) -> Answer {
         if !overlay.is_cleared(table.id()) && overlay.writes().all(|(entry, _)| entry.table != table.id()) {
             return self.answer(table);
         }
         let found = match self {
-            Self::Scan(scan) => scan_after(scan, table, overlay),
-            Self::Keys(pattern) => keys_after(pattern, table, overlay, usize::MAX),
-            Self::Random(_) => keys_after(b"*", table, overlay, DRAWN_FROM).map(|keys| match keys {
-                Answer::Reply(Reply::Array(keys)) => keys.into_iter().next().unwrap_or(Reply::Null).into(),
-                other => other,
-            }),
+            Self::Scan(scan) => scan_with_overlay(scan, table, overlay),
+            Self::Keys(pattern) => keys_with_overlay(pattern, table, overlay, usize::MAX),
+            Self::Random(_) => {
+                keys_with_overlay(b"*", table, overlay, RANDOM_SAMPLE_SIZE).map(|keys| match keys {
+                    Answer::Reply(Reply::Array(keys)) => {
+                        keys.into_iter().next().unwrap_or(Reply::Null).into()
+                    }
+                    other => other,
+                })
+            }
         };
-        found.unwrap_or_else(|error| error_reply::of_table(&error))
+        found.unwrap_or_else(|error| error_reply::from_table_error(&error))
     }
 }
 
-fn scan_after(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
+fn scan_with_overlay(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
     let scanned = table.hash_scan(State::Present, scan.from, scan.count)?;
     let (id, is_cleared) = (table.id(), overlay.is_cleared(table.id()));
     // A key that existed before the uncommitted writes is returned at its usual cursor position, even if it
@@ -186,8 +190,13 @@ fn scan_after(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, T
     Ok(Answer::All(vec![next.into(), Answer::All(keys)]))
 }
 
-fn keys_after(pattern: &[u8], table: &Table, overlay: &Overlay, most: usize) -> Result<Answer, TableError> {
-    let is_wanted = |key: &[u8]| pattern == b"*" || glob::matches_exactly(pattern, key);
+fn keys_with_overlay(
+    pattern: &[u8],
+    table: &Table,
+    overlay: &Overlay,
+    most: usize,
+) -> Result<Answer, TableError> {
+    let is_wanted = |key: &[u8]| pattern == b"*" || glob::matches_case_sensitive(pattern, key);
     let mut keys: Vec<Reply> = overlay
         .written_rows(table.id())
         .map(Row::key)
@@ -214,7 +223,7 @@ fn matching(pattern: &[u8], table: &Table, state: State<'_>) -> Result<Answer, T
     // Copy the keys now, so that the I/O thread does not incur a cache miss per row when it writes the reply.
     let mut keys = Vec::new();
     table.scan_each(state, 0, &mut |row| {
-        if pattern == b"*" || glob::matches_exactly(pattern, row.key()) {
+        if pattern == b"*" || glob::matches_case_sensitive(pattern, row.key()) {
             keys.push(Reply::bulk(row.key()));
         }
         true
@@ -225,14 +234,14 @@ fn matching(pattern: &[u8], table: &Table, state: State<'_>) -> Result<Answer, T
 /// Picks one of the rows after a random position, wrapping around at the end. The choice is uniform in a
 /// small table. In a large one, rows in sparse regions are slightly more likely.
 fn any_key(random: u64, table: &Table, state: State<'_>) -> Result<Answer, TableError> {
-    let scanned = table.hash_scan(state, random >> (u64::BITS - PLACE_BITS), DRAWN_FROM)?;
+    let scanned = table.hash_scan(state, random >> (u64::BITS - POSITION_BITS), RANDOM_SAMPLE_SIZE)?;
     let mut rows = scanned.rows;
     if scanned.next.is_none() {
-        let first = table.hash_scan(state, 0, DRAWN_FROM)?;
+        let first = table.hash_scan(state, 0, RANDOM_SAMPLE_SIZE)?;
         if first.next.is_none() {
             rows = first.rows;
         } else {
-            let wanted = DRAWN_FROM.saturating_sub(rows.len());
+            let wanted = RANDOM_SAMPLE_SIZE.saturating_sub(rows.len());
             rows.extend(first.rows.into_iter().take(wanted));
         }
     }

@@ -52,8 +52,8 @@ pub(in crate::command) fn lmove<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a>
     if let Err(refusal) = ends(args) {
         return refusal.into();
     }
-    carry(args, |_, args, rows| match ends(args) {
-        Ok((from, to)) => decide_carry(args, rows, from, to),
+    plan_move(args, |_, args, rows| match ends(args) {
+        Ok((from, to)) => decide_move(args, rows, from, to),
         Err(refusal) => Decision::Answered(refusal),
     })
 }
@@ -65,14 +65,14 @@ fn ends(args: Args<'_>) -> Result<(End, End), Answer> {
 
 /// `RPOPLPUSH source destination`, or one non-blocking attempt of `BRPOPLPUSH`.
 pub(in crate::command) fn rpoplpush<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    carry(args, |_, args, rows| decide_carry(args, rows, End::Last, End::First))
+    plan_move(args, |_, args, rows| decide_move(args, rows, End::Last, End::First))
 }
 
-fn carry<'a>(args: Args<'a>, decide: crate::command::Decide) -> Plan<'a> {
+fn plan_move<'a>(args: Args<'a>, decide: crate::command::Decide) -> Plan<'a> {
     Plan::Guarded(vec![arg(args, 1), arg(args, 2)], decide)
 }
 
-fn decide_carry<'a>(args: Args<'a>, rows: &[Option<Row>], from: End, to: End) -> Decision<'a> {
+fn decide_move<'a>(args: Args<'a>, rows: &[Option<Row>], from: End, to: End) -> Decision<'a> {
     let [source, destination] = rows else { return Decision::Answered(Answer::NULL) };
     let element = match of_row::<List>(source.as_ref()) {
         Ok(None) => return Decision::Answered(Answer::NULL),
@@ -90,10 +90,10 @@ fn decide_carry<'a>(args: Args<'a>, rows: &[Option<Row>], from: End, to: End) ->
         // Push first, so that the list never becomes empty and keeps its TTL.
         ops.reverse();
     }
-    Decision::Commit(ops, finish_carry)
+    Decision::Commit(ops, finish_move)
 }
 
-fn finish_carry(_: &Table, _: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
+fn finish_move(_: &Table, _: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
     let elements = |outcome| if let Ok(Outcome::Elements(taken)) = outcome { taken } else { None };
     let mut taken = outcomes.filter_map(elements).flatten();
     taken.next().map_or(Reply::Null, |element| Reply::Bulk(element.into())).into()

@@ -12,9 +12,9 @@ use crate::protocol::{Args, Reply};
 
 /// An operation that combines several sets or sorted sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::command) enum Joined {
+pub(in crate::command) enum SetOperation {
     Union,
-    Common,
+    Intersection,
     Difference,
 }
 
@@ -32,9 +32,9 @@ fn common<'s>(sets: &[Option<&'s Set>]) -> impl Iterator<Item = &'s [u8]> {
     members.filter(move |member| all.iter().all(|set| set.contains(member)))
 }
 
-fn joined(how: Joined, sets: &[Option<&Set>]) -> Set {
+fn joined(how: SetOperation, sets: &[Option<&Set>]) -> Set {
     match how {
-        Joined::Union => {
+        SetOperation::Union => {
             let largest = sets.iter().flatten().max_by_key(|set| set.len());
             // The clone shares its members with the largest set.
             let mut union = largest.copied().cloned().unwrap_or_default();
@@ -47,8 +47,8 @@ fn joined(how: Joined, sets: &[Option<&Set>]) -> Set {
             }
             union
         }
-        Joined::Common => common(sets).collect(),
-        Joined::Difference => {
+        SetOperation::Intersection => common(sets).collect(),
+        SetOperation::Difference => {
             let [first, others @ ..] = sets else { return Set::default() };
             let is_left = |member: &&[u8]| !others.iter().flatten().any(|other| other.contains(member));
             first.iter().flat_map(|first| first.iter()).filter(is_left).collect()
@@ -56,7 +56,7 @@ fn joined(how: Joined, sets: &[Option<&Set>]) -> Set {
     }
 }
 
-fn tell(how: Joined, outcomes: &mut Outcomes<'_>) -> Answer {
+fn combined_reply(how: SetOperation, outcomes: &mut Outcomes<'_>) -> Answer {
     match sets(&rows(outcomes)) {
         Ok(sets) => Reply::Set(joined(how, &sets).iter().map(Reply::bulk).collect()).into(),
         Err(refusal) => refusal,
@@ -65,20 +65,24 @@ fn tell(how: Joined, outcomes: &mut Outcomes<'_>) -> Answer {
 
 /// `SUNION key [key ...]`
 pub(in crate::command) fn sunion<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    read_all(context, args.skip(1).iter(), |_, _, outcomes| tell(Joined::Union, outcomes))
+    read_all(context, args.skip(1).iter(), |_, _, outcomes| combined_reply(SetOperation::Union, outcomes))
 }
 
 /// `SINTER key [key ...]`
 pub(in crate::command) fn sinter<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    read_all(context, args.skip(1).iter(), |_, _, outcomes| tell(Joined::Common, outcomes))
+    read_all(context, args.skip(1).iter(), |_, _, outcomes| {
+        combined_reply(SetOperation::Intersection, outcomes)
+    })
 }
 
 /// `SDIFF key [key ...]`
 pub(in crate::command) fn sdiff<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    read_all(context, args.skip(1).iter(), |_, _, outcomes| tell(Joined::Difference, outcomes))
+    read_all(context, args.skip(1).iter(), |_, _, outcomes| {
+        combined_reply(SetOperation::Difference, outcomes)
+    })
 }
 
-fn store<'a>(args: Args<'a>, rows: &[Option<Row>], how: Joined) -> Decision<'a> {
+fn store<'a>(args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
     match sets(rows) {
         Ok(sets) => Decision::Commit(written(arg(args, 1), joined(how, &sets)), finish_written),
         Err(refusal) => Decision::Answered(refusal),
@@ -87,17 +91,19 @@ fn store<'a>(args: Args<'a>, rows: &[Option<Row>], how: Joined) -> Decision<'a> 
 
 /// `SUNIONSTORE destination key [key ...]`
 pub(in crate::command) fn sunionstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, Joined::Union))
+    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, SetOperation::Union))
 }
 
 /// `SINTERSTORE destination key [key ...]`
 pub(in crate::command) fn sinterstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, Joined::Common))
+    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| {
+        store(args, rows, SetOperation::Intersection)
+    })
 }
 
 /// `SDIFFSTORE destination key [key ...]`
 pub(in crate::command) fn sdiffstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, Joined::Difference))
+    Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, SetOperation::Difference))
 }
 
 /// The keys and the `LIMIT` of `SINTERCARD` and `ZINTERCARD`.

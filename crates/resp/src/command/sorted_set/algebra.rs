@@ -10,7 +10,7 @@ use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
 use crate::command::collection::{finish_written, number, read_all, rows, written};
 use crate::command::plan::{Context, Decide, Decision, FinishMany, Outcomes, Plan};
-use crate::command::set::algebra::{Joined, counted};
+use crate::command::set::algebra::{SetOperation, counted};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
@@ -42,7 +42,7 @@ struct Join {
 
 impl Join {
     /// Parses `numkeys key [key ...]` at index `at`, and the options that follow.
-    fn parse(args: Args<'_>, at: usize, how: Joined) -> Result<Self, Answer> {
+    fn parse(args: Args<'_>, at: usize, how: SetOperation) -> Result<Self, Answer> {
         let stores = at == 2;
         let keys = input_keys(args, at)?;
         let options = args.skip(at + 1 + keys.len());
@@ -51,7 +51,7 @@ impl Join {
         while let Some(option) = options.get(place) {
             place += 1;
             match () {
-                () if how != Joined::Difference
+                () if how != SetOperation::Difference
                     && is("WEIGHTS", option)
                     && options.len() >= place + keys.len() =>
                 {
@@ -60,7 +60,7 @@ impl Join {
                     join.weights = weights.ok_or(Answer::error("ERR weight value is not a float"))?;
                     place += keys.len();
                 }
-                () if how != Joined::Difference && is("AGGREGATE", option) && place < options.len() => {
+                () if how != SetOperation::Difference && is("AGGREGATE", option) && place < options.len() => {
                     join.aggregate = match arg(options, place) {
                         word if is("SUM", word) => Aggregate::Sum,
                         word if is("MIN", word) => Aggregate::Min,
@@ -81,9 +81,9 @@ impl Join {
         if weighed.is_nan() { 0.0 } else { weighed }
     }
 
-    fn joined(&self, how: Joined, inputs: &[Input<'_>]) -> SortedSet {
+    fn joined(&self, how: SetOperation, inputs: &[Input<'_>]) -> SortedSet {
         match how {
-            Joined::Union => {
+            SetOperation::Union => {
                 let mut scores: HashMap<&[u8], f64> = HashMap::new();
                 for (place, input) in inputs.iter().enumerate() {
                     input.each(&mut |member, score| {
@@ -94,7 +94,7 @@ impl Join {
                 }
                 scores.into_iter().collect()
             }
-            Joined::Common => {
+            SetOperation::Intersection => {
                 let mut common = SortedSet::default();
                 let smallest = inputs.iter().min_by_key(|input| input.len());
                 smallest.iter().for_each(|smallest| {
@@ -114,7 +114,7 @@ impl Join {
                 });
                 common
             }
-            Joined::Difference => {
+            SetOperation::Difference => {
                 let mut left = SortedSet::default();
                 if let [first, others @ ..] = inputs {
                     first.each(&mut |member, score| {
@@ -176,14 +176,14 @@ impl<'r> Input<'r> {
 }
 
 // As in Redis, a key of the wrong type is reported before an invalid option.
-fn tell<'a>(context: &Context<'_>, args: Args<'a>, finish: FinishMany) -> Plan<'a> {
+fn plan_read<'a>(context: &Context<'_>, args: Args<'a>, finish: FinishMany) -> Plan<'a> {
     match input_keys(args, 1) {
         Ok(keys) => read_all(context, keys.iter(), finish),
         Err(refusal) => refusal.into(),
     }
 }
 
-fn told(args: Args<'_>, outcomes: &mut Outcomes<'_>, how: Joined) -> Answer {
+fn combined_reply(args: Args<'_>, outcomes: &mut Outcomes<'_>, how: SetOperation) -> Answer {
     let rows = rows(outcomes);
     match Input::all(&rows).and_then(|inputs| Ok((inputs, Join::parse(args, 1, how)?))) {
         Ok((inputs, join)) => {
@@ -199,17 +199,17 @@ fn told(args: Args<'_>, outcomes: &mut Outcomes<'_>, how: Joined) -> Answer {
 
 /// `ZUNION numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]`
 pub(in crate::command) fn zunion<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    tell(context, args, |_, args, outcomes| told(args, outcomes, Joined::Union))
+    plan_read(context, args, |_, args, outcomes| combined_reply(args, outcomes, SetOperation::Union))
 }
 
 /// `ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX] [WITHSCORES]`
 pub(in crate::command) fn zinter<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    tell(context, args, |_, args, outcomes| told(args, outcomes, Joined::Common))
+    plan_read(context, args, |_, args, outcomes| combined_reply(args, outcomes, SetOperation::Intersection))
 }
 
 /// `ZDIFF numkeys key [key ...] [WITHSCORES]`
 pub(in crate::command) fn zdiff<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    tell(context, args, |_, args, outcomes| told(args, outcomes, Joined::Difference))
+    plan_read(context, args, |_, args, outcomes| combined_reply(args, outcomes, SetOperation::Difference))
 }
 
 fn store<'a>(args: Args<'a>, decide: Decide) -> Plan<'a> {
@@ -219,7 +219,7 @@ fn store<'a>(args: Args<'a>, decide: Decide) -> Plan<'a> {
     }
 }
 
-fn stored<'a>(args: Args<'a>, rows: &[Option<Row>], how: Joined) -> Decision<'a> {
+fn stored<'a>(args: Args<'a>, rows: &[Option<Row>], how: SetOperation) -> Decision<'a> {
     match Input::all(rows).and_then(|inputs| Ok((inputs, Join::parse(args, 2, how)?))) {
         Ok((inputs, join)) => {
             Decision::Commit(written(arg(args, 1), join.joined(how, &inputs)), finish_written)
@@ -230,17 +230,17 @@ fn stored<'a>(args: Args<'a>, rows: &[Option<Row>], how: Joined) -> Decision<'a>
 
 /// `ZUNIONSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]`
 pub(in crate::command) fn zunionstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    store(args, |_, args, rows| stored(args, rows, Joined::Union))
+    store(args, |_, args, rows| stored(args, rows, SetOperation::Union))
 }
 
 /// `ZINTERSTORE destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]`
 pub(in crate::command) fn zinterstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    store(args, |_, args, rows| stored(args, rows, Joined::Common))
+    store(args, |_, args, rows| stored(args, rows, SetOperation::Intersection))
 }
 
 /// `ZDIFFSTORE destination numkeys key [key ...]`
 pub(in crate::command) fn zdiffstore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    store(args, |_, args, rows| stored(args, rows, Joined::Difference))
+    store(args, |_, args, rows| stored(args, rows, SetOperation::Difference))
 }
 
 fn zintercard_options(args: Args<'_>) -> Result<(Args<'_>, usize), Answer> {
@@ -250,7 +250,7 @@ fn zintercard_options(args: Args<'_>) -> Result<(Args<'_>, usize), Answer> {
 
 /// `ZINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub(in crate::command) fn zintercard<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    tell(context, args, |_, args, outcomes| {
+    plan_read(context, args, |_, args, outcomes| {
         let rows = rows(outcomes);
         let found = Input::all(&rows).and_then(|inputs| Ok((inputs, zintercard_options(args)?)));
         let (inputs, (_, limit)) = match found {

@@ -7,7 +7,7 @@ use mnemon_store::{Op, Outcome};
 use super::scored;
 use crate::answer::Answer;
 use crate::command::argument::arg;
-use crate::command::collection::{count_taken, refused};
+use crate::command::collection::{parse_pop_count, refused};
 use crate::command::plan::{Context, Plan};
 use crate::command::pop::{Ordered, pop_one, pop_several};
 use crate::error_reply;
@@ -34,7 +34,7 @@ fn pop<'a>(args: Args<'a>, end: End) -> Plan<'a> {
     if args.len() > 3 {
         return error_reply::SYNTAX.into();
     }
-    let count = match args.get(2).map(count_taken).transpose() {
+    let count = match args.get(2).map(parse_pop_count).transpose() {
         Ok(count) => count.unwrap_or(1),
         Err(refusal) => return refusal.into(),
     };

@@ -14,12 +14,12 @@ use crate::command::plan::{Context, Decision, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-const NO_SCORES: Answer = Answer::error("ERR min or max is not a float");
-const NO_MEMBERS: Answer = Answer::error("ERR min or max not valid string range item");
+const INVALID_SCORE_RANGE: Answer = Answer::error("ERR min or max is not a float");
+const INVALID_LEX_RANGE: Answer = Answer::error("ERR min or max not valid string range item");
 
 /// The kind of a range's bounds.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum By {
+enum RangeKind {
     Rank,
     Score,
     Member,
@@ -45,18 +45,18 @@ fn member_bound(text: &[u8]) -> Option<LexBound> {
     }
 }
 
-fn span(by: By, min: &[u8], max: &[u8]) -> Result<Span, Answer> {
+fn span(by: RangeKind, min: &[u8], max: &[u8]) -> Result<Span, Answer> {
     match by {
-        By::Rank => {
+        RangeKind::Rank => {
             let rank = |text| integer(text).ok_or(error_reply::NOT_AN_INTEGER);
             Ok(Span::Ranks(rank(min)?, rank(max)?))
         }
-        By::Score => {
-            let bounds = score_bound(min).zip(score_bound(max)).ok_or(NO_SCORES)?;
+        RangeKind::Score => {
+            let bounds = score_bound(min).zip(score_bound(max)).ok_or(INVALID_SCORE_RANGE)?;
             Ok(Span::Scores(bounds.0, bounds.1))
         }
-        By::Member => {
-            let bounds = member_bound(min).zip(member_bound(max)).ok_or(NO_MEMBERS)?;
+        RangeKind::Member => {
+            let bounds = member_bound(min).zip(member_bound(max)).ok_or(INVALID_LEX_RANGE)?;
             Ok(Span::Members(bounds.0, bounds.1))
         }
     }
@@ -77,10 +77,10 @@ impl Query {
     fn parse(
         args: Args<'_>,
         at: usize,
-        given: Option<(By, bool)>,
+        given: Option<(RangeKind, bool)>,
         may_have_scores: bool,
     ) -> Result<Self, Answer> {
-        let (mut by, mut reversed) = given.unwrap_or((By::Rank, false));
+        let (mut by, mut reversed) = given.unwrap_or((RangeKind::Rank, false));
         let (mut limit, mut with_scores) = (None, false);
         let mut place = at + 2;
         while let Some(option) = args.get(place) {
@@ -93,22 +93,22 @@ impl Query {
                     place += 2;
                 }
                 () if given.is_none() && is("REV", option) => reversed = true,
-                () if given.is_none() && is("BYLEX", option) => by = By::Member,
-                () if given.is_none() && is("BYSCORE", option) => by = By::Score,
+                () if given.is_none() && is("BYLEX", option) => by = RangeKind::Member,
+                () if given.is_none() && is("BYSCORE", option) => by = RangeKind::Score,
                 () => return Err(error_reply::SYNTAX),
             }
         }
         // For a range of ranks, Redis accepts `LIMIT` only with a count of -1, and ignores it.
-        if by == By::Rank && limit.take().is_some_and(|(_, wanted)| wanted != -1) {
+        if by == RangeKind::Rank && limit.take().is_some_and(|(_, wanted)| wanted != -1) {
             let text =
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
             return Err(Answer::error(text));
         }
-        if with_scores && by == By::Member {
+        if with_scores && by == RangeKind::Member {
             let text = "ERR syntax error, WITHSCORES not supported in combination with BYLEX";
             return Err(Answer::error(text));
         }
-        let (min, max) = if reversed && by != By::Rank { (at + 1, at) } else { (at, at + 1) };
+        let (min, max) = if reversed && by != RangeKind::Rank { (at + 1, at) } else { (at, at + 1) };
         Ok(Self { span: span(by, arg(args, min), arg(args, max))?, reversed, limit, with_scores })
     }
 
@@ -130,7 +130,7 @@ impl Query {
     }
 }
 
-fn ask<'a>(args: Args<'a>, given: Option<(By, bool)>) -> Plan<'a> {
+fn ask<'a>(args: Args<'a>, given: Option<(RangeKind, bool)>) -> Plan<'a> {
     let query = match Query::parse(args, 2, given, true) {
         Ok(query) => query,
         Err(refusal) => return refusal.into(),
@@ -149,27 +149,27 @@ pub(in crate::command) fn zrange<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a
 
 /// `ZREVRANGE key start stop [WITHSCORES]`
 pub(in crate::command) fn zrevrange<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(args, Some((By::Rank, true)))
+    ask(args, Some((RangeKind::Rank, true)))
 }
 
 /// `ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]`
 pub(in crate::command) fn zrangebyscore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(args, Some((By::Score, false)))
+    ask(args, Some((RangeKind::Score, false)))
 }
 
 /// `ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count]`
 pub(in crate::command) fn zrevrangebyscore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(args, Some((By::Score, true)))
+    ask(args, Some((RangeKind::Score, true)))
 }
 
 /// `ZRANGEBYLEX key min max [LIMIT offset count]`
 pub(in crate::command) fn zrangebylex<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(args, Some((By::Member, false)))
+    ask(args, Some((RangeKind::Member, false)))
 }
 
 /// `ZREVRANGEBYLEX key max min [LIMIT offset count]`
 pub(in crate::command) fn zrevrangebylex<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    ask(args, Some((By::Member, true)))
+    ask(args, Some((RangeKind::Member, true)))
 }
 
 /// `ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
@@ -189,7 +189,7 @@ pub(in crate::command) fn zrangestore<'a>(_: &Context<'_>, args: Args<'a>) -> Pl
     })
 }
 
-fn count<'a>(args: Args<'a>, by: By) -> Plan<'a> {
+fn count<'a>(args: Args<'a>, by: RangeKind) -> Plan<'a> {
     match span(by, arg(args, 2), arg(args, 3)) {
         Ok(span) => read(arg(args, 1), move |set: Option<&SortedSet>| {
             number(set.map_or(0, |set| set.ranks(&span).len()))
@@ -200,15 +200,15 @@ fn count<'a>(args: Args<'a>, by: By) -> Plan<'a> {
 
 /// `ZCOUNT key min max`
 pub(in crate::command) fn zcount<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    count(args, By::Score)
+    count(args, RangeKind::Score)
 }
 
 /// `ZLEXCOUNT key min max`
 pub(in crate::command) fn zlexcount<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    count(args, By::Member)
+    count(args, RangeKind::Member)
 }
 
-fn remove<'a>(args: Args<'a>, by: By) -> Plan<'a> {
+fn remove<'a>(args: Args<'a>, by: RangeKind) -> Plan<'a> {
     let op: Result<Op<'a>, Answer> =
         span(by, arg(args, 2), arg(args, 3)).map(|span| change(args, SortedSetStep::RemoveSpan(span)));
     match op {
@@ -219,15 +219,15 @@ fn remove<'a>(args: Args<'a>, by: By) -> Plan<'a> {
 
 /// `ZREMRANGEBYRANK key start stop`
 pub(in crate::command) fn zremrangebyrank<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    remove(args, By::Rank)
+    remove(args, RangeKind::Rank)
 }
 
 /// `ZREMRANGEBYSCORE key min max`
 pub(in crate::command) fn zremrangebyscore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    remove(args, By::Score)
+    remove(args, RangeKind::Score)
 }
 
 /// `ZREMRANGEBYLEX key min max`
 pub(in crate::command) fn zremrangebylex<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    remove(args, By::Member)
+    remove(args, RangeKind::Member)
 }

@@ -5,7 +5,7 @@ use mnemon_store::op::{GroupStep, StreamStep};
 use mnemon_store::{Op, OpError, Outcome};
 use mnemon_table::Table;
 
-use super::{bound, id_of, id_reply, ids, taken_reply};
+use super::{bound, id_of, id_reply, ids, owned_entry_reply};
 use crate::answer::Answer;
 use crate::command::argument::{arg, bytes, integer, is};
 use crate::command::channel::help;
@@ -55,7 +55,7 @@ fn last_id(text: &[u8]) -> Result<Option<StreamId>, Answer> {
     if text == b"$" { Ok(None) } else { id_of(text, 0).map(Some) }
 }
 
-fn step_of(args: Args<'_>) -> Result<GroupStep<'_>, Answer> {
+fn parse_xgroup(args: Args<'_>) -> Result<GroupStep<'_>, Answer> {
     let subcommand = arg(args, 1);
     let mut with_stream = false;
     if is("CREATE", subcommand) || is("SETID", subcommand) {
@@ -86,7 +86,7 @@ pub(in crate::command) fn xgroup<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a
     if is("HELP", arg(args, 1)) {
         return help(HELP).into();
     }
-    let step = match step_of(args) {
+    let step = match parse_xgroup(args) {
         Ok(step) => step,
         Err(refusal) => return refusal.into(),
     };
@@ -133,7 +133,7 @@ pub(in crate::command) fn xack<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> 
 }
 
 /// The options of `XPENDING` after the group name.
-struct Question {
+struct PendingFilter {
     idle_ms: u64,
     from: StreamId,
     to: StreamId,
@@ -141,7 +141,7 @@ struct Question {
     consumer: Option<Vec<u8>>,
 }
 
-fn question(args: Args<'_>) -> Result<Option<Question>, Answer> {
+fn pending_filter(args: Args<'_>) -> Result<Option<PendingFilter>, Answer> {
     if args.len() == 3 {
         return Ok(None);
     }
@@ -154,7 +154,7 @@ fn question(args: Args<'_>) -> Result<Option<Question>, Answer> {
         return Err(error_reply::SYNTAX);
     }
     let count = integer(arg(args, place + 2)).ok_or(error_reply::NOT_AN_INTEGER)?.max(0);
-    Ok(Some(Question {
+    Ok(Some(PendingFilter {
         idle_ms,
         from: bound(arg(args, place), false)?,
         to: bound(arg(args, place + 1), true)?,
@@ -186,23 +186,23 @@ fn summary(group: &Group) -> Answer {
 
 /// `XPENDING key group [[IDLE min-idle-time] start end count [consumer]]`
 pub(in crate::command) fn xpending<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    let question = match question(args) {
-        Ok(question) => question,
+    let pending_filter = match pending_filter(args) {
+        Ok(pending_filter) => pending_filter,
         Err(refusal) => return refusal.into(),
     };
     let (key, name, now_ms) = (arg(args, 1).to_vec(), arg(args, 2).to_vec(), context.now_ms());
     read(arg(args, 1), move |stream: Option<&Stream>| {
         let Some(group) = stream.and_then(|stream| stream.group(&name)) else { return no_group(&key, &name) };
-        let Some(question) = question else { return summary(group) };
-        if question.from > question.to {
+        let Some(pending_filter) = pending_filter else { return summary(group) };
+        if pending_filter.from > pending_filter.to {
             return Reply::Array(Vec::new()).into();
         }
-        let wanted = group.pending.range(question.from..=question.to).filter(|(_, pending)| {
-            now_ms.saturating_sub(pending.given_ms) >= question.idle_ms
-                && question.consumer.as_ref().is_none_or(|consumer| **consumer == *pending.consumer)
+        let wanted = group.pending.range(pending_filter.from..=pending_filter.to).filter(|(_, pending)| {
+            now_ms.saturating_sub(pending.given_ms) >= pending_filter.idle_ms
+                && pending_filter.consumer.as_ref().is_none_or(|consumer| **consumer == *pending.consumer)
         });
         let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
-        let entries = wanted.take(question.count).map(|(id, pending)| {
+        let entries = wanted.take(pending_filter.count).map(|(id, pending)| {
             Reply::Array(vec![
                 id_reply(*id),
                 Reply::bulk(&pending.consumer),
@@ -216,7 +216,7 @@ pub(in crate::command) fn xpending<'a>(context: &Context<'_>, args: Args<'a>) ->
 
 fn finish_claim(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
     let only_ids = args.iter().any(|option| is("JUSTID", option));
-    let show = |(id, fields)| if only_ids { id_reply(id) } else { taken_reply((id, fields)) };
+    let show = |(id, fields)| if only_ids { id_reply(id) } else { owned_entry_reply((id, fields)) };
     match outcome {
         Ok(Outcome::Entries(entries)) => Reply::Array(entries.into_iter().map(show).collect()).into(),
         Ok(Outcome::Claimed(claimed)) => Reply::Array(vec![
@@ -274,7 +274,9 @@ fn claim_step<'a>(context: &Context<'_>, args: Args<'a>) -> Result<GroupStep<'a>
                 2
             }
             () if option.first().is_some_and(u8::is_ascii_digit) => return Err(super::INVALID),
-            () => return Err(error_reply::quoting("ERR Unrecognized XCLAIM option '", option, "'")),
+            () => {
+                return Err(error_reply::with_quoted_input("ERR Unrecognized XCLAIM option '", option, "'"));
+            }
         };
     }
     Ok(GroupStep::Claim { consumer: bytes(args, 3), ids, claim, last })

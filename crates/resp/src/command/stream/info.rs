@@ -52,7 +52,7 @@ fn lag(stream: &Stream, group: &Group) -> usize {
     group.last.next().map_or(0, |next| stream.len() - stream.place(next))
 }
 
-fn group_facts(stream: &Stream, name: &[u8], group: &Group) -> Vec<(&'static str, Reply)> {
+fn group_fields(stream: &Stream, name: &[u8], group: &Group) -> Vec<(&'static str, Reply)> {
     let lag = lag(stream, group);
     vec![
         ("name", Reply::bulk(name)),
@@ -64,7 +64,7 @@ fn group_facts(stream: &Stream, name: &[u8], group: &Group) -> Vec<(&'static str
     ]
 }
 
-fn stream_facts(stream: &Stream) -> Vec<(&'static str, Reply)> {
+fn stream_fields(stream: &Stream) -> Vec<(&'static str, Reply)> {
     let facts = stream.facts();
     vec![
         ("length", count(stream.len())),
@@ -79,7 +79,7 @@ fn stream_facts(stream: &Stream) -> Vec<(&'static str, Reply)> {
 
 fn brief(stream: &Stream) -> Reply {
     let entry = |place| stream.nth(place).map_or(Reply::Null, |entry| entry_reply(&entry));
-    let mut facts = stream_facts(stream);
+    let mut facts = stream_fields(stream);
     facts.push(("groups", count(stream.groups().count())));
     facts.push(("first-entry", entry(0)));
     facts.push(("last-entry", entry(stream.len().wrapping_sub(1))));
@@ -121,7 +121,7 @@ fn full(stream: &Stream, shown: usize) -> Reply {
             ("consumers", Reply::Array(group.consumers.iter().map(consumer).collect())),
         ])
     };
-    let mut facts = stream_facts(stream);
+    let mut facts = stream_fields(stream);
     facts.push(("entries", Reply::Array(entries.collect())));
     facts.push(("groups", Reply::Array(stream.groups().map(group).collect())));
     map(facts)
@@ -160,7 +160,9 @@ pub(in crate::command) fn xinfo<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
     read(arg(args, 2), move |stream: Option<&Stream>| {
         let Some(stream) = stream else { return Answer::error("ERR no such key") };
         let reply = if of_groups {
-            Reply::Array(stream.groups().map(|(name, group)| map(group_facts(stream, name, group))).collect())
+            Reply::Array(
+                stream.groups().map(|(name, group)| map(group_fields(stream, name, group))).collect(),
+            )
         } else if of_consumers {
             match stream.group(&group) {
                 Some(group) => consumers(group, now_ms),

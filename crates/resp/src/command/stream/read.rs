@@ -5,7 +5,7 @@ use mnemon_store::op::{GroupStep, StreamStep};
 use mnemon_store::{Op, OpError, Outcome, Row, TableOp};
 use mnemon_table::Table;
 
-use super::{entry_reply, id_of, taken_reply};
+use super::{entry_reply, id_of, owned_entry_reply};
 use crate::answer::Answer;
 use crate::command::START_IDS;
 use crate::command::argument::{arg, integer, is};
@@ -16,7 +16,7 @@ use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, Reply};
 
 /// The parsed arguments of a stream read.
-struct Reading<'a> {
+struct XreadArgs<'a> {
     group: Option<(&'a [u8], &'a [u8])>,
     count: usize,
     acknowledged: bool,
@@ -25,12 +25,12 @@ struct Reading<'a> {
 }
 
 /// The index of the `BLOCK` timeout; `None` if the command does not block.
-pub(crate) fn timeout_place(args: Args<'_>) -> Option<usize> {
+pub(crate) fn timeout_index(args: Args<'_>) -> Option<usize> {
     let streams = args.iter().position(|word| is("STREAMS", word))?;
     args.first(streams).iter().position(|word| is("BLOCK", word)).map(|place| place + 1)
 }
 
-impl<'a> Reading<'a> {
+impl<'a> XreadArgs<'a> {
     fn parse(args: Args<'a>, of_group: bool) -> Result<Self, Answer> {
         let mut reading = Self {
             group: None,
@@ -91,7 +91,7 @@ fn answer(keys: Args<'_>, entries: Vec<Option<Vec<Reply>>>) -> Answer {
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
 pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    let reading = match Reading::parse(args, false) {
+    let reading = match XreadArgs::parse(args, false) {
         Ok(reading) => reading,
         Err(refusal) => return refusal.into(),
     };
@@ -108,7 +108,7 @@ pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
         }
     }
     read_all(context, reading.keys.iter(), |_, args, outcomes| {
-        let Ok(reading) = Reading::parse(args, false) else { return error_reply::SYNTAX };
+        let Ok(reading) = XreadArgs::parse(args, false) else { return error_reply::SYNTAX };
         let rows = rows(outcomes);
         let mut all = Vec::with_capacity(rows.len());
         for (row, id) in rows.iter().zip(reading.ids) {
@@ -133,12 +133,12 @@ pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
 
 /// The internal command [`START_IDS`]. Takes the arguments of `XREAD` and returns its IDs, each `$` replaced by the stream's last ID.
 pub(in crate::command) fn start_ids<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    let reading = match Reading::parse(args, false) {
+    let reading = match XreadArgs::parse(args, false) {
         Ok(reading) => reading,
         Err(refusal) => return refusal.into(),
     };
     read_all(context, reading.keys.iter(), |_, args, outcomes| {
-        let Ok(reading) = Reading::parse(args, false) else { return error_reply::SYNTAX };
+        let Ok(reading) = XreadArgs::parse(args, false) else { return error_reply::SYNTAX };
         let resolve = |(row, id): (Option<Row>, &[u8])| {
             if id != b"$" {
                 return Reply::bulk(id);
@@ -153,7 +153,7 @@ pub(in crate::command) fn start_ids<'a>(context: &Context<'_>, args: Args<'a>) -
 
 /// The [`START_IDS`] request for an `XREAD`; `None` if it has no `$`.
 pub(crate) fn start_ids_request(args: Args<'_>) -> Option<ArgsBuf> {
-    let has_dollar = Reading::parse(args, false).ok()?.ids.iter().any(|id| id == b"$");
+    let has_dollar = XreadArgs::parse(args, false).ok()?.ids.iter().any(|id| id == b"$");
     has_dollar.then(|| std::iter::once(START_IDS.name.as_bytes()).chain(args.skip(1)).collect())
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn with_start_ids(args: Args<'_>, reply: Answer) -> Result<ArgsBuf, A
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
 pub(in crate::command) fn xreadgroup<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    let reading = match Reading::parse(args, true) {
+    let reading = match XreadArgs::parse(args, true) {
         Ok(reading) => reading,
         Err(refusal) => return refusal.into(),
     };
@@ -203,14 +203,14 @@ pub(in crate::command) fn xreadgroup<'a>(context: &Context<'_>, args: Args<'a>) 
 }
 
 fn finish_group(_: &Table, args: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
-    let Ok(reading) = Reading::parse(args, true) else { return error_reply::SYNTAX };
+    let Ok(reading) = XreadArgs::parse(args, true) else { return error_reply::SYNTAX };
     let mut all = Vec::new();
     for ((outcome, key), id) in outcomes.zip(reading.keys).zip(reading.ids) {
         match outcome {
             Ok(Outcome::Entries(entries)) => {
                 // A read of a consumer's history includes the stream even if there are no entries.
                 let is_history = id != b">";
-                let entries: Vec<Reply> = entries.into_iter().map(taken_reply).collect();
+                let entries: Vec<Reply> = entries.into_iter().map(owned_entry_reply).collect();
                 all.push((is_history || !entries.is_empty()).then_some(entries));
             }
             Err(OpError::Missing | OpError::NoGroup) => {

@@ -81,7 +81,7 @@ fn answer(args: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
         return Answer::Int(table.len as i64);
     }
     let mut common = Vec::with_capacity(table.len);
-    table.walk_back(&one, &other, |place| {
+    table.backtrack(&one, &other, |place| {
         if let Some((at, _)) = place {
             common.extend(one.get(at));
         }
@@ -129,7 +129,7 @@ impl Table {
 
     /// Backtracks from the ends of both strings until either is exhausted. Calls `visit` with the positions
     /// of each common byte, and with `None` where the strings differ.
-    fn walk_back(&self, one: &[u8], other: &[u8], mut visit: impl FnMut(Option<(usize, usize)>)) {
+    fn backtrack(&self, one: &[u8], other: &[u8], mut visit: impl FnMut(Option<(usize, usize)>)) {
         let (mut rows, mut columns) = (one.len(), other.len());
         while rows > 0 && columns > 0 {
             let (at, place) = (rows - 1, columns - 1);
@@ -165,7 +165,7 @@ fn indexes(table: &Table, one: &[u8], other: &[u8], options: &Options) -> Answer
             matches.push(Reply::Array(shown));
         }
     };
-    table.walk_back(one, other, |place| match place {
+    table.backtrack(one, other, |place| match place {
         Some((at, place)) => {
             let len = part.map_or(0, |(_, _, len)| len);
             part = Some((at, place, len + 1));

@@ -23,7 +23,7 @@ fn finish_getrange(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>)
         Ok(Outcome::Row(Some(row))) if row.as_collection().is_some() => return error_reply::WRONG_TYPE,
         Ok(Outcome::Row(Some(row))) => row,
         Ok(_) => return Reply::StaticBulk("").into(),
-        Err(error) => return error_reply::of_string(error),
+        Err(error) => return error_reply::from_string_error(error),
     };
     // The planner has already validated the bounds.
     let bound = |place| integer(arg(args, place)).unwrap_or_default();

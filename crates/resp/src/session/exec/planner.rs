@@ -13,7 +13,7 @@ use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::Args;
 use crate::session::guard::{self, Decider};
-use crate::session::waiting::wait_of;
+use crate::session::waiting::blocking_timeout;
 use crate::session::watching::Watches;
 use crate::session::{Session, context};
 
@@ -21,7 +21,7 @@ use crate::session::{Session, context};
 type Submitted = CommitResult<Result<Applied, TableError>>;
 
 /// The state needed to build a planned command's reply.
-pub(super) enum Piece {
+pub(super) enum PlannedReply {
     Answered(Answer),
     One(Arc<Table>, FinishOne),
     Read(FinishRead),
@@ -35,14 +35,14 @@ pub(super) enum Piece {
 /// A transaction whose commands are planned.
 #[derive(Default)]
 struct Planned<'q> {
-    pieces: Vec<Piece>,
+    pieces: Vec<PlannedReply>,
     ops: Vec<TableOp<'q>>,
     reads: GuardedReads<'q>,
 }
 
 /// A transaction that was planned and submitted.
 pub(super) struct Attempt {
-    pub(super) pieces: Vec<Piece>,
+    pub(super) pieces: Vec<PlannedReply>,
     /// Whether some commands read rows. If only those rows have changed, the transaction is planned again.
     pub(super) is_guarded: bool,
     pub(super) submitted: Submitted,
@@ -64,7 +64,7 @@ impl Planner<'_> {
         let read = reads.into_checks();
         let is_guarded = !read.is_empty();
         let checks = watches.checks().chain(read).chain(epoch_checks(epoch, &ops)).collect();
-        let submitted = if pieces.iter().any(|piece| matches!(piece, Piece::Query(..))) {
+        let submitted = if pieces.iter().any(|piece| matches!(piece, PlannedReply::Query(..))) {
             self.host.catalog.submit_around(checks, ops)
         } else if is_guarded {
             // Submit without queuing behind other commits, because the rows that were read could change in
@@ -94,7 +94,9 @@ impl Planner<'_> {
         for (command, args) in &queue.commands {
             let args = args.as_args();
             let piece = match command.run {
-                Run::Data(_) if let Err(refusal) = wait_of(command, args) => Piece::Answered(refusal),
+                Run::Data(_) if let Err(refusal) = blocking_timeout(command, args) => {
+                    PlannedReply::Answered(refusal)
+                }
                 Run::Data(plan) => {
                     let plan = plan(&context(self.host, &database), args);
                     self.plan_one(&mut planned, &database, plan, args)
@@ -105,16 +107,18 @@ impl Planner<'_> {
                     {
                         database = self.host.catalog.database(number).clone();
                     }
-                    Piece::Session(run)
+                    PlannedReply::Session(run)
                 }
-                Run::Host(run) => Piece::Host(self.host.clone(), run),
+                Run::Host(run) => PlannedReply::Host(self.host.clone(), run),
                 // This is `WAIT`, which does not block inside a transaction, as in Redis. Other schema
                 // commands are rejected before they are queued.
                 Run::Schema(change) => {
                     let checked = change(&context(self.host, &database), args);
-                    Piece::Answered(checked.err().unwrap_or(Answer::ZERO))
+                    PlannedReply::Answered(checked.err().unwrap_or(Answer::ZERO))
                 }
-                Run::Control(_) | Run::Script(_) | Run::Stepwise(_) => Piece::Answered(error_reply::SYNTAX),
+                Run::Control(_) | Run::Script(_) | Run::Stepwise(_) => {
+                    PlannedReply::Answered(error_reply::SYNTAX)
+                }
             };
             planned.pieces.push(piece);
         }
@@ -127,26 +131,26 @@ impl Planner<'_> {
         database: &Arc<Table>,
         plan: Plan<'q>,
         args: Args<'q>,
-    ) -> Piece {
+    ) -> PlannedReply {
         let table_of = |target| match target {
             Target::Database => database.clone(),
             Target::Table(table) => table,
         };
         match plan {
-            Plan::Answered(answer) => Piece::Answered(answer),
+            Plan::Answered(answer) => PlannedReply::Answered(answer),
             Plan::One(target, op, finish) => {
                 let table = table_of(target);
                 planned.ops.push(TableOp { table: table.id(), op });
-                Piece::One(table, finish)
+                PlannedReply::One(table, finish)
             }
             Plan::Many(target, ops, finish) => {
                 let count = ops.len();
                 planned.ops.extend(ops);
-                Piece::Many(table_of(target), count, finish)
+                PlannedReply::Many(table_of(target), count, finish)
             }
             Plan::Read(key, finish) => {
                 planned.ops.push(TableOp { table: database.id(), op: Op::Get { key: key.into() } });
-                Piece::Read(finish)
+                PlannedReply::Read(finish)
             }
             Plan::Guarded(keys, decide) => self.plan_guarded(
                 planned,
@@ -159,7 +163,7 @@ impl Planner<'_> {
                 self.plan_guarded(planned, database, places, Decider::Across(decide), args)
             }
             Plan::Query(request) => {
-                Piece::Query(Box::new(request.within(&self.host.bounds())), planned.ops.len())
+                PlannedReply::Query(Box::new(request.within(&self.host.bounds())), planned.ops.len())
             }
         }
     }
@@ -173,22 +177,22 @@ impl Planner<'_> {
         places: Vec<TableKey<'q>>,
         decider: Decider,
         args: Args<'q>,
-    ) -> Piece {
+    ) -> PlannedReply {
         let rows = planned.reads.rows(&self.host.catalog, &places, &planned.ops, database.now_ms());
         match decider.decide(database, &places, args, &rows) {
-            Err(answer) => Piece::Answered(answer),
+            Err(answer) => PlannedReply::Answered(answer),
             Ok((ops, finish)) => {
                 let count = ops.len();
                 planned.ops.extend(ops);
-                Piece::Many(database.clone(), count, finish)
+                PlannedReply::Many(database.clone(), count, finish)
             }
         }
     }
 }
 
-impl Piece {
+impl PlannedReply {
     /// Whether the reply should be built on a blocking thread.
-    pub(super) fn takes_time(&self) -> bool {
-        matches!(self, Self::Query(request, _) if !request.is_short())
+    pub(super) fn is_slow_query(&self) -> bool {
+        matches!(self, Self::Query(request, _) if !request.is_quick())
     }
 }

@@ -18,7 +18,7 @@ pub(super) const LARGE: &[u8] = b"large";
 const KEYS: [&str; 16] =
     ["k0", "k1", "k2", "k3", "h0", "h1", "n0", "n1", "l0", "l1", "s0", "s1", "z0", "z1", "x0", "x1"];
 /// The keys used by commands that edit substrings and bits.
-const BITTEN: [&str; 4] = ["k3", "h1", "n0", "n1"];
+const BIT_KEYS: [&str; 4] = ["k3", "h1", "n0", "n1"];
 const FIELDS: [&str; 6] = ["f0", "f1", "f2", "f3", "", "f\r\n"];
 const VALUES: [&[u8]; 15] = [
     b"",
@@ -174,7 +174,7 @@ impl Random {
             20..=27 => self.hash_command(),
             28..=31 => self.part_command(),
             32..=36 => self.bit_command(),
-            37..=39 => self.carry_command(),
+            37..=39 => self.transfer_command(),
             40..=42 => self.walk_command(),
             43 => self.draw_command(),
             44 => self.object_command(),
@@ -197,7 +197,7 @@ impl Random {
     }
 
     /// One write by another client.
-    pub(super) fn disturbance(&mut self) -> Command {
+    pub(super) fn concurrent_write(&mut self) -> Command {
         match self.below(4) {
             0 => vec![b"SET".to_vec(), self.key(), self.value()],
             1 => vec![b"DEL".to_vec(), self.key()],
@@ -218,7 +218,7 @@ impl Random {
             8 => vec![b"STRLEN".to_vec(), key],
             // Avoid keys used for float increments: with many digits, 80-bit floats and decimal arithmetic
             // diverge.
-            9 => vec![b"APPEND".to_vec(), self.bitten(), value],
+            9 => vec![b"APPEND".to_vec(), self.bit_key(), value],
             10 => vec![b"GETEX".to_vec(), key],
             11 => [words(&["MGET"]), (0..=self.below(3)).map(|_| self.key()).collect()].concat(),
             12 => {

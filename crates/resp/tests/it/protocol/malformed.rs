@@ -125,7 +125,7 @@ fn limits_are_inclusive() {
 /// Regression test: complete short lines were accepted before the limit was checked, but rejected when they
 /// arrived in pieces.
 #[test]
-fn a_limit_below_any_line_means_the_same_however_the_line_arrives() {
+fn a_tiny_line_limit_does_not_depend_on_fragmentation() {
     let limits = Limits { max_inline_len: 1, ..Limits::default() };
     let request = b"*1\r\n$120\r\n";
     let whole = receive(&mut Parser::new(limits), [&request[..]]);
@@ -154,7 +154,7 @@ fn a_request_is_bounded_as_a_whole_and_refused_on_announcement() {
 }
 
 #[test]
-fn a_stranger_may_send_only_little() {
+fn unauthenticated_requests_have_lower_limits() {
     let mut stranger = Parser::default();
     stranger.set_authenticated(false);
     let ten = [&b"*10\r\n"[..], &b"$1\r\nx\r\n".repeat(10)].concat();

@@ -98,7 +98,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_means_the_same_however_it_is_cut(noise in any_noise(), cuts in vec(1_usize..9, 1..6)) {
+    fn random_input_parses_the_same_however_it_is_split(noise in any_noise(), cuts in vec(1_usize..9, 1..6)) {
         let whole = receive(&mut Parser::default(), [&noise[..]]);
         prop_assert_eq!(receive(&mut Parser::default(), pieces(&noise, &cuts)), whole);
     }
@@ -132,7 +132,7 @@ proptest! {
     }
 
     #[test]
-    fn the_decoder_resumes_to_what_decode_finds(noise in any_noise()) {
+    fn incremental_decoding_matches_one_shot_decoding(noise in any_noise()) {
         let limits = DecodeLimits { max_depth: 8, ..DecodeLimits::default() };
         let whole = decode(&noise, &limits);
         let mut decoder = Decoder::new(limits);

@@ -37,7 +37,7 @@ fn parse_all(parser: &mut Parser, bytes: &[u8]) -> usize {
 
 #[test]
 #[ignore = "a measurement, not a check"]
-fn commands_and_replies_a_second() {
+fn parser_and_writer_throughput() {
     for (what, args) in [
         ("parse GET", &["GET", "key:000001"][..]),
         ("parse SET", &["SET", "key:000001", "value of some 30 bytes or so.."]),

@@ -66,7 +66,7 @@ fn a_half_read_command_keeps_its_place_behind_empty_requests() {
 }
 
 #[test]
-fn bytes_that_redis_does_not_look_at_are_not_looked_at() {
+fn bytes_that_redis_ignores_are_ignored() {
     assert_eq!(
         commands([&b"*1\rX$4\rYPINGab*1\r\n$4\r\nPINGabQUIT\n"[..]]),
         [command(&["PING"]), command(&["PING"]), command(&["QUIT"])]

@@ -39,7 +39,7 @@ fn serve_on(disc: &FaultyDisc, clock: Gate) -> (Server, Workers) {
 }
 
 #[test]
-fn a_query_that_ran_long_shows_nothing_that_the_disc_has_not_kept() {
+fn a_slow_query_returns_only_durable_rows() {
     let disc = FaultyDisc::new();
     let ((arrived, query_arrived), (open, opened)) = (channel(), channel());
     let (server, _workers) = serve_on(&disc, Gate { arrived, opened: Mutex::new(opened) });

@@ -11,13 +11,13 @@ use mnemon_resp::{ClientMemoryLimit, OutputLimit, Server};
 use crate::client::{Client, is_closed, serve};
 
 /// The timeout for awaited conditions, which is generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until `holds` returns true.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     #[expect(clippy::disallowed_methods, reason = "a deadline of the test, not a time of the server")]
     let now = Instant::now;
-    let end = now() + PATIENCE;
+    let end = now() + TEST_TIMEOUT;
     while !holds() {
         assert!(now() < end, "timed out: {what}");
         std::thread::yield_now();
@@ -36,7 +36,7 @@ fn resident() -> Option<usize> {
 }
 
 #[test]
-fn what_is_only_announced_takes_no_memory() {
+fn announced_lengths_use_no_memory() {
     let server = serve(|_| {});
     is_alive(&server);
     let before = resident();
@@ -58,8 +58,8 @@ fn what_is_only_announced_takes_no_memory() {
 /// Sends part of a 400 MB value, stopping early if the server closes the connection.
 fn send_part(server: &Server, mebibytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect(server.local_addr()).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_write_timeout(Some(TEST_TIMEOUT)).unwrap();
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     stream.write_all(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$419430400\r\n").unwrap();
     let part = vec![b'x'; 1 << 20];
     let _ = (0..mebibytes).try_for_each(|_| stream.write_all(&part));
@@ -100,7 +100,7 @@ fn half_sent_requests_take_no_more_memory_than_all_clients_may() {
 }
 
 #[test]
-fn who_asked_not_to_be_evicted_stays() {
+fn a_no_evict_client_is_not_evicted() {
     let server = serve(|config| config.bounds.max_client_memory = ClientMemoryLimit::Bytes(4 << 20));
     let mut careful = Client::connect(server.local_addr());
     assert_eq!(careful.say("CLIENT NO-EVICT on"), Reply::OK);
@@ -151,7 +151,7 @@ fn a_subscriber_that_reads_no_messages_is_cut_off() {
 }
 
 #[test]
-fn an_answer_larger_than_the_limit_is_not_made() {
+fn a_reply_above_the_output_limit_is_not_encoded() {
     let server = serve(|config| {
         config.bounds.output_normal = OutputLimit { hard: 8 << 20, soft: 0, soft_seconds: 0 };
     });

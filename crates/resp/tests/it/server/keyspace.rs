@@ -16,7 +16,7 @@ fn next(client: &mut Client) -> (String, String) {
 }
 
 #[test]
-fn each_change_of_a_key_is_told_by_its_name() {
+fn each_key_change_publishes_its_event_name() {
     let server = serve(|config| config.threads = 2);
     let (mut listener, mut client) =
         (Client::connect(server.local_addr()), Client::connect(server.local_addr()));

@@ -20,7 +20,7 @@ fn an_address_in_use_is_named() {
 }
 
 #[test]
-fn too_many_clients_are_told_and_closed() {
+fn clients_above_maxclients_get_an_error_and_are_closed() {
     let server = serve(|config| config.bounds.max_clients = 2);
     let mut clients: Vec<Client> = (0..2).map(|_| Client::connect(server.local_addr())).collect();
     clients.iter_mut().for_each(|client| assert_eq!(client.say("PING"), Reply::simple("PONG")));
@@ -78,7 +78,7 @@ fn a_subscriber_that_does_not_read_is_cut_off() {
 }
 
 #[test]
-fn a_stranger_may_not_send_much() {
+fn an_unauthenticated_client_cannot_send_large_requests() {
     let server = serve(|config| config.password = Some("secret".to_owned()));
     let mut stranger = Client::connect(server.local_addr());
     stranger.send_bytes(b"*11\r\n");

@@ -128,7 +128,7 @@ fn slow_commands_are_logged_with_who_sent_them() {
 }
 
 #[test]
-fn new_limits_hold_for_clients_that_are_there() {
+fn new_limits_apply_to_connected_clients() {
     let server = serve(|_| {});
     let mut client = Client::connect(server.local_addr());
     assert_eq!(client.say("CONFIG SET proto-max-bulk-len 1mb"), Reply::OK);

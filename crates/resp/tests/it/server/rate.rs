@@ -7,7 +7,7 @@ use crate::client::{Client, read_some, serve};
 
 #[test]
 #[ignore = "a measurement, not a check"]
-fn messages_a_second_to_a_hundred_subscribers() {
+fn messages_per_second_to_a_hundred_subscribers() {
     const SUBSCRIBERS: usize = 100;
     const MESSAGES: usize = 20_000;
     let server = serve(|_| {});

@@ -8,7 +8,7 @@ use mnemon_store::{Clock, SystemClock};
 use crate::client::{Client, serve};
 
 /// How long a script may take to begin.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn eval(client: &mut Client, script: &str) -> Reply {
     client.call(&["EVAL", script, "0"])
@@ -31,7 +31,7 @@ fn assert_is_killed(endless: &str) {
     // `SCRIPT KILL` replies `OK` once the script is running, and `NOTBUSY` once it has stopped.
     for is_running in [true, false] {
         while (other.say("SCRIPT KILL") == Reply::OK) != is_running {
-            assert!(Duration::from_millis(SystemClock.now_ms().saturating_sub(begun_ms)) < PATIENCE);
+            assert!(Duration::from_millis(SystemClock.now_ms().saturating_sub(begun_ms)) < TEST_TIMEOUT);
         }
     }
     assert_error(&client.receive().0, "ERR Script killed by user");

@@ -103,7 +103,7 @@ fn commands_and_large_values_go_through_tls() {
 }
 
 #[test]
-fn who_is_sent_away_over_tls_is_told_that_it_is_the_end() {
+fn a_disconnected_tls_client_receives_close_notify() {
     let identity = Identity::new("end");
     let server = serve(|config| {
         config.tls = Some(identity.settings(Some(([127, 0, 0, 1], 0).into())));
@@ -120,7 +120,7 @@ fn who_is_sent_away_over_tls_is_told_that_it_is_the_end() {
 }
 
 #[test]
-fn the_only_address_can_be_one_of_tls() {
+fn a_server_can_listen_on_tls_only() {
     let identity = Identity::new("only");
     let server = serve(|config| config.tls = Some(identity.settings(None)));
     assert_eq!(server.tls_addr(), Some(server.local_addr()));

@@ -69,7 +69,7 @@ fn what_was_applied_is_answered_before_the_end() {
 }
 
 #[test]
-fn idle_clients_and_subscribers_do_not_hold_it_up() {
+fn idle_clients_and_subscribers_do_not_delay_shutdown() {
     let server = serve(|_| {});
     let addr = server.local_addr();
     let mut idle = Client::connect(addr);

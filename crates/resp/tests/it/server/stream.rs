@@ -136,7 +136,7 @@ fn a_large_write_keeps_its_place_among_the_commands_around_it() {
 }
 
 #[test]
-fn quit_answers_what_stands_before_it_and_nothing_behind() {
+fn quit_replies_to_earlier_commands_and_drops_later_ones() {
     let server = serve(|_| {});
     let mut client = Client::connect(server.local_addr());
     client.send_bytes(b"PING\r\nQUIT\r\nPING\r\n");
@@ -152,7 +152,7 @@ fn a_broken_protocol_is_answered_and_ends_the_connection() {
 }
 
 #[test]
-fn nested_arrays_do_not_nest_the_server() {
+fn nested_arrays_cause_no_recursion() {
     let server = serve(|_| {});
     let mut client = Client::connect(server.local_addr());
     client.send_bytes(&b"*1\r\n".repeat(200_000));

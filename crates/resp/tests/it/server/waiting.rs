@@ -35,7 +35,7 @@ pub(super) fn waiting(server: &Server, watcher: &mut Client, commands: &[&str]) 
 }
 
 #[test]
-fn who_has_waited_longest_is_served_first() {
+fn the_longest_waiter_is_served_first() {
     let server = serve(|config| config.threads = 2);
     let mut other = Client::connect(server.local_addr());
     let commands = ["BLPOP q 0", "BRPOP none q 0", "BLMOVE q done LEFT RIGHT 0", "BLMPOP 0 1 q LEFT COUNT 5"];
@@ -68,7 +68,7 @@ fn a_client_that_waits_for_another_type_holds_up_nobody() {
 }
 
 #[test]
-fn what_a_client_that_has_gone_was_told_of_is_for_the_next() {
+fn the_wakeup_of_a_disconnected_client_passes_to_the_next() {
     let server = serve(|config| config.threads = 1);
     let mut other = Client::connect(server.local_addr());
     let mut clients = waiting(&server, &mut other, &["BZPOPMIN z 0", "BZPOPMAX z 0", "BZMPOP 0 1 z MIN"]);
@@ -81,7 +81,7 @@ fn what_a_client_that_has_gone_was_told_of_is_for_the_next() {
 }
 
 #[test]
-fn other_clients_of_the_thread_go_on_and_commands_behind_wait_their_turn() {
+fn a_blocked_command_delays_only_its_own_pipeline() {
     let server = serve(|config| config.threads = 1);
     let mut other = Client::connect(server.local_addr());
     let mut client = Client::connect(server.local_addr());
@@ -97,7 +97,7 @@ fn other_clients_of_the_thread_go_on_and_commands_behind_wait_their_turn() {
 }
 
 #[test]
-fn nobody_waits_longer_than_is_wanted() {
+fn blocking_ends_when_requested() {
     let server = serve(|config| config.threads = 1);
     let mut client = Client::connect(server.local_addr());
     assert_eq!(client.say("BLPOP q 0.01"), Reply::NullArray);

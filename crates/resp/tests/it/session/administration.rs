@@ -31,7 +31,7 @@ fn several_parameters_are_set_together_or_not_at_all() {
 }
 
 #[test]
-fn past_the_memory_bound_only_what_needs_none_runs() {
+fn above_maxmemory_only_non_allocating_commands_run() {
     let node = Node::new();
     let mut client = node.client();
     let oom = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
@@ -55,13 +55,13 @@ fn past_the_memory_bound_only_what_needs_none_runs() {
     let discarded = "-EXECABORT Transaction discarded because of: OOM command not allowed when used memory > 'maxmemory'.\r\n";
     assert_eq!(client.say("EXEC"), discarded);
     assert_eq!(client.say("DEL k"), ":1\r\n");
-    node.host.weigh();
+    node.host.check_max_memory();
     assert_eq!(client.say("SET k w"), "+OK\r\n", "the bound is kept again");
     assert_eq!(node.host.stats().totals().out_of_memory, 4);
 }
 
 #[test]
-fn the_last_memory_of_the_machine_is_left_free() {
+fn the_memory_reserve_stays_free() {
     const MIB: u64 = 1 << 20;
     let node = Node::new();
     let mut client = node.client();
@@ -204,7 +204,7 @@ fn clients_are_listed_with_what_they_do() {
 }
 
 #[test]
-fn names_of_tables_are_no_fields_of_info() {
+fn table_names_are_not_info_field_names() {
     let fields = |text: &str| -> Vec<String> {
         text.lines().filter_map(|line| line.split_once(':')).map(|(field, _)| field.to_owned()).collect()
     };
@@ -233,7 +233,7 @@ fn a_client_that_kills_itself_hears_the_answer() {
 }
 
 #[test]
-fn pausing_inside_a_transaction_holds_up_nothing_of_it() {
+fn a_pause_inside_a_transaction_does_not_block_it() {
     let node = Node::new();
     let mut client = node.client();
     client.set_up(&["MULTI"]);

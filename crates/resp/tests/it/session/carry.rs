@@ -24,7 +24,7 @@ fn a_renamed_key_keeps_value_and_expiry() {
 }
 
 #[test]
-fn a_copy_goes_its_own_way() {
+fn a_copy_is_independent_of_its_source() {
     let mut client = Node::new().client();
     for field in 0..500 {
         client.say(&format!("HSET h f{field} v"));
@@ -68,7 +68,7 @@ fn keys_move_between_databases() {
 }
 
 #[test]
-fn databases_are_exchanged_as_wholes() {
+fn swapdb_swaps_whole_databases() {
     check(
         &mut Node::new().client(),
         &[
@@ -87,7 +87,7 @@ fn databases_are_exchanged_as_wholes() {
 }
 
 #[test]
-fn databases_past_any_number_of_keys_are_exchanged() {
+fn swapdb_swaps_large_databases() {
     let mut client = Node::new().client();
     for round in 0..70 {
         let pairs: String = (0..1_000).map(|number| format!(" k{round}-{number} v")).collect();
@@ -107,7 +107,7 @@ fn databases_past_any_number_of_keys_are_exchanged() {
 }
 
 #[test]
-fn a_transaction_goes_on_with_what_an_exchange_has_brought() {
+fn a_transaction_sees_its_own_swapdb() {
     let mut client = Node::new().client();
     client.set_up(&["SET a zero", "SET n 5", "SELECT 1", "SET b one", "SELECT 0", "MULTI"]);
     for command in [
@@ -172,7 +172,7 @@ fn a_watched_key_of_an_exchanged_database_has_changed_if_it_is_in_either() {
 }
 
 #[test]
-fn a_transaction_sees_what_it_has_carried() {
+fn a_transaction_sees_the_keys_it_has_moved() {
     let mut client = Node::new().client();
     client.set_up(&["SET a 1", "MULTI"]);
     for command in [

@@ -38,7 +38,7 @@ fn a_message_reaches_those_who_listen() {
 }
 
 #[test]
-fn nothing_is_told_behind_the_end_of_a_subscription() {
+fn no_message_follows_an_unsubscribe_confirmation() {
     let node = Node::new();
     let (mut one, mut speaker) = (node.client(), node.client());
     one.say("SUBSCRIBE c");
@@ -72,7 +72,7 @@ fn a_client_that_goes_or_resets_listens_no_more() {
 }
 
 #[test]
-fn a_transaction_publishes_when_it_stands() {
+fn a_transaction_publishes_only_when_it_commits() {
     let node = Node::new();
     let (mut listener, mut client, mut other) = (node.client(), node.client(), node.client());
     listener.say("SUBSCRIBE c");
@@ -121,7 +121,7 @@ fn a_resp2_subscriber_runs_few_commands() {
 }
 
 #[test]
-fn one_client_cannot_subscribe_without_end() {
+fn subscriptions_per_client_are_limited() {
     let node = Node::new();
     let mut client = node.client();
     client.say("HELLO 3");

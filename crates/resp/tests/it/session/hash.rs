@@ -43,7 +43,7 @@ fn odd_fields_and_values_are_refused_by_the_name_of_the_command() {
 }
 
 #[test]
-fn a_string_is_no_hash() {
+fn hash_commands_reject_a_string() {
     let mut client = Node::new().client();
     client.set_up(&["SET s v"]);
     for command in [
@@ -66,7 +66,7 @@ fn a_string_is_no_hash() {
 }
 
 #[test]
-fn fields_count_like_strings_with_words_of_their_own() {
+fn hash_counters_have_their_own_error_messages() {
     check(
         &mut Node::new().client(),
         &[

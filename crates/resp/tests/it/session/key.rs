@@ -58,7 +58,7 @@ fn an_expiry_in_the_past_deletes() {
 }
 
 #[test]
-fn a_key_counts_as_often_as_it_is_named_and_goes_once() {
+fn a_repeated_key_is_counted_each_time_but_deleted_once() {
     check(
         &mut Node::new().client(),
         &[

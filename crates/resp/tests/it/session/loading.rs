@@ -24,7 +24,7 @@ fn ask(client: &mut Client, command: &str, reply: &str) {
 }
 
 #[test]
-fn a_database_answers_loading_until_it_is_there_and_others_answer_meanwhile() {
+fn a_loading_database_replies_loading_while_others_serve() {
     let disc = FaultyDisc::new();
     let (first, loading, workers) = node(&disc);
     first.catalog.load(loading, |_| ()).unwrap();

@@ -3,7 +3,7 @@
 use super::{Node, check};
 
 #[test]
-fn a_condition_on_a_member_is_looked_at_before_the_sum() {
+fn zadd_checks_its_condition_before_incrementing() {
     check(
         &mut Node::new().client(),
         &[

@@ -3,7 +3,7 @@
 use super::{Node, check};
 
 #[test]
-fn a_consumer_is_made_when_it_gets_an_entry_or_asks_for_its_own() {
+fn a_consumer_is_created_by_a_delivery_or_a_history_read() {
     check(
         &mut Node::new().client(),
         &[

@@ -57,7 +57,7 @@ fn values_expire_at_their_time_and_not_before() {
 }
 
 #[test]
-fn getex_and_getdel_spare_what_is_no_string() {
+fn getex_and_getdel_leave_other_types_unchanged() {
     check(
         &mut Node::new().client(),
         &[
@@ -95,7 +95,7 @@ fn msetnx_sets_all_or_nothing() {
 }
 
 #[test]
-fn counters_refuse_what_is_no_integer_and_what_overflows() {
+fn counters_reject_non_integers_and_overflow() {
     check(
         &mut Node::new().client(),
         &[

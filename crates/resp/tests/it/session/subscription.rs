@@ -147,7 +147,7 @@ fn commands_on_subscriptions_have_one_ordinary_reply_in_both_protocols() {
 }
 
 #[test]
-fn a_dropped_table_says_goodbye() {
+fn dropping_a_table_notifies_its_subscribers() {
     let node = Node::new();
     let (mut client, mut other) = (node.client(), node.client());
     client.say("HELLO 3");
@@ -162,7 +162,7 @@ fn a_dropped_table_says_goodbye() {
 }
 
 #[test]
-fn a_subscriber_that_is_too_slow_is_told() {
+fn a_slow_subscriber_gets_a_lagged_event() {
     let node = Node::new();
     let (mut client, mut other) = (node.client(), node.client());
     client.say("HELLO 3");

@@ -295,7 +295,7 @@ fn an_option_is_given_once() {
 }
 
 #[test]
-fn a_change_that_is_not_there_cannot_be_cancelled() {
+fn cancel_fails_without_a_running_change() {
     let node = Node::new();
     let mut client = users(&node);
     assert_eq!(client.say("T.CHANGES"), "*0\r\n");
@@ -320,7 +320,7 @@ fn a_table_that_is_being_restored_asks_writers_to_try_again_and_answers_readers(
 /// Regression test: a key that was valid JSON but not a valid term was treated as a string, so commands
 /// accessed another key's row.
 #[test]
-fn a_key_that_is_json_but_no_term_is_refused() {
+fn a_json_key_that_is_not_a_valid_term_is_rejected() {
     let mut client = Node::new().client();
     client.set_up(&["T.CREATE mixed KIND ordered_set", r#"T.WRITE mixed '["9223372036854775808",1]'"#]);
     for command in [
@@ -340,7 +340,7 @@ fn a_key_that_is_json_but_no_term_is_refused() {
 }
 
 #[test]
-fn a_match_with_more_than_the_client_may_be_sent_names_limit() {
+fn a_match_above_the_output_limit_suggests_limit() {
     let mut settings = Settings::default();
     settings.bounds.output_normal.hard = 100;
     let mut client = users(&Node::with(settings));

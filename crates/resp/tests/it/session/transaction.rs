@@ -40,7 +40,7 @@ fn a_discard_that_is_refused_keeps_the_watched_keys() {
 }
 
 #[test]
-fn a_command_that_is_refused_takes_the_transaction_along() {
+fn a_rejected_command_aborts_the_transaction() {
     for refused in ["NOPE", "GET", "CLIENT NOPE", "T.CREATE t", "T.SUBSCRIBE t"] {
         let mut client = Node::new().client();
         client.set_up(&["MULTI"]);
@@ -62,7 +62,7 @@ fn a_command_that_is_refused_takes_the_transaction_along() {
 }
 
 #[test]
-fn a_watched_key_that_changed_empties_the_transaction() {
+fn a_changed_watched_key_aborts_the_transaction() {
     for (before, change) in [
         ("SET k 1", "SET k 2"),
         ("SET k 1", "SET k 1"),
@@ -142,7 +142,7 @@ fn watch_is_for_one_database_and_one_transaction() {
 }
 
 #[test]
-fn null_is_a_null_of_its_own_in_resp3() {
+fn resp3_uses_its_own_null_type() {
     let node = Node::new();
     let (mut client, mut other) = (node.client(), node.client());
     client.say("HELLO 3");
@@ -223,7 +223,7 @@ fn a_transaction_over_tables_and_databases_is_one_commit() {
 }
 
 #[test]
-fn queries_inside_a_transaction_see_what_stands_before_them() {
+fn queries_in_a_transaction_see_its_earlier_writes() {
     let mut client = Node::new().client();
     client.set_up(&["T.CREATE t KIND ordered_set ATTRS id,n INDEX n", "T.WRITE t [1,5]", "MULTI"]);
     for command in [

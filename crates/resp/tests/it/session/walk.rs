@@ -34,7 +34,7 @@ fn walk(
 }
 
 #[test]
-fn a_walk_meets_all_keys_that_stay_whatever_else_is_done() {
+fn a_scan_returns_all_stable_keys_despite_concurrent_writes() {
     let mut client = Node::new().client();
     for key in 0..3_000 {
         client.say(&format!("SET stay{key} v"));
@@ -103,7 +103,7 @@ fn bad_cursors_and_options_are_refused() {
 }
 
 #[test]
-fn draws_give_as_many_as_there_are() {
+fn random_draws_are_limited_by_the_available_elements() {
     let mut client = Node::new().client();
     check(
         &mut client,

@@ -1,6 +1,6 @@
 //! Applies field operations to the hashes of `db0`…`db15`.
 
-use crate::apply::{elements, holds};
+use crate::apply::{condition_holds, elements};
 use crate::collection::{Collection, Hash};
 use crate::decimal;
 use crate::event::FieldChange;
@@ -17,7 +17,7 @@ fn change<R: Default>(
     change: impl FnOnce(&mut Hash) -> R,
     fields: impl FnOnce() -> Vec<FieldChange>,
 ) -> R {
-    elements::change_told(slot, change, fields)
+    elements::change_and_report(slot, change, fields)
 }
 
 pub(crate) fn put(
@@ -34,7 +34,7 @@ pub(crate) fn put(
     let has = |field: &[u8]| present.is_some_and(|hash| hash.get(field).is_some());
     let wanted: Vec<bool> = match when {
         When::Always => Vec::new(),
-        _ => fields.iter().map(|(field, _)| holds(when, has(field))).collect(),
+        _ => fields.iter().map(|(field, _)| condition_holds(when, has(field))).collect(),
     };
     if when != When::Always && !wanted.contains(&true) {
         return Ok(0);

@@ -7,7 +7,7 @@
 use super::{Element, FieldRank, Form, Hash, Rank};
 
 /// The number of low bits of a field's hash that a position omits.
-const CUT: u32 = 11;
+const DROPPED_HASH_BITS: u32 = 11;
 
 /// One page of a hash scan.
 #[derive(Debug)]
@@ -33,13 +33,13 @@ impl Hash {
             Form::Small(page) => return HashPage { elements: page.iter().collect(), next: 0 },
             Form::Large(pages) => pages,
         };
-        let Some(from) = position.checked_mul(1 << CUT) else {
+        let Some(from) = position.checked_mul(1 << DROPPED_HASH_BITS) else {
             return HashPage { elements: Vec::new(), next: 0 };
         };
         let mut elements = Vec::new();
         let mut last = position;
         for element in pages.iter_from(from) {
-            let at = FieldRank::bits(element.field(), 0) >> CUT;
+            let at = FieldRank::bits(element.field(), 0) >> DROPPED_HASH_BITS;
             // Never stop between two elements with the same position, or the scan would not advance.
             if elements.len() >= count.max(1) && at > last {
                 return HashPage { elements, next: at };
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_in_small_steps_meets_every_field_that_stays() {
+    fn a_paged_scan_returns_every_unchanged_field() {
         let mut hash = large(3_000);
         let (mut met, mut position, mut steps) = (BTreeSet::new(), 0, 0_u32);
         loop {

@@ -1,7 +1,7 @@
 //! Applies operations to the lists of `db0`…`db15`.
 
+use crate::apply::condition_holds;
 use crate::apply::elements::{change as change_elements, number, present};
-use crate::apply::holds;
 use crate::collection::List;
 use crate::op::{ListStep, OpError, Outcome};
 use crate::row_slot::RowSlot;
@@ -10,7 +10,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Out
     let list: Option<&List> = present(slot)?;
     Ok(match step {
         ListStep::Push { end, elements, when } => {
-            if !holds(*when, list.is_some()) {
+            if !condition_holds(*when, list.is_some()) {
                 return Ok(Outcome::Int(0));
             }
             let len = change_elements(slot, |list: &mut List| {

@@ -14,14 +14,14 @@ use super::rank::{BRANCH_BITS, LEVELS_MAX, ROUND_LEVELS, Rank};
 use super::walk::Elements;
 
 /// The number of slots in a branch, one for each value of its hash bits.
-const VALUES: u32 = 1 << BRANCH_BITS;
+const BRANCH_SLOTS: u32 = 1 << BRANCH_BITS;
 /// Maximum number of elements in a page. Larger pages waste less space but cost more to copy under a
 /// snapshot.
 pub(super) const PAGE_ELEMENTS: usize = 16;
 /// Maximum size of a page's elements, unless a single element is larger.
 const PAGE_BYTES: usize = 4096;
 /// A branch with at most this many elements collapses into a page.
-const COLLAPSE: u32 = 8;
+const COLLAPSE_THRESHOLD: u32 = 8;
 
 /// A node of the trie. Its element count is stored inline, so reading the count does not follow the pointer.
 #[derive(Clone, Default)]
@@ -39,7 +39,7 @@ pub(super) struct Branch(ThinArc<u64, Node>);
 
 /// The state of a field lookup as it descends the trie.
 #[derive(Clone, Copy)]
-pub(super) struct Sought<'a> {
+pub(super) struct Lookup<'a> {
     field: &'a [u8],
     /// The field's hash for this level. The field is hashed again every `ROUND_LEVELS` levels.
     pub(super) bits: u64,
@@ -49,7 +49,7 @@ pub(super) struct Sought<'a> {
 
 /// The part of the hash space that a node covers: a range of slots in its parent branch.
 #[derive(Clone, Copy)]
-pub(super) struct Stand {
+pub(super) struct SlotRange {
     /// The branch's level.
     pub(super) level: u32,
     /// The number of slots covered, a power of two.
@@ -65,7 +65,7 @@ pub(super) enum Put {
     Full,
 }
 
-impl<'a> Sought<'a> {
+impl<'a> Lookup<'a> {
     pub(super) fn new<R: Rank>(field: &'a [u8]) -> Self {
         Self { field, bits: R::bits(field, 0), level: 0 }
     }
@@ -87,7 +87,7 @@ fn value(bits: u64, level: u32) -> u32 {
     (bits << (BRANCH_BITS * (level % ROUND_LEVELS)) >> (64 - BRANCH_BITS)) as u32
 }
 
-impl Stand {
+impl SlotRange {
     fn round(self) -> u32 {
         self.level / ROUND_LEVELS
     }
@@ -103,7 +103,7 @@ impl Stand {
     }
 
     /// Whether a page at this position can be split when it is full. If not, the page grows instead.
-    fn is_divisible(self) -> bool {
+    fn can_split(self) -> bool {
         self.values > 1 || self.level + 1 < LEVELS_MAX
     }
 }
@@ -130,9 +130,9 @@ impl Branch {
     /// Returns the index of the child for `bits` at this level, and the number of slots that the child
     /// covers.
     pub(super) fn child(&self, bits: u64, level: u32) -> (usize, u32) {
-        let up_to = u64::MAX >> (VALUES - 1 - value(bits, level));
+        let up_to = u64::MAX >> (BRANCH_SLOTS - 1 - value(bits, level));
         let (before, behind) = (self.starts() & up_to, self.starts() & !up_to);
-        let start = VALUES - 1 - before.leading_zeros();
+        let start = BRANCH_SLOTS - 1 - before.leading_zeros();
         (before.count_ones() as usize - 1, behind.trailing_zeros() - start)
     }
 
@@ -141,7 +141,7 @@ impl Branch {
         if self.0.with_arc(|shared| !shared.is_unique()) {
             // Cloning increments each child's reference count. Reading all counts first overlaps the cache
             // misses.
-            std::hint::black_box(self.children().iter().map(Node::holders).sum::<usize>());
+            std::hint::black_box(self.children().iter().map(Node::ref_count).sum::<usize>());
             self.0 = ThinArc::from_header_and_iter(self.starts(), self.children().iter().cloned());
         }
         self.0.with_arc_mut(|shared| {
@@ -150,14 +150,14 @@ impl Branch {
         })
     }
 
-    pub(super) fn get<R: Rank>(&self, mut sought: Sought<'_>) -> Option<&[u8]> {
+    pub(super) fn get<R: Rank>(&self, mut sought: Lookup<'_>) -> Option<&[u8]> {
         let mut branch = self;
         loop {
             let (at, values) = branch.child(sought.bits, sought.level);
             match &branch.children()[at] {
                 Node::Empty => return None,
                 Node::Page(_, page) => {
-                    let stand = Stand { level: sought.level, values };
+                    let stand = SlotRange { level: sought.level, values };
                     return Some(page.get(page.find(stand.tag(sought.bits), sought.field)?).value);
                 }
                 Node::Branch(_, below) => (branch, sought) = (below, sought.below::<R>()),
@@ -166,10 +166,10 @@ impl Branch {
     }
 
     /// Inserts an element. Never returns `Full`.
-    pub(super) fn put<R: Rank>(&mut self, sought: Sought<'_>, new: &[u8]) -> Put {
+    pub(super) fn put<R: Rank>(&mut self, sought: Lookup<'_>, new: &[u8]) -> Put {
         loop {
             let (at, values) = self.child(sought.bits, sought.level);
-            let stand = Stand { level: sought.level, values };
+            let stand = SlotRange { level: sought.level, values };
             match self.change(|children| children[at].put::<R>(sought, new, stand)) {
                 Put::Full if values > 1 => self.divide::<R>(at, value(sought.bits, sought.level), stand),
                 Put::Full => self.change(|children| children[at].deepen::<R>(stand)),
@@ -179,10 +179,10 @@ impl Branch {
     }
 
     /// Splits a page that covers several slots.
-    fn divide<R: Rank>(&mut self, at: usize, value: u32, stand: Stand) {
+    fn divide<R: Rank>(&mut self, at: usize, value: u32, stand: SlotRange) {
         let start = value & !(stand.values - 1);
         let starts = self.starts() | 1 << (start + stand.values / 2);
-        let children: SmallVec<[Node; VALUES as usize]> = self.change(|children| {
+        let children: SmallVec<[Node; BRANCH_SLOTS as usize]> = self.change(|children| {
             let halves = children[at].halves::<R>(stand);
             let (before, behind) = children.split_at_mut(at);
             let (before, behind) = (before.iter_mut(), behind.iter_mut().skip(1));
@@ -193,9 +193,9 @@ impl Branch {
 
     /// Removes an element and returns the length of its value. Copies shared nodes even if the element is
     /// absent.
-    pub(super) fn remove<R: Rank>(&mut self, sought: Sought<'_>) -> Option<usize> {
+    pub(super) fn remove<R: Rank>(&mut self, sought: Lookup<'_>) -> Option<usize> {
         let (at, values) = self.child(sought.bits, sought.level);
-        let stand = Stand { level: sought.level, values };
+        let stand = SlotRange { level: sought.level, values };
         self.change(|children| children[at].remove::<R>(sought, stand))
     }
 }
@@ -208,21 +208,21 @@ impl Node {
         }
     }
 
-    fn holders(&self) -> usize {
+    fn ref_count(&self) -> usize {
         match self {
             Self::Empty => 0,
-            Self::Page(_, page) => page.holders(),
+            Self::Page(_, page) => page.ref_count(),
             Self::Branch(_, branch) => ThinArc::strong_count(&branch.0),
         }
     }
 
     /// Builds a page from elements that are already in hash order.
-    fn page<'e, R: Rank>(elements: &[Element<'e>], stand: Stand) -> Self {
+    fn page<'e, R: Rank>(elements: &[Element<'e>], stand: SlotRange) -> Self {
         let tagged = elements.iter().map(|element| (stand.tag_of::<R>(element.field), *element));
         if elements.is_empty() { Self::Empty } else { Self::Page(elements.len() as u32, Page::pack(tagged)) }
     }
 
-    fn put<R: Rank>(&mut self, sought: Sought<'_>, new: &[u8], stand: Stand) -> Put {
+    fn put<R: Rank>(&mut self, sought: Lookup<'_>, new: &[u8], stand: SlotRange) -> Put {
         let tag = stand.tag(sought.bits);
         match self {
             Self::Empty => {
@@ -236,7 +236,7 @@ impl Node {
                 }
                 let bytes = page.bytes() + Page::bytes_for(sought.field, new);
                 let is_full = page.len() >= PAGE_ELEMENTS || bytes > PAGE_BYTES;
-                if is_full && page.len() > 1 && stand.is_divisible() {
+                if is_full && page.len() > 1 && stand.can_split() {
                     return Put::Full;
                 }
                 let mut at = page.tags().iter().filter(|other| **other < tag).count();
@@ -258,17 +258,17 @@ impl Node {
     }
 
     /// Splits a page in two by the next hash bit of its elements.
-    fn halves<R: Rank>(&self, stand: Stand) -> [Self; 2] {
+    fn halves<R: Rank>(&self, stand: SlotRange) -> [Self; 2] {
         let elements: SmallVec<[Element<'_>; PAGE_ELEMENTS]> = Elements::of(self).collect();
         let upper = elements.partition_point(|element| stand.tag_of::<R>(element.field) < 0x80);
         let (lower, upper) = elements.split_at(upper);
-        let half = Stand { values: stand.values / 2, ..stand };
+        let half = SlotRange { values: stand.values / 2, ..stand };
         [Self::page::<R>(lower, half), Self::page::<R>(upper, half)]
     }
 
     /// Replaces a page that covers a single slot with a branch that contains that page.
-    fn deepen<R: Rank>(&mut self, stand: Stand) {
-        let below = Stand { level: stand.level + 1, values: VALUES };
+    fn deepen<R: Rank>(&mut self, stand: SlotRange) {
+        let below = SlotRange { level: stand.level + 1, values: BRANCH_SLOTS };
         if below.round() > stand.round() {
             // The order is unchanged, but the tags now come from the next hash.
             let elements: SmallVec<[Element<'_>; PAGE_ELEMENTS]> = Elements::of(self).collect();
@@ -280,7 +280,7 @@ impl Node {
         *self = Self::Branch(page.len(), Branch::over(page));
     }
 
-    fn remove<R: Rank>(&mut self, sought: Sought<'_>, stand: Stand) -> Option<usize> {
+    fn remove<R: Rank>(&mut self, sought: Lookup<'_>, stand: SlotRange) -> Option<usize> {
         match self {
             Self::Empty => None,
             Self::Page(len, page) => {
@@ -294,8 +294,9 @@ impl Node {
             Self::Branch(len, branch) => {
                 let old = branch.remove::<R>(sought.below::<R>())?;
                 *len -= 1;
-                if *len <= COLLAPSE {
-                    let elements: SmallVec<[Element<'_>; COLLAPSE as usize]> = Elements::of(self).collect();
+                if *len <= COLLAPSE_THRESHOLD {
+                    let elements: SmallVec<[Element<'_>; COLLAPSE_THRESHOLD as usize]> =
+                        Elements::of(self).collect();
                     let page = Self::page::<R>(&elements, stand);
                     drop(elements);
                     *self = page;
@@ -331,11 +332,11 @@ impl Branch {
     }
 
     /// Bytes of the allocations that are not shared.
-    pub(super) fn allocated_alone(&self) -> usize {
-        let below = self.children().iter().filter(|node| node.holders() == 1).map(|node| match node {
+    pub(super) fn unshared_bytes(&self) -> usize {
+        let below = self.children().iter().filter(|node| node.ref_count() == 1).map(|node| match node {
             Node::Empty => 0,
             Node::Page(_, page) => page.allocated(),
-            Node::Branch(_, branch) => branch.allocated_alone(),
+            Node::Branch(_, branch) => branch.unshared_bytes(),
         });
         self.bytes() + below.sum::<usize>()
     }

@@ -10,38 +10,38 @@ use smallvec::SmallVec;
 use triomphe::{Arc, ThinArc};
 
 use super::Element;
-use crate::prefetch::fetch_line;
+use crate::prefetch::prefetch_line;
 
 /// Maximum combined size of a field and value that are stored inline.
 const INLINE_MAX: usize = 512;
 /// Beyond this size, all new elements are stored out of line, because offsets have 16 bits.
 const BYTES_MAX: usize = 48 * 1024;
-/// Size of an element's prefix: two lengths, or [`OUTSIDE`] and an index.
+/// Size of an element's prefix: two lengths, or [`OUT_OF_LINE`] and an index.
 const PREFIX: usize = 4;
 /// Replaces the field length when the element is stored out of line.
-const OUTSIDE: u16 = u16::MAX;
+const OUT_OF_LINE: u16 = u16::MAX;
 /// Tags are compared eight at a time.
-const TAGS_AT_ONCE: usize = 8;
+const TAGS_PER_WORD: usize = 8;
 /// How many bytes ahead a lookup makes a dummy read. The data there will be needed and is probably on the
 /// next cache line, so the CPU fetches both lines in parallel.
-const TOUCHED: usize = 48;
+const READ_AHEAD_BYTES: usize = 48;
 /// Size of a page excluding the slice: the reference count, the slice length and the header.
 const HEADER_BYTES: usize = 16 + size_of::<Header>();
 
 /// An out-of-line element: the field length, then the field and value.
-type Outside = ThinArc<u32, u8>;
+type OutOfLine = ThinArc<u32, u8>;
 
 #[derive(Clone, Default)]
 struct Header {
     len: u16,
-    /// Capacity for tags and offsets, a multiple of [`TAGS_AT_ONCE`].
+    /// Capacity for tags and offsets, a multiple of [`TAGS_PER_WORD`].
     slots: u16,
     /// Bytes used in the data area after the offsets.
     used: u16,
     /// Used bytes that no longer belong to any element.
     waste: u16,
     #[allow(clippy::box_collection, reason = "most pages have none, and then it is one word")]
-    outside: Option<Box<Vec<Outside>>>,
+    out_of_line: Option<Box<Vec<OutOfLine>>>,
 }
 
 /// Several elements in one allocation. Clones share it, and changes copy on write.
@@ -56,7 +56,7 @@ impl Default for Page {
 
 /// Compares eight tags at once (SWAR) and sets the high bit of each byte that may equal `tag`. False
 /// positives are rare and harmless.
-fn candidates(tags: [u8; TAGS_AT_ONCE], tag: u8) -> u64 {
+fn candidates(tags: [u8; TAGS_PER_WORD], tag: u8) -> u64 {
     const ONES: u64 = 0x0101_0101_0101_0101;
     let difference = u64::from_le_bytes(tags) ^ (u64::from(tag) * ONES);
     difference.wrapping_sub(ONES) & !difference & (ONES << 7)
@@ -68,7 +68,7 @@ fn rounded(bytes: usize) -> usize {
     bytes.next_multiple_of(step)
 }
 
-fn short(number: usize) -> u16 {
+fn to_u16(number: usize) -> u16 {
     u16::try_from(number).expect("page sizes and offsets stay below 64 KiB")
 }
 
@@ -76,9 +76,9 @@ fn is_inline(field: &[u8], value: &[u8]) -> bool {
     field.len() + value.len() <= INLINE_MAX
 }
 
-fn outside(field: &[u8], value: &[u8]) -> Outside {
+fn out_of_line(field: &[u8], value: &[u8]) -> OutOfLine {
     let field_len = u32::try_from(field.len()).expect("front ends limit a field's length far below 4 GiB");
-    Outside::from_header_and_slice(field_len, &[field, value].concat())
+    OutOfLine::from_header_and_slice(field_len, &[field, value].concat())
 }
 
 impl Page {
@@ -101,7 +101,7 @@ impl Page {
     }
 
     /// Returns the reference count, which also loads the page's first cache line.
-    pub(crate) fn holders(&self) -> usize {
+    pub(crate) fn ref_count(&self) -> usize {
         ThinArc::strong_count(&self.0)
     }
 
@@ -127,7 +127,7 @@ impl Page {
     /// Returns an element's two lengths and the bytes that follow them.
     fn stored(&self, at: usize) -> (u16, u16, &[u8]) {
         let bytes = &self.0.slice[3 * self.slots() + self.place(at)..];
-        std::hint::black_box(bytes.get(TOUCHED));
+        std::hint::black_box(bytes.get(READ_AHEAD_BYTES));
         let (lengths, bytes) = bytes.split_at(PREFIX);
         let length = |at: usize| u16::from_le_bytes([lengths[at], lengths[at + 1]]);
         (length(0), length(2), bytes)
@@ -136,21 +136,21 @@ impl Page {
     /// Bytes that an element occupies in the page.
     fn span(&self, at: usize) -> usize {
         match self.stored(at) {
-            (OUTSIDE, ..) => PREFIX,
+            (OUT_OF_LINE, ..) => PREFIX,
             (field, value, _) => PREFIX + usize::from(field) + usize::from(value),
         }
     }
 
-    fn outside(&self, number: u16) -> &Outside {
-        let all = self.header().outside.as_deref();
+    fn out_of_line(&self, number: u16) -> &OutOfLine {
+        let all = self.header().out_of_line.as_deref();
         &all.expect("a page with an out-of-line element has a list of them")[usize::from(number)]
     }
 
     /// Returns the element at index `at`, which must be below `len`.
     pub(crate) fn get(&self, at: usize) -> Element<'_> {
         let (field, value) = match self.stored(at) {
-            (OUTSIDE, number, _) => {
-                let element = self.outside(number);
+            (OUT_OF_LINE, number, _) => {
+                let element = self.out_of_line(number);
                 element.slice.split_at(element.header.header as usize)
             }
             (field, value, bytes) => bytes[..usize::from(field) + usize::from(value)].split_at(field.into()),
@@ -183,23 +183,23 @@ impl Page {
         let tags = self.0.slice[..self.slots()].as_chunks().0;
         let at = tags.iter().enumerate().find_map(|(at, tags)| {
             let found = candidates(*tags, tag);
-            (found != 0).then(|| at * TAGS_AT_ONCE + found.trailing_zeros() as usize / 8)
+            (found != 0).then(|| at * TAGS_PER_WORD + found.trailing_zeros() as usize / 8)
         });
         if let Some(at) = at.filter(|at| *at < self.len()) {
             let element = self.0.slice[3 * self.slots() + self.place(at)..].as_ptr();
-            fetch_line(element);
-            fetch_line(element.wrapping_add(TOUCHED));
+            prefetch_line(element);
+            prefetch_line(element.wrapping_add(READ_AHEAD_BYTES));
         }
     }
 
     /// Returns the index of `field`. `tag` must be the tag it was inserted with.
     pub(crate) fn find(&self, tag: u8, field: &[u8]) -> Option<usize> {
-        std::hint::black_box(self.0.slice.get(TOUCHED));
+        std::hint::black_box(self.0.slice.get(READ_AHEAD_BYTES));
         let tags = self.0.slice[..self.slots()].as_chunks().0;
         for (at, tags) in tags.iter().enumerate() {
             let mut found = candidates(*tags, tag);
             while found != 0 {
-                let at = at * TAGS_AT_ONCE + found.trailing_zeros() as usize / 8;
+                let at = at * TAGS_PER_WORD + found.trailing_zeros() as usize / 8;
                 if at >= self.len() {
                     return None;
                 }
@@ -228,15 +228,15 @@ impl Page {
             places.copy_within(2 * at..2 * len, 2 * at + 2);
             places[2 * at..2 * at + 2].copy_from_slice(&used.to_le_bytes());
             let room = &mut bytes[3 * slots + usize::from(used)..];
-            let number = header.outside.as_ref().map_or(0, |all| all.len());
+            let number = header.out_of_line.as_ref().map_or(0, |all| all.len());
             if inline {
                 write_inline(room, field, value);
             } else {
-                room[..2].copy_from_slice(&OUTSIDE.to_le_bytes());
-                room[2..PREFIX].copy_from_slice(&short(number).to_le_bytes());
-                header.outside.get_or_insert_default().push(outside(field, value));
+                room[..2].copy_from_slice(&OUT_OF_LINE.to_le_bytes());
+                room[2..PREFIX].copy_from_slice(&to_u16(number).to_le_bytes());
+                header.out_of_line.get_or_insert_default().push(out_of_line(field, value));
             }
-            header.used += short(if inline { needed } else { PREFIX });
+            header.used += to_u16(if inline { needed } else { PREFIX });
             header.len += 1;
         });
     }
@@ -245,18 +245,18 @@ impl Page {
     pub(crate) fn replace(&mut self, at: usize, value: &[u8]) -> usize {
         let old = self.get(at);
         let (field_len, old_len) = (old.field.len(), old.value.len());
-        let is_inside = self.stored(at).0 != OUTSIDE;
+        let is_inside = self.stored(at).0 != OUT_OF_LINE;
         if is_inside && value.len() <= old_len {
             let start = 3 * self.slots() + self.place(at);
             self.change(|header, bytes| {
-                header.waste += short(old_len - value.len());
-                bytes[start + 2..start + PREFIX].copy_from_slice(&short(value.len()).to_le_bytes());
+                header.waste += to_u16(old_len - value.len());
+                bytes[start + 2..start + PREFIX].copy_from_slice(&to_u16(value.len()).to_le_bytes());
                 let from = start + PREFIX + field_len;
                 bytes[from..from + value.len()].copy_from_slice(value);
             });
         } else {
             let (tag, field) = (self.tags()[at], SmallVec::<[u8; 64]>::from_slice(old.field));
-            self.take_out(at);
+            self.remove_element(at);
             self.insert(at, tag, &field, value);
         }
         old_len
@@ -265,47 +265,47 @@ impl Page {
     /// Removes an element and returns the length of its value. Shrinks the page if it is mostly empty.
     pub(crate) fn remove(&mut self, at: usize) -> usize {
         let old_len = self.get(at).value.len();
-        self.take_out(at);
+        self.remove_element(at);
         if 2 * (self.bytes() + 3 * self.len()) + HEADER_BYTES < self.0.slice.len() {
             *self = self.rebuilt(0, 0);
         }
         old_len
     }
 
-    fn take_out(&mut self, at: usize) {
+    fn remove_element(&mut self, at: usize) {
         let (slots, len, span, place) = (self.slots(), self.len(), self.span(at), self.place(at));
         let (marker, number, _) = self.stored(at);
-        if marker == OUTSIDE {
-            self.take_outside(number);
+        if marker == OUT_OF_LINE {
+            self.remove_out_of_line(number);
         }
         self.change(|header, bytes| {
             bytes.copy_within(at + 1..len, at);
             bytes[slots..3 * slots].copy_within(2 * at + 2..2 * len, 2 * at);
             header.len -= 1;
             if place + span == usize::from(header.used) {
-                header.used -= short(span);
+                header.used -= to_u16(span);
             } else {
-                header.waste += short(span);
+                header.waste += to_u16(span);
             }
         });
     }
 
     /// Frees the out-of-line element with this index and moves the last one into its slot.
-    fn take_outside(&mut self, number: u16) {
-        let last = self.header().outside.as_ref().map_or(0, |all| short(all.len() - 1));
+    fn remove_out_of_line(&mut self, number: u16) {
+        let last = self.header().out_of_line.as_ref().map_or(0, |all| to_u16(all.len() - 1));
         let moved = (0..self.len()).find(|at| {
             let (marker, number, _) = self.stored(*at);
-            (marker, number) == (OUTSIDE, last)
+            (marker, number) == (OUT_OF_LINE, last)
         });
         let moved = moved.map(|at| 3 * self.slots() + self.place(at));
         self.change(|header, bytes| {
             if let Some(start) = moved {
                 bytes[start + 2..start + PREFIX].copy_from_slice(&number.to_le_bytes());
             }
-            if let Some(all) = &mut header.outside {
+            if let Some(all) = &mut header.out_of_line {
                 all.swap_remove(number.into());
             }
-            header.outside.take_if(|all| all.is_empty());
+            header.out_of_line.take_if(|all| all.is_empty());
         });
     }
 
@@ -325,8 +325,8 @@ impl Page {
 
     /// Returns a compacted copy with capacity for `elements` more elements and `bytes` more bytes.
     fn rebuilt(&self, elements: usize, bytes: usize) -> Self {
-        let mut page = Builder::with_room(self.len() + elements, self.bytes() + bytes);
-        page.header.outside.clone_from(&self.header().outside);
+        let mut page = Builder::with_space_for(self.len() + elements, self.bytes() + bytes);
+        page.header.out_of_line.clone_from(&self.header().out_of_line);
         for (at, tag) in self.tags().iter().enumerate() {
             let start = 3 * self.slots() + self.place(at);
             page.push(*tag, &self.0.slice[start..start + self.span(at)]);
@@ -337,7 +337,7 @@ impl Page {
     /// A page of these elements in this order, each with its tag.
     pub(crate) fn pack<'e>(elements: impl ExactSizeIterator<Item = (u8, Element<'e>)> + Clone) -> Self {
         let sizes = elements.clone().map(|(_, element)| Self::bytes_for(element.field, element.value));
-        let mut page = Builder::with_room(elements.len(), sizes.sum());
+        let mut page = Builder::with_space_for(elements.len(), sizes.sum());
         for (tag, element) in elements {
             page.push_element(tag, element);
         }
@@ -346,8 +346,8 @@ impl Page {
 }
 
 fn write_inline(room: &mut [u8], field: &[u8], value: &[u8]) {
-    room[..2].copy_from_slice(&short(field.len()).to_le_bytes());
-    room[2..PREFIX].copy_from_slice(&short(value.len()).to_le_bytes());
+    room[..2].copy_from_slice(&to_u16(field.len()).to_le_bytes());
+    room[2..PREFIX].copy_from_slice(&to_u16(value.len()).to_le_bytes());
     room[PREFIX..PREFIX + field.len()].copy_from_slice(field);
     room[PREFIX + field.len()..PREFIX + field.len() + value.len()].copy_from_slice(value);
 }
@@ -359,11 +359,11 @@ struct Builder {
 }
 
 impl Builder {
-    fn with_room(elements: usize, bytes: usize) -> Self {
+    fn with_space_for(elements: usize, bytes: usize) -> Self {
         // Add spare slots so that a large page is not rebuilt after every eight insertions.
-        let slots = (elements + elements / 16).next_multiple_of(TAGS_AT_ONCE);
+        let slots = (elements + elements / 16).next_multiple_of(TAGS_PER_WORD);
         let total = rounded(HEADER_BYTES + 3 * slots + bytes) - HEADER_BYTES;
-        let header = Header { slots: short(slots), ..Header::default() };
+        let header = Header { slots: to_u16(slots), ..Header::default() };
         Self { header, bytes: SmallVec::from_elem(0, total) }
     }
 
@@ -375,7 +375,7 @@ impl Builder {
         let start = 3 * slots + usize::from(used);
         self.bytes[start..start + stored.len()].copy_from_slice(stored);
         self.header.len += 1;
-        self.header.used += short(stored.len());
+        self.header.used += to_u16(stored.len());
     }
 
     fn push_element(&mut self, tag: u8, Element { field, value }: Element<'_>) {
@@ -385,10 +385,10 @@ impl Builder {
             write_inline(&mut stored, field, value);
             self.push(tag, &stored[..needed]);
         } else {
-            let all = self.header.outside.get_or_insert_default();
-            stored[..2].copy_from_slice(&OUTSIDE.to_le_bytes());
-            stored[2..PREFIX].copy_from_slice(&short(all.len()).to_le_bytes());
-            all.push(outside(field, value));
+            let all = self.header.out_of_line.get_or_insert_default();
+            stored[..2].copy_from_slice(&OUT_OF_LINE.to_le_bytes());
+            stored[2..PREFIX].copy_from_slice(&to_u16(all.len()).to_le_bytes());
+            all.push(out_of_line(field, value));
             self.push(tag, &stored[..PREFIX]);
         }
     }
@@ -402,7 +402,7 @@ impl Builder {
 impl Page {
     /// Bytes of the allocation.
     pub(super) fn allocated(&self) -> usize {
-        let outside = self.header().outside.iter().flat_map(|all| all.iter());
-        HEADER_BYTES + self.0.slice.len() + outside.map(|element| 24 + element.slice.len()).sum::<usize>()
+        let out_of_line = self.header().out_of_line.iter().flat_map(|all| all.iter());
+        HEADER_BYTES + self.0.slice.len() + out_of_line.map(|element| 24 + element.slice.len()).sum::<usize>()
     }
 }

@@ -123,7 +123,7 @@ fn filled(count: u32) -> Pages {
 }
 
 #[test]
-fn the_order_is_the_same_however_the_elements_came_and_went() {
+fn iteration_order_is_independent_of_history() {
     let straight = filled(5_000);
     let mut crooked = filled(20_000);
     for at in (5_000..20_000).rev() {
@@ -148,7 +148,7 @@ fn fields_of_one_hash_are_told_apart_by_the_next_round() {
 }
 
 #[test]
-fn memory_follows_the_elements_down() {
+fn removing_elements_frees_memory() {
     let mut pages = filled(100_000);
     let bytes = |count: usize| count * (18 + 40);
     let full = pages.root.allocated();
@@ -169,7 +169,7 @@ fn a_change_copies_one_page_and_the_branches_above_it() {
     let mut pages = filled(100_000);
     let before = pages.clone();
     pages.insert(b"field:000000000007", &[b'n'; 40]);
-    let own = pages.root.allocated_alone();
+    let own = pages.root.unshared_bytes();
     assert!(own < 8 * 1024, "{own}");
     assert_eq!(before.get(b"field:000000000007"), Some(&[b'v'; 40][..]));
 }

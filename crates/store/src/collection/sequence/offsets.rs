@@ -33,7 +33,7 @@ pub(super) fn shrink<T: Copy>(buffer: &mut Vec<T>, spare: usize) {
 }
 
 /// Narrows an offset. The caller has checked that it fits.
-fn fitted<T: TryFrom<usize> + Default>(offset: usize) -> T {
+fn narrow<T: TryFrom<usize> + Default>(offset: usize) -> T {
     T::try_from(offset).unwrap_or_default()
 }
 
@@ -80,11 +80,11 @@ impl Offsets {
         match self {
             Self::Short(offsets) if highest > usize::from(u16::MAX) => {
                 let mut wider: Vec<u32> = offsets.iter().map(|offset| u32::from(*offset)).collect();
-                insert(&mut wider, place, fitted(offset), fitted(by));
+                insert(&mut wider, place, narrow(offset), narrow(by));
                 *self = Self::Long(wider);
             }
-            Self::Short(offsets) => insert(offsets, place, fitted(offset), fitted(by)),
-            Self::Long(offsets) => insert(offsets, place, fitted(offset), fitted(by)),
+            Self::Short(offsets) => insert(offsets, place, narrow(offset), narrow(by)),
+            Self::Long(offsets) => insert(offsets, place, narrow(offset), narrow(by)),
         }
     }
 
@@ -93,8 +93,8 @@ impl Offsets {
         match self {
             // If no offsets follow, `by` may not fit in 16 bits.
             Self::Short(offsets) if places.end == offsets.len() => offsets.truncate(places.start),
-            Self::Short(offsets) => remove(offsets, places, fitted(by)),
-            Self::Long(offsets) => remove(offsets, places, fitted(by)),
+            Self::Short(offsets) => remove(offsets, places, narrow(by)),
+            Self::Long(offsets) => remove(offsets, places, narrow(by)),
         }
     }
 

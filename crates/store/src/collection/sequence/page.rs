@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Edge;
 use super::offsets::{Offsets, reserve, shrink};
-use crate::prefetch::fetch_all;
+use crate::prefetch::prefetch_slice;
 
 /// The size at which a page is split. A single element may be larger.
 pub(super) const BYTES: usize = 2_048;
@@ -18,17 +18,17 @@ pub(super) struct Page {
     bytes: Vec<u8>,
     /// The number of removed elements whose bytes remain at the front. A queue pops from the front
     /// repeatedly, and shifting the rest each time would dominate the cost.
-    gone: usize,
+    removed_front: usize,
 }
 
 impl Page {
     pub(super) fn len(&self) -> usize {
-        self.starts.len() - self.gone
+        self.starts.len() - self.removed_front
     }
 
     /// Returns the start offset of an element, or the end of the data if `place` is one past the last.
     fn start(&self, place: usize) -> usize {
-        self.starts.get(self.gone + place).unwrap_or(self.bytes.len())
+        self.starts.get(self.removed_front + place).unwrap_or(self.bytes.len())
     }
 
     /// The bytes of all elements.
@@ -37,15 +37,15 @@ impl Page {
     }
 
     pub(super) fn get(&self, place: usize) -> Option<&[u8]> {
-        let start = self.starts.get(self.gone + place)?;
+        let start = self.starts.get(self.removed_front + place)?;
         self.bytes.get(start..self.start(place + 1))
     }
 
     pub(super) fn prefetch(&self) {
         if let Offsets::Short(starts) = &self.starts {
-            fetch_all(starts);
+            prefetch_slice(starts);
         }
-        fetch_all(&self.bytes[..self.bytes.len().min(BYTES)]);
+        prefetch_slice(&self.bytes[..self.bytes.len().min(BYTES)]);
     }
 
     pub(super) fn partition_point(&self, mut holds: impl FnMut(&[u8]) -> bool) -> usize {
@@ -119,7 +119,7 @@ impl Page {
         let (first, last) = (self.start(from), self.start(to));
         let mut starts = Offsets::default();
         starts.extend((from..to).map(|place| self.start(place) - first));
-        Self { starts, bytes: self.bytes.get(first..last).unwrap_or_default().to_vec(), gone: 0 }
+        Self { starts, bytes: self.bytes.get(first..last).unwrap_or_default().to_vec(), removed_front: 0 }
     }
 
     fn put(&mut self, place: usize, parts: &[&[u8]], len: usize) {
@@ -137,7 +137,7 @@ impl Page {
             self.bytes[at..at + part.len()].copy_from_slice(part);
             at += part.len();
         }
-        self.starts.insert(self.gone + place, start, len);
+        self.starts.insert(self.removed_front + place, start, len);
     }
 
     pub(super) fn remove(&mut self, place: usize) {
@@ -145,12 +145,12 @@ impl Page {
             return;
         }
         if place == 0 {
-            self.gone += 1;
-            if self.gone > self.len() || self.start(0) > self.size() {
+            self.removed_front += 1;
+            if self.removed_front > self.len() || self.start(0) > self.size() {
                 self.close_gap();
             }
         } else {
-            let (start, end, at) = (self.start(place), self.start(place + 1), self.gone + place);
+            let (start, end, at) = (self.start(place), self.start(place + 1), self.removed_front + place);
             self.bytes.drain(start..end);
             self.starts.remove(at..at + 1, end - start);
         }
@@ -171,12 +171,12 @@ impl Page {
     fn close_gap(&mut self) {
         let gap = self.start(0);
         self.bytes.drain(..gap);
-        self.starts.remove(0..self.gone, gap);
-        self.gone = 0;
+        self.starts.remove(0..self.removed_front, gap);
+        self.removed_front = 0;
     }
 
     /// Merges the next page into this one if the result is at most half full.
-    pub(super) fn take_over(page: &mut Arc<Self>, next: &Self) -> bool {
+    pub(super) fn try_merge(page: &mut Arc<Self>, next: &Self) -> bool {
         let fits = page.size() + next.size() <= BYTES / 2 && page.len() + next.len() <= ELEMENTS / 2;
         if fits {
             let own = Arc::make_mut(page);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_stand_behind_one_that_is_longer_than_two_bytes_count() {
+    fn offsets_widen_after_an_element_over_64_kib() {
         let long = vec![7; 70_000];
         let mut page = Page::default();
         for element in [&b"a"[..], b"b", b"c"] {
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_takes_no_more_room_the_longer_it_runs() {
+    fn a_steady_queue_uses_bounded_memory() {
         let mut page = Page::default();
         for number in 0..10_000_u32 {
             page.put(page.len(), &[&number.to_be_bytes()], 4);

@@ -7,7 +7,7 @@ fn check(node: &Child) -> usize {
     match &node.node {
         Node::Page(page) => assert_eq!(page.len(), node.count),
         Node::Branch(children) => {
-            assert!(!children.is_empty() && children.len() <= FAN, "{}", children.len());
+            assert!(!children.is_empty() && children.len() <= MAX_CHILDREN, "{}", children.len());
             let depths: Vec<usize> = children.iter().map(check).collect();
             assert!(depths.windows(2).all(|pair| pair[0] == pair[1]), "all pages are equally deep");
             assert_eq!(children.iter().map(|child| child.count).sum::<usize>(), node.count);

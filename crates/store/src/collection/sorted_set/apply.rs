@@ -1,7 +1,7 @@
 //! Applies operations to the sorted sets of `db0`…`db15`.
 
+use crate::apply::condition_holds;
 use crate::apply::elements::{change as change_elements, number, present};
-use crate::apply::holds;
 use crate::collection::{End, SortedSet};
 use crate::op::{OpError, Outcome, ScoreWhen, Scores, SortedSetStep, When};
 use crate::row_slot::RowSlot;
@@ -13,7 +13,7 @@ fn is_wanted(new: f64, old: Option<f64>, when: When, score: ScoreWhen) -> bool {
         ScoreWhen::Higher => new > old,
         ScoreWhen::Lower => new < old,
     };
-    holds(when, old.is_some()) && old.is_none_or(is_better)
+    condition_holds(when, old.is_some()) && old.is_none_or(is_better)
 }
 
 pub(crate) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Result<Outcome, OpError> {
@@ -22,7 +22,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Resul
         SortedSetStep::Add { members, when, score } => Ok(add(slot, members, *when, *score)),
         SortedSetStep::Increment { member, by, when, score } => {
             let old = set.and_then(|set| set.score(member));
-            if !holds(*when, old.is_some()) {
+            if !condition_holds(*when, old.is_some()) {
                 return Ok(Outcome::Score(None));
             }
             let new = old.unwrap_or(0.0) + by;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use crate::apply::condition_holds;
 use crate::apply::elements::{change as change_elements, number, present};
-use crate::apply::holds;
 use crate::collection::{Claim, Group, Stream, StreamId};
 use crate::op::{Claimed, Entries, Entry, GroupStep, NewId, OpError, Outcome, StreamStep};
 use crate::row_slot::RowSlot;
 
 /// Returns the ID for a new entry.
-fn named(id: NewId, last: StreamId, now_ms: u64) -> Result<StreamId, OpError> {
+fn resolve_id(id: NewId, last: StreamId, now_ms: u64) -> Result<StreamId, OpError> {
     let first_at =
         |ms: u64| if ms == 0 { StreamId { ms, sequence: 1 } } else { StreamId { ms, sequence: 0 } };
     let id = match id {
@@ -29,10 +29,10 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<O
     let stream: Option<&Stream> = present(slot)?;
     Ok(match step {
         StreamStep::Add { id, fields, trim, when } => {
-            if !holds(*when, stream.is_some()) {
+            if !condition_holds(*when, stream.is_some()) {
                 return Ok(Outcome::Id(None));
             }
-            let id = named(*id, stream.map_or(StreamId::MIN, |stream| stream.facts().last), now_ms)?;
+            let id = resolve_id(*id, stream.map_or(StreamId::MIN, |stream| stream.facts().last), now_ms)?;
             let fields: Vec<&[u8]> = fields.iter().map(|field| &**field).collect();
             change_elements(slot, |stream: &mut Stream| {
                 stream.push(id, &fields);
@@ -137,7 +137,7 @@ fn run(group: &mut Group, entries: &Stream, step: &GroupStep<'_>, now_ms: u64) -
             Outcome::Changed(true)
         }
         GroupStep::AddConsumer(consumer) => {
-            group.hear(consumer, now_ms);
+            group.touch_consumer(consumer, now_ms);
             Outcome::Changed(true)
         }
         GroupStep::RemoveConsumer(consumer) => {
@@ -151,12 +151,14 @@ fn run(group: &mut Group, entries: &Stream, step: &GroupStep<'_>, now_ms: u64) -
             number(ids.iter().filter(|id| group.pending.remove(*id).is_some()).count())
         }
         GroupStep::Read { consumer, behind, count, acknowledged } => {
-            let consumer = group.hear(consumer, now_ms);
+            let consumer = group.touch_consumer(consumer, now_ms);
             let count = usize::try_from(*count).unwrap_or(usize::MAX);
             match behind {
-                None => Outcome::Entries(give(group, entries, &consumer, count, *acknowledged, now_ms)),
+                None => {
+                    Outcome::Entries(deliver_new(group, entries, &consumer, count, *acknowledged, now_ms))
+                }
                 Some(behind) => {
-                    Outcome::Entries(give_again(group, entries, &consumer, *behind, count, now_ms))
+                    Outcome::Entries(redeliver(group, entries, &consumer, *behind, count, now_ms))
                 }
             }
         }
@@ -177,7 +179,7 @@ fn copied(entries: &Stream, id: StreamId) -> Entry {
     (id, entries.get(id).map(|entry| entry.fields().map(Box::from).collect()))
 }
 
-fn give(
+fn deliver_new(
     group: &mut Group,
     entries: &Stream,
     consumer: &Arc<[u8]>,
@@ -199,7 +201,7 @@ fn give(
 }
 
 /// Redelivers the entries that a consumer has not acknowledged.
-fn give_again(
+fn redeliver(
     group: &mut Group,
     entries: &Stream,
     consumer: &Arc<[u8]>,

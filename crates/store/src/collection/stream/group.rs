@@ -54,7 +54,7 @@ impl Group {
     }
 
     /// Updates a consumer's last-seen time and returns its shared name.
-    pub fn hear(&mut self, consumer: &[u8], now_ms: u64) -> Arc<[u8]> {
+    pub fn touch_consumer(&mut self, consumer: &[u8], now_ms: u64) -> Arc<[u8]> {
         let name =
             self.consumers.get_key_value(consumer).map_or_else(|| consumer.into(), |(name, _)| name.clone());
         self.consumers.insert(name.clone(), now_ms);
@@ -73,7 +73,7 @@ impl Group {
             let before = known.map_or(0, |pending| pending.count);
             let count = claim.count.unwrap_or(before + u64::from(!claim.only_ids));
             let given_ms = claim.given_ms.unwrap_or(now_ms);
-            let consumer = self.hear(consumer, now_ms);
+            let consumer = self.touch_consumer(consumer, now_ms);
             self.pending.insert(id, Pending { consumer, given_ms, count });
         }
         is_wanted

@@ -96,7 +96,7 @@ fn no_writer_waits_for_a_page_that_is_read_from_the_disc() {
 /// Regression: after a table was moved, its unflushed rows still counted against the write buffer. A writer
 /// that was waiting for space was never woken and failed after 30 s.
 #[test]
-fn who_waits_for_room_goes_on_when_the_rows_that_took_it_have_moved() {
+fn a_blocked_writer_resumes_when_buffered_rows_are_moved() {
     let (_disc, _trees, node) = on_disc(0);
     let (store, copy) = (node.store(), node.copy());
     let (wake, woken) = mpsc::channel();
@@ -110,7 +110,7 @@ fn who_waits_for_room_goes_on_when_the_rows_that_took_it_have_moved() {
     thread::scope(|threads| {
         threads.spawn(|| told.send(write(7)));
         woken.recv_timeout(DEADLINE).expect("it asks for room");
-        store.forgo_pending(&copy);
+        store.release_pending_bytes(&copy);
         assert_eq!(answers.recv_timeout(DEADLINE), Ok(Ok(())), "it still waits");
     });
     assert_eq!(store.pending_bytes(), 0);
@@ -160,7 +160,7 @@ fn changes_wait_in_memory_while_rows_cannot_be_written_until_there_are_too_many(
 }
 
 #[test]
-fn what_a_dropped_index_has_left_goes_and_is_none_of_the_next_ones() {
+fn entries_of_a_dropped_index_are_deleted_and_not_reused() {
     let (_, trees, mut node) = on_disc(0);
     let index = |node: &mut Node| node.perform(&Step::AddIndex(1)).unwrap();
     let led_to = |node: &Node| {

@@ -39,7 +39,7 @@ impl Node {
     }
 
     fn synced(&self) -> Result<(), StoreError> {
-        self.log.sync(SYNC_WITHIN).map_err(|cause| StoreError::Disc(cause.to_string()))
+        self.log.sync(SYNC_TIMEOUT).map_err(|cause| StoreError::Disc(cause.to_string()))
     }
 
     fn put(&mut self, mut numbers: std::ops::Range<u32>) -> Result<(), StoreError> {

@@ -13,7 +13,7 @@ use mnemon_store::{
     StoreConfig, StoreError, TableOp, TableOptions, TableReplica,
 };
 
-use super::{PENDING_BYTES, SYNC_WITHIN, TABLE};
+use super::{PENDING_BYTES, SYNC_TIMEOUT, TABLE};
 use crate::step::{START_MS, Step};
 
 /// A store over a data directory.
@@ -48,7 +48,7 @@ impl Node {
         pending_bytes: usize,
     ) -> Result<Self, StoreError> {
         let (time, store) = empty(shards);
-        store.set_rows(Arc::new(rows.clone()), pending_bytes);
+        store.set_row_trees(Arc::new(rows.clone()), pending_bytes);
         let directory = directory(disc)?;
         let config = LogConfig { segment_bytes: 64 << 10, retry_ms: 1, ..LogConfig::default() };
         let (found, opened) = store.recover(&directory, config, Box::new(SystemMonotonicClock::new()))?;
@@ -118,7 +118,7 @@ impl Node {
     }
 
     pub(super) fn sync(&self) {
-        self.log.sync(SYNC_WITHIN).unwrap();
+        self.log.sync(SYNC_TIMEOUT).unwrap();
     }
 
     pub(super) fn seen(&self) -> String {

@@ -57,7 +57,7 @@ fn keys(node: &Node, mut scan: Scan) -> Vec<Vec<u8>> {
 
 /// Regression: every scan visited all entries that had ever been deleted from the queue.
 #[test]
-fn looks_at_an_emptied_queue_pass_what_was_taken_from_it_once() {
+fn scans_of_an_emptied_queue_read_its_tombstones_once() {
     for is_written in [false, true] {
         let (trees, mut node) = jobs(MANY);
         (0..MANY).for_each(|number| perform(&mut node, delete(number)));
@@ -79,7 +79,7 @@ fn looks_at_an_emptied_queue_pass_what_was_taken_from_it_once() {
 
 /// Regression: a lookup of jobs by state visited all jobs that had ever been in that state.
 #[test]
-fn looks_for_a_value_that_all_rows_have_left_pass_them_once() {
+fn index_lookups_read_old_tombstones_once() {
     let (trees, mut node) = jobs(MANY);
     node.perform(&Step::AddIndex(1)).unwrap();
     flush(&node);
@@ -116,7 +116,7 @@ fn rows_that_come_and_go_between_two_flushes_leave_nothing_on_disc() {
 
 /// Regression: the space was not freed until the next write, which could take hours.
 #[test]
-fn the_room_of_removed_rows_is_free_without_another_write() {
+fn deleted_rows_free_disc_space_without_another_write() {
     let (_, mut node) = jobs(0);
     for number in 0..300 {
         let (expiry, when) = (Expiry::Never, When::Always);

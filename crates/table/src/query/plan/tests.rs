@@ -108,7 +108,7 @@ fn the_index_with_one_value_is_preferred_to_ranges() {
 }
 
 #[test]
-fn what_nothing_fulfils_reads_nothing() {
+fn an_unsatisfiable_condition_gets_an_empty_plan() {
     let (low, high) = (Term::from(1), Term::from(9));
     let nothing = [
         Condition::And(vec![on(1, Test::Gt(high.clone())), on(1, Test::Lt(low.clone()))]),
@@ -253,7 +253,7 @@ proptest! {
     }
 
     #[test]
-    fn a_test_that_a_value_passes_holds_it_by_key_and_by_index(
+    fn key_and_index_plans_cover_every_matching_value(
         test in test(),
         value in term(),
         other in term(),

@@ -14,9 +14,9 @@ use crate::ctl::mnesia::reading::Source;
 use crate::error::CliError;
 
 /// Effectively no timeout. A lost connection ends the wait.
-const BACKUP_WITHIN: Duration = Duration::from_secs(30 * 24 * 3_600);
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Bytes fetched per request.
-const PIECE: u64 = 4 << 20;
+const READ_CHUNK_BYTES: u64 = 4 << 20;
 
 /// Backs up `Tables` to a file called `Name`, which is deleted when `Importer` exits.
 const BACKUP: &str = r#"
@@ -44,7 +44,7 @@ fn characters(text: &str) -> Encoded {
 }
 
 /// Extracts the value from a reply such as `{ok, Value}` or `{value, Value, Bindings}`.
-fn second(node: &ErlangNode, question: &str, answer: &Encoded) -> Result<Encoded, CliError> {
+fn result_value(node: &ErlangNode, question: &str, answer: &Encoded) -> Result<Encoded, CliError> {
     match answer.elements().as_deref() {
         Some([label, value, ..]) if !label.is_atom("error") => Ok(value.clone()),
         _ => Err(node.unexpected(question, answer)),
@@ -72,16 +72,20 @@ impl<'a> RemoteBackup<'a> {
     /// # Errors
     /// `Refused`, for example if its disk is full.
     pub(super) fn make(node: &'a ErlangNode, tables: &[&str]) -> Result<Self, CliError> {
-        let tokens = second(node, "erl_scan", &node.call("erl_scan", "string", [characters(BACKUP)])?)?;
-        let expressions = second(node, "erl_parse", &node.call("erl_parse", "parse_exprs", [tokens])?)?;
+        let tokens = result_value(node, "erl_scan", &node.call("erl_scan", "string", [characters(BACKUP)])?)?;
+        let expressions = result_value(node, "erl_parse", &node.call("erl_parse", "parse_exprs", [tokens])?)?;
         let name = characters(&format!("{}.backup", node.label()));
         let tables = Encoded::list(tables.iter().map(|name| Encoded::atom(name)));
         // Erlang expects the bindings sorted by name.
         let variables = [("Importer", node.process().clone()), ("Name", name), ("Tables", tables)];
         let variables = variables.map(|(name, value)| Encoded::tuple([Encoded::atom(name), value]));
-        let made =
-            node.call_within("erl_eval", "exprs", [expressions, Encoded::list(variables)], BACKUP_WITHIN)?;
-        let made = second(node, "erl_eval", &made)?;
+        let made = node.call_with_timeout(
+            "erl_eval",
+            "exprs",
+            [expressions, Encoded::list(variables)],
+            BACKUP_TIMEOUT,
+        )?;
+        let made = result_value(node, "erl_eval", &made)?;
         let Some(Ok([result, file])) = made.elements().map(<[Encoded; 2]>::try_from) else {
             return Err(node.unexpected("the backup request", &made));
         };
@@ -110,7 +114,7 @@ impl<'a> RemoteBackup<'a> {
     }
 
     fn piece(&self, offset: u64) -> io::Result<Vec<u8>> {
-        let numbers = [offset, PIECE]
+        let numbers = [offset, READ_CHUNK_BYTES]
             .map(|number| Encoded::from(Term::from(i64::try_from(number).unwrap_or(i64::MAX))));
         let [offset, length] = numbers;
         let read = self.node.call("file", "pread", [self.file.clone(), offset, length]);
@@ -143,18 +147,18 @@ impl Source for RemoteBackup<'_> {
     }
 
     fn open(&self) -> io::Result<Box<dyn Read + '_>> {
-        Ok(Box::new(Pieces { backup: self, offset: 0, piece: io::Cursor::default() }))
+        Ok(Box::new(ChunkReader { backup: self, offset: 0, piece: io::Cursor::default() }))
     }
 }
 
 /// Reads a backup from its beginning.
-struct Pieces<'a> {
+struct ChunkReader<'a> {
     backup: &'a RemoteBackup<'a>,
     offset: u64,
     piece: io::Cursor<Vec<u8>>,
 }
 
-impl Read for Pieces<'_> {
+impl Read for ChunkReader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         if self.piece.position() == self.piece.get_ref().len() as u64 {
             let piece = self.backup.piece(self.offset)?;

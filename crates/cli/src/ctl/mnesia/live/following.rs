@@ -12,19 +12,19 @@ use mnemon_table::schema::Kind;
 use super::changes::Changes;
 use super::node::ErlangNode;
 use super::spool::{Next, Spool};
-use crate::ctl::left_out::LeftOut;
+use crate::ctl::left_out::SkippedItems;
 use crate::ctl::mnesia::MnesiaImport;
 use crate::ctl::mnesia::check::unsupported;
 use crate::ctl::mnesia::plan::Plan;
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::progress::tell_in_step;
+use crate::progress::print_caught_up;
 use crate::stop::Stop;
 
 /// How long to wait for a change before checking for a stop request.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes between updates of the progress bar.
-const SHOW_EVERY: u64 = 1_024;
+const PROGRESS_STEP: u64 = 1_024;
 /// Pending changes are sent when they reach this count or size.
 const SEND_COUNT: u64 = 10_000;
 const SEND_BYTES: usize = 8 << 20;
@@ -38,7 +38,7 @@ pub(super) struct Applied {
 }
 
 /// Keeps tables in sync with those of an Erlang node.
-pub(super) struct Following<'a> {
+pub(super) struct ChangeFollower<'a> {
     node: &'a ErlangNode,
     spool: &'a Spool,
     plan: &'a Plan,
@@ -48,10 +48,10 @@ pub(super) struct Following<'a> {
     unsent_count: u64,
     unsent_bytes: usize,
     /// Skipped changes, by table and cause.
-    left_out: LeftOut,
+    left_out: SkippedItems,
 }
 
-impl<'a> Following<'a> {
+impl<'a> ChangeFollower<'a> {
     pub(super) fn new(
         node: &'a ErlangNode,
         spool: &'a Spool,
@@ -71,7 +71,7 @@ impl<'a> Following<'a> {
             applied: vec![Applied::default(); plan.tables.len()],
             unsent_count: 0,
             unsent_bytes: 0,
-            left_out: LeftOut::default(),
+            left_out: SkippedItems::default(),
         }
     }
 
@@ -88,16 +88,16 @@ impl<'a> Following<'a> {
         while stop.status().is_none() {
             let has_more = self.apply_next(Duration::ZERO)?;
             let taken = self.spool.taken();
-            if !has_more || taken.is_multiple_of(SHOW_EVERY) {
+            if !has_more || taken.is_multiple_of(PROGRESS_STEP) {
                 let behind = self.spool.added() - taken;
                 bar.set_message(format!("{taken} changes, {behind} behind; press Ctrl-C to stop"));
             }
             if !has_more {
                 self.send()?;
                 if !std::mem::replace(&mut was_in_step, true) {
-                    tell_in_step(bar, &self.node.name().to_string());
+                    print_caught_up(bar, &self.node.name().to_string());
                 }
-                self.apply_next(LOOK_EVERY)?;
+                self.apply_next(POLL_INTERVAL)?;
             }
         }
         self.catch_up()
@@ -106,14 +106,14 @@ impl<'a> Following<'a> {
     /// Applies all changes made so far.
     fn catch_up(&mut self) -> Result<(), CliError> {
         // Erlang delivers messages in order, so after a round trip all earlier changes have been received.
-        self.node.look()?;
+        self.node.round_trip()?;
         self.apply_until(self.spool.added())
     }
 
     /// Applies changes until `goal` have been taken from the spool.
     pub(super) fn apply_until(&mut self, goal: u64) -> Result<(), CliError> {
         while self.spool.taken() < goal {
-            self.apply_next(LOOK_EVERY)?;
+            self.apply_next(POLL_INTERVAL)?;
         }
         self.send()
     }
@@ -206,7 +206,7 @@ impl<'a> Following<'a> {
     }
 
     /// The changes that were skipped.
-    pub(super) fn left_out(&self) -> &LeftOut {
+    pub(super) fn left_out(&self) -> &SkippedItems {
         &self.left_out
     }
 }

@@ -10,11 +10,11 @@ use mnemon_term::Term;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::spool::Filling;
+use super::spool::Producer;
 use crate::error::CliError;
 
 /// The timeout of calls that should return immediately.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection with the node.
 pub(super) struct ErlangNode {
     client: Client,
@@ -40,7 +40,7 @@ impl ErlangNode {
         name: &NodeName,
         cookie: Cookie,
         epmd_port: u16,
-        events: Filling,
+        events: Producer,
     ) -> Result<Self, CliError> {
         let unreachable = |cause: ErlangError| CliError::ErlangNode {
             node: name.to_string(),
@@ -88,14 +88,14 @@ impl ErlangNode {
         function: &str,
         arguments: impl IntoIterator<Item = Encoded>,
     ) -> Result<Encoded, CliError> {
-        self.call_within(module, function, arguments, ANSWER_WITHIN)
+        self.call_with_timeout(module, function, arguments, REPLY_TIMEOUT)
     }
 
     /// Calls a function and waits up to `within` for its result.
     ///
     /// # Errors
     /// `Refused`.
-    pub(super) fn call_within(
+    pub(super) fn call_with_timeout(
         &self,
         module: &str,
         function: &str,
@@ -111,7 +111,7 @@ impl ErlangNode {
     /// # Errors
     /// `Refused`.
     pub(super) fn ask(&self, name: &str, request: Encoded) -> Result<Encoded, CliError> {
-        let asked = self.runtime.block_on(self.client.ask(name, request, ANSWER_WITHIN));
+        let asked = self.runtime.block_on(self.client.ask(name, request, REPLY_TIMEOUT));
         asked.map_err(|cause| self.failed(&cause))
     }
 
@@ -171,7 +171,7 @@ impl ErlangNode {
     ///
     /// # Errors
     /// `Refused`.
-    pub(super) fn look(&self) -> Result<(), CliError> {
+    pub(super) fn round_trip(&self) -> Result<(), CliError> {
         self.call("erlang", "node", []).map(drop)
     }
 
@@ -189,7 +189,7 @@ impl ErlangNode {
     ///
     /// # Errors
     /// `Refused`.
-    pub(super) fn others_with(&self, table: &str) -> Result<Option<Vec<String>>, CliError> {
+    pub(super) fn remote_holders(&self, table: &str) -> Result<Option<Vec<String>>, CliError> {
         if self.info(table, "where_to_read")?.is_atom(self.name.as_str()) {
             return Ok(None);
         }

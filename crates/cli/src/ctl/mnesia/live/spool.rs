@@ -10,7 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Messages are written to the file in chunks of at least this size.
-const PIECE: usize = 4 << 20;
+const SPILL_CHUNK_BYTES: usize = 4 << 20;
 /// The size of a message's length prefix.
 const LENGTH: usize = size_of::<u64>();
 
@@ -35,7 +35,7 @@ struct State {
     taken: usize,
     added_count: u64,
     taken_count: u64,
-    has_ended: bool,
+    is_closed: bool,
     failure: Option<io::Error>,
 }
 
@@ -44,15 +44,15 @@ struct State {
 pub(super) struct Spool(Arc<(Mutex<State>, Condvar)>);
 
 /// The producing end of the queue. Dropping it closes the queue.
-pub(super) struct Filling(Arc<(Mutex<State>, Condvar)>);
+pub(super) struct Producer(Arc<(Mutex<State>, Condvar)>);
 
 fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Spool {
-    pub(super) fn filling(&self) -> Filling {
-        Filling(self.0.clone())
+    pub(super) fn producer(&self) -> Producer {
+        Producer(self.0.clone())
     }
 
     /// The number of messages added so far.
@@ -71,14 +71,14 @@ impl Spool {
     /// I/O errors of the temporary file.
     pub(super) fn next(&self, wait: Duration) -> io::Result<Next> {
         let (state, added) = &*self.0;
-        let is_waiting = |state: &mut State| state.added_count == state.taken_count && !state.has_ended;
+        let is_waiting = |state: &mut State| state.added_count == state.taken_count && !state.is_closed;
         let waited = added.wait_timeout_while(locked(state), wait, is_waiting);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         state.next()
     }
 }
 
-impl Filling {
+impl Producer {
     pub(super) fn add(&self, message: &[u8]) {
         let mut state = locked(&self.0.0);
         if let Err(cause) = state.add(message) {
@@ -88,9 +88,9 @@ impl Filling {
     }
 }
 
-impl Drop for Filling {
+impl Drop for Producer {
     fn drop(&mut self) {
-        locked(&self.0.0).has_ended = true;
+        locked(&self.0.0).is_closed = true;
         self.0.1.notify_one();
     }
 }
@@ -103,7 +103,7 @@ impl State {
         }
         self.added.extend((message.len() as u64).to_le_bytes());
         self.added.extend(message);
-        if self.added.len() >= PIECE {
+        if self.added.len() >= SPILL_CHUNK_BYTES {
             let file = match &mut self.file {
                 Some(file) => file,
                 none => none.insert(Overflow::new()?),
@@ -119,7 +119,7 @@ impl State {
             return Err(cause);
         }
         if self.added_count == self.taken_count {
-            return Ok(if self.has_ended { Next::End } else { Next::Nothing });
+            return Ok(if self.is_closed { Next::End } else { Next::Nothing });
         }
         if self.taken == self.first.len() {
             self.taken = 0;
@@ -211,15 +211,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_come_in_their_order_however_many_wait() {
+    fn message_order_is_preserved_across_spills() {
         let spool = Spool::default();
-        let filling = spool.filling();
+        let producer = spool.producer();
         let message = |number: u64| vec![number as u8; 1 + (number as usize * 7_919) % 100_000];
         let (mut added, mut taken) = (0, 0);
         // The backlog grows, then shrinks.
         for (adds, takes) in [(500, 20), (300, 10), (5, 600), (200, 375)] {
             for _ in 0..adds {
-                filling.add(&message(added));
+                producer.add(&message(added));
                 added += 1;
             }
             for _ in 0..takes {
@@ -230,8 +230,8 @@ mod tests {
         assert_eq!((spool.added(), spool.taken()), (added, taken));
         assert_eq!(added, taken);
         assert_eq!(spool.next(Duration::ZERO).unwrap(), Next::Nothing);
-        filling.add(b"last");
-        drop(filling);
+        producer.add(b"last");
+        drop(producer);
         assert_eq!(spool.next(Duration::ZERO).unwrap(), Next::Message(b"last".to_vec()));
         assert_eq!(spool.next(Duration::MAX).unwrap(), Next::End);
     }

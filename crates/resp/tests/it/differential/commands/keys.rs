@@ -1,14 +1,14 @@
 //! Random commands on whole keys (moving, scanning and inspecting) and on parts of hashes.
 
-use super::{BITTEN, Command, KEYS, LARGE, Random, words};
+use super::{BIT_KEYS, Command, KEYS, LARGE, Random, words};
 
 /// The keys used for float increments.
-const COUNTED: [&str; 4] = ["k0", "k1", "k2", "h0"];
+const FLOAT_KEYS: [&str; 4] = ["k0", "k1", "k2", "h0"];
 
 impl Random {
     /// Two keys between which values may be moved: either both or neither are used for float increments.
-    fn two_alike(&mut self) -> [Vec<u8>; 2] {
-        let from: &[&str] = if self.one_in(2) { &COUNTED } else { &BITTEN };
+    fn compatible_keys(&mut self) -> [Vec<u8>; 2] {
+        let from: &[&str] = if self.one_in(2) { &FLOAT_KEYS } else { &BIT_KEYS };
         [self.pick(from).into(), self.pick(from).into()]
     }
 
@@ -19,8 +19,8 @@ impl Random {
         }
     }
 
-    pub(super) fn carry_command(&mut self) -> Command {
-        let [from, to] = self.two_alike();
+    pub(super) fn transfer_command(&mut self) -> Command {
+        let [from, to] = self.compatible_keys();
         match self.below(8) {
             0 | 1 => vec![b"RENAME".to_vec(), from, to],
             2 => vec![b"RENAMENX".to_vec(), from, to],

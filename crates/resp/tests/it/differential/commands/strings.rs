@@ -1,6 +1,6 @@
 //! Random commands on parts and bits of strings.
 
-use super::{BITTEN, Command, KEYS, Random, words};
+use super::{BIT_KEYS, Command, KEYS, Random, words};
 
 const PLACES: [&str; 14] =
     ["0", "1", "-1", "2", "-3", "5", "7", "8", "17", "70", "-100", "100", "x", "9223372036854775807"];
@@ -9,8 +9,8 @@ const UNITS: [&str; 5] = ["BIT", "BYTE", "bit", "byte", "ZZ"];
 impl Random {
     /// A key that is never used for float increments: with many digits, 80-bit floats and decimal arithmetic
     /// diverge.
-    pub(super) fn bitten(&mut self) -> Vec<u8> {
-        self.pick(&BITTEN).into()
+    pub(super) fn bit_key(&mut self) -> Vec<u8> {
+        self.pick(&BIT_KEYS).into()
     }
 
     fn place(&mut self) -> Vec<u8> {
@@ -23,7 +23,7 @@ impl Random {
             2 => vec![b"SUBSTR".to_vec(), self.key(), self.place(), self.place()],
             3..=5 => {
                 let offset = self.pick(&["0", "1", "3", "9", "40", "536870912", "-1", "x"]).into();
-                vec![b"SETRANGE".to_vec(), self.bitten(), offset, self.value()]
+                vec![b"SETRANGE".to_vec(), self.bit_key(), offset, self.value()]
             }
             _ => self.lcs(),
         }
@@ -45,7 +45,7 @@ impl Random {
         match self.below(12) {
             0 | 1 => {
                 let bit = self.pick(&["0", "1", "1", "2", "-1", "x"]).into();
-                vec![b"SETBIT".to_vec(), self.bitten(), self.bit_offset(), bit]
+                vec![b"SETBIT".to_vec(), self.bit_key(), self.bit_offset(), bit]
             }
             2 => vec![b"GETBIT".to_vec(), self.key(), self.bit_offset()],
             3 | 4 => {
@@ -63,7 +63,7 @@ impl Random {
             }
             7 | 8 => {
                 let name = self.pick(&["AND", "OR", "XOR", "NOT", "or", "ZZ"]).into();
-                let mut command = vec![b"BITOP".to_vec(), name, self.bitten()];
+                let mut command = vec![b"BITOP".to_vec(), name, self.bit_key()];
                 command.extend((0..=self.below(3)).map(|_| self.key()));
                 command
             }
@@ -87,7 +87,7 @@ impl Random {
     }
 
     fn bitfield(&mut self, name: &str) -> Command {
-        let mut command = vec![name.into(), self.bitten()];
+        let mut command = vec![name.into(), self.bit_key()];
         for _ in 0..self.below(4) {
             let word = self.pick(&["GET", "SET", "INCRBY", "OVERFLOW", "get", "INCRBY"]);
             if word == "OVERFLOW" {

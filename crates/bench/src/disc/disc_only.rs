@@ -15,7 +15,7 @@ use crate::report::{Record, Report};
 use crate::scratch::Scratch;
 
 const BODY_BYTES: usize = 1_000;
-const TIMES_THE_MEMORY: u64 = 8;
+const DATA_TO_CACHE_RATIO: u64 = 8;
 
 fn failed(cause: impl std::fmt::Display) -> Error {
     Error::Embedded(cause.to_string())
@@ -27,7 +27,7 @@ fn failed(cause: impl std::fmt::Display) -> Error {
 /// Fails if the node fails or the results cannot be written.
 pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<(), Error> {
     let cache_bytes: u64 = if options.quick { 16 << 20 } else { 128 << 20 };
-    let rows = TIMES_THE_MEMORY * cache_bytes / BODY_BYTES as u64;
+    let rows = DATA_TO_CACHE_RATIO * cache_bytes / BODY_BYTES as u64;
     let scratch = Scratch::new("disc-only")?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.map_err(failed)?.block_on(async {

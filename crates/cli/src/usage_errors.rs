@@ -28,12 +28,12 @@ const REDIS_FLAGS: [(&str, &str); 13] = [
 ];
 
 /// Explains in one line why `program` rejected these arguments.
-pub(crate) fn in_one_line(program: &Command, error: &clap::Error, words: &[OsString]) -> String {
+pub(crate) fn one_line_message(program: &Command, error: &clap::Error, words: &[OsString]) -> String {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         return missing_command(program, words);
     }
     let text = first_paragraph(error);
-    match blamed_variable(program, error, words) {
+    match offending_variable(program, error, words) {
         Some((argument, variable)) => {
             text.replacen(&format!("'{argument}'"), &format!("the environment variable {variable}"), 1)
         }
@@ -52,14 +52,18 @@ fn missing_command(program: &Command, words: &[OsString]) -> String {
 }
 
 /// The invalid argument and its environment variable, if the value did not come from the command line.
-fn blamed_variable(program: &Command, error: &clap::Error, words: &[OsString]) -> Option<(String, String)> {
+fn offending_variable(
+    program: &Command,
+    error: &clap::Error,
+    words: &[OsString],
+) -> Option<(String, String)> {
     let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) else { return None };
     let flag = argument.split_whitespace().next()?;
-    let is_said = |word: &OsString| {
+    let is_set_explicitly = |word: &OsString| {
         let rest = word.to_str().and_then(|word| word.strip_prefix(flag));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
     };
-    if words.iter().any(is_said) {
+    if words.iter().any(is_set_explicitly) {
         return None;
     }
     let variable = layers::variable_of(program, flag.strip_prefix("--")?)?;

@@ -17,10 +17,10 @@ use crate::error::Error;
 /// The timeout for the whole run.
 const LIMIT: Duration = Duration::from_secs(120);
 /// The size of the read buffer.
-const PIECE: usize = 64 << 10;
+const READ_CHUNK_BYTES: usize = 64 << 10;
 
 /// Connected clients.
-pub(crate) struct Crowd {
+pub(crate) struct RawClients {
     streams: Vec<TcpStream>,
     runtime: Runtime,
     port: u16,
@@ -29,16 +29,16 @@ pub(crate) struct Crowd {
     answer: u64,
 }
 
-impl Crowd {
+impl RawClients {
     /// Connects `clients` clients that will send `words`. Sends the request once to learn the size of the
     /// reply.
     ///
     /// # Errors
     /// Fails if a client cannot connect or the reply is an error.
-    pub(crate) fn gather(port: u16, clients: u32, words: &[&str]) -> Result<Self, Error> {
+    pub(crate) fn connect_all(port: u16, clients: u32, words: &[&str]) -> Result<Self, Error> {
         let mut request = Vec::new();
         push_command(&mut request, &words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
-        let answer = Client::connect(port)?.answer_length(&request)?;
+        let answer = Client::connect(port)?.reply_length(&request)?;
         let runtime = runtime(port)?;
         let streams = runtime.block_on(async {
             let mut streams = Vec::new();
@@ -65,7 +65,7 @@ impl Crowd {
             for stream in streams {
                 let questions = questions.clone();
                 asking.spawn(async move {
-                    let mut piece = vec![0; PIECE];
+                    let mut piece = vec![0; READ_CHUNK_BYTES];
                     for _ in 0..batches {
                         write(&stream, &questions).await?;
                         read_into(&stream, answers, &mut piece).await?;

@@ -22,16 +22,16 @@ pub(crate) const MESSAGE: [u8; 40] = [b'm'; 40];
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Subscribers that wait for a number of messages.
-pub(crate) struct Audience {
+pub(crate) struct Subscribers {
     thread: JoinHandle<Result<(), Error>>,
 }
 
-impl Audience {
+impl Subscribers {
     /// Subscribes `subscribers` clients and returns when all subscriptions are confirmed.
     ///
     /// # Errors
     /// Fails if a client cannot connect or subscribe.
-    pub(crate) fn gather(port: u16, subscribers: u64, messages: u64) -> Result<Self, Error> {
+    pub(crate) fn connect_all(port: u16, subscribers: u64, messages: u64) -> Result<Self, Error> {
         let runtime = runtime(port)?;
         let clients = runtime.block_on(async {
             let mut clients = Vec::new();

@@ -11,19 +11,19 @@ use crate::reason::ExitReason;
 
 pin_project! {
     /// Polls `inner` and returns a panic in it as an exit reason.
-    pub(crate) struct Caught<F> {
+    pub(crate) struct CatchPanic<F> {
         #[pin]
         inner: F,
     }
 }
 
-impl<F> Caught<F> {
+impl<F> CatchPanic<F> {
     pub(crate) fn new(inner: F) -> Self {
         Self { inner }
     }
 }
 
-impl<F: Future> Future for Caught<F> {
+impl<F: Future> Future for CatchPanic<F> {
     type Output = Result<F::Output, ExitReason>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {

@@ -15,22 +15,23 @@ use tokio_rustls::rustls::crypto::ring;
 use crate::clock::time_of_day;
 
 /// A response with its caching policy.
-struct Kept {
+struct CachedResponse {
     policy: CachePolicy,
     body: Bytes,
 }
 
-pub(super) struct Team {
+pub(super) struct BaselineCache {
     client: Client,
-    answers: Cache<String, Arc<Kept>>,
+    answers: Cache<String, Arc<CachedResponse>>,
 }
 
-impl Team {
+impl BaselineCache {
     pub(super) fn start() -> Result<Self, reqwest::Error> {
         // The client needs a crypto provider even without TLS. One may already be installed.
         let _ = ring::default_provider().install_default();
-        let weigh =
-            |url: &String, kept: &Arc<Kept>| u32::try_from(url.len() + kept.body.len()).unwrap_or(u32::MAX);
+        let weigh = |url: &String, kept: &Arc<CachedResponse>| {
+            u32::try_from(url.len() + kept.body.len()).unwrap_or(u32::MAX)
+        };
         let answers = Cache::builder().max_capacity(256 << 20).weigher(weigh).build();
         Ok(Self { client: Client::builder().build()?, answers })
     }
@@ -51,7 +52,7 @@ impl Team {
             let mut head = http::Response::new(());
             (*head.status_mut(), *head.headers_mut()) = (response.status(), response.headers().clone());
             let policy = CachePolicy::new(&request, &head);
-            Ok::<_, reqwest::Error>(Arc::new(Kept { policy, body: response.bytes().await? }))
+            Ok::<_, reqwest::Error>(Arc::new(CachedResponse { policy, body: response.bytes().await? }))
         };
         let kept = self.answers.try_get_with(url.to_owned(), load).await.ok()?;
         match kept.policy.before_request(&request, time_of_day()) {

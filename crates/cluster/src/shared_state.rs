@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use crate::identity::NodeId;
 
-pub(crate) struct Terms {
+pub(crate) struct SharedState {
     cluster: Mutex<Option<NodeId>>,
     cut: watch::Sender<Cut>,
     /// Whether any partition is simulated. This is the only field that links check on a healthy network.
@@ -25,7 +25,7 @@ struct Cut {
     is_one_way: bool,
 }
 
-impl Default for Terms {
+impl Default for SharedState {
     fn default() -> Self {
         let cut = watch::Sender::new(Cut::default());
         let (is_any_cut_off, frames_sent) = (AtomicBool::new(false), AtomicU64::new(0));
@@ -33,12 +33,12 @@ impl Default for Terms {
     }
 }
 
-impl Terms {
+impl SharedState {
     pub(crate) fn cluster(&self) -> Option<NodeId> {
         *self.cluster.lock()
     }
 
-    pub(crate) fn note_frame(&self) {
+    pub(crate) fn count_frame(&self) {
         self.frames_sent.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -57,12 +57,12 @@ impl Terms {
     }
 
     /// Waits until traffic to `node` is not blocked.
-    pub(crate) async fn reaches(&self, node: NodeId) {
+    pub(crate) async fn wait_until_sendable(&self, node: NodeId) {
         self.wait_for(|cut| cut.is_one_way || !cut.nodes.contains(&node)).await;
     }
 
     /// Waits until traffic from `node` is not blocked.
-    pub(crate) async fn hears(&self, node: NodeId) {
+    pub(crate) async fn wait_until_receivable(&self, node: NodeId) {
         self.wait_for(|cut| !cut.nodes.contains(&node)).await;
     }
 

@@ -5,18 +5,18 @@ use mnemon_table::schema::Schema;
 use mnemon_term::{Term, json};
 
 /// Writes a condition as text. Each object has one member, so the text is as deep as the condition.
-pub(crate) fn spell(condition: &Condition, schema: &Schema, out: &mut Vec<u8>) {
+pub(crate) fn write_condition(condition: &Condition, schema: &Schema, out: &mut Vec<u8>) {
     match condition {
         Condition::On(place, test) => {
             let name = schema.attributes()[usize::from(*place)].name();
-            let (operator, operand) = spell_test(test);
+            let (operator, operand) = operator_and_operand(test);
             let mut text = Vec::new();
             json::write(&operand, &mut text);
             member(name, out, |out| member(operator, out, |out| out.extend_from_slice(&text)));
         }
-        Condition::And(conditions) => member("$and", out, |out| spell_all(conditions, schema, out)),
-        Condition::Or(conditions) => member("$or", out, |out| spell_all(conditions, schema, out)),
-        Condition::Not(condition) => member("$not", out, |out| spell(condition, schema, out)),
+        Condition::And(conditions) => member("$and", out, |out| write_conditions(conditions, schema, out)),
+        Condition::Or(conditions) => member("$or", out, |out| write_conditions(conditions, schema, out)),
+        Condition::Not(condition) => member("$not", out, |out| write_condition(condition, schema, out)),
     }
 }
 
@@ -29,18 +29,18 @@ fn member(name: &str, out: &mut Vec<u8>, value: impl FnOnce(&mut Vec<u8>)) {
     out.push(b'}');
 }
 
-fn spell_all(conditions: &[Condition], schema: &Schema, out: &mut Vec<u8>) {
+fn write_conditions(conditions: &[Condition], schema: &Schema, out: &mut Vec<u8>) {
     out.push(b'[');
     for (at, condition) in conditions.iter().enumerate() {
         if at > 0 {
             out.push(b',');
         }
-        spell(condition, schema, out);
+        write_condition(condition, schema, out);
     }
     out.push(b']');
 }
 
-fn spell_test(test: &Test) -> (&'static str, Term) {
+fn operator_and_operand(test: &Test) -> (&'static str, Term) {
     match test {
         Test::Eq(term) => ("==", term.clone()),
         Test::Ne(term) => ("!=", term.clone()),

@@ -13,9 +13,9 @@ const RETRY_AFTER: [Duration; 2] = [Duration::from_millis(100), Duration::from_s
 
 /// A store that is opened later. Clones share the same store.
 #[derive(Clone, Default)]
-pub(crate) struct LateStore(Arc<OnceLock<Arc<dyn AnswerStore>>>);
+pub(crate) struct DeferredStore(Arc<OnceLock<Arc<dyn AnswerStore>>>);
 
-impl LateStore {
+impl DeferredStore {
     /// Opens the store in the background, retrying until it succeeds.
     pub(crate) fn open(&self, settings: Builder, node: Node) {
         let store = self.clone();
@@ -49,7 +49,7 @@ impl LateStore {
     }
 }
 
-impl AnswerStore for LateStore {
+impl AnswerStore for DeferredStore {
     fn read<'s>(&'s self, url: &'s str) -> StoreFuture<'s, Option<Kept>> {
         self.then(|store| store.read(url))
     }

@@ -10,11 +10,11 @@ use crate::codec::bodies;
 use crate::layout::order_of;
 
 /// Number of records sampled.
-const TRIED: usize = 8;
+const SAMPLE_SIZE: usize = 8;
 
 /// The result of decoding a table's first records as a type.
 #[derive(Default)]
-pub(crate) struct Trial {
+pub(crate) struct DecodeSample {
     /// Number of records that were decoded.
     read: usize,
     refused: usize,
@@ -22,7 +22,7 @@ pub(crate) struct Trial {
     error: Option<String>,
 }
 
-impl Trial {
+impl DecodeSample {
     /// Samples the table as `T`. The sample is empty if the table cannot currently be read.
     pub(crate) fn of<T: DeserializeOwned>(table: &Table) -> Self {
         let (mut trial, schema) = (Self::default(), table.schema());
@@ -36,7 +36,7 @@ impl Trial {
                         trial.error.get_or_insert_with(|| schema.explain(&error));
                     }
                 }
-                if trial.read + trial.refused == TRIED {
+                if trial.read + trial.refused == SAMPLE_SIZE {
                     return trial;
                 }
             }

@@ -20,19 +20,19 @@ const WRITERS: u32 = 64;
 /// The number of threads that issue dirty writes, equal to the number of Erlang schedulers.
 const THREADS: u32 = 2;
 /// The number of keys that are overwritten, the same as in the Mnesia benchmark.
-const OVER: u32 = 100_000;
-const PATIENCE: Duration = Duration::from_secs(120);
+const OVERWRITTEN_KEYS: u32 = 100_000;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A data directory with three tables: a large one (16-byte keys, 40-byte values), one with a thousand
 /// records, and an empty one that syncs on every commit.
-pub(crate) struct Kept {
+pub(crate) struct DiscFixture {
     runtime: Runtime,
     scratch: Scratch,
     records: u32,
 }
 
 /// The results of one run.
-pub(crate) struct Figures {
+pub(crate) struct DiscResults {
     pub(crate) load_ms: f64,
     pub(crate) first_read_ms: f64,
     pub(crate) writes: f64,
@@ -59,7 +59,7 @@ async fn create(node: &Node, name: &str, durability: Durability) -> Result<Arc<T
     Ok(node.catalog().create(schema).await?)
 }
 
-impl Kept {
+impl DiscFixture {
     /// Fills the tables and stops the node.
     pub(crate) fn fill(records: u32) -> Result<Self, Error> {
         let threads = usize::try_from(THREADS).unwrap_or(2);
@@ -93,11 +93,11 @@ impl Kept {
     }
 
     /// Starts the node twice, with background and with foreground loading, then measures writes.
-    pub(crate) fn measure(&self, phase: Duration) -> Result<Figures, Error> {
+    pub(crate) fn measure(&self, phase: Duration) -> Result<DiscResults, Error> {
         self.runtime.block_on(async {
             let began = clock::now();
             let node = self.start(true).await?;
-            node.wait_for_tables(&["few"], PATIENCE).await?;
+            node.wait_for_tables(&["few"], WAIT_TIMEOUT).await?;
             let found = node.catalog().table("few")?.read(&Term::from(&b"key:000000000007"[..])).await?;
             let first_read_ms = began.elapsed().as_secs_f64() * 1e3;
             found.ok_or_else(|| failed("a record of the small table is missing"))?;
@@ -111,16 +111,16 @@ impl Kept {
             if rows.size() != self.records as usize {
                 return Err(failed(format!("loaded {} records, expected {}", rows.size(), self.records)));
             }
-            let writes = write_over(&rows, phase, self.records.min(OVER))?;
+            let writes = overwrite_rate(&rows, phase, self.records.min(OVERWRITTEN_KEYS))?;
             let (commits, group) = commit(&node, phase).await?;
             node.shutdown().await;
-            Ok(Figures { load_ms, first_read_ms, writes, commits, group })
+            Ok(DiscResults { load_ms, first_read_ms, writes, commits, group })
         })
     }
 }
 
 /// Overwrites of existing keys per second, without waiting for the disk.
-fn write_over(table: &Table, phase: Duration, keys: u32) -> Result<f64, Error> {
+fn overwrite_rate(table: &Table, phase: Duration, keys: u32) -> Result<f64, Error> {
     let began = clock::now();
     let write = |thread: u32| {
         let mut state = u64::from(thread) * 7919 + 1;
