@@ -77,7 +77,8 @@ impl RaftReplica {
             Ok(frame) => self.send_input(Input::Frame(frame)),
             Err(cause) => {
                 let node = members::node_name(&self.shared.status.borrow().members, from);
-                tracing::warn!(group = self.links.group(), node, %cause, "dropped an invalid message from another node");
+                let group = self.links.group();
+                tracing::warn!(name: "invalid_message", group, node, %cause, "dropped an invalid message from another node");
             }
         }
     }

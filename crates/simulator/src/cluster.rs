@@ -134,6 +134,12 @@ impl Cluster {
         members[position % members.len()]
     }
 
+    /// The first running member from a position on, which an operator would turn to.
+    pub(crate) fn running_member(&self, position: usize) -> usize {
+        let mut members = (position..position + self.nodes.len()).map(|position| self.member(position));
+        members.find(|node| self.is_running(*node)).unwrap_or_else(|| self.member(position))
+    }
+
     pub(crate) fn is_member(&self, node: usize) -> bool {
         self.nodes[node].is_member.get()
     }

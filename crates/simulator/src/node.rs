@@ -94,8 +94,8 @@ async fn create_table(catalog: Arc<Catalog>, TableSpec { name, placement }: Tabl
         let schema = schema.attributes(parse_attributes(ATTRIBUTES).expect("they are valid"));
         let schema = match placement.storage {
             _ if placement.is_eventual => schema.consistency(Consistency::Eventual),
-            Storage::Ram => schema.storage(mnemon_node::Storage::Ram),
-            Storage::Disc | Storage::DiscOnly => schema,
+            Storage::Ram => schema.storage(Storage::Ram),
+            _ => schema,
         };
         match catalog.create(schema.build().expect("the schema is valid")).await {
             Ok(_) | Err(TableError::TableExists(_)) => return,

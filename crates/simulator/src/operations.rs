@@ -120,6 +120,17 @@ impl Operation {
         }
     }
 
+    /// The size of the smallest cluster in which the operation is possible.
+    pub(crate) fn min_nodes(&self) -> usize {
+        use TableOperation::{AddCopy, DropCopy, MoveCopy};
+        match self {
+            Self::Nodes(NodeOperation::Forget(_) | NodeOperation::Replace(_)) => 3,
+            Self::Nodes(NodeOperation::Leave | NodeOperation::Recover)
+            | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
+            _ => 1,
+        }
+    }
+
     /// Whether the operation loses a machine, which the guarantees cover only in a calm cluster.
     pub(crate) fn needs_calm(&self) -> bool {
         matches!(
@@ -179,6 +190,9 @@ impl TableOperation {
             Self::Partition { .. } => is_strong && has_records,
             Self::AddCopy(_) | Self::DropCopy(_) => is_whole && !matches!(placement.copies, Copies::Local(_)),
             Self::MoveCopy(..) => is_whole && matches!(placement.copies, Copies::Count(_) | Copies::Named(_)),
+            Self::ChangeStorage(Storage::DiscOnly) => {
+                has_records && matches!(placement.copies, Copies::Local(_))
+            }
             Self::Transform | Self::ChangeStorage(_) => is_whole && has_records,
             Self::Clear | Self::Restore { .. } => true,
         }

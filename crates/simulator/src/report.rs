@@ -20,8 +20,8 @@ pub struct Report {
     pub timeline: Vec<String>,
     /// The kinds of operation and fault that were in progress at the same time.
     pub overlaps: BTreeSet<(String, String)>,
-    /// The kinds of fault that were injected.
-    pub faults: BTreeSet<String>,
+    /// The kind of each fault that was injected.
+    pub faults: Vec<String>,
     /// How many operations and client calls succeeded, and how many were attempted, by kind.
     pub successes: BTreeMap<String, (u64, u64)>,
 }

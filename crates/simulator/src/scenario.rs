@@ -11,7 +11,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use placement::{Copies, Placement, Storage};
+pub use mnemon_table::schema::Storage;
+pub use placement::{Copies, Placement};
 pub use sweep::Sweep;
 
 use crate::faults::Fault;

@@ -70,7 +70,7 @@ impl Schedule {
         for _ in (0..CALM_CHECKS).take_while(|_| operation.needs_calm() && !cluster.calm.is_calm()) {
             sleep(POLL).await;
         }
-        let (via, what) = (cluster.member(via), format!("operation {index}"));
+        let (via, what) = (cluster.running_member(via), format!("operation {index}"));
         note("operator", format_args!("{what} begins: {operation:?}"));
         cluster.coordinator.set(via);
         self.operations[index].set(Progress::Running(cluster.steps.get()));
@@ -114,7 +114,7 @@ impl Schedule {
             nodes.iter().copied().map(machine::name).collect::<Vec<_>>().join(", ")
         );
         note("FAULT", format_args!("{what} begins"));
-        timeline::with_report(|report| report.faults.insert(fault.kind().to_owned()));
+        timeline::with_report(|report| report.faults.push(fault.kind().to_owned()));
         self.faults.borrow_mut().push(fault.kind());
         self.record_overlaps();
         let work = fault.inject(cluster, &nodes, Duration::from_millis(for_ms));

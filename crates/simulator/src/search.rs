@@ -73,7 +73,7 @@ impl Runner {
             let mut is_reached = false;
             let points = (0..sweep.base.nodes).map(|node| sweep.point(step, Target::Nodes(vec![node])));
             self.run_all(points, |scenario, report| {
-                is_reached |= !report.faults.is_empty();
+                is_reached |= report.faults.len() == scenario.faults.len();
                 finished(scenario, report);
             });
             if !is_reached {

@@ -133,7 +133,7 @@ impl Subscriber for NodeLogs {
         });
         let node = STATE.lock().node;
         note(&node.map(machine::name).unwrap_or_default(), &line);
-        no_crashes::check_log(&line);
+        no_crashes::check_log(event.metadata(), &line);
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {

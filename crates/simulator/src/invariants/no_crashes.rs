@@ -31,8 +31,8 @@ pub(crate) fn watch() {
 }
 
 /// The simulated network corrupts nothing, so an invalid message is a fault of its sender.
-pub(crate) fn check_log(line: &str) {
-    if line.starts_with("WARN dropped an invalid message") {
+pub(crate) fn check_log(event: &tracing::Metadata<'_>, line: &str) {
+    if event.name() == "invalid_message" {
         Invariant::NoCrashes.violated(None, line.to_owned());
     }
 }

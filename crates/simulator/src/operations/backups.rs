@@ -66,7 +66,12 @@ async fn repeat_restore(cluster: &Cluster, via: usize, path: &str, plan: &Value)
 async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
     let work = async {
         let started_ms = cluster.nodes[via].started_ms.get();
-        let mut job = http::post(cluster, via, path, body).await?;
+        let mut job = loop {
+            match http::post(cluster, via, path, body).await {
+                Err(failure) if failure.code == "BUSY" => tokio::time::sleep(PAUSE).await,
+                job => break job?,
+            }
+        };
         while job["state"] == "running" {
             let path = format!("/api/v1/jobs/{}?wait", job["id"]);
             job = http::get(cluster, via, &path).await.map_err(Failure::unanswered)?;

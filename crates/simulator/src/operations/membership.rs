@@ -48,8 +48,10 @@ pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
     cluster.nodes[node].may_leave.set(true);
     loop {
         match post(cluster, node, "/api/v1/leave", &json!({})).await {
-            // The request times out while replicas are still being moved.
-            Err(failure) if failure.is_unknown() && cluster.is_member(node) => sleep(RETRY_AFTER).await,
+            // The request times out or is refused while replicas are still being moved.
+            Err(failure) if (failure.is_unknown() || failure.code == "MOVING") && cluster.is_member(node) => {
+                sleep(RETRY_AFTER).await;
+            }
             Err(failure) if cluster.is_member(node) => return Err(failure),
             _ => break,
         }

@@ -24,7 +24,7 @@ impl Scenario {
         let random = &mut Random::from_state(seed);
         if seed.is_multiple_of(3) {
             let sweep = Sweep::draw(seed, random.pick(Operation::KINDS), random.pick(Fault::KINDS));
-            return sweep.point(step(random), target(random));
+            return sweep.point(step(random), target_in_operation(random));
         }
         let nodes = random.pick(&[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7]);
         let nodes = if random.chance(2) { 12 } else { nodes };
@@ -42,7 +42,18 @@ impl Scenario {
             let (for_ms, (trigger, target)) = (duration_ms(&fault, random), scenario.aim(span_ms, random));
             scenario.faults.push(PlannedFault { trigger, target, fault, for_ms });
         }
+        scenario.perhaps_slow_transfers(random);
         scenario
+    }
+
+    /// Sometimes makes every transfer of a table take many seconds, as that of a large table does. The
+    /// operations and the other faults then meet transfers in progress.
+    pub(super) fn perhaps_slow_transfers(&mut self, random: &mut Random) {
+        if self.nodes > 1 && random.chance(12) {
+            (self.settings.initial_rows, self.settings.row_bytes) = (20, random.pick(&[5_000, 20_000]));
+            let (target, fault) = (all_nodes(), Fault::SlowLinks { delay_ms: 0, bytes_per_s: 30_000 });
+            self.faults.push(PlannedFault { trigger: Trigger::At(0), target, fault, for_ms: 25_000 });
+        }
     }
 
     /// Draws the start and the victims of another fault.
@@ -61,7 +72,9 @@ impl Scenario {
             }
             // Just before an operation, which then runs in a degraded cluster.
             (25..45, Some(operation), _) => Trigger::At(self.operations[operation].at_ms.saturating_sub(300)),
-            (0..85, Some(operation), _) => Trigger::Step { operation, step: step(random) },
+            (0..85, Some(operation), _) => {
+                return (Trigger::Step { operation, step: step(random) }, target_in_operation(random));
+            }
             _ => Trigger::At(random.below(span_ms)),
         };
         (trigger, target(random))
@@ -71,15 +84,20 @@ impl Scenario {
     /// nearly the same time, so that one fault meets it in different placements and steps.
     pub(super) fn plan(&mut self, kind: &str, at_ms: u64, random: &mut Random) {
         let subsets = self.tables.chunks(1).filter(|_| random.chance(60)).map(<[_]>::to_vec);
-        for tables in subsets.collect::<Vec<_>>() {
-            let Some(operation) = operation(kind, &tables, random) else { continue };
+        let (subsets, usual_via) = (subsets.collect::<Vec<_>>(), random.index(POSITIONS));
+        for tables in subsets {
+            let operation = operation(kind, &tables, random);
+            let Some(operation) = operation.filter(|operation| operation.min_nodes() <= self.nodes) else {
+                continue;
+            };
             let is_on_nodes = matches!(operation, Operation::Nodes(_));
             let back = way_back(&operation, &tables[0]).filter(|_| random.chance(35));
             let at_ms = at_ms + random.below(100);
             for (at_ms, operation) in
                 [(at_ms, operation)].into_iter().chain(back.map(|back| (at_ms + 1, back)))
             {
-                self.operations.push(PlannedOperation { at_ms, via: random.index(POSITIONS), operation });
+                let via = if random.chance(70) { usual_via } else { random.index(POSITIONS) };
+                self.operations.push(PlannedOperation { at_ms, via, operation });
             }
             if is_on_nodes {
                 break;
@@ -273,6 +291,15 @@ fn target(random: &mut Random) -> Target {
         5..8 => Target::Leader,
         8..16 => Target::Nodes(vec![random.index(POSITIONS)]),
         16..19 => Target::Nodes(vec![random.index(POSITIONS), random.index(POSITIONS)]),
-        _ => Target::Nodes((0..12).collect()),
+        _ => all_nodes(),
     }
+}
+
+/// The node that runs an operation has the most states to be interrupted in.
+fn target_in_operation(random: &mut Random) -> Target {
+    if random.chance(35) { Target::Coordinator } else { target(random) }
+}
+
+fn all_nodes() -> Target {
+    Target::Nodes((0..12).collect())
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use mnemon_table::schema::Storage;
 use serde::{Deserialize, Serialize};
 
 use crate::machine;
@@ -30,17 +31,6 @@ pub enum Copies {
     Count(usize),
     /// These nodes.
     Named(Vec<usize>),
-}
-
-/// The `STORAGE` option.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Storage {
-    /// `ram`
-    Ram,
-    /// `disc`
-    Disc,
-    /// `disc_only`
-    DiscOnly,
 }
 
 impl Placement {
@@ -104,15 +94,5 @@ impl fmt::Display for Copies {
                 f.write_str(&nodes.iter().copied().map(machine::name).collect::<Vec<_>>().join(","))
             }
         }
-    }
-}
-
-impl fmt::Display for Storage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Ram => "ram",
-            Self::Disc => "disc",
-            Self::DiscOnly => "disc_only",
-        })
     }
 }

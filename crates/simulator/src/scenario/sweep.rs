@@ -28,7 +28,8 @@ impl Sweep {
             base.plan(operation, 1_000, random);
             (!base.operations.is_empty()).then_some(base)
         });
-        let base = base.expect("every kind of operation suits some table");
+        let mut base = base.expect("every kind of operation suits some table");
+        base.perhaps_slow_transfers(random);
         let fault = generate::fault(fault, random);
         Self { for_ms: generate::duration_ms(&fault, random), base, fault }
     }
@@ -38,6 +39,6 @@ impl Sweep {
     pub fn point(&self, step: u64, target: Target) -> Scenario {
         let trigger = Trigger::Step { operation: 0, step };
         let fault = PlannedFault { trigger, target, fault: self.fault.clone(), for_ms: self.for_ms };
-        Scenario { faults: vec![fault], ..self.base.clone() }
+        Scenario { faults: [&self.base.faults[..], &[fault]].concat(), ..self.base.clone() }
     }
 }
