@@ -277,16 +277,11 @@ impl Cluster {
             tell: tell.clone(),
             give,
         };
-        let splits = Arc::new(Splits::default());
+        let (splits, weak) = (Arc::new(Splits::default()), Arc::downgrade(&peers));
         let mut tasks = vec![
             tokio::spawn(enter(entering)),
-            tokio::spawn(check_reachability(
-                Arc::downgrade(&peers),
-                copies.clone(),
-                member.clone(),
-                splits.clone(),
-            )),
-            tokio::spawn(notice_removal(Arc::downgrade(&peers), member.clone(), tell.clone())),
+            tokio::spawn(check_reachability(weak.clone(), copies.clone(), member.clone(), splits.clone())),
+            tokio::spawn(notice_removal(weak, member.clone(), tell.clone())),
             tokio::spawn(keep_groups(controller.clone(), member.clone())),
         ];
         tasks.extend(answering.map(tokio::spawn));
