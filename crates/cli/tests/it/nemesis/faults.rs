@@ -1,4 +1,4 @@
-//! Machine faults for a node: a wrong system clock, and a slow or full disk.
+//! The faults: kills, freezes, network partitions, a wrong system clock, and a slow or full disk.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -6,7 +6,18 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use serde_json::json;
+
+use super::nodes::{NODES, Nodes, PERMANENT, name};
+use super::schedule::Deck;
+use crate::crash::RandomSource;
+use crate::full::Mounted;
+
 const LIBRARY: &str = "faults.so";
+/// The node whose disk is small enough to fill.
+pub(super) const SMALL_DISC: usize = 1;
+/// Enough for the preallocated logs of all groups.
+const SMALL_DISC_MB: u32 = 1_000;
 
 /// The faults of one node's machine. The node reads them from memory shared with the test.
 pub(crate) struct Machine(File);
@@ -52,8 +63,137 @@ impl Machine {
 }
 
 /// Fills the file system that contains `ballast`.
-pub(crate) fn fill_disc(ballast: &Path) {
+fn fill_disc(ballast: &Path) {
     let mut file = File::create(ballast).expect("a full disc takes an empty file");
-    let refused = (0..10_000).find_map(|_| file.write_all(&[1; 64 << 10]).err());
+    let refused = (0..=SMALL_DISC_MB * 16).find_map(|_| file.write_all(&[1; 64 << 10]).err());
     assert_eq!(refused.map(|cause| cause.kind()), Some(ErrorKind::StorageFull));
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    Kill,
+    Freeze,
+    /// Cut the node off from all others.
+    CutOff,
+    /// Cut the node off from one other, so that every node still has a peer.
+    CutOne,
+    /// The node receives nothing, but its own messages arrive.
+    CutInbound,
+    /// Set the clock an hour ahead or behind. It stays wrong until its next jump.
+    ClockJump,
+    SlowDisc,
+    FullDisc,
+}
+
+/// One deck for a default run.
+const FAULTS: [Fault; 10] = [
+    Fault::Kill,
+    Fault::Kill,
+    Fault::Freeze,
+    Fault::Freeze,
+    Fault::CutOff,
+    Fault::CutOne,
+    Fault::CutInbound,
+    Fault::ClockJump,
+    Fault::SlowDisc,
+    Fault::FullDisc,
+];
+
+/// The upper bounds for the duration of a fault. They are dealt too, which limits the duration of a run.
+const DURATIONS_MS: [u64; 5] = [10, 100, 1_000, 10_000, 100_000];
+
+/// The machines of the nemesis test. Faults strike those of the permanent nodes.
+pub(super) struct Machines {
+    machines: [Machine; PERMANENT],
+    small_disc: Option<Mounted>,
+}
+
+impl Machines {
+    pub(super) fn new(place: &Path) -> Self {
+        std::fs::create_dir_all(place).expect("the tests' directory can be written");
+        build(place);
+        let small_disc = Mounted::at(place.join(name(SMALL_DISC)), SMALL_DISC_MB).ok();
+        if small_disc.is_none() {
+            println!("no disk will be full, because no file system can be mounted here");
+        }
+        Self { machines: std::array::from_fn(|node| Machine::new(&place.join(name(node)))), small_disc }
+    }
+
+    /// Injects all faults of a run, one at a time.
+    pub(super) fn inject_faults(&self, nodes: &Nodes<'_>, mut rng: RandomSource) {
+        let schedule = nodes.schedule;
+        let (mut faults, mut durations) = (Deck::new(&FAULTS), Deck::new(&DURATIONS_MS));
+        let longest_ms = if schedule.is_long() { 90_000 } else { 3_000 };
+        for _ in 0..schedule.rounds {
+            let (fault, bound_ms) = (faults.deal(&mut rng), durations.deal(&mut rng));
+            let (any, lasts_ms) = (rng.below(PERMANENT as u64), longest_ms.min(1 + rng.below(bound_ms)));
+            let node = if matches!(fault, Fault::FullDisc) { SMALL_DISC } else { any as usize };
+            let is_kill = matches!(fault, Fault::Kill);
+            let only_fault = if is_kill { nodes.exclude_faults() } else { nodes.fault_lock.lock() };
+            schedule.log(format_args!("FAULT {fault:?} of {} for {lasts_ms} ms", name(node)));
+            schedule.as_fault(|| self.inject(nodes, fault, node, lasts_ms, &mut rng));
+            if is_kill {
+                nodes.wait_until_ready(node);
+            }
+            schedule.log("FAULT ends");
+            drop(only_fault);
+            schedule.pause(rng.below(1_500));
+        }
+    }
+
+    fn inject(&self, nodes: &Nodes<'_>, fault: Fault, node: usize, lasts_ms: u64, rng: &mut RandomSource) {
+        let (machine, pause) = (&self.machines[node], || nodes.schedule.pause(lasts_ms));
+        let others: Vec<usize> = (0..NODES).filter(|other| *other != node).collect();
+        match fault {
+            Fault::Kill => {
+                nodes.kill(node);
+                pause();
+                nodes.start(node);
+            }
+            Fault::Freeze => {
+                nodes.signal(node, "STOP");
+                pause();
+                nodes.signal(node, "CONT");
+            }
+            Fault::CutOff => partition(nodes, node, &others, false, pause),
+            Fault::CutOne => partition(nodes, node, &[(node + 1) % PERMANENT], false, pause),
+            Fault::CutInbound => partition(nodes, node, &others, true, pause),
+            Fault::ClockJump => {
+                let seconds = if rng.below(2) == 0 { 3_600 } else { -3_600 };
+                nodes.schedule.log(format_args!("  the clock is off by {seconds} s"));
+                machine.set_clock_ahead(seconds);
+            }
+            Fault::SlowDisc => {
+                let sync_lasts_ms = 20 + rng.below(1_000) as i64;
+                nodes.schedule.log(format_args!("  a sync takes {sync_lasts_ms} ms"));
+                machine.set_slow_disc(sync_lasts_ms);
+                pause();
+                machine.set_slow_disc(0);
+            }
+            Fault::FullDisc if self.small_disc.is_some() => {
+                let ballast = nodes.data(node).join("ballast");
+                fill_disc(&ballast);
+                pause();
+                std::fs::remove_file(ballast).expect("it is there");
+            }
+            Fault::FullDisc => {}
+        }
+    }
+}
+
+/// Cuts a node off from `others` during `pause`. With `is_one_way`, they still receive its messages.
+fn partition(nodes: &Nodes<'_>, node: usize, others: &[usize], is_one_way: bool, pause: impl FnOnce()) {
+    let cut = |node: usize, from: &[usize]| {
+        let body =
+            json!({ "nodes": from.iter().copied().map(name).collect::<Vec<_>>(), "one_way": is_one_way });
+        let done = nodes.endpoint(node).and_then(|endpoint| endpoint.post("cut-off", &body));
+        nodes.schedule.stop_if_failed();
+        done.unwrap_or_else(|cause| panic!("cannot change the links of {}: {cause}", name(node)));
+    };
+    // The fourth node may exit at any time, so its links are cut only at their other end.
+    let peers = others.iter().copied().filter(|other| *other < PERMANENT && !is_one_way);
+    peers.clone().for_each(|peer| cut(peer, &[node]));
+    cut(node, others);
+    pause();
+    peers.chain([node]).for_each(|node| cut(node, &[]));
 }

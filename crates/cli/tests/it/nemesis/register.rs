@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 /// The writer's history of its key.
 #[derive(Default)]
-pub(super) struct Register {
+pub(super) struct History {
     sent: AtomicU64,
     /// The last value that was acknowledged, or read.
     acknowledged: AtomicU64,
@@ -20,9 +20,13 @@ pub(super) struct Register {
     seen: Mutex<BTreeMap<u64, u64>>,
 }
 
-impl Register {
+impl History {
     pub(super) fn next_value(&self) -> u64 {
         self.sent.fetch_add(1, SeqCst) + 1
+    }
+
+    pub(super) fn sent(&self) -> u64 {
+        self.sent.load(SeqCst)
     }
 
     pub(super) fn acknowledged(&self) -> u64 {
@@ -33,8 +37,13 @@ impl Register {
         self.acknowledged.fetch_max(value, SeqCst);
     }
 
-    pub(super) fn refuse(&self, value: u64) {
+    /// Records that this write was rejected, and checks that no read has returned it in the meantime.
+    pub(super) fn refuse(&self, value: u64) -> Result<(), String> {
         self.refused.lock().expect("no client panics with it").insert(value);
+        if self.seen.lock().expect("no client panics with it").contains_key(&value) {
+            return Err(format!("{value} was refused after it had been read"));
+        }
+        Ok(())
     }
 
     /// Records that the outcome of this write is unknown.
@@ -42,16 +51,23 @@ impl Register {
         self.unknown.lock().expect("no client panics with it").insert(value);
     }
 
-    /// Checks that a read may return `value`, if `acknowledged` was the last acknowledged write when it began.
-    pub(super) fn check(&self, value: u64, acknowledged: u64) -> Result<(), String> {
-        let sent = self.sent.load(SeqCst);
+    /// Checks that `value` was sent and not refused. This is all that a stale read promises.
+    pub(super) fn check_written(&self, value: u64) -> Result<(), String> {
+        let sent = self.sent();
         if value > sent {
             return Err(format!("{value} was read, and {sent} is the last that was sent"));
         }
+        self.seen.lock().expect("no client panics with it").entry(value).or_insert(sent);
         if self.refused.lock().expect("no client panics with it").contains(&value) {
             return Err(format!("{value} was read, which was refused"));
         }
-        let seen_at = *self.seen.lock().expect("no client panics with it").entry(value).or_insert(sent);
+        Ok(())
+    }
+
+    /// Checks that a read may return `value`, if `acknowledged` was the last acknowledged write when it began.
+    pub(super) fn check(&self, value: u64, acknowledged: u64) -> Result<(), String> {
+        self.check_written(value)?;
+        let seen_at = self.seen.lock().expect("no client panics with it")[&value];
         // Once a write with an unknown outcome has been read, every write sent later replaces it.
         let is_unknown = self.unknown.lock().expect("no client panics with it").contains(&value);
         let replaced_after = if is_unknown { seen_at } else { value };
@@ -65,29 +81,37 @@ impl Register {
 
 #[test]
 fn a_write_of_unknown_outcome_may_take_effect_after_later_ones_but_once_only() {
-    let register = Register::default();
-    register.acknowledge(register.next_value());
-    register.give_up(register.next_value());
-    register.refuse(register.next_value());
-    register.acknowledge(register.next_value());
-    assert!(register.check(1, 4).is_err(), "a stale read");
-    assert!(register.check(3, 1).is_err(), "it was refused");
-    assert!(register.check(5, 4).is_err(), "it was not sent");
-    assert_eq!(register.check(4, 4), Ok(()));
-    assert_eq!(register.check(2, 4), Ok(()));
-    register.acknowledge(register.next_value());
-    assert_eq!(register.check(2, 4), Ok(()), "this read began before");
-    assert!(register.check(2, 5).is_err(), "5 has replaced it");
+    let history = History::default();
+    history.acknowledge(history.next_value());
+    history.give_up(history.next_value());
+    history.refuse(history.next_value()).unwrap();
+    history.acknowledge(history.next_value());
+    assert!(history.check(1, 4).is_err(), "a stale read");
+    assert!(history.check(3, 1).is_err(), "it was refused");
+    assert!(history.check(5, 4).is_err(), "it was not sent");
+    assert_eq!(history.check(4, 4), Ok(()));
+    assert_eq!(history.check(2, 4), Ok(()));
+    history.acknowledge(history.next_value());
+    assert_eq!(history.check(2, 4), Ok(()), "this read began before");
+    assert!(history.check(2, 5).is_err(), "5 has replaced it");
 }
 
 #[test]
 fn a_write_that_was_read_before_it_was_given_up_does_not_come_back() {
-    let register = Register::default();
-    register.acknowledge(register.next_value());
-    let value = register.next_value();
-    assert_eq!(register.check(value, 1), Ok(()));
-    assert!(register.check(1, register.acknowledged()).is_err(), "another client has read 2");
-    register.give_up(value);
-    register.acknowledge(register.next_value());
-    assert!(register.check(value, 3).is_err());
+    let history = History::default();
+    history.acknowledge(history.next_value());
+    let value = history.next_value();
+    assert_eq!(history.check(value, 1), Ok(()));
+    assert!(history.check(1, history.acknowledged()).is_err(), "another client has read 2");
+    history.give_up(value);
+    history.acknowledge(history.next_value());
+    assert!(history.check(value, 3).is_err());
+}
+
+#[test]
+fn a_write_that_was_read_must_not_be_refused() {
+    let history = History::default();
+    let value = history.next_value();
+    assert_eq!(history.check_written(value), Ok(()));
+    assert!(history.refuse(value).is_err());
 }
