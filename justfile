@@ -8,7 +8,7 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, and what takes too long for it.
-all: verify (verify "benchmarks" "release") (crash "200") (nemesis "200") (sim "600")
+all: verify (verify "docs" "benchmarks" "release") (crash "200") (nemesis "200") (sim "600")
 
 # Format, and apply the lints' own suggestions.
 fix:
