@@ -88,7 +88,8 @@ impl Catalog {
     }
 
     /// Like [`Catalog::submit_at_once`], but the result also holds the state around the commit, for
-    /// [`Search::run_in_commit`]. Drop it promptly, because it holds a snapshot.
+    /// [`Search::run_in_commit`]. Drop it promptly, because it holds a snapshot. The snapshot covers only the
+    /// commit's group, so `ops` must include an operation on every table that will be searched.
     ///
     /// # Errors
     /// Same as `submit`.

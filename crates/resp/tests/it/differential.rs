@@ -9,16 +9,14 @@ mod redis;
 mod server_commands;
 
 use std::net::SocketAddr;
-use std::path::Path;
 
-use mnemon_node::Node;
 use mnemon_resp::protocol::Reply;
 use mnemon_resp::{Server, ServerConfig};
 use mnemon_sim::Late;
 use mnemon_store::SystemClock;
-use mnemon_table::schema::Placement;
 
 use crate::client::{Client, serve};
+use crate::cluster::on_a_follower;
 use commands::Random;
 use redis::Redis;
 
@@ -187,20 +185,7 @@ fn random_commands_get_the_replies_of_redis_where_commits_are_answered_later() {
 
 #[test]
 fn random_commands_get_the_replies_of_redis_from_a_follower_of_three_nodes() {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("differential-cluster");
-    drop(std::fs::remove_dir_all(&directory));
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    let mut nodes: Vec<Node> = Vec::new();
-    for name in ["n1", "n2", "n3"] {
-        let any = ([127, 0, 0, 1], 0).into();
-        let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
-        let node = Node::builder().name(name).data(directory.join(name)).secret("of this test").resp(any);
-        let node = node.cluster(any).join(founder).default_copies(Placement::All);
-        nodes.push(runtime.block_on(node.start()).unwrap());
-    }
-    compare_with_redis(nodes[2].resp_addr().unwrap(), COMMANDS / 5, true);
-    nodes.into_iter().for_each(|node| runtime.block_on(node.shutdown()));
-    std::fs::remove_dir_all(directory).unwrap();
+    on_a_follower("differential-cluster", |follower| compare_with_redis(follower, COMMANDS / 5, true));
 }
 
 fn compare_with_redis(server: SocketAddr, commands: usize, is_cluster: bool) {

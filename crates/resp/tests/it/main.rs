@@ -9,6 +9,7 @@
 
 mod client;
 mod clients;
+mod cluster;
 mod differential;
 mod disc;
 mod protocol;

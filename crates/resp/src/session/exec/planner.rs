@@ -1,8 +1,9 @@
 //! Plans and submits the commands of a transaction, once per attempt.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mnemon_store::{Applied, Check, CommitResult, Op, TableOp};
+use mnemon_store::{Applied, Check, CommitResult, Op, TableId, TableOp};
 use mnemon_table::{Table, TableError, epoch_checks};
 
 use super::Queue;
@@ -60,11 +61,16 @@ impl Planner<'_> {
     /// Plans all commands against the current rows and submits them.
     pub(super) fn attempt(self, queue: &Queue, watches: &Watches) -> Attempt {
         let epoch = self.host.catalog.schema_epoch();
-        let Planned { pieces, ops, reads } = self.plan_all(queue);
+        let Planned { pieces, mut ops, reads } = self.plan_all(queue);
         let read = reads.into_checks();
         let is_guarded = !read.is_empty();
         let checks = watches.checks().chain(read).chain(epoch_checks(epoch, &ops)).collect();
-        let submitted = if pieces.iter().any(|piece| matches!(piece, PlannedReply::Query(..))) {
+        let queried: BTreeSet<TableId> = pieces.iter().filter_map(PlannedReply::queried_table).collect();
+        let has_queries = !queried.is_empty();
+        let submitted = if has_queries {
+            // A commit goes to the group of the tables that it names, and its snapshot covers only that
+            // group. Name each queried table with a read. These come last, so no reply takes their outcomes.
+            ops.extend(queried.into_iter().map(|table| TableOp { table, op: Op::Count }));
             self.host.catalog.submit_around(checks, ops)
         } else if is_guarded {
             // Submit without queuing behind other commits, because the rows that were read could change in
@@ -191,6 +197,14 @@ impl Planner<'_> {
 }
 
 impl PlannedReply {
+    /// The table that is read from the commit's snapshot, if this is a query.
+    fn queried_table(&self) -> Option<TableId> {
+        match self {
+            Self::Query(request, _) => Some(request.table().id()),
+            _ => None,
+        }
+    }
+
     /// Whether the reply should be built on a blocking thread.
     pub(super) fn is_slow_query(&self) -> bool {
         matches!(self, Self::Query(request, _) if !request.is_quick())

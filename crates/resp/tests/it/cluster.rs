@@ -1,0 +1,75 @@
+//! Commands sent to a follower in a cluster of three nodes.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use mnemon_node::Node;
+use mnemon_resp::protocol::Reply;
+use mnemon_table::schema::Placement;
+
+use crate::client::Client;
+
+const RECORD: &str = r#"{"id":1,"v":2}"#;
+
+/// Starts three nodes that replicate all databases, and passes the address of the last one to `test`.
+pub(crate) fn on_a_follower(directory: &str, test: impl FnOnce(SocketAddr)) {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(directory);
+    drop(std::fs::remove_dir_all(&directory));
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
+    let mut nodes: Vec<Node> = Vec::new();
+    for name in ["n1", "n2", "n3"] {
+        let any = ([127, 0, 0, 1], 0).into();
+        let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
+        let node = Node::builder().name(name).data(directory.join(name)).secret("of this test").resp(any);
+        let node = node.cluster(any).join(founder).default_copies(Placement::All);
+        nodes.push(runtime.block_on(node.start()).unwrap());
+    }
+    test(nodes[2].resp_addr().unwrap());
+    nodes.into_iter().for_each(|node| runtime.block_on(node.shutdown()));
+    std::fs::remove_dir_all(directory).unwrap();
+}
+
+/// Runs the commands in a transaction and returns the reply to `EXEC`.
+fn exec(client: &mut Client, commands: &[&str]) -> Reply {
+    assert_eq!(client.say("MULTI"), Reply::simple("OK"));
+    for command in commands {
+        assert_eq!(client.say(command), Reply::simple("QUEUED"), "{command}");
+    }
+    client.say("EXEC")
+}
+
+#[test]
+fn a_transaction_of_only_queries_sees_replicated_rows() {
+    on_a_follower("only-queries-cluster", |follower| {
+        let client = &mut Client::connect(follower);
+        assert_eq!(client.say("SET k v"), Reply::simple("OK"));
+        let keys = Reply::Array(vec![Reply::bulk("k")]);
+        let page = Reply::Array(vec![Reply::bulk("0"), keys.clone()]);
+        let replies = exec(client, &["RANDOMKEY", "KEYS *", "SCAN 0"]);
+        assert_eq!(replies, Reply::Array(vec![Reply::bulk("k"), keys, page]));
+
+        for (table, options) in [("strong", "COPIES all"), ("loose", "CONSISTENCY eventual")] {
+            let create = format!("T.CREATE {table} ATTRS id:int,v INDEX v {options}");
+            assert_eq!(client.say(&create), Reply::simple("OK"));
+            assert_eq!(client.say(&format!("T.WRITE {table} {RECORD}")), Reply::simple("OK"));
+            let query = format!("T.INDEXREAD {table} v 2");
+            let records = Reply::Array(vec![Reply::bulk(RECORD)]);
+            assert_eq!(exec(client, &[query.as_str()]), Reply::Array(vec![records]), "{table}");
+        }
+    });
+}
+
+#[test]
+fn a_transaction_that_queries_another_group_applies_nothing() {
+    on_a_follower("other-group-cluster", |follower| {
+        let client = &mut Client::connect(follower);
+        assert_eq!(client.say("T.CREATE own ATTRS id:int,v INDEX v COPIES local"), Reply::simple("OK"));
+        let write = format!("T.WRITE own {RECORD}");
+        assert_eq!(client.say(&write), Reply::simple("OK"));
+        for change in ["T.DELETE own 1", "T.CLEAR own"] {
+            let reply = exec(client, &[change, "KEYS *"]);
+            assert!(matches!(&reply, Reply::Error(text) if text.starts_with("CROSSGROUP ")), "{reply:?}");
+            assert_eq!(client.say("T.INDEXREAD own v 2"), Reply::Array(vec![Reply::bulk(RECORD)]));
+        }
+    });
+}
