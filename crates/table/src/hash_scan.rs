@@ -10,6 +10,7 @@ use mnemon_store::{Before, Row, Snapshot, Source};
 
 use crate::error::TableError;
 use crate::search::MidCommit;
+use crate::table::{Table, TableVersionRef};
 use crate::table_version::TableVersion;
 use crate::view::{SnapshotView, Span, View, Walk, walk_pages};
 
@@ -37,12 +38,12 @@ pub struct HashScanPage {
     pub next: Option<u64>,
 }
 
-impl TableVersion {
+impl Table {
     /// Returns about `count` rows starting at cursor `from` (0 is the beginning). Rows with the same cursor
     /// are returned together, so a scan always makes progress. O(count), locking one page at a time.
     ///
     /// # Errors
-    /// `SnapshotExpired` when the state is too old to be read.
+    /// `SnapshotExpired` when the state is too old to be read, or belongs to another group.
     ///
     /// ```
     /// # use mnemon_store::{Expiry, Op, SystemClock, When};
@@ -57,15 +58,16 @@ impl TableVersion {
     /// # Ok::<(), mnemon_table::TableError>(())
     /// ```
     pub fn hash_scan(&self, state: State<'_>, from: u64, count: usize) -> Result<HashScanPage, TableError> {
+        let table = self.version_in(state)?;
         let count = count.max(1);
         let mut scanned = HashScanPage::default();
         let mut last = None;
         // Read one extra row to find the next cursor.
-        self.scan_pages(state, from, count.saturating_add(1), &mut |row| {
+        table.scan_pages(state, from, count.saturating_add(1), &mut |row| {
             if scanned.rows.len() >= count {
-                let at = self.place_of(row.key());
+                let at = table.place_of(row.key());
                 let before = *last.get_or_insert_with(|| {
-                    scanned.rows.last().map_or(0, |row: &Row| self.place_of(row.key()))
+                    scanned.rows.last().map_or(0, |row: &Row| table.place_of(row.key()))
                 });
                 if at > before {
                     scanned.next = Some(at);
@@ -81,17 +83,28 @@ impl TableVersion {
     /// Visits the rows starting at cursor `from` until `visit` returns `false`.
     ///
     /// # Errors
-    /// Same as [`TableVersion::hash_scan`].
+    /// Same as [`Table::hash_scan`].
     pub fn scan_each(
         &self,
         state: State<'_>,
         from: u64,
         visit: &mut dyn FnMut(&Row) -> bool,
     ) -> Result<(), TableError> {
-        self.scan_pages(state, from, usize::MAX, visit)
+        self.version_in(state)?.scan_pages(state, from, usize::MAX, visit)
     }
 
-    /// Like `scan_each`, with a hint that the visitor needs about `most` rows.
+    /// The version that holds the rows of a state. A snapshot's clock is meaningless in any other store.
+    fn version_in(&self, state: State<'_>) -> Result<TableVersionRef<'_>, TableError> {
+        match state {
+            State::Present => Ok(TableVersionRef::Here(self)),
+            State::Snapshot(snapshot) => self.as_of(snapshot),
+            State::InCommit(before, _) => self.as_of(&before.snapshot),
+        }
+    }
+}
+
+impl TableVersion {
+    /// Like [`Table::scan_each`], with a hint that the visitor needs about `most` rows.
     fn scan_pages(
         &self,
         state: State<'_>,
@@ -211,6 +224,19 @@ mod tests {
         assert!(!keys(&found(3)).contains(&b"h"[..]));
         assert!(found(4).is_empty());
         assert_eq!(keys(&found(5)), BTreeSet::from([b"9".to_vec()]));
+    }
+
+    #[test]
+    fn a_scan_rejects_the_snapshot_of_another_store() {
+        let (own, other) = (catalog(), catalog());
+        let table = own.database(0);
+        drop(table.submit(&put(1)).ready());
+        let applied = other.submit_around(Vec::new(), Vec::new()).ready().unwrap().unwrap();
+        let before = applied.before.unwrap();
+        for state in [State::Snapshot(&before.snapshot), State::InCommit(&before, 0)] {
+            assert!(table.hash_scan(state, 0, 10).is_err());
+            assert!(table.scan_each(state, 0, &mut |_| true).is_err());
+        }
     }
 
     #[test]
