@@ -16,6 +16,7 @@ use crate::error::GroupError;
 use crate::log::SnapshotMark;
 use crate::members::Member;
 use crate::registry::ReplicaRegistry;
+use crate::staging::Staging;
 use crate::state_machine::StateMachine;
 use crate::wire::{HardStateRecord, Voters};
 
@@ -129,6 +130,7 @@ impl GroupDirectory {
         }
         let meta = &directory.manifest().meta;
         let snapshot = if meta.is_empty() { None } else { Some(SnapshotMeta::read(meta)?) };
+        Staging::remove_all(&**directory.disc());
         Ok(Self { directory, snapshot })
     }
 
@@ -218,12 +220,15 @@ impl GroupDirectory {
 pub(crate) struct UnpublishedSnapshot {
     pub(crate) snapshot: SnapshotMeta,
     pub(crate) checkpoints: Vec<CheckpointRef>,
+    /// The checkpoint files that were written for this snapshot.
+    pub(crate) files: Arc<Staging>,
 }
 
 impl UnpublishedSnapshot {
     /// Makes this the current snapshot, with the log starting at `log_from`.
     pub(crate) fn publish(&self, directory: &mut DataDirectory, log_from: u64) -> Result<(), GroupError> {
-        Ok(directory.publish(log_from, self.checkpoints.clone(), self.snapshot.to_bytes()?)?)
+        let checkpoints = self.files.promote(&self.checkpoints, &directory.manifest().checkpoints)?;
+        Ok(directory.publish(log_from, checkpoints, self.snapshot.to_bytes()?)?)
     }
 }
 

@@ -18,8 +18,7 @@ mod snapshots;
 mod thrifty;
 mod timeouts;
 
-use std::collections::BTreeSet;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -30,6 +29,7 @@ use std::time::Duration;
 use mnemon_disc::log::Committer;
 use mnemon_platform::channel::Sender;
 use mnemon_store::{Clock, SchemaWatcher};
+use parking_lot::Mutex;
 use raft::eraftpb::Message;
 
 use crate::clock::GroupClock;
@@ -42,7 +42,7 @@ use crate::member::{Member, Work, is_leader_message, is_snapshot, is_vote_reques
 use crate::members::{self, MemberChange};
 use crate::reads::Reads;
 use crate::shared::Shared;
-use crate::snapshots::{Done, Job, ReceivedSnapshot, SendSnapshotJob};
+use crate::snapshots::{Done, Job, ReceivedSnapshot, SnapshotReceiver};
 use crate::state_machine::StateMachine;
 use crate::timing::Timing;
 use crate::wire::{Frame, encode_message};
@@ -123,6 +123,7 @@ impl Wake for Wakeup {
 pub(crate) struct EngineContext {
     pub(crate) shared: Arc<Shared>,
     pub(crate) links: Arc<dyn Links>,
+    pub(crate) arrivals: Arc<Mutex<SnapshotReceiver>>,
     pub(crate) watcher: Option<Arc<dyn SchemaWatcher>>,
     pub(crate) clock: Option<Arc<GroupClock>>,
     pub(crate) waker: Waker,
@@ -152,6 +153,8 @@ pub(crate) struct Engine {
     /// Jobs to run on other threads; see [`Self::done`].
     pub(crate) jobs: Vec<Job>,
     writing: SnapshotState,
+    /// The ID of the latest snapshot transfer to each member.
+    transfers: BTreeMap<u64, u64>,
     /// The earliest tick for writing or publishing a local snapshot after a failure.
     next_snapshot: u64,
     /// Set while another member's snapshot waits for disk space.
@@ -196,6 +199,8 @@ struct Sent {
 enum SnapshotState {
     None,
     Writing(ResumePosition),
+    /// The job is still running, but another member's snapshot has made its result obsolete.
+    Abandoned,
     Written(ResumePosition, Box<UnpublishedSnapshot>),
 }
 
@@ -219,6 +224,7 @@ impl Engine {
             timed_term: 0,
             jobs: Vec::new(),
             writing: SnapshotState::None,
+            transfers: BTreeMap::new(),
             next_snapshot: 0,
             installing: None,
             has_committed: false,
@@ -465,16 +471,8 @@ impl Engine {
     fn send(&mut self, messages: Vec<Message>) {
         let time_ms = self.context.clock.as_ref().map_or(0, |clock| clock.now_ms());
         for message in messages {
-            let to = message.to;
             if is_snapshot(&message) {
-                let (group, node) = (self.group(), self.node_name(to));
-                match SendSnapshotJob::new(&self.journal.directory, message, node.clone()) {
-                    Ok(sending) => self.jobs.push(Job::Send(Box::new(sending))),
-                    Err(cause) => {
-                        tracing::debug!(group, node, %cause, "cannot open the snapshot for sending; retrying");
-                        self.member.report_snapshot(to, false);
-                    }
-                }
+                self.send_snapshot(message);
             } else if let Some(frame) = encode_message(time_ms, &message) {
                 self.send_or_delay(&message, frame);
             }

@@ -3,7 +3,7 @@
 use mnemon_disc::DiscError;
 use mnemon_store::StoreError;
 
-/// The reason why a member could not start or had to stop.
+/// The reason why a member could not start, had to stop, or abandoned a snapshot transfer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
@@ -19,6 +19,9 @@ pub enum GroupError {
          out of the data directory, so that the node rejoins as a new member"
     )]
     Damaged(String),
+    /// A snapshot transfer was abandoned in favor of another snapshot. The replica is unaffected.
+    #[error("the snapshot transfer was superseded by another snapshot")]
+    SnapshotSuperseded,
     /// A disk error.
     #[error(transparent)]
     Disc(DiscError),

@@ -35,6 +35,7 @@ mod shared;
 #[cfg(test)]
 mod simulation;
 mod snapshots;
+mod staging;
 mod state_machine;
 mod timing;
 mod voting;

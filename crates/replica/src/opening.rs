@@ -72,7 +72,7 @@ impl RaftReplica {
         let Setup { store, links, watcher, clock, timing, in_ram } = setup;
         let (directory, base) = directory.into_parts()?;
         let membership = Membership { cluster: base.cluster, member: base.own };
-        let arrivals = Mutex::new(SnapshotReceiver::new(place(&directory)));
+        let arrivals = Arc::new(Mutex::new(SnapshotReceiver::new(place(&directory))));
         let (journal, opened, found) = if in_ram {
             (Journal::in_ram(directory), None, RecoveredLog { hard: base.hard, entries: Vec::new() })
         } else {
@@ -83,8 +83,15 @@ impl RaftReplica {
         log.append(found.entries);
         let member = Member::new(base.own, log, timing.election_ticks)?;
         let shared = Arc::new(Shared::new(store, base.own));
-        let context =
-            EngineContext { shared: shared.clone(), links: links.clone(), watcher, clock, waker, timing };
+        let context = EngineContext {
+            shared: shared.clone(),
+            links: links.clone(),
+            arrivals: arrivals.clone(),
+            watcher,
+            clock,
+            waker,
+            timing,
+        };
         *shared.last.lock() = member.log().last_entry();
         let engine = Engine::new(member, journal, base, context);
         let (task, running) = (OnceLock::new(), Mutex::new(None));

@@ -38,7 +38,7 @@ pub struct RaftReplica {
     pub(crate) inbox: Sender<Input>,
     /// Set for a RAM group while its task runs.
     pub(crate) task: OnceLock<Weak<Driver>>,
-    pub(crate) arrivals: Mutex<SnapshotReceiver>,
+    pub(crate) arrivals: Arc<Mutex<SnapshotReceiver>>,
     pub(crate) running: Mutex<Option<Running>>,
 }
 
@@ -88,7 +88,7 @@ impl RaftReplica {
     /// # Errors
     /// The reason for rejecting the part, to be returned to the sender.
     pub fn receive_part(&self, from: u64, part: &[u8]) -> Result<(), GroupError> {
-        let arrived = self.arrivals.lock().take(from, part, self.shared.published())?;
+        let arrived = self.arrivals.lock().take(from, part)?;
         if let Some(arrived) = arrived {
             self.send_input(Input::ReceivedSnapshot(Box::new(arrived)));
         }

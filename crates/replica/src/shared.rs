@@ -34,8 +34,6 @@ pub(crate) struct Shared {
     leader: AtomicU64,
     /// When the group became leaderless.
     pub(crate) leaderless_since_ms: AtomicU64,
-    /// Number of snapshots published since startup.
-    published: AtomicU64,
     pub(crate) lease: Lease,
     /// Number of proposals refused for lack of a quorum.
     pub(crate) refused: AtomicU64,
@@ -65,7 +63,6 @@ impl Shared {
             last: Mutex::default(),
             ahead: AtomicU64::new(0),
             leader: AtomicU64::new(0),
-            published: AtomicU64::new(0),
             lease: Lease::default(),
             refused: AtomicU64::new(0),
             status: watch::Sender::default(),
@@ -94,14 +91,6 @@ impl Shared {
 
     pub(crate) fn leader(&self) -> u64 {
         self.leader.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn published(&self) -> u64 {
-        self.published.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn count_published(&self) {
-        self.published.fetch_add(1, Ordering::SeqCst);
     }
 
     pub(crate) fn publish_status(&self, status: Status) {

@@ -16,9 +16,10 @@ use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
 use crate::engine::Links;
 use crate::entry::{decode, encode};
 use crate::error::GroupError;
+use crate::staging::Staging;
 use crate::wire::{Frame, decode_frame, encode_message};
 
-/// One message of a snapshot transfer.
+/// One message of a snapshot transfer. A sender never reuses a transfer ID for the same member.
 #[derive(Debug, Serialize, Deserialize)]
 enum Part<'a> {
     /// The snapshot's metadata.
@@ -44,7 +45,7 @@ pub(crate) enum Job {
 /// The result of a job.
 pub(crate) enum Done {
     Written(Result<Box<UnpublishedSnapshot>, StoreError>),
-    Sent { to: u64, has_arrived: bool },
+    Sent { to: u64, transfer: u64, has_arrived: bool },
 }
 
 impl Job {
@@ -52,12 +53,12 @@ impl Job {
         match self {
             Self::Write(writing) => Done::Written(writing.run(store).map(Box::new)),
             Self::Send(sending) => {
-                let (to, node) = (sending.message.to, sending.node.clone());
+                let (to, transfer, node) = (sending.message.to, sending.transfer, sending.node.clone());
                 let sent = sending.run(links);
                 if let Err(cause) = &sent {
                     tracing::warn!(group = links.group(), node, %cause, "cannot send a snapshot; retrying");
                 }
-                Done::Sent { to, has_arrived: sent.is_ok() }
+                Done::Sent { to, transfer, has_arrived: sent.is_ok() }
             }
         }
     }
@@ -73,9 +74,10 @@ pub(crate) struct Writing {
 
 impl Writing {
     fn run(self, store: &Store) -> Result<UnpublishedSnapshot, StoreError> {
-        let (disc, node) = &self.place;
-        let checkpoints = store.write_snapshot(&self.tables, &self.known, disc, *node)?;
-        Ok(UnpublishedSnapshot { snapshot: self.snapshot, checkpoints })
+        let files = Staging::new(&self.place, "local");
+        let disc: Arc<dyn Disc> = files.clone();
+        let checkpoints = store.write_snapshot(&self.tables, &self.known, &disc, self.place.1)?;
+        Ok(UnpublishedSnapshot { snapshot: self.snapshot, checkpoints, files })
     }
 }
 
@@ -85,27 +87,32 @@ pub(crate) struct SendSnapshotJob {
     /// The name of the receiving node, for log messages.
     node: String,
     message: Message,
+    transfer: u64,
     snapshot: Vec<u8>,
     tables: Vec<(CheckpointRef, Checkpoint)>,
 }
 
 impl SendSnapshotJob {
     /// # Errors
-    /// `Disc`; `Damaged` if the message refers to an older snapshot.
-    pub(crate) fn new(directory: &DataDirectory, message: Message, node: String) -> Result<Self, GroupError> {
+    /// `Disc`; `SnapshotSuperseded` if the message refers to an older snapshot.
+    pub(crate) fn new(
+        directory: &DataDirectory,
+        message: Message,
+        transfer: u64,
+        node: String,
+    ) -> Result<Self, GroupError> {
         let manifest = directory.manifest();
         let snapshot = SnapshotMeta::read(&manifest.meta)?;
         if snapshot.index != message.get_snapshot().get_metadata().index {
-            return Err(GroupError::Damaged("the snapshot was replaced by a newer one".to_owned()));
+            return Err(GroupError::SnapshotSuperseded);
         }
         let open = |of: &CheckpointRef| Ok((*of, directory.checkpoint(of)?));
         let tables = manifest.checkpoints.iter().map(open).collect::<Result<_, DiscError>>()?;
-        Ok(Self { node, message, snapshot: manifest.meta.clone(), tables })
+        Ok(Self { node, message, transfer, snapshot: manifest.meta.clone(), tables })
     }
 
     fn run(self, links: &dyn Links) -> Result<(), String> {
-        // The index can serve as the transfer ID, because two transfers of one snapshot are identical.
-        let transfer = self.message.get_snapshot().get_metadata().index;
+        let transfer = self.transfer;
         let send = |part: &Part<'_>| {
             let part = encode(part).map_err(|cause| cause.to_string())?;
             links.send_part(self.message.to, part)
@@ -129,74 +136,76 @@ impl SendSnapshotJob {
 pub(crate) struct ReceivedSnapshot {
     pub(crate) snapshot: UnpublishedSnapshot,
     pub(crate) message: Box<Message>,
-    /// The number of snapshots that had been published when the transfer began. If it has changed since, this
-    /// snapshot's files were deleted.
-    pub(crate) published: u64,
 }
 
 /// A snapshot that is being received.
 struct IncomingSnapshot {
-    transfer: u64,
+    /// The sender and its transfer ID.
+    source: (u64, u64),
     snapshot: SnapshotMeta,
     checkpoints: Vec<CheckpointRef>,
     writer: Option<(u64, u64, CheckpointWriter)>,
-    published: u64,
+    files: Arc<Staging>,
 }
 
-/// Receives snapshots from other members, one at a time.
+/// Receives snapshots from other members, one at a time. A new transfer supersedes an incomplete one.
 pub(crate) struct SnapshotReceiver {
     place: (Arc<dyn Disc>, NodeId),
     arriving: Option<IncomingSnapshot>,
+    /// Number of transfers started so far.
+    started: u64,
 }
 
 impl SnapshotReceiver {
     pub(crate) fn new(place: (Arc<dyn Disc>, NodeId)) -> Self {
-        Self { place, arriving: None }
+        Self { place, arriving: None, started: 0 }
     }
 
     /// Stores a part sent by member `from`. Returns the snapshot after its last part.
     ///
     /// # Errors
-    /// `Damaged` if the part does not belong to the current transfer; `Disc`. The sender then restarts the
-    /// transfer.
-    pub(crate) fn take(
-        &mut self,
-        from: u64,
-        part: &[u8],
-        published: u64,
-    ) -> Result<Option<ReceivedSnapshot>, GroupError> {
+    /// `SnapshotSuperseded` if the part does not belong to the current transfer; `Store` if it is invalid;
+    /// `Disc`. The sender then restarts the transfer.
+    pub(crate) fn take(&mut self, from: u64, part: &[u8]) -> Result<Option<ReceivedSnapshot>, GroupError> {
         match decode(part)? {
             Part::Begin { transfer, snapshot } => {
-                let snapshot = SnapshotMeta::read(&snapshot)?;
-                let arriving =
-                    IncomingSnapshot { transfer, snapshot, checkpoints: Vec::new(), writer: None, published };
-                self.arriving = Some(arriving);
+                let snapshot = SnapshotMeta::read(&snapshot).map_err(|cause| match cause {
+                    // Invalid metadata from another member says nothing about this replica.
+                    GroupError::Damaged(cause) => GroupError::Store(StoreError::Encoding(cause)),
+                    other => other,
+                })?;
+                self.started += 1;
+                let files = Staging::new(&self.place, &format!("received-{}", self.started));
+                let source = (from, transfer);
+                self.arriving =
+                    Some(IncomingSnapshot { source, snapshot, checkpoints: Vec::new(), writer: None, files });
                 Ok(None)
             }
             Part::Rows { transfer, table, clock, rows } => {
-                let place = (self.place.0.clone(), self.place.1);
-                self.current(transfer)?.take_rows((table, clock), &rows, place)?;
+                let mut arriving = self.take_current((from, transfer))?;
+                arriving.take_rows((table, clock), &rows, self.place.1)?;
+                self.arriving = Some(arriving);
                 Ok(None)
             }
             Part::End { transfer, message } => {
-                self.current(transfer)?.finish_table()?;
-                let Some(arriving) = self.arriving.take() else { return Ok(None) };
+                let mut arriving = self.take_current((from, transfer))?;
+                arriving.finish_table()?;
                 let Frame::Raft { message, .. } = decode_frame(from, &message)? else { return Ok(None) };
-                let IncomingSnapshot { snapshot, checkpoints, published, .. } = arriving;
-                Ok(Some(ReceivedSnapshot {
-                    snapshot: UnpublishedSnapshot { snapshot, checkpoints },
-                    message,
-                    published,
-                }))
+                let IncomingSnapshot { snapshot, checkpoints, files, .. } = arriving;
+                let snapshot = UnpublishedSnapshot { snapshot, checkpoints, files };
+                Ok(Some(ReceivedSnapshot { snapshot, message }))
             }
         }
     }
 
-    fn current(&mut self, transfer: u64) -> Result<&mut IncomingSnapshot, GroupError> {
-        let current = self.arriving.as_mut().filter(|arriving| arriving.transfer == transfer);
-        current.ok_or_else(|| {
-            GroupError::Damaged("the snapshot transfer was replaced by another one".to_owned())
-        })
+    /// Discards the current transfer if its snapshot's index is at most `index`.
+    pub(crate) fn discard_up_to(&mut self, index: u64) {
+        drop(self.arriving.take_if(|arriving| arriving.snapshot.index <= index));
+    }
+
+    /// Removes the current transfer from the receiver, so that an error discards it with its files.
+    fn take_current(&mut self, source: (u64, u64)) -> Result<IncomingSnapshot, GroupError> {
+        self.arriving.take_if(|arriving| arriving.source == source).ok_or(GroupError::SnapshotSuperseded)
     }
 }
 
@@ -205,12 +214,12 @@ impl IncomingSnapshot {
         &mut self,
         (table, clock): (u64, u64),
         rows: &[&Bytes],
-        (disc, node): (Arc<dyn Disc>, NodeId),
+        node: NodeId,
     ) -> Result<(), GroupError> {
         if self.writer.as_ref().is_none_or(|(current, _, _)| *current != table) {
             self.finish_table()?;
             let header = CheckpointHeader { table, clock, node, meta: Vec::new() };
-            let writer = CheckpointWriter::create(disc, &header, CheckpointOptions::default())?;
+            let writer = CheckpointWriter::create(self.files.clone(), &header, CheckpointOptions::default())?;
             self.writer = Some((table, clock, writer));
         }
         if let Some((_, _, writer)) = &mut self.writer {
@@ -226,5 +235,125 @@ impl IncomingSnapshot {
             self.checkpoints.push(CheckpointRef { table, clock, entries, bytes });
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_disc::testing::FaultyDisc;
+    use raft::eraftpb::MessageType;
+
+    use super::*;
+    use crate::directory::{GroupDirectory, place};
+    use crate::state_machine::StateMachine;
+    use crate::wire::{HardStateRecord, Voters};
+
+    /// A receiver and its directory. Every transfer carries one table at the same clock.
+    struct Fixture {
+        disc: FaultyDisc,
+        directory: DataDirectory,
+        receiver: SnapshotReceiver,
+    }
+
+    impl Fixture {
+        fn new() -> Self {
+            let disc = FaultyDisc::new();
+            let directory = DataDirectory::on(Arc::new(disc.clone()), || [1; 16]).unwrap();
+            let receiver = SnapshotReceiver::new(place(&directory));
+            Self { disc, directory, receiver }
+        }
+
+        fn begin(&mut self, (from, transfer): (u64, u64)) {
+            let meta = SnapshotMeta {
+                format: 1,
+                cluster: 1,
+                own: from,
+                index: 9,
+                term: 5,
+                voters: Voters::first(&[1, 2, 3]),
+                hard: HardStateRecord::default(),
+                age: 0,
+                machine: StateMachine::default(),
+                tables: Vec::new(),
+            };
+            let meta = meta.to_bytes().unwrap();
+            let part = Part::Begin { transfer, snapshot: Cow::Borrowed(Bytes::new(&meta)) };
+            self.receiver.take(from, &encode(&part).unwrap()).unwrap();
+        }
+
+        fn row(&mut self, (from, transfer): (u64, u64), row: &str) -> Result<(), GroupError> {
+            let part = Part::Rows { transfer, table: 1, clock: 7, rows: vec![Bytes::new(row.as_bytes())] };
+            self.receiver.take(from, &encode(&part).unwrap()).map(drop)
+        }
+
+        fn end(&mut self, (from, transfer): (u64, u64)) -> UnpublishedSnapshot {
+            let mut message = Message { from, to: 1, ..Message::default() };
+            message.set_msg_type(MessageType::MsgHeartbeat);
+            let message = encode_message(0, &message).unwrap();
+            let part = Part::End { transfer, message: Cow::Borrowed(Bytes::new(&message)) };
+            self.receiver.take(from, &encode(&part).unwrap()).unwrap().unwrap().snapshot
+        }
+
+        fn receive(&mut self, source: (u64, u64), rows: &[&str]) -> UnpublishedSnapshot {
+            self.begin(source);
+            for row in rows {
+                self.row(source, row).unwrap();
+            }
+            self.end(source)
+        }
+
+        fn published_rows(&self) -> Vec<String> {
+            let checkpoint = self.directory.checkpoint(&self.directory.manifest().checkpoints[0]).unwrap();
+            let block = checkpoint.read_block(0).unwrap();
+            block.entries().map(|row| String::from_utf8_lossy(row).into_owned()).collect()
+        }
+    }
+
+    #[test]
+    fn parts_of_a_superseded_transfer_are_rejected() {
+        for (old, new) in [((2, 1), (3, 1)), ((2, 1), (2, 2))] {
+            let mut fixture = Fixture::new();
+            fixture.begin(old);
+            fixture.row(old, "a").unwrap();
+            fixture.begin(new);
+            fixture.row(new, "a").unwrap();
+            assert!(matches!(fixture.row(old, "b"), Err(GroupError::SnapshotSuperseded)));
+            fixture.row(new, "b").unwrap();
+            fixture.end(new).publish(&mut fixture.directory, 1).unwrap();
+            assert_eq!(fixture.published_rows(), ["a", "b"]);
+        }
+    }
+
+    #[test]
+    fn snapshots_with_the_same_file_names_do_not_affect_each_other() {
+        let mut fixture = Fixture::new();
+        let first = fixture.receive((2, 1), &["a"]);
+        let second = fixture.receive((3, 1), &["a", "b"]);
+        first.publish(&mut fixture.directory, 1).unwrap();
+        assert_eq!(fixture.published_rows(), ["a"]);
+
+        drop(fixture.receive((2, 2), &["a", "b", "c"]));
+        assert_eq!(fixture.published_rows(), ["a"]);
+
+        fixture.directory.publish(1, Vec::new(), Vec::new()).unwrap();
+        second.publish(&mut fixture.directory, 1).unwrap();
+        assert_eq!(fixture.published_rows(), ["a", "b"]);
+    }
+
+    #[test]
+    fn files_of_an_incomplete_transfer_are_deleted() {
+        let mut fixture = Fixture::new();
+        let before = fixture.disc.names();
+        fixture.begin((2, 1));
+        fixture.row((2, 1), "a").unwrap();
+        fixture.receiver.discard_up_to(8);
+        assert_ne!(fixture.disc.names(), before);
+
+        let restarted = fixture.disc.copy();
+        GroupDirectory::on(Arc::new(restarted.clone()), || [1; 16]).unwrap();
+        assert_eq!(restarted.names(), before);
+
+        fixture.receiver.discard_up_to(9);
+        assert_eq!(fixture.disc.names(), before);
     }
 }

@@ -35,10 +35,9 @@ impl Installing {
 impl Engine {
     /// Passes a completely received snapshot to the Raft library, and installs it if the library accepts it.
     pub(super) fn handle_snapshot(&mut self, arrived: ReceivedSnapshot) -> Result<(), GroupError> {
-        let ReceivedSnapshot { mut snapshot, message, published } = arrived;
-        if published != self.context.shared.published() || message.to != self.base.own {
-            // Ignore the snapshot. Either its files were deleted when another snapshot was published, and the
-            // leader will resend it, or it was addressed to this node's previous member ID.
+        let ReceivedSnapshot { mut snapshot, message } = arrived;
+        if message.to != self.base.own {
+            // Addressed to this node's previous member ID.
             return Ok(());
         }
         if self.fence.blocks(message.from) {
@@ -57,8 +56,12 @@ impl Engine {
             ));
         }
         (meta.own, meta.hard, meta.voters) = (self.base.own, work.record.hard, mark.voters.clone());
-        // A local snapshot in progress belongs to the replaced log.
-        self.writing = SnapshotState::None;
+        // A local snapshot in progress belongs to the replaced log. The next one must wait for its job, whose
+        // result would otherwise be mistaken for the new job's.
+        self.writing = match self.writing {
+            SnapshotState::Writing(_) | SnapshotState::Abandoned => SnapshotState::Abandoned,
+            SnapshotState::None | SnapshotState::Written(..) => SnapshotState::None,
+        };
         self.install(Box::new(Installing { snapshot, work, deferred: Vec::new(), no_space_cause: None }))
     }
 
@@ -90,8 +93,10 @@ impl Engine {
             published => published?,
         }
         let Installing { snapshot, work, deferred, .. } = *installing;
-        self.context.shared.count_published();
         self.base = snapshot.snapshot;
+        // Delete the unused staged files before the slow load.
+        drop(snapshot.files);
+        self.discard_obsolete_transfer();
         self.load()?;
         if self.journal.is_in_ram() {
             self.remove_snapshot();

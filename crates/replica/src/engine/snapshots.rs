@@ -2,11 +2,13 @@
 
 use std::fmt::Display;
 
+use raft::eraftpb::Message;
+
 use super::membership::AWAY_AFTER;
 use super::{Engine, EngineContext, SnapshotState};
 use crate::directory::{SnapshotMeta, place};
 use crate::error::GroupError;
-use crate::snapshots::{Done, Job, Writing};
+use crate::snapshots::{Done, Job, SendSnapshotJob, Writing};
 
 /// A RAM group always retains `snapshot_bytes` divided by this number of log bytes, because the next leader
 /// may need them for a lagging member.
@@ -20,10 +22,13 @@ impl Engine {
     /// Handles the result of a job.
     pub(crate) fn done(&mut self, done: Done) {
         match done {
-            Done::Sent { to, has_arrived } => {
+            // Reporting the failure of a superseded transfer would start another one, which would supersede the
+            // running transfer in turn.
+            Done::Sent { to, transfer, .. } if self.transfers.get(&to) != Some(&transfer) => {}
+            Done::Sent { to, has_arrived, .. } => {
                 self.member.report_snapshot(to, has_arrived);
-                // Do not delete the sent snapshot while a new one is being written, whose files would be
-                // deleted too.
+                // Do not delete the sent snapshot while a new one is being written, which may reuse its
+                // files.
                 if has_arrived && self.journal.is_in_ram() && matches!(self.writing, SnapshotState::None) {
                     self.remove_snapshot();
                 }
@@ -34,10 +39,37 @@ impl Engine {
                     (Ok(snapshot), SnapshotState::Writing(from)) => {
                         self.writing = SnapshotState::Written(from, snapshot);
                     }
-                    (Ok(_), _) => {}
+                    (Ok(_), _) | (Err(_), SnapshotState::Abandoned) => {}
                     (Err(cause), _) => self.delay_snapshot(&cause),
                 }
             }
+        }
+    }
+
+    /// Starts a transfer of the current snapshot. It supersedes any running transfer to the same member.
+    pub(super) fn send_snapshot(&mut self, message: Message) {
+        let to = message.to;
+        let (group, node) = (self.group(), self.node_name(to));
+        // The term keeps the IDs unique across restarts, because a restarted member leads only in a new term.
+        let transfer = self.transfers.get(&to).map_or(0, |last| last + 1).max(message.term << 32);
+        match SendSnapshotJob::new(&self.journal.directory, message, transfer, node.clone()) {
+            Ok(sending) => {
+                self.transfers.insert(to, transfer);
+                self.jobs.push(Job::Send(Box::new(sending)));
+            }
+            Err(cause) => {
+                tracing::debug!(group, node, %cause, "cannot open the snapshot for sending; retrying");
+                self.member.report_snapshot(to, false);
+            }
+        }
+    }
+
+    /// Frees the disk space of an incomplete transfer that is not newer than the current snapshot. Its sender
+    /// may have stopped.
+    pub(super) fn discard_obsolete_transfer(&self) {
+        // The lock is held during disk I/O, which the engine must not wait for.
+        if let Some(mut arrivals) = self.context.arrivals.try_lock() {
+            arrivals.discard_up_to(self.base.index);
         }
     }
 
@@ -60,9 +92,9 @@ impl Engine {
             }
             published => published?,
         }
-        self.context.shared.count_published();
         self.base = snapshot.snapshot.clone();
         self.writing = SnapshotState::None;
+        self.discard_obsolete_transfer();
         let unneeded = self.member.min_active_match_index();
         self.member.log_mut().set_snapshot(self.base.mark(), unneeded);
         Ok(())
