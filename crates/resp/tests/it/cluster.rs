@@ -73,3 +73,16 @@ fn a_transaction_that_queries_another_group_applies_nothing() {
         }
     });
 }
+
+#[test]
+fn clearing_tables_of_several_groups_does_not_ignore_a_watch() {
+    on_a_follower("watched-clear-cluster", |follower| {
+        let client = &mut Client::connect(follower);
+        for command in ["T.CREATE own ATTRS id:int,v COPIES local", "SET k v", "WATCH k", "SET k changed"] {
+            assert_eq!(client.say(command), Reply::simple("OK"), "{command}");
+        }
+        let reply = exec(client, &["T.CLEAR own", "FLUSHDB"]);
+        assert!(!matches!(reply, Reply::Array(_)), "{reply:?}");
+        assert_eq!(client.say("GET k"), Reply::bulk("changed"));
+    });
+}

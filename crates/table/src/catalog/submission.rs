@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_store::{
-    Applied, Commit, CommitResult, Op, Replica, Store, StoreError, TableId, TableOp, Unsynced,
+    Applied, Check, Commit, CommitResult, Op, Replica, Store, StoreError, TableId, TableOp, Unsynced,
 };
 
 use super::{Catalog, Tables};
@@ -43,7 +43,9 @@ impl CommitTables {
 }
 
 fn clears_tables(commit: &Commit<'_>) -> bool {
-    commit.ops.iter().all(|op| matches!(op.op, Op::Clear))
+    let depends_on_rows =
+        commit.checks.iter().any(|check| matches!(check, Check::Key { .. } | Check::Scan { .. }));
+    !depends_on_rows && !commit.ops.is_empty() && commit.ops.iter().all(|op| matches!(op.op, Op::Clear))
 }
 
 impl Catalog {
