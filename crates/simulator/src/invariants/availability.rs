@@ -38,7 +38,8 @@ pub(crate) async fn check_ready(cluster: &Cluster, until_ms: u64) {
     }
 }
 
-/// Writes and reads every table through each of these nodes. Returns a table that still fails at `until_ms`.
+/// Writes every table and reads all its partitions through each of these nodes. Returns a table that still
+/// fails at `until_ms`.
 pub(super) async fn probe_all(
     cluster: &Rc<Cluster>,
     nodes: &[usize],
@@ -62,6 +63,10 @@ async fn probe(cluster: Rc<Cluster>, table: usize, node: usize, until_ms: u64) -
         let is_last = timeline::now().ms >= until_ms;
         let attempt = async {
             let key = client.insert(1).await?;
+            // Each attempt writes a new key, so retries alone would find the partitions that work.
+            if cluster.tables[table].placements.borrow().iter().any(|of| of.partitions.is_some()) {
+                client.inserted_keys().await?;
+            }
             client.get(&key).await
         };
         match attempt.await {
