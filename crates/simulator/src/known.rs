@@ -2,6 +2,11 @@
 //! new ones. Each has a scenario of the same name in `scenarios/known`, and an entry in
 //! `docs/internals/simulator.md`.
 
+use std::collections::BTreeMap;
+
+use crate::faults::Fault;
+use crate::invariants::Invariant;
+use crate::operations::{NodeOperation, Operation};
 use crate::report::{Report, Violation};
 use crate::scenario::Scenario;
 
@@ -9,16 +14,43 @@ use crate::scenario::Scenario;
 pub struct Known {
     /// The name of its scenario.
     pub name: &'static str,
-    /// Whether a violation is this failure. Keep it as narrow as possible.
-    matches: fn(&Scenario, &Violation) -> bool,
+    /// Whether a violation, with the timeline of its run, is this failure. Keep it as narrow as possible.
+    matches: fn(&Scenario, &Violation, &[String]) -> bool,
 }
 
 /// All known failures.
-pub const ALL: &[Known] = &[];
+pub const ALL: &[Known] = &[Known {
+    name: "one_of_two_voters_is_lost_while_a_learner_catches_up",
+    matches: |scenario, violation, timeline| {
+        violation.invariant == Invariant::Availability
+            && violation.table.is_some()
+            && violation.message.contains("(2 of 2 voting nodes)")
+            && loses_a_disk(scenario)
+            && has_unpromoted_learner(timeline)
+    },
+}];
+
+fn loses_a_disk(scenario: &Scenario) -> bool {
+    let destroys = |operation: &Operation| {
+        matches!(operation, Operation::Nodes(NodeOperation::Forget(_) | NodeOperation::Replace(_)))
+    };
+    scenario.faults.iter().any(|planned| planned.fault == Fault::WipedDisk)
+        || scenario.operations.iter().any(|planned| destroys(&planned.operation))
+}
+
+/// Whether the last membership change of some data group added a learner.
+fn has_unpromoted_learner(timeline: &[String]) -> bool {
+    let changes = timeline.iter().filter(|line| line.contains("(member "));
+    let last: BTreeMap<&str, &str> = changes
+        .filter_map(|line| line.rsplit_once(" group="))
+        .map(|(change, group)| (group, change))
+        .collect();
+    last.iter().any(|(group, change)| *group != "0" && change.contains(" has joined"))
+}
 
 /// The name of the known failure that has ended a run, if any.
 #[must_use]
 pub fn explain(scenario: &Scenario, report: &Report) -> Option<&'static str> {
     let violation = report.violation.as_ref()?;
-    ALL.iter().find(|known| (known.matches)(scenario, violation)).map(|known| known.name)
+    ALL.iter().find(|known| (known.matches)(scenario, violation, &report.timeline)).map(|known| known.name)
 }
