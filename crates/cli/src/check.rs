@@ -106,6 +106,10 @@ fn describe_group_at_risk(group: &Group) -> String {
                 group.needed
             )
         }
+        _ if !group.catching_up.is_empty() => format!(
+            "the replicas of {tables} on {} are not current; wait until they have caught up\n",
+            group.catching_up.join(", ")
+        ),
         _ => format!("{up} must not fail, because all other nodes that store {tables} are down\n"),
     }
 }
@@ -200,6 +204,7 @@ mod tests {
                 tables: names(&["carts"]),
                 nodes: names(nodes),
                 up: names(up),
+                catching_up: Vec::new(),
                 needed: nodes.len().div_ceil(2),
                 moving: [].into(),
             })
@@ -209,6 +214,21 @@ mod tests {
         assert!(told(&["n2", "n3"], &[]).ends_with("start n2, n3\n"));
         assert!(told(&["n1", "n2", "n3"], &["n2", "n3"]).starts_with("n2, n3 must not fail"));
         assert!(told(&["n1", "n2", "n3"], &["n3"]).starts_with("carts cannot be used"));
+    }
+
+    #[test]
+    fn a_replica_that_is_catching_up_is_not_a_spare() {
+        let nodes = vec!["n2".to_owned(), "n3".to_owned()];
+        let group = Group {
+            tables: vec!["carts".to_owned()],
+            up: nodes.clone(),
+            nodes,
+            catching_up: vec!["n3".to_owned()],
+            needed: 1,
+            moving: [].into(),
+        };
+        assert_eq!(group.spare(), Some(0));
+        assert!(describe_group_at_risk(&group).starts_with("the replicas of carts on n3 are not current"));
     }
 
     #[test]

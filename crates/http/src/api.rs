@@ -321,6 +321,10 @@ pub struct Group {
     pub nodes: Vec<String>,
     /// The reachable nodes among them.
     pub up: Vec<String>,
+    /// The reachable nodes that have not confirmed a current replica, for example because they are still
+    /// receiving the rows. Older versions do not report it.
+    #[serde(default)]
+    pub catching_up: Vec<String>,
     /// The number of these nodes that must be up to guarantee that the tables are available. Older versions
     /// do not report it.
     #[serde(default)]
@@ -333,7 +337,8 @@ pub struct Group {
 impl Group {
     /// How many more of its nodes may fail, or `None` if too many have already failed.
     pub fn spare(&self) -> Option<usize> {
-        self.up.len().checked_sub(self.needed.max(1))
+        let spare = self.up.len().checked_sub(self.needed.max(1))?;
+        Some(spare.saturating_sub(self.catching_up.len()))
     }
 }
 

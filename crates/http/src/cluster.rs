@@ -44,7 +44,8 @@ pub(crate) async fn forget(State(shared): State<Shared>, Path(name): Path<String
 
 /// `GET /api/v1/placement`
 pub(crate) async fn placement(State(shared): State<Shared>) -> Response {
-    json(StatusCode::OK, &api::Placement { groups: shared.node.placement() })
+    let groups = shared.node.probed_placement().await;
+    json(StatusCode::OK, &api::Placement { groups })
 }
 
 /// `GET /api/v1/recovery`

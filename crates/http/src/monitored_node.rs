@@ -227,6 +227,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Like [`placement`](Self::placement), but also asks the nodes whether their replicas are current.
+    fn probed_placement(&self) -> Pin<Box<dyn Future<Output = Vec<Group>> + Send>> {
+        Box::pin(std::future::ready(self.placement()))
+    }
+
     /// Reports which data would survive if the cluster continued with only this node.
     fn recovery(&self) -> ClusterFuture<Recovery> {
         Box::pin(std::future::ready(Err(no_cluster())))

@@ -50,7 +50,8 @@ pub(crate) async fn restart(State(shared): State<Shared>, Path(name): Path<Strin
         let message = format!("there is no node {name:?}; GET /api/v1/nodes lists the nodes");
         return json(StatusCode::NOT_FOUND, &Failure { error: "NONODE".to_owned(), message });
     };
-    let risks = risks(&plan.nodes, &shared.node.placement(), lag(&shared), &name);
+    let groups = shared.node.probed_placement().await;
+    let risks = risks(&plan.nodes, &groups, lag(&shared), &name);
     if !wanted.anyway && !risks.is_empty() {
         let message =
             format!("{}; to restart regardless, send \"anyway\": true in the request body", risks.join("; "));
@@ -86,7 +87,8 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
     // A node that is down comes next, whatever stopped it, so that no second node is restarted meanwhile.
     let away = nodes.iter().find(|of| of.version.is_none());
     let next = away.or_else(|| nodes.iter().find(|of| !of.is_restarted)).map(|of| of.name.clone());
-    let risks = next.as_deref().map(|next| risks(&nodes, &node.placement(), lag(shared), next));
+    let groups = node.probed_placement().await;
+    let risks = next.as_deref().map(|next| risks(&nodes, &groups, lag(shared), next));
     RollingRestart { now_ms, nodes, next, risks: risks.unwrap_or_default() }
 }
 
@@ -202,8 +204,14 @@ mod tests {
     fn tables_whose_only_copy_goes_are_named() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
         let tables: Vec<String> = (0..11).map(|number| format!("t{number}")).collect();
-        let group =
-            Group { tables, nodes: names(&["n2", "n3"]), up: names(&["n2"]), needed: 1, moving: [].into() };
+        let group = Group {
+            tables,
+            nodes: names(&["n2", "n3"]),
+            up: names(&["n2"]),
+            catching_up: Vec::new(),
+            needed: 1,
+            moving: [].into(),
+        };
         let told = |name| risks(&nodes(&[None; 3]), std::slice::from_ref(&group), 0, name);
         assert!(told("n3").is_empty());
         assert!(told("n2")[0].contains("t0, t1, t2, t3, t4, t5, t6, t7 and 3 more"), "{:?}", told("n2"));

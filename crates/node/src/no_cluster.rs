@@ -141,6 +141,10 @@ impl ClusterStatus {
         match *self {}
     }
 
+    pub(crate) async fn probed_placement(&self) -> Vec<Group> {
+        match *self {}
+    }
+
     pub(crate) async fn recovery(&self) -> Result<Recovery, Failure> {
         match *self {}
     }

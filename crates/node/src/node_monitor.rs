@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
@@ -358,6 +359,16 @@ impl MonitoredNode for NodeMonitor {
 
     fn placement(&self) -> Vec<Group> {
         self.cluster.as_ref().map(ClusterStatus::placement).unwrap_or_default()
+    }
+
+    fn probed_placement(&self) -> Pin<Box<dyn Future<Output = Vec<Group>> + Send>> {
+        let cluster = self.cluster.clone();
+        Box::pin(async move {
+            match cluster {
+                Some(cluster) => cluster.probed_placement().await,
+                None => Vec::new(),
+            }
+        })
     }
 
     fn recovery(&self) -> ClusterFuture<Recovery> {

@@ -194,6 +194,13 @@ impl RaftReplica {
         unapplied.max(self.shared.ahead.load(Ordering::Relaxed))
     }
 
+    /// Whether this replica knows that the voters have seen the last membership change. Until then, it does
+    /// not [continue alone](Self::continue_without).
+    #[must_use]
+    pub fn has_confirmed_members(&self) -> bool {
+        self.shared.has_confirmed_members.load(Ordering::Relaxed)
+    }
+
     /// The group's time, and that of this node's monotonic clock.
     #[must_use]
     pub fn time_ms(&self) -> (u64, u64) {

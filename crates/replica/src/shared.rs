@@ -30,6 +30,8 @@ pub(crate) struct Shared {
     pub(crate) last: Mutex<(u64, u64)>,
     /// On the leader, the number of entries by which the slowest member lags.
     pub(crate) ahead: AtomicU64,
+    /// See [`StateMachine::has_confirmed_members`].
+    pub(crate) has_confirmed_members: AtomicBool,
     /// The known leader, or 0 if there is none.
     leader: AtomicU64,
     /// When the group became leaderless.
@@ -64,6 +66,7 @@ impl Shared {
             full: Mutex::default(),
             last: Mutex::default(),
             ahead: AtomicU64::new(0),
+            has_confirmed_members: AtomicBool::new(false),
             leader: AtomicU64::new(0),
             published: AtomicU64::new(0),
             lease: Lease::default(),
@@ -123,6 +126,7 @@ impl Shared {
     /// Publishes the reservations, write locks and groups. Call this before `set_applied`, so that a reader
     /// under the lease sees them.
     pub(crate) fn publish_machine(&self, machine: &StateMachine) {
+        self.has_confirmed_members.store(machine.has_confirmed_members(), Ordering::Relaxed);
         note(&self.reserved, &machine.reserved);
         *self.write_locks.lock() = machine.write_locks();
         note(&self.groups, &machine.groups.placed);

@@ -38,7 +38,10 @@ function survival(nodes, groups) {
   const up = voters.filter((node) => node.state === "up").length;
   const spareVoters = up - (Math.floor(voters.length / 2) + 1);
   if (spareVoters < 0) return el("p", { class: "bad" }, "The cluster has no quorum: writes to replicated tables are refused. ", el("a", { href: "#/recovery" }, "What to do"));
-  const spareOf = (group) => group.up.length - group.needed;
+  const spareOf = (group) => {
+    const spare = group.up.length - group.needed;
+    return spare < 0 ? spare : Math.max(0, spare - group.catching_up.length);
+  };
   const fewest = Math.min(...groups.map(spareOf));
   if (fewest <= 0) {
     const tight = groups.filter((group) => (fewest < 0 ? spareOf(group) < 0 : spareOf(group) === 0));

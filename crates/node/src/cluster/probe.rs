@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
-use mnemon_replica::{Placed, RaftReplica, ReplicaRegistry};
+use mnemon_replica::{Placed, RaftReplica, ReplicaRegistry, VOTERS_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::groups::GroupController;
@@ -21,6 +21,7 @@ pub(super) struct ReplicaState {
     pub(super) voters: Vec<u64>,
     pub(super) has_leader: bool,
     pub(super) is_fenced: bool,
+    pub(super) has_confirmed_members: bool,
 }
 
 impl ReplicaState {
@@ -32,6 +33,7 @@ impl ReplicaState {
             voters: now.voters,
             has_leader: now.leader.is_some() && replica.closed().is_none(),
             is_fenced: now.is_fenced,
+            has_confirmed_members: replica.has_confirmed_members(),
         }
     }
 
@@ -39,6 +41,17 @@ impl ReplicaState {
     pub(super) fn has_quorum(&self, registry: &ReplicaRegistry) -> bool {
         let remaining = self.voters.iter().filter(|voter| !registry.is_retired(**voter));
         !self.is_fenced && remaining.count() > self.voters.len() / 2
+    }
+
+    /// Whether this replica can help to keep its group available if another fails. `views` are the states of
+    /// the group's replicas, any of which may be outdated.
+    fn is_current(&self, placed: &Placed, views: &[&Self]) -> bool {
+        let is_settled = |view: &Self| view.voters.contains(&self.member) || view.voters.len() >= VOTERS_MAX;
+        self.has_leader
+            && !placed.excluded.contains(&self.member)
+            && (self.voters.len() != 2 || self.has_confirmed_members)
+            && is_settled(self)
+            && views.iter().all(|view| !view.has_leader || view.voters.is_empty() || is_settled(view))
     }
 }
 
@@ -69,6 +82,21 @@ impl GroupController {
             }
         }
         false
+    }
+
+    /// The assigned nodes that report a current replica of a group.
+    pub(super) async fn current_replicas(&self, group: u32, placed: &Placed) -> Vec<u128> {
+        let mut states = Vec::new();
+        for &node in &placed.nodes {
+            let state = if NodeId(node) == self.peers.own() {
+                self.copies.get(group).map(|copy| ReplicaState::of(&copy.member))
+            } else {
+                self.probe(NodeId(node), group).await.ok().flatten()
+            };
+            states.extend(state.map(|state| (node, state)));
+        }
+        let views: Vec<&ReplicaState> = states.iter().map(|(_, state)| state).collect();
+        states.iter().filter(|(_, state)| state.is_current(placed, &views)).map(|(node, _)| *node).collect()
     }
 
     /// Requests the state of a node's replica of a group. Returns `None` if the node has no open replica.

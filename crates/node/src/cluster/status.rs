@@ -9,6 +9,7 @@ use mnemon_replica::{Member, RaftReplica, VOTERS_MAX};
 use mnemon_table::Catalog;
 use mnemon_table::schema::Consistency;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::State;
 use super::copies::Copies;
@@ -89,7 +90,32 @@ impl ClusterStatus {
         status.members.iter().map(show).collect()
     }
 
-    /// The replica groups with their tables and nodes.
+    /// Like [`Self::placement`], but also asks the nodes of each strong group whether their replicas are
+    /// current. A reachable node may have an excluded replica, or may still be receiving the rows.
+    pub(crate) async fn probed_placement(&self) -> Vec<api::Group> {
+        let main = self.member.borrow().clone();
+        let placed = main.map(|main| main.groups().borrow().clone()).unwrap_or_default();
+        let mut probes = JoinSet::new();
+        for (group, placed) in placed {
+            let (controller, tables) = (self.controller.clone(), self.catalog.tables_of_group(group));
+            if placed.nodes.len() > 1 && !tables.is_empty() {
+                probes.spawn(async move { (tables, controller.current_replicas(group, &placed).await) });
+            }
+        }
+        // List the groups before waiting, so that they have the same tables as the probes.
+        let mut groups = self.placement();
+        for (tables, current) in probes.join_all().await {
+            let current = self.copies.names_of(&current);
+            let is_probed = |group: &&mut api::Group| group.tables.iter().any(|table| tables.contains(table));
+            for group in groups.iter_mut().filter(is_probed) {
+                group.catching_up =
+                    group.up.iter().filter(|name| !current.contains(*name)).cloned().collect();
+            }
+        }
+        groups
+    }
+
+    /// The replica groups with their tables and nodes. Leaves `catching_up` empty.
     pub(crate) fn placement(&self) -> Vec<api::Group> {
         let member = self.member.borrow().clone();
         let moves = member.as_ref().map(|main| self.controller.next_moves(main)).unwrap_or_default();
@@ -114,7 +140,8 @@ impl ClusterStatus {
             let up: Vec<String> = nodes.iter().filter(is_up).cloned().collect();
             let needed =
                 if consistency == Consistency::Strong { required_nodes(nodes.len(), up.len()) } else { 1 };
-            api::Group { moving: tables.iter().filter_map(moving).collect(), tables, up, needed, nodes }
+            let moving = tables.iter().filter_map(moving).collect();
+            api::Group { moving, tables, up, catching_up: Vec::new(), needed, nodes }
         };
         let eventual = eventual.into_iter().map(|(nodes, tables)| (Consistency::Eventual, nodes, tables));
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
