@@ -8,6 +8,8 @@
 //! faults last longer, and nodes also join, leave and restart. `MNEMON_NEMESIS_SEED` repeats a run's choices,
 //! but not its timing. A failed run keeps the nodes' logs in `target/tmp/nemesis`.
 
+#![expect(clippy::print_stdout, reason = "the output is the timeline of a failed run")]
+
 mod checks;
 mod clients;
 pub(crate) mod faults;
