@@ -42,18 +42,24 @@ impl Scenario {
             let (for_ms, (trigger, target)) = (duration_ms(&fault, random), scenario.aim(span_ms, random));
             scenario.faults.push(PlannedFault { trigger, target, fault, for_ms });
         }
-        scenario.perhaps_slow_transfers(random);
+        scenario.add_background_fault(random);
         scenario
     }
 
-    /// Sometimes makes every transfer of a table take many seconds, as that of a large table does. The
-    /// operations and the other faults then meet transfers in progress.
-    pub(super) fn perhaps_slow_transfers(&mut self, random: &mut Random) {
-        if self.nodes > 1 && random.chance(12) {
+    /// Sometimes adds a fault that lasts through the operations and the other faults.
+    pub(super) fn add_background_fault(&mut self, random: &mut Random) {
+        let (target, fault, for_ms) = if self.nodes > 1 && random.chance(12) {
+            // Every transfer of a table takes many seconds, as that of a large table does.
             (self.settings.initial_rows, self.settings.row_bytes) = (20, random.pick(&[5_000, 20_000]));
-            let (target, fault) = (all_nodes(), Fault::SlowLinks { delay_ms: 0, bytes_per_s: 30_000 });
-            self.faults.push(PlannedFault { trigger: Trigger::At(0), target, fault, for_ms: 25_000 });
-        }
+            (all_nodes(), Fault::SlowLinks { delay_ms: 0, bytes_per_s: 30_000 }, 25_000)
+        } else if self.nodes > 2 && !self.operations.is_empty() && random.chance(15) {
+            // One node misses the operations, and has to catch up with all their effects at once.
+            let fault = random.pick(&[Fault::Cut, Fault::Cut, Fault::Kill]);
+            (Target::Nodes(vec![self.operations[0].via + 1]), fault, 22_000)
+        } else {
+            return;
+        };
+        self.faults.push(PlannedFault { trigger: Trigger::At(0), target, fault, for_ms });
     }
 
     /// Draws the start and the victims of another fault.

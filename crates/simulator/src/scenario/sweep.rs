@@ -29,7 +29,7 @@ impl Sweep {
             (!base.operations.is_empty()).then_some(base)
         });
         let mut base = base.expect("every kind of operation suits some table");
-        base.perhaps_slow_transfers(random);
+        base.add_background_fault(random);
         let fault = generate::fault(fault, random);
         Self { for_ms: generate::duration_ms(&fault, random), base, fault }
     }
