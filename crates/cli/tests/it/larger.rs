@@ -93,6 +93,7 @@ fn write(client: &mut Connection, ids: Range<u64>) {
 }
 
 #[test]
+#[ignore = "takes a minute of CPU time unless optimised: `just all` runs it"]
 fn a_disc_only_table_stays_within_its_memory_budget_as_it_grows() {
     let data = place("larger");
     let (node, mut client) = start(&data);

@@ -242,7 +242,7 @@ fn what_cannot_be_imported_is_refused_before_anything_is_changed() {
         refused(&node, &import(&path, &["--skip-unsupported"]), cause);
     }
     for (words, cause) in [
-        (&["--tables", "nobody"][..], "it has orders_frag2"),
+        (&["--tables", "nobody"][..], "its tables are orders_frag2"),
         (&["--tables", "orders_frag2"], "is a fragment"),
         (&["--rename", "users=db3"], "numbered database"),
         (&["--rename", "users=a b"], "\"a b\" is not a valid table name"),

@@ -208,7 +208,7 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
     other.does("mnesia:wait_for_tables([schema], 10000)");
     for (node, more, cause) in [
         ("shop@127.0.0.1", &[][..], "--skip-unsupported"),
-        ("shop@127.0.0.1", &["--tables", "nobody"], "it has marks, orders"),
+        ("shop@127.0.0.1", &["--tables", "nobody"], "its tables are marks, orders"),
         ("other@127.0.0.1", &["--tables", "users,marks"], "users is on shop@127.0.0.1"),
     ] {
         refused(&ours, &words(&import(node, more)), cause);

@@ -118,8 +118,6 @@ fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
                 // The command fails when its node is killed.
                 drop(ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "64", "COPIES", "1"]));
             });
-            // The first two partitions are on other nodes, which must first create a replication group. Wait
-            // for them: such a slow request could otherwise complete after the kill and after the drop below.
             wait_until(|| loads(&cluster, 0, name).len() >= 2);
             cluster.node(2).signal("KILL");
         });
@@ -139,7 +137,8 @@ fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
             assert_eq!(size(&mut client, name), Some(ROWS));
         }
         ask::<()>(&mut client, &["T.DROP", name]).unwrap();
-        assert!(loads(&cluster, 1, name).is_empty());
+        // A request of the killed node may create one more partition after the drop. A cleanup task removes it.
+        wait_until(|| loads(&cluster, 1, name).is_empty());
         cluster.restart(2);
         assert!(refusal(&mut cluster.client(2), &["T.READ", name, "7"]).contains("NOTABLE"));
     }

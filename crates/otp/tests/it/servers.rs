@@ -390,7 +390,7 @@ async fn a_state_that_cannot_be_told_harms_no_server() {
     let (server, _notes) = start(&system, Opening::Ready).await;
     server.cast(Cast::Add(13)).unwrap();
     let told = sys::get_state(&system, server.pid(), LIMIT).await.unwrap();
-    assert!(told.starts_with("no state: panic at") && told.contains("unlucky"), "{told}");
+    assert!(told.starts_with("cannot show the state: panic at") && told.contains("unlucky"), "{told}");
     assert_eq!(server.call(Call::Sum).await, Ok(13));
 }
 

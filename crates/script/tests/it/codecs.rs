@@ -69,7 +69,7 @@ fn packing_and_unpacking_are_bounded() {
     for (call, error) in [
         ("cmsgpack.pack(t)", "the packed string is too long"),
         ("struct.pack(('s'):rep(100), unpack(t))", "the packed string is too long"),
-        ("struct.size(s)", "the format is too long"),
+        ("struct.size(s)", "the struct format string is too long"),
         ("struct.size('bc18446744073709551615')", "integral size overflow"),
         ("struct.unpack(('c'):rep(20000), s)", "too many results to unpack"),
     ] {
