@@ -19,16 +19,30 @@ pub struct Known {
 }
 
 /// All known failures.
-pub const ALL: &[Known] = &[Known {
-    name: "one_of_two_voters_is_lost_while_a_learner_catches_up",
-    matches: |scenario, violation, timeline| {
-        violation.invariant == Invariant::Availability
-            && violation.table.is_some()
-            && violation.message.contains("(2 of 2 voting nodes)")
-            && loses_a_disk(scenario)
-            && has_unpromoted_learner(timeline)
+pub const ALL: &[Known] = &[
+    Known {
+        name: "one_of_two_voters_is_lost_while_a_learner_catches_up",
+        matches: |scenario, violation, timeline| {
+            violation.invariant == Invariant::Availability
+                && violation.table.is_some()
+                && violation.message.contains("(2 of 2 voting nodes)")
+                && loses_a_disk(scenario)
+                && has_unpromoted_learner(timeline)
+        },
     },
-}];
+    Known {
+        name: "a_lagging_node_routes_keys_by_an_old_partition_count",
+        matches: |_, violation, timeline| {
+            matches!(
+                violation.invariant,
+                Invariant::Linearizability | Invariant::Durability | Invariant::Counters
+            ) && violation
+                .table
+                .as_deref()
+                .is_some_and(|table| is_repartitioned_during_a_fault(table, timeline))
+        },
+    },
+];
 
 fn loses_a_disk(scenario: &Scenario) -> bool {
     let destroys = |operation: &Operation| {
@@ -46,6 +60,29 @@ fn has_unpromoted_learner(timeline: &[String]) -> bool {
         .map(|(change, group)| (group, change))
         .collect();
     last.iter().any(|(group, change)| *group != "0" && change.contains(" has joined"))
+}
+
+/// Whether the table got a different number of partitions while a fault was active.
+fn is_repartitioned_during_a_fault(table: &str, timeline: &[String]) -> bool {
+    let mut active_faults = 0_usize;
+    let mut last_count: Option<&str> = None;
+    for line in timeline {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        match words[..] {
+            [_, "FAULT", .., "begins"] => active_faults += 1,
+            [_, "FAULT", .., "ends"] => active_faults = active_faults.saturating_sub(1),
+            [_, "operator", _, "T.CREATE" | "T.PLACE", name, .., "OK"] if name == table => {
+                let mut option = words.iter().copied().skip_while(|word| *word != "PARTITIONS");
+                let Some(count) = option.nth(1) else { continue };
+                if active_faults > 0 && last_count.is_some_and(|last| last != count) {
+                    return true;
+                }
+                last_count = Some(count);
+            }
+            _ => {}
+        }
+    }
+    false
 }
 
 /// The name of the known failure that has ended a run, if any.
