@@ -124,6 +124,18 @@ impl StateMachine {
         self.sealed.contains_key(&table)
     }
 
+    /// The tables that were reserved in the earlier state `before` and have since replaced another table, as
+    /// pairs of the old and the new ID.
+    pub(crate) fn replacements_since(&self, before: &Self) -> Vec<(TableId, TableId)> {
+        let has_opened = |table| before.reserved.contains_key(&table) && !self.reserved.contains_key(&table);
+        let is_gone = |table| self.names.values().all(|named| *named != table);
+        self.names
+            .iter()
+            .filter_map(|(name, new)| Some((*before.names.get(name)?, *new)))
+            .filter(|(old, new)| has_opened(*new) && is_gone(*old))
+            .collect()
+    }
+
     /// Applies an entry and records the results of local proposals. Returns whether a member's address or
     /// zone changed.
     ///

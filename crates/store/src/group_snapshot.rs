@@ -157,7 +157,7 @@ impl Store {
     }
 
     /// Notifies subscribers that all rows were replaced, by reporting a swap of the table with itself.
-    fn notify_rows_replaced(&self, copy: &TableReplica, clock: u64) {
+    pub fn notify_rows_replaced(&self, copy: &TableReplica, clock: u64) {
         let table: TableId = copy.id();
         if copy.is_subscribed() {
             self.send_to_sink(Batch { clock, changes: vec![Change::Swapped { table, with: table }] });

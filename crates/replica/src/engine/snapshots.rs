@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use mnemon_store::TableId;
 use raft::eraftpb::Message;
 
 use super::membership::AWAY_AFTER;
@@ -168,6 +169,16 @@ impl Engine {
         let loading =
             shared.store.install_snapshot(&self.base.tables, &directory.manifest().checkpoints, directory)?;
         let before = std::mem::replace(&mut self.machine, self.base.machine.clone());
+        // Report replacements as their log entries would have. If the new table were reported as merely opened,
+        // it would inherit the old table's record layout, and its temporary name would stay reserved.
+        let replacements = self.machine.replacements_since(&before);
+        for &(old, new) in &replacements {
+            self.context.watcher.iter().for_each(|watcher| watcher.table_replaced(&shared.store, old, new));
+            // The subscribers of the old table have missed the commits that the snapshot contains.
+            shared.store.notify_rows_replaced(&*shared.store.copy(new)?, shared.store.clock());
+        }
+        let is_reported =
+            |table: TableId| replacements.iter().any(|&(old, new)| table == old || table == new);
         let watch = |table| {
             self.context.watcher.iter().for_each(|watcher| watcher.table_changed(&shared.store, table))
         };
@@ -175,7 +186,11 @@ impl Engine {
         // doing so after the reservation is released.
         let stays_reserved =
             |table| before.reserved.contains_key(&table) && self.machine.reserved.contains_key(&table);
-        previous.iter().map(|copy| copy.id()).filter(|table| !stays_reserved(*table)).for_each(watch);
+        previous
+            .iter()
+            .map(|copy| copy.id())
+            .filter(|table| !stays_reserved(*table) && !is_reported(*table))
+            .for_each(watch);
         loading
             .run(&shared.store, |_| 0, |_| ())
             .map_err(|failure| GroupError::Damaged(failure.to_string()))?;
