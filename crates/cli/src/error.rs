@@ -110,16 +110,29 @@ pub(crate) enum CliError {
     /// The node did not start.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// An I/O error, such as a failure to create the runtime or its signal handlers.
+    /// An I/O operation failed.
+    #[error("cannot {action}: {cause}")]
+    Io {
+        /// The operation and its file, address or node, such as `open /tmp/n1/log`.
+        action: String,
+        /// The underlying error.
+        cause: io::Error,
+    },
+    /// Another I/O error, such as a failure to create the runtime or its signal handlers.
     #[error("operating system error: {0}")]
     System(#[from] io::Error),
 }
 
 impl CliError {
+    /// Returns a function that converts the I/O error of `action`, for use with `map_err`.
+    pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
+        move |cause| Self::Io { action: action.into(), cause }
+    }
+
     /// The exit status: 2 for errors that the user can fix on the command line, otherwise 1.
     pub(crate) fn status(&self) -> ExitCode {
         ExitCode::from(match self {
-            Self::System(_) | Self::Refused(_) => 1,
+            Self::Io { .. } | Self::System(_) | Self::Refused(_) => 1,
             _ => 2,
         })
     }

@@ -63,11 +63,12 @@ pub(crate) struct Lab {
 /// Starts the nodes, runs commands until the input ends, and stops the nodes.
 ///
 /// # Errors
-/// `System`; `Refused` if a node does not start or a script command fails.
+/// `Io`; `Refused` if a node does not start or a script command fails.
 pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
     let place = std::env::temp_dir().join(format!("mnemon-lab-{}", std::process::id()));
     let mut cluster = Cluster { machines: Vec::new(), keys: 0, copies: None, place, board: Arc::default() };
-    kill_on_signal(cluster.board.clone(), cluster.place.clone())?;
+    kill_on_signal(cluster.board.clone(), cluster.place.clone())
+        .map_err(CliError::io("install the signal handlers"))?;
     for _ in 0..lab.nodes {
         cluster.add()?;
         cluster.publish_state();
@@ -138,7 +139,8 @@ fn refuse<T>(cause: impl Into<String>) -> Result<T, CliError> {
 
 fn run_script(cluster: &Mutex<Cluster>, script: &mut dyn BufRead) -> Result<(), CliError> {
     for line in script.lines() {
-        let line = line?;
+        // A script file has already been read into memory, so only stdin can fail here.
+        let line = line.map_err(CliError::io("read commands from stdin"))?;
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;

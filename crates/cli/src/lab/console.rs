@@ -43,10 +43,11 @@ pub(super) struct NodeView {
 /// Serves the console until the program exits. Returns its address.
 ///
 /// # Errors
-/// `System` if the port cannot be bound.
+/// `Io` if the port cannot be bound.
 pub(super) fn serve(port: u16, cluster: &Arc<Mutex<Cluster>>) -> Result<SocketAddr, CliError> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-    let address = listener.local_addr()?;
+    let failed = || CliError::io(format!("listen for the console at 127.0.0.1:{port}"));
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed())?;
+    let address = listener.local_addr().map_err(failed())?;
     let (board, cluster) = (cluster.lock().board.clone(), Arc::downgrade(cluster));
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {

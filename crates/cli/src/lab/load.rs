@@ -8,7 +8,7 @@ use mnemon_resp::protocol::Reply;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
-use super::machine::{Machine, NodeAddress};
+use super::machine::{Machine, NodeAddress, request_failed};
 use crate::error::CliError;
 use crate::output::print;
 
@@ -24,10 +24,12 @@ pub(super) fn fill(machine: &Machine, first: u64, count: u64) -> Result<String, 
     while next < first + count {
         let end = (next + PIPELINE).min(first + count);
         for key in next..end {
-            client.send(&["SET", &format!("key:{key}"), &key.to_string()])?;
+            let sent = client.send(&["SET", &format!("key:{key}"), &key.to_string()]);
+            sent.map_err(|cause| request_failed(&client, machine.number, "SET", cause))?;
         }
         for _ in next..end {
-            match client.receive()? {
+            let reply = client.receive();
+            match reply.map_err(|cause| request_failed(&client, machine.number, "SET", cause))? {
                 Reply::Error(text) => {
                     let word = text.split(' ').next().unwrap_or_default().to_owned();
                     *refused.entry(word).or_default() += 1;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -65,16 +65,29 @@ impl NodeAddress {
     pub(super) fn client(&self) -> Result<Client, CliError> {
         let mut client = Client::connect(&Server::at(self.resp.to_string()))?;
         if self.is_partitioned {
-            client.ask(&["SELECT", &PARTITIONED[2..]])?;
+            request(&mut client, self.number, &["SELECT", &PARTITIONED[2..]])?;
         }
         Ok(client)
     }
 }
 
+/// Sends a command to node `number` and waits for its reply.
+fn request(client: &mut Client, number: usize, words: &[&str]) -> Result<Reply, CliError> {
+    let reply = client.ask(words);
+    reply
+        .map_err(|cause| request_failed(client, number, words.first().copied().unwrap_or("a command"), cause))
+}
+
+/// The error for a connection that failed during a command.
+pub(super) fn request_failed(client: &Client, number: usize, command: &str, cause: io::Error) -> CliError {
+    CliError::Io { action: format!("get a reply to {command} from n{number} at {}", client.address()), cause }
+}
+
 impl Machine {
     pub(super) fn new(number: usize, place: &Path) -> Result<Self, CliError> {
         let data = place.join(format!("n{number}"));
-        std::fs::create_dir_all(&data)?;
+        let action = format!("create the directory {} (set TMPDIR to use another location)", data.display());
+        std::fs::create_dir_all(&data).map_err(CliError::io(action))?;
         Ok(Self {
             number,
             state: State::Stopped,
@@ -96,7 +109,10 @@ impl Machine {
                 self.number, self.state
             )));
         }
-        let mut command = Command::new(std::env::current_exe()?);
+        let number = self.number;
+        let program =
+            std::env::current_exe().map_err(CliError::io("find the path of the mnemon executable"))?;
+        let mut command = Command::new(&program);
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("MNEMON_"))
         {
             command.env_remove(name);
@@ -117,11 +133,15 @@ impl Machine {
         if !join.is_empty() {
             command.arg("--join").arg(join.join(","));
         }
-        let log = File::options().create(true).append(true).open(self.data.join("log"))?;
-        let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).spawn()?;
+        let log_path = self.data.join("log");
+        let log = File::options().create(true).append(true).open(&log_path);
+        let log = log.map_err(CliError::io(format!("open the log file {}", log_path.display())))?;
+        let process = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).spawn();
+        let mut process =
+            process.map_err(CliError::io(format!("run {} to start n{number}", program.display())))?;
         let banner = process.stdout.take().map(BufReader::new).into_iter().flat_map(BufRead::lines);
         for line in banner {
-            let line = line?;
+            let line = line.map_err(CliError::io(format!("read the output of n{number}")))?;
             let (name, value) = line.trim().split_once(' ').unwrap_or_default();
             let value = value.trim();
             match name {
@@ -136,7 +156,7 @@ impl Machine {
                 _ => {}
             }
         }
-        let log = std::fs::read_to_string(self.data.join("log")).unwrap_or_default();
+        let log = std::fs::read_to_string(log_path).unwrap_or_default();
         let last = log.lines().last().unwrap_or("its log is empty").to_owned();
         Err(CliError::Refused(format!("n{} failed to start: {last}", self.number)))
     }
@@ -153,19 +173,24 @@ impl Machine {
     }
 
     pub(super) fn kill(&mut self) -> Result<(), CliError> {
-        let process = self.process()?;
-        process.kill()?;
-        process.wait()?;
-        self.process = None;
+        let action = format!("kill n{}", self.number);
+        self.process()?.kill().map_err(CliError::io(action))?;
+        self.wait_for_exit()?;
         self.state = State::Killed;
         Ok(())
     }
 
     pub(super) fn stop(&mut self) -> Result<(), CliError> {
         self.signal("TERM")?;
-        self.process()?.wait()?;
-        self.process = None;
+        self.wait_for_exit()?;
         self.state = State::Stopped;
+        Ok(())
+    }
+
+    fn wait_for_exit(&mut self) -> Result<(), CliError> {
+        let action = format!("wait for n{} to exit", self.number);
+        self.process()?.wait().map_err(CliError::io(action))?;
+        self.process = None;
         Ok(())
     }
 
@@ -183,7 +208,8 @@ impl Machine {
 
     fn signal(&mut self, name: &str) -> Result<(), CliError> {
         let process = self.process()?.id().to_string();
-        let sent = Command::new("kill").args([&format!("-{name}"), &process]).status()?;
+        let sent = Command::new("kill").args([&format!("-{name}"), &process]).status();
+        let sent = sent.map_err(CliError::io(format!("run kill -{name} {process} for n{}", self.number)))?;
         if sent.success() { Ok(()) } else { Err(CliError::Refused(format!("kill -{name} {process} failed"))) }
     }
 
@@ -235,13 +261,13 @@ impl Machine {
         let mut client = self.client()?;
         if self.is_partitioned {
             // For a partitioned database, `INFO` counts only the keys on this node.
-            let (told, begin) =
-                (as_text(&client.ask(&["INFO", "keyspace"])?), format!("{PARTITIONED}:keys="));
-            let keys = told.lines().find_map(|line| line.strip_prefix(&begin)?.split(',').next());
+            let info = as_text(&request(&mut client, self.number, &["INFO", "keyspace"])?);
+            let begin = format!("{PARTITIONED}:keys=");
+            let keys = info.lines().find_map(|line| line.strip_prefix(&begin)?.split(',').next());
             return Ok(keys.and_then(|keys| keys.parse().ok()).unwrap_or(0));
         }
-        client.ask(&["READONLY"])?;
-        match client.ask(&["DBSIZE"])? {
+        request(&mut client, self.number, &["READONLY"])?;
+        match request(&mut client, self.number, &["DBSIZE"])? {
             Reply::Int(keys) => Ok(keys),
             other => Err(CliError::Refused(as_text(&other))),
         }
@@ -267,7 +293,7 @@ impl Machine {
 
     /// Runs a command and returns the reply as text.
     pub(super) fn ask(&self, words: &[&str]) -> Result<String, CliError> {
-        Ok(as_text(&self.client()?.ask(words)?))
+        Ok(as_text(&request(&mut self.client()?, self.number, words)?))
     }
 }
 

@@ -8,7 +8,7 @@ use redis::cmd;
 use crate::cluster::{Cluster, is_ready};
 use crate::crash::connect;
 use crate::data::place;
-use crate::process::{Running, binary_on, finished, wait_until};
+use crate::process::{Running, binary, binary_on, finished, wait_until};
 use crate::repair::damage;
 use crate::tidy::rust_files;
 
@@ -85,6 +85,18 @@ fn a_missing_log_segment_is_reported_as_missing() {
     let log = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{log}");
     assert!(log.contains("data directory: the log is missing") && !log.contains("reads continue"), "{log}");
+}
+
+#[test]
+fn a_lab_that_cannot_create_its_directory_names_the_path() {
+    let directory = place("lab-tmpdir");
+    fs::create_dir_all(&directory).expect("it can be created");
+    let file = directory.join("file");
+    fs::write(&file, "").expect("it can be written");
+    let output = finished(binary().args(["lab", "1"]).env("TMPDIR", &file));
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{log}");
+    assert!(log.contains(&format!("cannot create the directory {}", file.display())), "{log}");
 }
 
 #[test]
