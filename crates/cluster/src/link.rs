@@ -147,6 +147,11 @@ impl Link {
         self.address.lock().clone()
     }
 
+    /// The node's ID and address, for error messages.
+    pub(crate) fn describe(&self) -> String {
+        format!("node {} at {}", self.node, self.address())
+    }
+
     /// Skips the reconnect delay if the link is disconnected.
     pub(crate) fn skip_reconnect_delay(&self) {
         self.retry_now.notify_one();
@@ -155,7 +160,7 @@ impl Link {
     /// Closes the queue and fails all pending calls.
     pub(crate) fn hang_up(&self) {
         self.queue.close();
-        self.calls.fail(&ClusterError::Closed { to: format!("node {}", self.node) }, |_| true);
+        self.calls.fail(&ClusterError::Closed { to: self.describe() }, |_| true);
     }
 
     /// Maintains the connection, persistently or on demand, until the task is aborted or the queue is closed.

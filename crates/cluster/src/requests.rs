@@ -49,7 +49,7 @@ impl Links {
         check_length(&request)?;
         let link = self.0.local.known.read().get(&to).map(|known| known.link(class).clone());
         let link = link.ok_or(ClusterError::Unknown { node: to })?;
-        let name = || format!("node {to}");
+        let name = || link.describe();
         let call = link.calls.begin();
         if !link.queue.push(Kind::Request(call.number), request) {
             let is_over = link.queue.is_closed();

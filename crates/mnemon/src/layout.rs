@@ -94,9 +94,20 @@ fn match_fields(
         .collect();
     let places: Vec<usize> = found.into_iter().flatten().collect();
     match (unknown.is_empty(), new.is_empty()) {
-        (true, true) if places.len() != fields => Err(LayoutMismatch::Other(
-            "two of the table's attributes are aliases of the same field".to_owned(),
-        )),
+        (true, true) if places.len() != fields => {
+            let is_shared = |place: usize| places.iter().filter(|other| **other == place).count() > 1;
+            let shared: Vec<&str> = names
+                .iter()
+                .zip(&places)
+                .filter(|(_, place)| is_shared(**place))
+                .map(|(name, _)| *name)
+                .collect();
+            Err(LayoutMismatch::Other(format!(
+                "the attributes {} share a field through `#[serde(alias = \"…\")]`. Give each attribute its \
+                 own field",
+                shared.join(", ")
+            )))
+        }
         (true, true) if places.is_sorted() => Ok(None),
         (true, true) => {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
@@ -225,6 +236,11 @@ mod tests {
         assert_eq!(order::<Renamed>(&["id", "from", "to"]), Ok(None));
         assert_eq!(order::<Renamed>(&["id", "receiver", "from"]), Ok(Some(vec![0, 2, 1])));
         assert_eq!(order::<Renamed>(&["id", "from"]), Err(LayoutMismatch::NewFields(vec!["receiver"])));
+        let misfit = order::<Renamed>(&["id", "from", "sender", "to"]);
+        assert!(
+            matches!(&misfit, Err(LayoutMismatch::Other(cause)) if cause.contains("attributes from, sender share")),
+            "{misfit:?}"
+        );
     }
 
     #[test]

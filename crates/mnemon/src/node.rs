@@ -291,13 +291,16 @@ impl Node {
         self.0.catalog.change_table_access_mode(table, access).await
     }
 
-    /// Replicates a local table, with all its records, to all nodes of the cluster. During the move, reads
+    /// Replicates a local table, with all its records, to the nodes of `placement`. During the move, reads
     /// continue and writes fail with [`Error::Transforming`]. Handles and subscriptions remain valid.
+    ///
+    /// This call also moves a replicated table to other nodes, and merges the partitions of a partitioned
+    /// table.
     ///
     /// # Errors
     /// [`Error::Occupied`] if another node has a table with this name, or has keys in the database with this
     /// number; [`Error::NoQuorum`] if a node does not respond; [`Error::Unsupported`] if the table's storage
-    /// is not [`Storage::Disc`](crate::Storage::Disc) or the node is not in a cluster.
+    /// is [`Storage::DiscOnly`](crate::Storage::DiscOnly) or the node is not in a cluster.
     pub async fn place_table(&self, table: &str, placement: Placement) -> Result<(), Error> {
         self.0.catalog.place_table(table, placement).await
     }

@@ -8,7 +8,7 @@ use crate::group::Occupied;
 #[non_exhaustive]
 pub enum StoreError {
     /// A row, range or schema that the commit had read has changed since.
-    #[error("the data read from table {} has changed; retry the transaction", .table.0)]
+    #[error("the data read from the table with ID {} has changed; retry the transaction", .table.0)]
     Conflict {
         /// The table.
         table: TableId,
@@ -16,16 +16,16 @@ pub enum StoreError {
         key: Option<Box<[u8]>>,
     },
     /// The table does not exist or was dropped.
-    #[error("table {} does not exist; it may have been dropped or moved", .0.0)]
+    #[error("the table with ID {} does not exist; it may have been dropped or moved", .0.0)]
     NoTable(TableId),
     /// The table rejects writes while its records are being transformed.
-    #[error("table {} is locked while it is transformed, moved or restored; retry when that has finished", .0.0)]
+    #[error("the table with ID {} is locked while it is transformed, moved or restored; retry when that has finished", .0.0)]
     WriteLocked(TableId),
     /// The table's rows are still being loaded from disk.
-    #[error("table {} is being loaded from disk; retry when it has loaded", .0.0)]
+    #[error("the table with ID {} is being loaded from disk; retry when it has loaded", .0.0)]
     Loading(TableId),
     /// The table's rows cannot be read from disk. The table can be cleared or dropped.
-    #[error("table {} is damaged: {cause}; restore it from a backup, or clear or drop it", .table.0)]
+    #[error("the table with ID {} is damaged: {cause}; restore it from a backup, or clear or drop it", .table.0)]
     Damaged {
         /// The table.
         table: TableId,
@@ -36,7 +36,7 @@ pub enum StoreError {
     #[error("the change was cancelled")]
     Cancelled,
     /// There is no index on this attribute.
-    #[error("table {} has no index on attribute {attribute}; add one, or use a query that needs no index", .table.0)]
+    #[error("the table with ID {} has no index on attribute {attribute}; add one, or use a query that needs no index", .table.0)]
     NoIndex {
         /// The table.
         table: TableId,
@@ -47,7 +47,9 @@ pub enum StoreError {
     #[error("{0} already exists")]
     Exists(String),
     /// Another node has local data under the name of a table that is to be replicated to all nodes.
-    #[error("node {node:?} already has a local table or database with the same name ({occupied:?})")]
+    #[error(
+        "node {node:?} already has {occupied} stored locally under the same name; export that data and drop or clear it there"
+    )]
     Occupied {
         /// The node.
         node: String,
@@ -56,8 +58,8 @@ pub enum StoreError {
     },
     /// A key is too long for a disk-only table.
     #[error(
-        "a key of {bytes} bytes is too long for table {}; disk-only tables and their indexes allow at most \
-         {limit} bytes",
+        "a key of {bytes} bytes is too long for the table with ID {}; disk-only tables and their indexes \
+         allow at most {limit} bytes",
         .table.0
     )]
     KeyTooLong {
@@ -79,7 +81,7 @@ pub enum StoreError {
         limit: usize,
     },
     /// The two tables cannot be swapped.
-    #[error("tables {} and {} cannot be swapped; both must be sets with the same storage, and neither may be disk-only, indexed or limited in size", .0.0, .1.0)]
+    #[error("the tables with IDs {} and {} cannot be swapped; both must be sets with the same storage, and neither may be disk-only, indexed or limited in size", .0.0, .1.0)]
     Unlike(TableId, TableId),
     /// A snapshot was closed by its deadline or because its before-images had grown too large.
     #[error("the snapshot can no longer be read: {0}; retry with a new snapshot")]
@@ -103,19 +105,19 @@ pub enum StoreError {
     OutcomeUnknown(String),
     /// The commit touches tables in different replication groups.
     #[error(
-        "table {} is in a different replication group from the commit's other tables; use one commit per \
-         group",
+        "the table with ID {} is in a different replication group from the commit's other tables; use one \
+         commit per group",
         .0.0
     )]
     CrossGroup(TableId),
     /// The table is eventually consistent, so a commit cannot rely on rows being unchanged or absent, and the
     /// schema cannot be changed.
-    #[error("table {} is eventually consistent, so it does not support schema changes or writes that depend on a read", .0.0)]
+    #[error("the table with ID {} is eventually consistent, so it does not support schema changes or writes that depend on a read", .0.0)]
     Eventual(TableId),
     /// The table is eventually consistent, and values of this type have no merge rule.
     #[error(
-        "table {} is eventually consistent and cannot hold lists, sorted sets or streams; use a strongly \
-         consistent database",
+        "the table with ID {} is eventually consistent and cannot hold lists, sorted sets or streams; use a \
+         strongly consistent database",
         .0.0
     )]
     Unmergeable(TableId),

@@ -86,6 +86,16 @@ pub enum Occupied {
     Keys(u64),
 }
 
+impl std::fmt::Display for Occupied {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Table => f.write_str("a table"),
+            Self::Keys(1) => f.write_str("1 key"),
+            Self::Keys(keys) => write!(f, "{keys} keys"),
+        }
+    }
+}
+
 /// The names of the nodes that hold replicas of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holders {

@@ -208,7 +208,7 @@ impl Store {
         let _changing = self.changing_copies.lock();
         let mut copies = Tables::clone(&self.copies.load());
         if copies.contains_key(&table) {
-            return Err(StoreError::Exists(format!("table {}", table.0)));
+            return Err(StoreError::Exists(format!("the table with ID {}", table.0)));
         }
         let hasher = self.hasher.clone();
         let copy = Arc::new(if spec.disc_only {

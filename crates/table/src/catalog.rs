@@ -58,7 +58,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::backup_handler::BackupHandlerCell;
-use crate::error::TableError;
+use crate::error::{TableError, describe_stored_table};
 use crate::feed::Feed;
 use crate::loading::Loads;
 use crate::moves::Moves;
@@ -174,7 +174,8 @@ impl Catalog {
             return Ok(self.store().drop_copy(id)?);
         }
         let schema: Schema = serde_json::from_slice(definition).map_err(|cause| {
-            TableError::BadSchema(format!("cannot decode the stored schema of table ID {}: {cause}", id.0))
+            let table = describe_stored_table(id, definition);
+            TableError::BadSchema(format!("cannot decode the stored schema of {table}: {cause}"))
         })?;
         let name = schema.name().to_owned();
         let copy = self.store().copy(id)?;

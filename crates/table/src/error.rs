@@ -1,8 +1,11 @@
 //! Errors of table operations.
 
-use mnemon_store::{OpError, StoreError};
+use mnemon_store::{Occupied, OpError, StoreError, TableId};
 
 use crate::catalog::database_number;
+
+/// Stands in for a table's name, followed by the table's ID, in errors for which the name is unknown.
+const UNNAMED: &str = "the table with ID ";
 
 /// An error from a table operation. Unless a variant states otherwise, the operation had no effect.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -18,7 +21,7 @@ pub enum TableError {
     #[error(
         "node {node:?} already has {what} stored locally under the name {table:?}; export that data and \
          drop or clear it there, or replicate the table from that node instead",
-        what = describe_local_data(*.keys)
+        what = local_data(*.keys)
     )]
     Occupied {
         /// The table.
@@ -69,7 +72,7 @@ pub enum TableError {
     #[error("table {0:?} is read-only; change its access mode first")]
     ReadOnly(String),
     /// The table's records are still being read from the disk.
-    #[error("table {table:?} is being loaded ({percent} %); wait for it to finish and retry")]
+    #[error("{subject} is being loaded ({percent} %); wait for it to finish and retry", subject = describe_table(.table))]
     Loading {
         /// The table.
         table: String,
@@ -87,8 +90,9 @@ pub enum TableError {
     /// One of the table's files in the data directory is damaged, so its records cannot be read. Other tables
     /// are unaffected.
     #[error(
-        "table {table:?} is damaged: {cause}; stop the node and inspect it with `mnemon repair \
-         --dry-run`, restore the table from a backup, or clear or drop it"
+        "{subject} is damaged: {cause}; stop the node and inspect it with `mnemon repair --dry-run`, \
+         restore the table from a backup, or clear or drop it",
+        subject = describe_table(.table)
     )]
     Damaged {
         /// The table.
@@ -191,12 +195,23 @@ pub enum TableError {
     Store(StoreError),
 }
 
-fn describe_local_data(keys: Option<u64>) -> String {
-    match keys {
-        None => "a table".to_owned(),
-        Some(1) => "1 key".to_owned(),
-        Some(keys) => format!("{keys} keys"),
-    }
+fn local_data(keys: Option<u64>) -> Occupied {
+    keys.map_or(Occupied::Table, Occupied::Keys)
+}
+
+fn unnamed(id: TableId) -> String {
+    format!("{UNNAMED}{}", id.0)
+}
+
+/// Formats a table's name, or the result of `unnamed`, for a message.
+fn describe_table(name: &str) -> String {
+    if name.starts_with(UNNAMED) { name.to_owned() } else { format!("table {name:?}") }
+}
+
+/// Identifies a table whose stored schema cannot be decoded: by name if that is readable, otherwise by ID.
+pub(crate) fn describe_stored_table(id: TableId, definition: &[u8]) -> String {
+    let definition: serde_json::Value = serde_json::from_slice(definition).unwrap_or_default();
+    definition.get("name").and_then(serde_json::Value::as_str).map_or_else(|| unnamed(id), describe_table)
 }
 
 /// Returns advice for a table name that is already taken.
@@ -279,10 +294,8 @@ impl From<StoreError> for TableError {
             full @ StoreError::DiscFull(_) => Self::DiscFull(full),
             unknown @ StoreError::OutcomeUnknown(_) => Self::OutcomeUnknown(unknown),
             missing @ StoreError::NoQuorum(_) => Self::NoQuorum(missing),
-            StoreError::Loading(table) => Self::Loading { table: format!("number {}", table.0), percent: 0 },
-            StoreError::Damaged { table, cause } => {
-                Self::Damaged { table: format!("number {}", table.0), cause }
-            }
+            StoreError::Loading(table) => Self::Loading { table: unnamed(table), percent: 0 },
+            StoreError::Damaged { table, cause } => Self::Damaged { table: unnamed(table), cause },
             other => Self::Store(other),
         }
     }
@@ -290,7 +303,24 @@ impl From<StoreError> for TableError {
 
 #[cfg(test)]
 mod tests {
-    use super::TableError;
+    use super::{Occupied, StoreError, TableError, TableId, describe_stored_table};
+
+    #[test]
+    fn a_table_is_identified_by_its_id_only_if_its_name_is_unknown() {
+        let loading = StoreError::Loading(TableId(17));
+        let named = TableError::reading("users".to_owned(), loading.clone()).to_string();
+        assert!(named.starts_with("table \"users\" is being loaded"), "{named}");
+        let unnamed = TableError::from(loading).to_string();
+        assert!(unnamed.starts_with("the table with ID 17 is being loaded"), "{unnamed}");
+        assert_eq!(describe_stored_table(TableId(17), br#"{"name":"users","kind":7}"#), "table \"users\"");
+        assert_eq!(describe_stored_table(TableId(17), b"{"), "the table with ID 17");
+    }
+
+    #[test]
+    fn the_occupied_error_describes_the_local_data() {
+        let text = StoreError::Occupied { node: "n2".to_owned(), occupied: Occupied::Keys(3) }.to_string();
+        assert!(text.starts_with("node \"n2\" already has 3 keys"), "{text}");
+    }
 
     #[test]
     fn table_exists_error_does_not_suggest_dropping() {

@@ -60,7 +60,7 @@ pub struct LoadFailure {
 impl fmt::Display for LoadFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.table {
-            Some(table) => write!(f, "table {}: {}", table.0, self.cause),
+            Some(table) => write!(f, "the table with ID {}: {}", table.0, self.cause),
             None => self.cause.fmt(f),
         }
     }

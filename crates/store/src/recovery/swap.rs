@@ -92,7 +92,7 @@ impl Replay {
 
 /// The error for rows lost because the table they were swapped with has since been cleared and written.
 fn gone(with: TableId) -> DiscError {
-    let file = format!("an earlier checkpoint of table {}", with.0);
+    let file = format!("an earlier checkpoint of the table with ID {}", with.0);
     DiscError::Missing {
         file,
         what: "it held this table's rows before the two tables were swapped".to_owned(),
@@ -131,7 +131,10 @@ pub(super) fn damaged_with(table: TableId, cause: &StoreError) -> StoreError {
         StoreError::Disc(cause) | StoreError::Encoding(cause) => cause.clone(),
         other => other.to_string(),
     };
-    StoreError::Disc(format!("it was swapped with table {}, which cannot be read: {cause}", table.0))
+    StoreError::Disc(format!(
+        "it was swapped with the table with ID {}, which cannot be read: {cause}",
+        table.0
+    ))
 }
 
 impl Store {

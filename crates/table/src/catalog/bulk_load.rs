@@ -294,7 +294,7 @@ impl BulkLoad<'_> {
             Err(cause) if matches!(self.way, LoadMode::Reserved { .. }) => {
                 Err(TableError::from(cause).before_switch())
             }
-            answer => Ok(answer.map(drop)?),
+            answer => answer.map(drop).map_err(|cause| TableError::reading(self.table.name(), cause)),
         }
     }
 

@@ -16,7 +16,7 @@ use mnemon_store::{
 
 use super::Catalog;
 use super::placeholders::{Located, MAIN};
-use crate::error::TableError;
+use crate::error::{TableError, describe_stored_table};
 use crate::schema::Schema;
 use crate::table::Table;
 use crate::table_version::TableVersion;
@@ -212,7 +212,8 @@ impl Catalog {
         ) {
             Ok(located) => located,
             Err(cause) => {
-                tracing::error!(table = id.0, %cause, "this version of Mnemon cannot read the schema of a replicated table");
+                let subject = describe_stored_table(id, &copy.definition());
+                tracing::error!(table = id.0, %cause, "this version of Mnemon cannot read the replicated schema of {subject}");
                 return;
             }
         };

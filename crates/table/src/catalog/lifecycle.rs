@@ -268,7 +268,7 @@ impl Catalog {
         match built {
             Ok(result) => result.await.map_err(|refused| match refused {
                 StoreError::WriteLocked(_) => table.explain(refused),
-                other => other.into(),
+                other => TableError::reading(table.name(), other),
             }),
             Err(stopped) => Err(TableError::Aborted(format!("the index build was interrupted: {stopped}"))),
         }

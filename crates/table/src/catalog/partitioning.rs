@@ -67,7 +67,7 @@ impl Catalog {
         }
         if table.schema().storage() == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (in Rust, `Catalog::change_table_storage`)";
+                 T.STORAGE (in Rust, `node.catalog().change_table_storage`)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let before = Arc::clone(&table.schema());

@@ -308,7 +308,7 @@ impl Catalog {
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         if own.size() > 0 {
-            let (node, keys) = ("this one".to_owned(), Some(own.size() as u64));
+            let (node, keys) = (placer.own_name(), Some(own.size() as u64));
             return Err(TableError::Occupied { table: name.to_owned(), node, keys });
         }
         let partition_layout = PartitionLayout { first, count, copies, in_ram, consistency };

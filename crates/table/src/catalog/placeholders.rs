@@ -204,7 +204,7 @@ impl Catalog {
         let located = Located { partition_layout, ..Located::new(&schema, group) };
         let mut reserved = self.reserve_place(&name, &located, true).await?;
         if self.give_up_database(&own).is_err() {
-            let (node, keys) = ("this one".to_owned(), Some(own.size() as u64));
+            let (node, keys) = (self.placer(&name)?.own_name(), Some(own.size() as u64));
             return Err(TableError::Occupied { table: name, node, keys });
         }
         reserved.open(None).await?;

@@ -132,7 +132,7 @@ impl Catalog {
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (in Rust, `Catalog::change_table_storage`)";
+                 T.STORAGE (in Rust, `node.catalog().change_table_storage`)";
             return Err(TableError::Unsupported { table: own.name(), cause });
         }
         let schema = own.schema().alter().placement(placement).storage(storage);

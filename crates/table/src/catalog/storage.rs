@@ -123,7 +123,7 @@ impl Catalog {
         let disc = storage.is_on_disc().then_some(durability);
         let change = StorageChange { table: table.id(), disc, definition: definition(&schema)? };
         let job = job.clone();
-        blocking(move || controller.change_storage(change, &job)).await?;
+        blocking(self, move || controller.change_storage(change, &job)).await?;
         Ok(self.enforce(table, schema).await?)
     }
 
@@ -146,12 +146,17 @@ impl Catalog {
     ) -> Result<(), TableError> {
         let controller = self.storage_controller(table)?;
         let (id, definition, job) = (table.id(), definition(schema)?, job.clone());
-        blocking(move || controller.publish_rewrite(id, definition, &job)).await
+        blocking(self, move || controller.publish_rewrite(id, definition, &job)).await
     }
 }
 
-async fn blocking(work: impl FnOnce() -> Result<(), StoreError> + Send + 'static) -> Result<(), TableError> {
+async fn blocking(
+    catalog: &Catalog,
+    work: impl FnOnce() -> Result<(), StoreError> + Send + 'static,
+) -> Result<(), TableError> {
     match mnemon_platform::spawn_blocking(work).await {
+        // A checkpoint fails while any table is loading, so this may be a different table.
+        Ok(Err(loading @ StoreError::Loading(_))) => Err(catalog.explain(loading)),
         Ok(done) => Ok(done?),
         Err(stopped) => Err(TableError::Aborted(format!("the storage change was interrupted: {stopped}"))),
     }

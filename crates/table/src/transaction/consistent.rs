@@ -120,7 +120,7 @@ impl AttemptView<'_> {
     fn refused(&mut self, table: &TableVersion, cause: StoreError) -> TableError {
         match cause {
             StoreError::NoTable(_) => self.attempt.mark_conflict(table.id(), None),
-            other => other.into(),
+            other => TableError::reading(table.name(), other),
         }
     }
 
