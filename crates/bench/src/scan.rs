@@ -69,7 +69,7 @@ struct Times {
     faulting: Histogram<u64>,
     /// The control samples of plain arithmetic.
     machine: Histogram<u64>,
-    /// Page faults of this thread before the next operation.
+    /// The thread's page fault count after the previous operation, used to detect a fault in the next one.
     faults: Option<i64>,
 }
 

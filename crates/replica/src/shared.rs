@@ -34,10 +34,10 @@ pub(crate) struct Shared {
     pub(crate) has_confirmed_members: AtomicBool,
     /// The known leader, or 0 if there is none.
     leader: AtomicU64,
-    /// When the group became leaderless.
+    /// The monotonic time at which this replica started, or last lost its leader.
     pub(crate) leaderless_since_ms: AtomicU64,
     pub(crate) lease: Lease,
-    /// Number of proposals refused for lack of a quorum.
+    /// The number of proposals that this replica rejected because the group had no quorum.
     pub(crate) refused: AtomicU64,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) reserved: watch::Sender<BTreeMap<TableId, Reservation>>,

@@ -26,7 +26,8 @@ fn cells(flag: &Arg) -> String {
     }
 }
 
-/// The expected form of a line, if it is the row of a setting.
+/// Regenerates a row of the settings table from the setting's flag, keeping the advice in its last column.
+/// Returns `None` if `line` is not such a row.
 fn row(serve: &Command, line: &str) -> Option<String> {
     let (name, rest) = line.strip_prefix("| `")?.split_once('`')?;
     let flag = serve.get_arguments().find(|flag| flag.get_id() == name)?;

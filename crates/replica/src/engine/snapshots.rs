@@ -182,8 +182,8 @@ impl Engine {
         for copy in shared.store.copies() {
             copy.check_open().map_err(|cause| GroupError::Damaged(cause.to_string()))?;
         }
-        // A table that existed before the snapshot keeps its replica, which may still have a write lock that
-        // the group has since released.
+        // Installing a snapshot reuses the replicas of existing tables, so their write locks may be stale.
+        // Set each lock to its state in the snapshot.
         for copy in shared.store.copies() {
             shared.store.set_schema_version(&copy, copy.schema_version(), self.machine.is_sealed(copy.id()));
         }

@@ -298,11 +298,12 @@ impl BulkLoad<'_> {
         }
     }
 
-    /// Completes the load and makes the rows visible. O(n log n) for an aside load with indexes.
+    /// Completes the load and makes the rows visible. If the rows were loaded into a hidden table, its
+    /// indexes are built first, which takes O(n log n) time.
     ///
     /// # Errors
-    /// `DiscFull`, `Store`: an aside load is discarded, and a table loaded in place keeps rejecting writes.
-    /// `OutcomeUnknown`.
+    /// After `DiscFull` or `Store`, a hidden table is discarded, and a table loaded in place keeps rejecting
+    /// writes. After `OutcomeUnknown`, the load may have completed.
     pub async fn finish(mut self) -> Result<Arc<Table>, TableError> {
         // This step of a bulk load cannot be cancelled.
         self.complete(&Arc::default()).await?;

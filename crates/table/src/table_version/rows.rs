@@ -34,8 +34,9 @@ impl TableVersion {
         self.store().clock()
     }
 
-    /// The clock of the last commit that swapped this table's rows with another's, or 0 if none has. Read it
-    /// before the rows, for use in [`mnemon_store::Check::Swapped`].
+    /// Returns the commit clock value of this table's most recent swap (`SWAPDB`), or 0 if it has never been
+    /// swapped. To detect a concurrent swap, call this before reading rows and pass the result to
+    /// [`mnemon_store::Check::Swapped`].
     #[must_use]
     pub fn swapped(&self) -> u64 {
         self.copy.swapped()

@@ -42,7 +42,8 @@ impl<'c> Retry<'c> {
         self.turn.is_some()
     }
 
-    /// Runs the closure while at the head of the retry queues, and leaves the queues if the deadline passes.
+    /// Runs one attempt to completion. If the deadline passes first, the transaction gives up its turn in
+    /// the retry queues, so that a slow attempt does not keep blocking other writers.
     pub(super) async fn run<F: Future>(&mut self, body: F) -> F::Output {
         let mut body = std::pin::pin!(body);
         match with_timeout(self.left(), body.as_mut()).await {
