@@ -116,6 +116,7 @@ async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Op
             clean_up(controller.catalog.clone()),
             controller.clone().track_missing_replicas(main.clone()),
             controller.clone().watch_outages(main.clone()),
+            controller.clone().reinstate_after_leave(main.clone()),
             controller.balance(main)
         );
     }

@@ -36,6 +36,16 @@ pub struct Placed {
     pub registry: ReplicaRegistry,
 }
 
+impl Placed {
+    /// Whether the group has fewer nodes than requested and `node` could be added. A group without nodes is
+    /// lost: there is no source for its rows.
+    #[must_use]
+    pub fn needs(&self, node: u128) -> bool {
+        self.copies.is_some_and(|copies| (1..usize::from(copies)).contains(&self.nodes.len()))
+            && !self.nodes.contains(&node)
+    }
+}
+
 /// A change to the groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GroupChange {
@@ -55,6 +65,8 @@ pub(crate) enum GroupChange {
     FoundAnew(u32),
     /// A change of the replicas of a RAM group.
     Registry { group: u32, change: RegistryChange },
+    /// Adds this node to the groups that have too few replicas, if it is a member.
+    Reinstate(u128),
 }
 
 /// All groups except the main group, by number.
@@ -80,6 +92,12 @@ impl Groups {
                 others.retain(|_, member| member.node != node);
                 self.hand_on(node, &others);
                 self.replace(node, None, &others);
+                Ok(0)
+            }
+            GroupChange::Reinstate(node) => {
+                let mut candidates = members.clone();
+                candidates.retain(|_, member| member.node == node);
+                self.fill(&candidates);
                 Ok(0)
             }
             GroupChange::Make { nodes, copies } => self.make(nodes, copies, false),
@@ -191,11 +209,7 @@ impl Groups {
         let lacking: Vec<u32> = self
             .placed
             .iter()
-            .filter(|(_, placed)| {
-                let lacks = placed.copies.is_some_and(|copies| placed.nodes.len() < usize::from(copies));
-                // A group without nodes is lost: there is no source for its rows.
-                lacks && !placed.nodes.is_empty()
-            })
+            .filter(|(_, placed)| members.values().any(|member| placed.needs(member.node)))
             .map(|(group, _)| *group)
             .collect();
         for group in lacking {
@@ -292,6 +306,14 @@ impl RaftReplica {
     /// As [`make_group`](Self::make_group).
     pub fn vacate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
         self.propose_group_change(GroupChange::Vacate(node))
+    }
+
+    /// Adds a member to every group that [needs](Placed::needs) it. Has no effect if the node was removed.
+    ///
+    /// # Errors
+    /// As [`make_group`](Self::make_group).
+    pub fn reinstate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        self.propose_group_change(GroupChange::Reinstate(node))
     }
 
     /// Moves a group to other nodes. Its tables stay available during the move.
@@ -422,5 +444,22 @@ mod tests {
         assert_eq!(nodes(&groups), [vec![50, 60], vec![], vec![50, 60]]);
         groups.change(GroupChange::Vacate(50), &members(&[5, 6, 7])).unwrap();
         assert_eq!(nodes(&groups), [vec![60, 70], vec![], vec![60, 70]]);
+    }
+
+    #[test]
+    fn a_reinstated_member_returns_to_the_groups_that_have_too_few_replicas() {
+        let (mut groups, all) = (Groups::default(), members(&[1, 2, 3]));
+        for (nodes, copies) in [(vec![10, 20, 30], Some(3)), (vec![10, 20], Some(2)), (vec![10, 20], None)] {
+            groups.change(GroupChange::Make { nodes, copies }, &all).unwrap();
+        }
+        let nodes = |groups: &Groups| groups.placed.values().map(|of| of.nodes.clone()).collect::<Vec<_>>();
+        groups.change(GroupChange::Vacate(20), &all).unwrap();
+        // Neither another member nor an unknown node brings the leaving node back.
+        groups.change(GroupChange::Reinstate(10), &all).unwrap();
+        groups.change(GroupChange::Reinstate(40), &all).unwrap();
+        assert_eq!(nodes(&groups), [vec![10, 30], vec![10, 30], vec![10]]);
+        groups.change(GroupChange::Reinstate(20), &all).unwrap();
+        assert_eq!(nodes(&groups), [vec![10, 30, 20], vec![10, 30], vec![10]]);
+        assert!(!groups.placed.values().any(|placed| placed.needs(20)));
     }
 }

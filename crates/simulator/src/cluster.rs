@@ -59,6 +59,8 @@ pub(crate) struct NodeState {
     has_joined: Cell<bool>,
     /// Whether the node was asked to leave, so that it may find itself removed.
     pub(crate) may_leave: Cell<bool>,
+    /// When the latest request to leave ended, or `u64::MAX` while one is in flight.
+    pub(crate) leave_ended_ms: Cell<u64>,
     /// The number of faults and operations that keep the node from being restarted.
     holds: Cell<u32>,
     restart_at_ms: Cell<u64>,
@@ -98,6 +100,7 @@ impl Cluster {
                 is_ready,
                 has_joined,
                 may_leave,
+                leave_ended_ms: Cell::new(0),
                 holds,
                 restart_at_ms,
                 started_ms,

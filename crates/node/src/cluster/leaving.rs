@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::eventual::{EventualReplicas, NotReady, hand_over_after_removal};
 use super::group_links::MAIN;
+use super::groups::GroupController;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 use super::{ClusterStatus, State, announce, hand_over, membership};
@@ -212,6 +213,25 @@ impl ClusterStatus {
             _ => {
                 Err(refused("ERR", "unexpected reply from another node; check that it runs the same version"))
             }
+        }
+    }
+}
+
+impl GroupController {
+    /// Returns this node to the groups that an interrupted leave has left with too few replicas, once its
+    /// announcement has expired or it has restarted. Runs until the node stops.
+    pub(super) async fn reinstate_after_leave(self, main: Arc<RaftReplica>) {
+        let (own, mut groups) = (self.peers.own(), main.groups());
+        loop {
+            if groups.wait_for(|groups| groups.values().any(|placed| placed.needs(own.0))).await.is_err() {
+                return;
+            }
+            if !self.peers.leaving.has(own)
+                && let Err(cause) = main.reinstate_node(own.0).await
+            {
+                tracing::debug!(%cause, "cannot add this node to groups with too few replicas; retrying");
+            }
+            sleep(CHECK_INTERVAL).await;
         }
     }
 }

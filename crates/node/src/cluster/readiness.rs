@@ -29,7 +29,13 @@ pub(super) type MissingReplicas = watch::Sender<BTreeMap<u32, bool>>;
 impl GroupController {
     /// Waits until this node has every replica that has a source.
     pub(super) async fn caught_up(&self, main: &RaftReplica) {
-        let own = self.peers.own().0;
+        let (own, mut groups) = (self.peers.own().0, main.groups());
+        // After an interrupted leave, `reinstate_after_leave` first assigns this node to its groups again.
+        tokio::select! {
+            biased;
+            _ = groups.wait_for(|groups| !groups.values().any(|placed| placed.needs(own))) => {}
+            _ = main.ended() => {}
+        }
         let mut wanted = main.groups().borrow().clone();
         wanted.retain(|_, placed| placed.is_founded && placed.nodes.contains(&own));
         self.missing.send_replace(wanted.into_keys().map(|group| (group, true)).collect());

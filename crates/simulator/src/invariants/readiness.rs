@@ -11,11 +11,18 @@ use crate::tables::Table;
 
 /// Checks a node that has just reported ready after a restart.
 pub(crate) async fn check(cluster: &Rc<Cluster>, node: usize) {
-    let name = machine::name(node);
+    let (name, state) = (machine::name(node), &cluster.nodes[node]);
     // After other failures, a node may stop waiting for a table that has no quorum.
     let is_expected = |table: &Table| match &table.placements.borrow()[..] {
         [placement] => {
-            matches!(placement.copies, Copies::All | Copies::Named(_))
+            let is_assigned = match placement.copies {
+                // A leave removes these replicas, and a restart restores them.
+                Copies::All => state.leave_ended_ms.get() <= state.started_ms.get(),
+                // Even an interrupted leave may remove the node from the list permanently.
+                Copies::Named(_) => !state.may_leave.get(),
+                Copies::Local(_) | Copies::Count(_) => false,
+            };
+            is_assigned
                 && placement.may_use(node)
                 && placement.replicas(cluster.members().len()) >= 3
                 && table.is_served_by(node)

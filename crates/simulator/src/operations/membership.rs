@@ -47,7 +47,10 @@ pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
     }
     cluster.nodes[node].may_leave.set(true);
     loop {
-        match post(cluster, node, "/api/v1/leave", &json!({})).await {
+        cluster.nodes[node].leave_ended_ms.set(u64::MAX);
+        let reply = post(cluster, node, "/api/v1/leave", &json!({})).await;
+        cluster.nodes[node].leave_ended_ms.set(timeline::now().ms);
+        match reply {
             // The request times out or is refused while replicas are still being moved.
             Err(failure) if (failure.is_unknown() || failure.code == "MOVING") && cluster.is_member(node) => {
                 sleep(RETRY_AFTER).await;
