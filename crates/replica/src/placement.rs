@@ -43,7 +43,7 @@ pub(crate) enum GroupChange {
     Make { nodes: Vec<u128>, copies: Option<u16> },
     /// Records that the group's first node has founded it.
     Founded(u32),
-    /// Removes this node from all groups.
+    /// Removes this node from all groups. Occurs only in logs of earlier versions.
     Vacate(u128),
     /// Excludes one of two voters, so that the other can continue alone.
     Exclude { group: u32, member: u64, by: u64 },
@@ -55,6 +55,8 @@ pub(crate) enum GroupChange {
     FoundAnew(u32),
     /// A change of the replicas of a RAM group.
     Registry { group: u32, change: RegistryChange },
+    /// Removes this node from all groups, except those that would have no node left.
+    Drain(u128),
 }
 
 /// All groups except the main group, by number.
@@ -76,10 +78,17 @@ impl Groups {
     ) -> Result<u32, StoreError> {
         match change {
             GroupChange::Vacate(node) => {
-                let mut others = members.clone();
-                others.retain(|_, member| member.node != node);
-                self.hand_on(node, &others);
-                self.replace(node, None, &others);
+                self.vacate(node, members);
+                Ok(0)
+            }
+            GroupChange::Drain(node) => {
+                let before = self.placed.clone();
+                self.vacate(node, members);
+                for (placed, before) in self.placed.values_mut().zip(before.into_values()) {
+                    if placed.nodes.is_empty() {
+                        placed.nodes = before.nodes;
+                    }
+                }
                 Ok(0)
             }
             GroupChange::Make { nodes, copies } => self.make(nodes, copies, false),
@@ -149,6 +158,14 @@ impl Groups {
                 && nodes.iter().all(|node| placed.nodes.contains(node))
         };
         self.placed.iter().find(|(_, placed)| is_same(placed)).map(|(group, _)| *group)
+    }
+
+    /// Removes a node from all groups, and replaces it in those that are placed by count.
+    fn vacate(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+        let mut others = members.clone();
+        others.retain(|_, member| member.node != node);
+        self.hand_on(node, &others);
+        self.replace(node, None, &others);
     }
 
     /// Adds a second node to each group that is only on `node` and is placed by count, so that it can copy
@@ -286,12 +303,13 @@ impl RaftReplica {
         self.propose_group_change(GroupChange::Exclude { group, member, by })
     }
 
-    /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement.
+    /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement, and keep
+    /// the node if it is their last one.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group).
     pub fn vacate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Vacate(node))
+        self.propose_group_change(GroupChange::Drain(node))
     }
 
     /// Moves a group to other nodes. Its tables stay available during the move.
@@ -401,6 +419,22 @@ mod tests {
             "of two one goes on"
         );
         assert_eq!(groups.change(exclude(1, 3), &members(&[])), Ok(1));
+    }
+
+    #[test]
+    fn a_group_keeps_its_last_node_when_all_its_nodes_leave() {
+        let mut groups = Groups::default();
+        let changes = [
+            GroupChange::Make { nodes: vec![10, 20], copies: None },
+            GroupChange::Make { nodes: vec![10], copies: Some(1) },
+            GroupChange::Drain(10),
+            GroupChange::Drain(20),
+        ];
+        for change in changes {
+            groups.change(change, &members(&[1, 2, 3])).unwrap();
+        }
+        assert_eq!(groups.placed[&1].nodes, [20]);
+        assert_eq!(groups.placed[&2].nodes, [30]);
     }
 
     #[test]

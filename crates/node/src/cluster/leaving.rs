@@ -81,6 +81,10 @@ impl ClusterStatus {
         let own = member.membership().member;
         check_not_last(&member.status().borrow(), own)?;
         self.check_quorum_without(&member)?;
+        self.check_no_last_copy(&member)?;
+        self.move_partitions_away().await?;
+        // A table is either reserved before this point, and `move_replicas_away` waits for it, or it is refused.
+        let _removal = self.peers.own_removal.subscribe();
         self.move_replicas_away(&member).await?;
         let until = Instant::now() + LEAVE_WITHIN;
         let replicas = self.peers.eventual.get().ok_or_else(joining)?;
@@ -125,8 +129,8 @@ impl ClusterStatus {
         Err(refused("NOQUORUM", message))
     }
 
-    /// Moves this node's replicas to the remaining nodes.
-    async fn move_replicas_away(&self, main: &RaftReplica) -> Result<(), Failure> {
+    /// Refuses to leave if a table was placed by name on this node alone.
+    fn check_no_last_copy(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         let placed = main.groups().borrow().clone();
         let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.nodes == [own]);
@@ -140,17 +144,28 @@ impl ClusterStatus {
             );
             return Err(refused("LASTCOPY", message));
         }
-        self.move_partitions_away().await?;
+        Ok(())
+    }
+
+    /// Moves this node's replicas to the remaining nodes. Also waits for tables that are still being filled. In
+    /// particular, a new partition can move only after its table has opened.
+    async fn move_replicas_away(&self, main: &RaftReplica) -> Result<(), Failure> {
+        let own = self.peers.own().0;
         if main.groups().borrow().clone().values().any(|placed| placed.nodes.contains(&own)) {
             main.vacate_node(own).await.map_err(|cause| refused("NOQUORUM", cause.to_string()))?;
         }
         let until = Instant::now() + DRAIN_TIMEOUT;
         loop {
             let placed = main.groups().borrow().clone();
-            let is_awaited = |group: &u32| placed.get(group).is_some_and(|placed| !placed.nodes.is_empty());
-            let groups = placed.keys().copied().filter(|group| self.copies.has_directory(*group));
-            let groups = groups.filter(is_awaited);
-            let tables: Vec<String> = groups.flat_map(|group| self.catalog.tables_of_group(group)).collect();
+            let is_awaited = |group: u32| {
+                placed.get(&group).is_some_and(|placed| {
+                    placed.nodes == [own] || !placed.nodes.is_empty() && self.copies.has_directory(group)
+                })
+            };
+            let mut claims =
+                self.catalog.group_claims().map_err(|cause| refused("ERR", cause.to_string()))?;
+            claims.retain(|(group, _)| is_awaited(*group));
+            let tables: Vec<String> = claims.into_iter().map(|(_, table)| table).collect();
             if tables.is_empty() {
                 return Ok(());
             }

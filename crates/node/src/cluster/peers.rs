@@ -13,7 +13,7 @@ use mnemon_resp::Host;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::client_ports::ClientPorts;
@@ -91,6 +91,9 @@ pub(crate) struct Peers {
     processes: OnceLock<Processes>,
     /// Nodes that have announced that they are leaving.
     pub(super) leaving: Departures,
+    /// A leave holds a receiver from its last check of this node's tables until it ends. Meanwhile, no table may
+    /// enter a group that is only on this node.
+    pub(super) own_removal: watch::Sender<()>,
     /// Each request forwarded by another node holds one permit while it runs.
     pub(super) forwarded: Semaphore,
     pub(super) stopping: Departures,
@@ -121,6 +124,7 @@ impl Peers {
             clients: OnceLock::new(),
             processes: OnceLock::new(),
             leaving: Departures::default(),
+            own_removal: watch::channel(()).0,
             forwarded: Semaphore::new(FORWARDED_MAX as usize),
             stopping: Departures::default(),
             client_ports: ClientPorts::default(),

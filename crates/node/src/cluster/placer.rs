@@ -260,6 +260,10 @@ impl Placer for ClusterTables {
 
     fn has_placement(&self, group: u32, placement: &Placement) -> bool {
         let Some(placed) = self.placed().remove(&group) else { return false };
+        let peers = &self.controller.peers;
+        if placed.nodes == [peers.own().0] && peers.own_removal.receiver_count() > 0 {
+            return false;
+        }
         match placement {
             Placement::Nodes(wanted) => {
                 let nodes = self.controller.copies.names_of(&placed.nodes);

@@ -58,6 +58,14 @@ impl Catalog {
         Ok(claims.iter().any(|(of, name)| *of == group && name != table))
     }
 
+    /// The group and name of every table that is in a data group, or is being created in one or moved into one.
+    ///
+    /// # Errors
+    /// Same as [`shares_group`](Self::shares_group).
+    pub fn group_claims(&self) -> Result<Vec<(u32, String)>, TableError> {
+        Ok(claims(self.main_group("")?.store(), None)?.into_iter().collect())
+    }
+
     /// The tables in this node's data groups whose placeholder is missing here or names another group.
     fn unreferenced_tables(&self) -> Vec<(u32, String, TableId)> {
         let Places { placeholders, opened, dropped, .. } = &mut *self.places.lock();

@@ -26,7 +26,8 @@ pub trait Placer: Send + Sync {
     /// have a group, or if another table is entering this one.
     fn move_group(&self, group: u32, table: &str, placement: &Placement) -> Placing<bool>;
 
-    /// Whether the group has this placement, according to this node's replica of the main group.
+    /// Whether the group has this placement, according to this node's replica of the main group. Returns
+    /// `false` if this node is the group's only node and is being removed from the cluster.
     fn has_placement(&self, group: u32, placement: &Placement) -> bool;
 
     /// Asks a member of both groups to move the table from group `from` to group `to`.
