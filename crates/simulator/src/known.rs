@@ -33,13 +33,8 @@ pub const ALL: &[Known] = &[
     Known {
         name: "a_lagging_node_routes_keys_by_an_old_partition_count",
         matches: |_, violation, timeline| {
-            matches!(
-                violation.invariant,
-                Invariant::Linearizability | Invariant::Durability | Invariant::Counters
-            ) && violation
-                .table
-                .as_deref()
-                .is_some_and(|table| is_repartitioned_during_a_fault(table, timeline))
+            let is_misrouted = |table: &str| is_repartitioned_during_a_fault(table, timeline);
+            may_be_a_missed_record(violation) && violation.table.as_deref().is_some_and(is_misrouted)
         },
     },
 ];
@@ -60,6 +55,16 @@ fn has_unpromoted_learner(timeline: &[String]) -> bool {
         .map(|(change, group)| (group, change))
         .collect();
     last.iter().any(|(group, change)| *group != "0" && change.contains(" has joined"))
+}
+
+/// Whether a read that misses a record can cause the violation. To the expiry check, such a record has
+/// expired early.
+fn may_be_a_missed_record(violation: &Violation) -> bool {
+    match violation.invariant {
+        Invariant::Linearizability | Invariant::Durability | Invariant::Counters => true,
+        Invariant::Expiry => violation.message.contains("Exists(false)"),
+        _ => false,
+    }
 }
 
 /// Whether the table got a different number of partitions while a fault was active.
