@@ -1,5 +1,6 @@
 //! Membership changes. Any member accepts a request and forwards it to the leader, which proposes the change.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_cluster::Peer;
@@ -23,6 +24,12 @@ pub(super) async fn admit(
     (node, kept): (Member, Vec<(String, Option<u64>)>),
     from: &Peer,
 ) -> Reply {
+    // A member repeats its request if it has not stored the reply. A starting node must answer it, because
+    // the startup may be waiting for that member's replicas.
+    let has_joined = copy.links.peers().has_joined.load(Ordering::SeqCst);
+    if !has_joined && !is_current_member(copy, node.node).await {
+        return Reply::Later("the node is still starting".to_owned());
+    }
     if let Some(refused) = find_name_conflict(catalog, &node, &kept) {
         return Reply::Refused(refused);
     }
@@ -33,6 +40,13 @@ pub(super) async fn admit(
     };
     let request = Request::Join { node: node.clone(), kept };
     agree(copy, &request, |now| joined(copy, now, &node), propose).await
+}
+
+/// Whether the node is a member both before and after this replica has caught up with the leader.
+async fn is_current_member(copy: &GroupCopy, node: u128) -> bool {
+    let status = copy.member.status();
+    let is_member = || status.borrow().members.iter().any(|member| member.node == node);
+    is_member() && copy.member.read().await.is_ok() && is_member()
 }
 
 /// Admits a cluster member to a disk group.

@@ -81,7 +81,7 @@ pub(crate) struct Peers {
     /// Nodes that have been connected since startup.
     met: Mutex<BTreeSet<NodeId>>,
     runtime: Handle,
-    /// Whether this node has caught up since startup. Until then it admits no other nodes.
+    /// Whether this node has caught up since startup. Until then it admits no new members.
     pub(super) has_joined: AtomicBool,
     /// Whether this node is a cluster member, even if its main replica is not open yet.
     pub(super) has_cluster: AtomicBool,

@@ -202,9 +202,6 @@ impl Handler for Service {
                 });
             };
             encode(&match request {
-                Some(Request::Join { .. }) if !peers.has_joined.load(Ordering::SeqCst) => {
-                    Reply::Later("the node is still starting".to_owned())
-                }
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
                 Some(Request::Meet) => Reply::Member,
                 Some(Request::Here(address)) => {
