@@ -33,16 +33,24 @@ pub const ALL: &[Known] = &[
     Known {
         name: "a_lagging_node_routes_keys_by_an_old_partition_count",
         matches: |_, violation, timeline| {
-            matches!(
-                violation.invariant,
-                Invariant::Linearizability | Invariant::Durability | Invariant::Counters
-            ) && violation
-                .table
-                .as_deref()
+            table_with_wrong_rows(violation)
                 .is_some_and(|table| is_repartitioned_during_a_fault(table, timeline))
         },
     },
+    Known {
+        name: "a_lagging_node_accepts_writes_to_a_dropped_table",
+        matches: |_, violation, timeline| {
+            table_with_wrong_rows(violation)
+                .is_some_and(|table| follows_a_drop_during_a_fault(table, &violation.message, timeline))
+        },
+    },
 ];
+
+/// The table of a violation that a lost write or a stale read can cause.
+fn table_with_wrong_rows(violation: &Violation) -> Option<&str> {
+    let invariants = [Invariant::Linearizability, Invariant::Durability, Invariant::Counters];
+    violation.table.as_deref().filter(|_| invariants.contains(&violation.invariant))
+}
 
 fn loses_a_disk(scenario: &Scenario) -> bool {
     let destroys = |operation: &Operation| {
@@ -78,6 +86,35 @@ fn is_repartitioned_during_a_fault(table: &str, timeline: &[String]) -> bool {
                     return true;
                 }
                 last_count = Some(count);
+            }
+            _ => {}
+        }
+    }
+    false
+}
+
+/// Whether `message` names a key of an era that began when the table was dropped during a fault. A table on
+/// all nodes does not count, because a quorum of its replicas has the drop.
+fn follows_a_drop_during_a_fault(table: &str, message: &str, timeline: &[String]) -> bool {
+    let mut active_faults = 0_usize;
+    let (mut is_on_all_nodes, mut is_dropped) = (false, false);
+    for line in timeline {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        match words[..] {
+            [_, "FAULT", .., "begins"] => active_faults += 1,
+            [_, "FAULT", .., "ends"] => active_faults = active_faults.saturating_sub(1),
+            [_, "operator", _, "T.CREATE" | "T.PLACE", name, ..] if name == table => {
+                is_on_all_nodes = line.contains(" COPIES all");
+            }
+            [_, "operator", _, "T.COPY", _, name, ..] if name == table => is_on_all_nodes = false,
+            [_, "operator", _, "T.DROP", name, "OK"] if name.strip_suffix(':') == Some(table) => {
+                is_dropped = active_faults > 0 && !is_on_all_nodes;
+            }
+            [_, "model", name, .., "era", era, "begins"] if name.strip_suffix(':') == Some(table) => {
+                if is_dropped && message.contains(&format!(" of e{era}:")) {
+                    return true;
+                }
+                is_dropped = false;
             }
             _ => {}
         }
