@@ -301,6 +301,8 @@ impl Engine {
                 self.member.step(*message);
                 if is_word && from == self.member.leader().1 {
                     self.heard = self.ticks;
+                    // The group has a quorum under another leader, so the recovery no longer applies.
+                    self.is_recovery_unlogged = false;
                     self.follow_time(time_ms);
                 }
             }

@@ -241,9 +241,9 @@ impl GroupController {
             if groups.wait_for(|groups| groups.values().any(|placed| placed.needs(own.0))).await.is_err() {
                 return;
             }
-            if !self.peers.leaving.has(own)
-                && let Err(cause) = main.reinstate_node(own.0).await
-            {
+            // The announcement of a running leave expires if this node is paused.
+            let is_leaving = self.peers.leaving.has(own) || self.peers.own_removal.receiver_count() > 0;
+            if !is_leaving && let Err(cause) = main.reinstate_node(own.0).await {
                 tracing::debug!(%cause, "cannot add this node to groups with too few replicas; retrying");
             }
             sleep(CHECK_INTERVAL).await;
