@@ -246,7 +246,7 @@ fn piped_help_shows_the_full_syntax_of_every_command_on_tables() {
     for start in ["T.CREATE u", "T.PLACE t", "T.TRANSFORM t", "T.RANGE t", "T.STORAGE t ram"] {
         let output = run_with_stdin(shell(&node), &format!("help {start}\n{start} what else\n"));
         let (help, refusal) = (out(&output), err(&output));
-        let (_, usage) = refusal.split_once("; usage: ").expect(start);
+        let (_, usage) = refusal.split_once("'what'; ").expect(start);
         for option in usage.split(|sign: char| !sign.is_ascii_uppercase()) {
             assert!(help.contains(option), "{option}: {help}");
         }
