@@ -160,13 +160,20 @@ impl Catalog {
     }
 
     pub(super) async fn create_partition(&self, schema: Schema) -> Result<(), TableError> {
-        match self.create_placed(schema.clone()).await {
-            Err(TableError::TableExists(name)) => {
-                // Left over from an interrupted create or drop.
-                self.drop_name(&name).await?;
-                self.create_placed(schema).await.map(drop)
+        let created = match self.create_placed(schema.clone()).await {
+            // Left over from an interrupted create or drop.
+            Err(TableError::TableExists(name)) => match self.drop_name(&name).await {
+                Ok(()) => self.create_placed(schema).await,
+                Err(cause) => Err(cause),
+            },
+            created => created,
+        };
+        match created {
+            // A request of an interrupted attempt is still running on another node, and has reserved the name.
+            Err(TableError::NoTable(name) | TableError::TableExists(name)) => {
+                Err(TableError::Transforming(table_of_partition(&name).unwrap_or(&name).to_owned()))
             }
-            made => made.map(drop),
+            created => created.map(drop),
         }
     }
 
