@@ -51,7 +51,7 @@ pub struct Target {
 ///
 /// ```
 /// let target = mnemon_fuzz::TARGETS.iter().find(|target| target.name == "key_order").expect("it is there");
-/// (target.hold)(br#"[1, 1.0, "one"]"#);
+/// (target.check_input)(br#"[1, 1.0, "one"]"#);
 /// ```
 pub const TARGETS: [Target; 8] = [
     Target { name: "resp_request", check_input: resp_request },
