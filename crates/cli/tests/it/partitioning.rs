@@ -122,6 +122,9 @@ fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
             cluster.node(2).signal("KILL");
         });
         cluster.kill(2);
+        // Another node may still be creating a partition for the killed one. If it finishes after the drop
+        // below, that partition is left behind, so let it finish first.
+        cluster.node(0).idle_for_ms(2_000);
         let mut client = cluster.client(0);
         assert_eq!(ids(&mut client, &["T.READ", name, "7"]), [7]);
         ask::<()>(&mut client, &["T.WRITE", name, &record(7)]).unwrap();
@@ -137,8 +140,7 @@ fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
             assert_eq!(size(&mut client, name), Some(ROWS));
         }
         ask::<()>(&mut client, &["T.DROP", name]).unwrap();
-        // A request of the killed node may create one more partition after the drop. A cleanup task removes it.
-        wait_until(|| loads(&cluster, 1, name).is_empty());
+        assert!(loads(&cluster, 1, name).is_empty());
         cluster.restart(2);
         assert!(refusal(&mut cluster.client(2), &["T.READ", name, "7"]).contains("NOTABLE"));
     }
