@@ -144,7 +144,8 @@ fn sorted_set(step: &SortedSetStep<'_>, before: Vec<(Bytes, f64)>) -> Changed {
         SortedSetStep::Increment { member, by, when, score } => {
             let old = score_of(&before, member);
             let new = old.unwrap_or(0.0) + by;
-            if new.is_nan() {
+            // As in Redis, `NX` and `XX` are checked before the sum.
+            if new.is_nan() && is_wanted(new, old, *when, ScoreWhen::Always) {
                 return Err(OpError::NotFinite);
             }
             let wanted = is_wanted(new, old, *when, *score);
