@@ -1,6 +1,6 @@
 //! Repeated `kill -9` under load: acknowledged writes survive, rejected writes are absent, and no write is partial.
 //!
-//! `MNEMON_CRASH_ROUNDS` sets the number of rounds (12 by default; `just crash N`), and `MNEMON_CRASH_SEED`
+//! `MNEMON_CRASH_ROUNDS` sets the number of rounds (12 by default; `just crash N`), and `MNEMON_SEED`
 //! repeats a run's choices.
 
 mod load;
@@ -209,8 +209,8 @@ fn kill_while_starting(data: &Path, wait_ms: u64) {
 #[test]
 fn nothing_acknowledged_is_lost_however_often_the_node_is_killed() {
     let rounds = setting("MNEMON_CRASH_ROUNDS").unwrap_or(12);
-    let seed = setting("MNEMON_CRASH_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
-    println!("MNEMON_CRASH_ROUNDS={rounds} MNEMON_CRASH_SEED={seed}");
+    let seed = setting("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
+    println!("MNEMON_CRASH_ROUNDS={rounds} MNEMON_SEED={seed}");
     let mut rng = RandomSource(seed);
     let data = place("crash");
     let mut known = vec![Known::default(); WRITERS];

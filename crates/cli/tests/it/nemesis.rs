@@ -5,7 +5,7 @@
 //! must converge, and every table must be readable and writable through each of them.
 //!
 //! `MNEMON_NEMESIS_ROUNDS` sets the number of faults (10 by default; `just nemesis N`). From 20 rounds on,
-//! faults last longer, and nodes also join, leave and restart. `MNEMON_NEMESIS_SEED` repeats a run's choices,
+//! faults last longer, and nodes also join, leave and restart. `MNEMON_SEED` repeats a run's choices,
 //! but not its timing. A failed run keeps the nodes' logs in `target/tmp/nemesis`.
 
 #![expect(clippy::print_stdout, reason = "the output is the timeline of a failed run")]
@@ -53,8 +53,8 @@ fn guarded(nodes: &Nodes<'_>, work: impl FnOnce()) {
 
 #[test]
 fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
-    let seed = setting("MNEMON_NEMESIS_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
-    println!("repeat with MNEMON_NEMESIS_SEED={seed}");
+    let seed = setting("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
+    println!("repeat with MNEMON_SEED={seed}");
     let schedule = &Schedule::new(setting("MNEMON_NEMESIS_ROUNDS").unwrap_or(10));
     let place = place("nemesis");
     let machines = Machines::new(&place);

@@ -63,13 +63,13 @@ const TRIES: usize = 2_000;
 /// The bug depths for probabilistic concurrency testing (PCT), tried in turn.
 const DEPTHS: std::ops::RangeInclusive<usize> = 2..=3;
 
-/// Runs a race under a random scheduler and then under PCT, which finds different bugs. `MNEMON_MODEL_SEED`
+/// Runs a race under a random scheduler and then under PCT, which finds different bugs. `MNEMON_SEED`
 /// replays a run; without it, a new seed is generated and printed.
 #[expect(clippy::print_stdout, reason = "a test's output is shown when it fails")]
 fn check(race: impl Fn() + Send + Sync + 'static) {
     let tries = number("MNEMON_MODEL_TRIES").map_or(TRIES, |tries| usize::try_from(tries).unwrap_or(TRIES));
-    let seed = number("MNEMON_MODEL_SEED").unwrap_or_else(|| RandomState::new().hash_one(0));
-    println!("MNEMON_MODEL_SEED={seed} MNEMON_MODEL_TRIES={tries}");
+    let seed = number("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0));
+    println!("MNEMON_SEED={seed} MNEMON_MODEL_TRIES={tries}");
     let race = Arc::new(race);
     let run = |scheduler: Box<dyn Scheduler + Send>| {
         let race = race.clone();
