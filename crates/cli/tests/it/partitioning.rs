@@ -105,6 +105,33 @@ fn a_table_with_records_is_partitioned_while_clients_of_all_nodes_use_it() {
     wait_until(|| size(&mut client, "own") == before);
 }
 
+/// Kills the third node while it creates the partitions of a table.
+fn kill_while_partitioning(cluster: &mut Cluster, name: &str) {
+    std::thread::scope(|scope| {
+        let mut client = cluster.client(2);
+        scope.spawn(move || {
+            // The command fails when its node is killed.
+            drop(ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "64", "COPIES", "1"]));
+        });
+        wait_until(|| loads(cluster, 0, name).len() >= 2);
+        cluster.node(2).signal("KILL");
+    });
+    cluster.kill(2);
+}
+
+#[test]
+fn unused_partitions_are_dropped_while_the_killed_node_is_down() {
+    let mut cluster = Cluster::found("partitioning_abandoned", &[]);
+    cluster.join();
+    cluster.join();
+    table(&cluster, "carts", &["COPIES", "all"]);
+    kill_while_partitioning(&mut cluster, "carts");
+    wait_until(|| loads(&cluster, 0, "carts").is_empty());
+    let mut client = cluster.client(0);
+    ask::<()>(&mut client, &["T.WRITE", "carts", &record(7)]).unwrap();
+    assert_eq!(size(&mut client, "carts"), Some(ROWS));
+}
+
 #[test]
 fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
     let mut cluster = Cluster::found("partitioning_killed", &[]);
@@ -112,19 +139,7 @@ fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
     cluster.join();
     for (name, again) in [("first", true), ("second", false)] {
         table(&cluster, name, &["COPIES", "all"]);
-        std::thread::scope(|scope| {
-            let mut client = cluster.client(2);
-            scope.spawn(move || {
-                // The command fails when its node is killed.
-                drop(ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "64", "COPIES", "1"]));
-            });
-            wait_until(|| loads(&cluster, 0, name).len() >= 2);
-            cluster.node(2).signal("KILL");
-        });
-        cluster.kill(2);
-        // Another node may still be creating a partition for the killed one. If it finishes after the drop
-        // below, that partition is left behind, so let it finish first.
-        cluster.node(0).idle_for_ms(2_000);
+        kill_while_partitioning(&mut cluster, name);
         let mut client = cluster.client(0);
         assert_eq!(ids(&mut client, &["T.READ", name, "7"]), [7]);
         ask::<()>(&mut client, &["T.WRITE", name, &record(7)]).unwrap();
@@ -136,11 +151,12 @@ fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
                     placed => placed.map(|()| true).unwrap(),
                 }
             });
-            assert_eq!(loads(&cluster, 1, name).into_values().collect::<Vec<_>>(), [3, 3]);
+            // A request of the killed node may still create a partition, which the leader then drops.
+            wait_until(|| loads(&cluster, 1, name).into_values().collect::<Vec<_>>() == [3, 3]);
             assert_eq!(size(&mut client, name), Some(ROWS));
         }
         ask::<()>(&mut client, &["T.DROP", name]).unwrap();
-        assert!(loads(&cluster, 1, name).is_empty());
+        wait_until(|| loads(&cluster, 1, name).is_empty());
         cluster.restart(2);
         assert!(refusal(&mut cluster.client(2), &["T.READ", name, "7"]).contains("NOTABLE"));
     }

@@ -89,7 +89,7 @@ impl Catalog {
                 aborted => aborted?,
             }
         }
-        Ok(whole.is_none_or(|whole| !self.tables_with_remains().contains(whole)))
+        Ok(!self.is_leftover(name))
     }
 }
 

@@ -6,7 +6,8 @@
 //!
 //! Invariant: the name is reserved before the first partition is created, opened after the last one, and
 //! dropped before the partitions. Partitions without a table are therefore leftovers, which are dropped when
-//! the name is reused.
+//! the name is reused, or by the main group's leader. A delayed request of an interrupted attempt can also
+//! create a leftover whose number is outside the table's current layout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -222,34 +223,69 @@ impl Catalog {
         self.tell_all().await;
     }
 
-    /// Returns the partitions whose table is not partitioned, either because partitioning is in progress or
-    /// because the node creating or dropping them stopped halfway.
-    fn partitions_left(&self) -> Vec<String> {
-        let tables = self.partitioned_tables.load();
-        let is_left =
-            |name: &&String| partition_of(name).is_some_and(|(table, _)| !tables.contains_key(table));
-        self.places.lock().placeholders.keys().filter(is_left).cloned().collect()
+    /// Whether the table is partitioned and its layout includes this partition number.
+    fn has_partition(&self, table: &str, number: u32) -> bool {
+        self.partitioned_table(table).is_some_and(|of| number < of.partition_layout.count)
     }
 
-    /// Returns the tables with leftover partitions that no running change will use.
+    /// Whether a node has reserved the table's name or its replacement, and may be creating partitions.
+    fn is_reserved(&self, table: &str) -> bool {
+        let names = [table.to_owned(), aside(table)];
+        names.iter().any(|name| self.reserved.lock().contains(name)) || self.moves.has(table)
+    }
+
+    /// Whether this is the name of a partition that neither its table nor a running change uses.
+    pub(super) fn is_leftover(&self, name: &str) -> bool {
+        // Check the reservation first. A change that succeeds publishes its layout before the reservation ends.
+        partition_of(name)
+            .is_some_and(|(table, number)| !self.is_reserved(table) && !self.has_partition(table, number))
+    }
+
+    /// The names and placeholders of the partitions of all tables.
+    fn all_partition_placeholders(&self) -> Vec<(String, TableId)> {
+        let places = self.places.lock();
+        let partitions = places.placeholders.iter().filter(|(name, _)| partition_of(name).is_some());
+        partitions.map(|(name, placeholder)| (name.clone(), placeholder.id)).collect()
+    }
+
+    /// Returns the tables with leftover partitions that no running change will use. A change whose node has
+    /// stopped is not running, although it still holds its reservation.
     #[must_use]
     pub fn tables_with_remains(&self) -> BTreeSet<String> {
-        let reserved = self.reserved.lock().clone();
-        let is_under_way = |table: &str| {
-            reserved.contains(table) || reserved.contains(&aside(table)) || self.moves.has(table)
-        };
-        let left = self.partitions_left();
-        let tables = left.iter().filter_map(|name| partition_of(name)).map(|(table, _)| table);
-        tables.filter(|table| !is_under_way(table)).map(str::to_owned).collect()
+        let partitions = self.all_partition_placeholders();
+        let mut tables: BTreeSet<String> = partitions
+            .iter()
+            .filter_map(|(name, _)| partition_of(name))
+            .filter(|(table, number)| !self.has_partition(table, *number))
+            .map(|(table, _)| table.to_owned())
+            .collect();
+        tables.retain(|table| !self.is_reserved(table) || self.abandoned_successor(table).is_some());
+        tables
     }
 
     /// Drops a table's leftover partitions.
     pub async fn drop_remains(&self, table: &str) {
+        // Once the revocation is committed, the stopped node's change can no longer complete.
+        if let Err(cause) = self.take_over(table).await {
+            return tracing::debug!(table, %cause, "could not abort the table change of a stopped node; will retry");
+        }
+        let leftovers = self.leftover_placeholders(table);
+        if leftovers.is_empty() {
+            return;
+        }
         tracing::warn!(
             table,
             "dropping unused partitions that were left behind when a node stopped during a table change"
         );
-        self.drop_partitions(table).await;
+        self.drop_placeholders(table, leftovers).await;
+    }
+
+    /// The placeholders of a table's leftover partitions. They are listed before they are checked, so the
+    /// partitions of a change that starts in between are not included.
+    fn leftover_placeholders(&self, table: &str) -> Vec<TableId> {
+        let mut partitions = self.all_partition_placeholders();
+        partitions.retain(|(name, _)| table_of_partition(name) == Some(table) && self.is_leftover(name));
+        partitions.into_iter().map(|(_, placeholder)| placeholder).collect()
     }
 
     /// Returns the schema for recreating a partition.
@@ -265,7 +301,29 @@ mod tests {
 
     use super::*;
     use crate::catalog::CopyChange;
+    use crate::catalog::placeholders::{PARTITIONS, Placeholder};
     use crate::schema::{AccessMode, Storage, parse_attributes};
+
+    #[tokio::test]
+    async fn a_partition_outside_the_layout_is_a_leftover_unless_the_table_is_reserved() {
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let schema = Schema::builder("t").placement(Placement::Count(1)).partitioned(2).build().unwrap();
+        catalog.note_partitions(&schema, PARTITIONS, None);
+        let add = |name: &str, id| {
+            catalog.places.lock().placeholders.insert(name.to_owned(), Placeholder { group: 1, id });
+        };
+        add("t~0", TableId(100));
+        add("t~1", TableId(101));
+        assert!(catalog.tables_with_remains().is_empty());
+
+        add("t~2", TableId(102));
+        assert_eq!(catalog.tables_with_remains(), BTreeSet::from(["t".to_owned()]));
+        assert_eq!(catalog.leftover_placeholders("t"), [TableId(102)]);
+
+        catalog.reserved.lock().insert(aside("t"));
+        assert!(catalog.tables_with_remains().is_empty());
+        assert!(catalog.leftover_placeholders("t").is_empty());
+    }
 
     #[tokio::test]
     async fn a_partition_is_not_dropped_altered_or_moved_by_itself() {

@@ -115,15 +115,18 @@ impl Catalog {
 
     /// Revokes the reservation of a node that has stopped. A node that is paused or cut off keeps its
     /// reservation, because it could resume writing to the partitions that it was filling.
-    async fn take_over(&self, name: &str) -> Result<bool, TableError> {
-        let (main, placer) = (self.main_group(name)?, self.placer(name)?);
-        let beside = self.places.lock().beside.get(name).copied();
-        let Some(copy) = beside.and_then(|id| main.store().copy(id).ok()) else { return Ok(false) };
-        let by = serde_json::from_slice::<Located<Schema>>(&copy.definition()).ok().and_then(|of| of.by);
-        if !by.is_some_and(|by| placer.has_stopped(&by)) {
-            return Ok(false);
-        }
-        main.change_guarded(GuardedChange::Revoke(copy.id())).await?;
+    pub(super) async fn take_over(&self, name: &str) -> Result<bool, TableError> {
+        let Some(reservation) = self.abandoned_successor(name) else { return Ok(false) };
+        self.main_group(name)?.change_guarded(GuardedChange::Revoke(reservation)).await?;
         Ok(true)
+    }
+
+    /// The placeholder that is reserved to replace a table, if the node that reserved it has stopped.
+    pub(super) fn abandoned_successor(&self, name: &str) -> Option<TableId> {
+        let reservation = self.places.lock().beside.get(name).copied()?;
+        let (main, placer) = (self.main_group(name).ok()?, self.placer(name).ok()?);
+        let copy = main.store().copy(reservation).ok()?;
+        let by = serde_json::from_slice::<Located<Schema>>(&copy.definition()).ok()?.by?;
+        placer.has_stopped(&by).then_some(reservation)
     }
 }
