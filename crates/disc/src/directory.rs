@@ -13,7 +13,7 @@ use crate::checkpoint::{
 use crate::disc::{Disc, TEMP_SUFFIX};
 use crate::error::DiscError;
 use crate::identity::{self, IDENTITY_NAME, NodeId};
-use crate::log::{LogConfig, LogEnvironment, Opened, Record, parse_segment_name};
+use crate::log::{LOG_MARK, LogConfig, LogEnvironment, Opened, Record, parse_segment_name};
 use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
 use crate::time::MonotonicClock;
 use crate::volume;
@@ -249,9 +249,11 @@ impl DataDirectory {
     }
 }
 
-/// Whether `name` is a segment, manifest or checkpoint, which occur only in a node's data directory.
+/// Whether `name` is a segment, manifest, checkpoint or the log's marker, which occur only in a node's data
+/// directory.
 pub(crate) fn is_data_file(name: &str) -> bool {
-    parse_segment_name(name).is_some()
+    name == LOG_MARK
+        || parse_segment_name(name).is_some()
         || parse_manifest_name(name).is_some()
         || parse_checkpoint_name(name).is_some()
 }

@@ -9,7 +9,9 @@ use crate::disc::{Disc, TEMP_SUFFIX};
 use crate::error::DiscError;
 use crate::fs_disc::LOCK_NAME;
 use crate::identity::{self, IDENTITY_NAME, NodeId};
-use crate::log::{log_segments, parse_segment_name, parse_spare_name, segment_name, survey_segment};
+use crate::log::{
+    LOG_MARK, log_segments, lost_log, parse_segment_name, parse_spare_name, segment_name, survey_segment,
+};
 use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
 
 /// The kind of a file.
@@ -27,7 +29,7 @@ pub enum FileKind {
     },
     /// A log segment.
     Segment,
-    /// A file without data: reserved space, the lock file, or an incomplete file left by a crash.
+    /// A file without data: reserved space, the lock file, a marker, or an incomplete file left by a crash.
     Spare,
     /// A file that does not belong to Mnemon.
     Unknown,
@@ -82,6 +84,11 @@ impl DirectoryReport {
             files.push(report(IDENTITY_NAME, FileKind::Identity, true, Err(cause)));
         }
         files.extend(look.missing(&names));
+        if look.manifest.as_ref().is_none_or(|manifest| manifest.log_from <= 1)
+            && let Some(cause) = lost_log(&names)
+        {
+            files.push(report(&segment_name(1), FileKind::Segment, true, Err(cause)));
+        }
         Ok(Self { node, files })
     }
 
@@ -132,7 +139,10 @@ impl Inspector<'_> {
         if name == IDENTITY_NAME {
             return report(name, FileKind::Identity, true, identity::read(self.disc).map(|_| 0));
         }
-        if name == LOCK_NAME || name.ends_with(TEMP_SUFFIX) || parse_spare_name(name).is_some() {
+        if [LOCK_NAME, LOG_MARK].contains(&name)
+            || name.ends_with(TEMP_SUFFIX)
+            || parse_spare_name(name).is_some()
+        {
             return report(name, FileKind::Spare, false, Ok(0));
         }
         let Some(node) = self.node else {

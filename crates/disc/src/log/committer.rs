@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use super::batch::{Batch, Opening};
 use super::frame::{FrameKind, StreamId};
+use super::segment::LOG_MARK;
 use super::shared::Shared;
 use super::state::{CommitterState, LogState, cost};
 use super::unsynced::Unsynced;
@@ -200,6 +201,10 @@ impl Committer {
             if is_again { self.shared.disc.rename(name, name) } else { Err(cause) }
         });
         named.map_err(DiscError::io("rename", &spare.name))?;
+        if *first == 1 {
+            // A crash before this step leaves an empty segment, so the next run opens segment 1 again.
+            self.shared.disc.create(LOG_MARK, 0).map_err(DiscError::io("create", LOG_MARK))?;
+        }
         self.shared.counters.opened_segment();
         self.open = Some((name.clone(), spare.file.clone()));
         self.shared.state.lock().placed(*first);

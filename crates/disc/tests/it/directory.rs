@@ -5,7 +5,9 @@ use std::sync::Arc;
 use mnemon_disc::checkpoint::CheckpointOptions;
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc};
 use mnemon_disc::time::ManualMonotonicClock;
-use mnemon_disc::{CheckpointRef, DataDirectory, DirectoryReport, DiscError, Durability, FileKind, StreamId};
+use mnemon_disc::{
+    CheckpointRef, DataDirectory, DirectoryReport, Disc, DiscError, Durability, FileKind, StreamId,
+};
 
 use crate::script::small;
 
@@ -146,10 +148,36 @@ fn every_missing_required_file_is_reported() {
             copy.put(&name, disc.bytes(&name).unwrap());
         }
         let found = recover(&copy);
-        if gone.starts_with("spare-") {
+        if gone.starts_with("spare-") || gone == "has-log" {
             assert_eq!(found.unwrap().len(), 11);
         } else {
             assert!(found.as_ref().is_err_and(DiscError::is_damage), "{gone}: {found:?}");
+        }
+    }
+}
+
+const FIRST_SEGMENT: &str = "log-0000000000000001.seg";
+
+#[test]
+fn losing_the_only_segment_before_the_first_checkpoint_is_reported() {
+    let whole = FaultyDisc::new();
+    fill(&whole, 1, &mut 0).unwrap();
+    // The loss must also be detected if a crash interrupted the creation of the directory.
+    for step in 0..=whole.steps() {
+        let crashed = FaultyDisc::new();
+        crashed.fail_at(step, Fault::Stop);
+        fill(&crashed, 1, &mut 0).ok();
+        for fate in [Fate::Lost, Fate::Kept] {
+            let disc = crashed.restart(fate);
+            if recover(&disc).unwrap().is_empty() {
+                fill(&disc, 1, &mut 0).unwrap();
+            }
+            disc.remove(FIRST_SEGMENT).unwrap();
+            let found = recover(&disc);
+            let is_named = matches!(&found, Err(DiscError::Missing { file, .. }) if file == FIRST_SEGMENT);
+            assert!(is_named, "stop at {step}, {fate:?}: {found:?}");
+            let report = DirectoryReport::of(&disc).unwrap();
+            assert!(!report.is_intact() && report.to_string().contains(FIRST_SEGMENT), "{report}");
         }
     }
 }

@@ -239,7 +239,7 @@ fn freed_segments_are_used_again_and_their_old_entries_are_not_seen() {
         entries.retain(|entry| entry.0 >= below);
     }
     prepare(&mut opened);
-    assert!(disc.names().len() < 8, "{:?}", disc.names());
+    assert!(disc.names().iter().filter(|name| *name != "has-log").count() < 8, "{:?}", disc.names());
     opened.committer.step().unwrap();
     assert_eq!(reopened(&disc, entries[0].0).unwrap(), entries);
     let purged = opened.log.read(1).next_record();

@@ -102,7 +102,7 @@ fn files(data: &Path) -> Vec<(String, u64)> {
         .map(|entry| entry.expect("an entry"))
         .filter(|entry| entry.file_type().expect("a type").is_file())
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .filter(|name| name != "lock" && !name.starts_with("spare-"))
+        .filter(|name| name != "lock" && name != "has-log" && !name.starts_with("spare-"))
         .map(|name| {
             let bytes = fs::read(data.join(&name)).expect("it can be read");
             let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
