@@ -134,33 +134,47 @@ pub(super) fn attribute_term(table: &Table, place: u16, text: &[u8]) -> Result<T
 }
 
 /// Appends the records of a row as JSON replies.
-pub(super) fn replies(table: &Table, row: &Row, out: &mut Vec<Reply>) {
+///
+/// # Errors
+/// Same as [`record_json`].
+pub(super) fn replies(table: &Table, row: &Row, out: &mut Vec<Reply>) -> Result<(), TableError> {
     if table.is_database() {
         out.push(Reply::Bulk(database_json(row)));
-        return;
+        return Ok(());
     }
     let schema = table.schema_of(row.version());
     let names = schema.attribute_names();
-    each_record(row, |record| out.push(Reply::Bulk(record_json(record, &names))));
-}
-
-fn each_record(row: &Row, mut visit: impl FnMut(RecordRef<'_>)) {
-    match row.value() {
-        Value::Bytes(body) => visit(RecordRef::trusted(body)),
-        Value::Collection(Collection::Bag(bag)) => {
-            bag.iter().for_each(|body| visit(RecordRef::trusted(body)));
-        }
-        Value::Collection(_) => {}
+    for record in records(row) {
+        out.push(Reply::Bulk(record_json(table, record, &names)?));
     }
+    Ok(())
 }
 
-/// Formats a record as a JSON object. Stored records are validated, so a failure just yields an empty object.
-pub(super) fn record_json(record: RecordRef<'_>, names: &[&str]) -> Vec<u8> {
+fn records(row: &Row) -> impl Iterator<Item = RecordRef<'_>> {
+    let (single, bag) = match row.value() {
+        Value::Bytes(body) => (Some(RecordRef::trusted(body)), None),
+        Value::Collection(Collection::Bag(bag)) => (None, Some(bag.iter().map(RecordRef::trusted))),
+        Value::Collection(_) => (None, None),
+    };
+    single.into_iter().chain(bag.into_iter().flatten())
+}
+
+/// Formats a record of `table` as a JSON object.
+///
+/// # Errors
+/// `BadRecord` if the record is malformed or does not have one value per name.
+pub(super) fn record_json(
+    table: &Table,
+    record: RecordRef<'_>,
+    names: &[&str],
+) -> Result<Vec<u8>, TableError> {
     let mut text = Vec::with_capacity(record.as_bytes().len() * 2);
-    if json::write_record(record, names, &mut text).is_err() {
-        text.extend_from_slice(b"{}");
-    }
-    text
+    json::write_record(record, names, &mut text).map_err(|error| {
+        let key = record.key().map(|key| format!(" with key {key}")).unwrap_or_default();
+        let cause = format!("the stored record{key} cannot be converted to JSON: {error}");
+        TableError::BadRecord { table: table.name(), cause }
+    })?;
+    Ok(text)
 }
 
 /// Formats a database row: the value of a string, or the type and size of a collection.
@@ -182,24 +196,27 @@ fn database_json(row: &Row) -> Vec<u8> {
 }
 
 /// Formats a row for an event: its record, or an array of records for a bag.
-pub(super) fn row_json(table: &Table, row: &Row) -> Vec<u8> {
+///
+/// # Errors
+/// Same as [`record_json`].
+pub(super) fn row_json(table: &Table, row: &Row) -> Result<Vec<u8>, TableError> {
     if table.is_database() {
-        return database_json(row);
+        return Ok(database_json(row));
     }
     let schema = table.schema_of(row.version());
     let names = schema.attribute_names();
     if let Value::Bytes(body) = row.value() {
-        return record_json(RecordRef::trusted(body), &names);
+        return record_json(table, RecordRef::trusted(body), &names);
     }
     let mut text = b"[".to_vec();
-    each_record(row, |record| {
+    for record in records(row) {
         if text.len() > 1 {
             text.push(b',');
         }
-        text.extend_from_slice(&record_json(record, &names));
-    });
+        text.extend_from_slice(&record_json(table, record, &names)?);
+    }
     text.push(b']');
-    text
+    Ok(text)
 }
 
 /// A row's key for an event.
@@ -209,12 +226,7 @@ pub(super) fn key_json(table: &Table, row: &Row) -> Vec<u8> {
         json::write(TermRef::Binary(row.key()), &mut text);
         return text;
     }
-    let mut key = None;
-    each_record(row, |record| {
-        if key.is_none() {
-            key = record.key().and_then(|term| term.to_term().ok());
-        }
-    });
+    let key = records(row).find_map(|record| record.key().and_then(|term| term.to_term().ok()));
     match &key {
         Some(key) => json::write(key, &mut text),
         None => text.extend_from_slice(b"null"),

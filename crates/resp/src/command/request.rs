@@ -129,8 +129,10 @@ impl Request {
         writer::write_array_header(&mut bytes, objects.len());
         for object in &objects {
             let schema = self.table.schema_of(object.version());
-            let json = record::record_json(object.record(), &schema.attribute_names());
-            writer::write_bulk(&mut bytes, &json);
+            match record::record_json(&self.table, object.record(), &schema.attribute_names()) {
+                Ok(json) => writer::write_bulk(&mut bytes, &json),
+                Err(error) => return error_reply::from_table_error(&error),
+            }
             if bytes.len() > self.max_bytes {
                 return self.too_large(objects.len());
             }

@@ -12,8 +12,8 @@
 //! Clients whose libraries do not support these messages can subscribe to the channel
 //! `__mnemon__:table:NAME`, which carries each event as a JSON message.
 
-use mnemon_store::{Cause, Row};
-use mnemon_table::{Detail, Event, Table};
+use mnemon_store::Cause;
+use mnemon_table::{Detail, Event, Table, TableError};
 use mnemon_term::{Term, TermRef, json};
 
 use crate::answer::Answer;
@@ -89,6 +89,19 @@ fn cause_name(cause: Cause) -> &'static str {
 
 /// An event as a message of a channel.
 pub(crate) fn event_message(table: &Table, channel: &[u8], event: &Event) -> Answer {
+    let text = event_json(table, event).unwrap_or_else(|error| {
+        log_dropped(&error);
+        br#"{"event":"lagged"}"#.to_vec()
+    });
+    Reply::Push(vec![Reply::StaticBulk("message"), Reply::bulk(channel), Reply::Bulk(text)]).into()
+}
+
+#[cold]
+fn log_dropped(error: &TableError) {
+    tracing::warn!(%error, "cannot encode a table event; the subscriber receives `lagged` instead");
+}
+
+fn event_json(table: &Table, event: &Event) -> Result<Vec<u8>, TableError> {
     let begin = |name: &str, clock: u64| format!(r#"{{"event":"{name}","clock":{clock}"#).into_bytes();
     let mut text = match event {
         Event::Row { clock, cause, old, new } => {
@@ -99,7 +112,7 @@ pub(crate) fn event_message(table: &Table, channel: &[u8], event: &Event) -> Ans
             }
             if let Some(new) = new {
                 text.extend_from_slice(b",\"record\":");
-                text.extend(record::row_json(table, new));
+                text.extend(record::row_json(table, new)?);
             }
             text
         }
@@ -119,24 +132,32 @@ pub(crate) fn event_message(table: &Table, channel: &[u8], event: &Event) -> Ans
         _ => br#"{"event":"lagged""#.to_vec(),
     };
     text.push(b'}');
-    Reply::Push(vec![Reply::StaticBulk("message"), Reply::bulk(channel), Reply::Bulk(text)]).into()
+    Ok(text)
 }
 
 /// An event as the push message of a subscription.
 pub(crate) fn event_answer(table: &Table, name: &str, detail: Detail, event: &Event) -> Answer {
+    let parts = event_parts(table, name, detail, event).unwrap_or_else(|error| {
+        log_dropped(&error);
+        vec![Reply::StaticBulk("t.event"), Reply::bulk(name), Reply::StaticBulk("lagged")]
+    });
+    Reply::Push(parts).into()
+}
+
+fn event_parts(table: &Table, name: &str, detail: Detail, event: &Event) -> Result<Vec<Reply>, TableError> {
     let number = |clock: &u64| Reply::Int(i64::try_from(*clock).unwrap_or(i64::MAX));
     let mut parts = vec![Reply::StaticBulk("t.event"), Reply::bulk(name)];
     match event {
         Event::Row { clock, cause, old, new } => {
             parts.extend([Reply::StaticBulk(cause_name(*cause)), number(clock)]);
             parts.push(match (new, old) {
-                (Some(new), _) => Reply::Bulk(record::row_json(table, new)),
+                (Some(new), _) => Reply::Bulk(record::row_json(table, new)?),
                 (None, Some(old)) => Reply::Bulk(record::key_json(table, old)),
                 (None, None) => Reply::Null,
             });
             if detail == Detail::Detailed {
-                let json = |row: &Row| Reply::Bulk(record::row_json(table, row));
-                parts.push(old.as_ref().map_or(Reply::Null, json));
+                let json = old.as_ref().map(|row| record::row_json(table, row)).transpose()?;
+                parts.push(json.map_or(Reply::Null, Reply::Bulk));
             }
         }
         Event::Fields { clock, key, fields } => {
@@ -150,5 +171,40 @@ pub(crate) fn event_answer(table: &Table, name: &str, detail: Detail, event: &Ev
         // `Event` may gain variants. Unknown ones are reported to the client as a gap.
         _ => parts.push(Reply::StaticBulk("lagged")),
     }
-    Reply::Push(parts).into()
+    Ok(parts)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use mnemon_store::{Row, SystemClock};
+    use mnemon_table::Catalog;
+    use mnemon_table::schema::{Schema, parse_attributes};
+    use mnemon_term::Record;
+
+    use super::*;
+    use crate::protocol::Version;
+
+    #[tokio::test]
+    async fn a_record_that_cannot_be_encoded_is_reported_instead_of_sent_as_an_empty_object() {
+        let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
+        let schema = Schema::builder("t").attributes(parse_attributes("id,v").unwrap()).build().unwrap();
+        let table = catalog.create(schema).await.unwrap();
+        let too_short = Record::new(&[Term::from(7)]).unwrap().into_bytes();
+        let row = Row::bytes(1, None, b"key", &too_short);
+
+        let error = record::replies(&table, &row, &mut Vec::new()).unwrap_err();
+        assert!(matches!(&error, TableError::BadRecord { cause, .. } if cause.contains("key 7")), "{error}");
+
+        let event = Event::Row { clock: 1, cause: Cause::Write, old: None, new: Some(row) };
+        for answer in
+            [event_message(&table, b"c", &event), event_answer(&table, "t", Detail::Detailed, &event)]
+        {
+            let mut bytes = Vec::new();
+            answer.write(Version::Resp2, &mut bytes);
+            let text = String::from_utf8_lossy(&bytes);
+            assert!(text.contains("lagged") && !text.contains("{}"), "{text}");
+        }
+    }
 }

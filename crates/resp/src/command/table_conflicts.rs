@@ -68,7 +68,11 @@ fn describe(table: &Table, conflict: &Conflict) -> Vec<(Reply, Reply)> {
         let lost = lost.map(|body| Row::bytes(1, None, &conflict.key, body));
         // A discarded delete has no record, so take the key from the record that is now stored.
         let known = lost.clone().or_else(|| table.get(&conflict.key));
-        let record = |row: Row| Reply::Bulk(record::row_json(table, &row));
+        // The error replaces only this value, so that the other conflicts are still listed.
+        let record = |row: Row| match record::row_json(table, &row) {
+            Ok(json) => Reply::Bulk(json),
+            Err(error) => Reply::Error(format!("BADRECORD {error}").into()),
+        };
         (
             known.map_or(Reply::Null, |row| Reply::Bulk(record::key_json(table, &row))),
             lost.filter(|_| conflict.value.is_some()).map_or(Reply::Null, record),

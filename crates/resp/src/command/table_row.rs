@@ -49,8 +49,10 @@ pub(super) fn read<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 fn records(table: &Table, outcomes: impl Iterator<Item = Outcome>) -> Answer {
     let mut found = Vec::new();
     for outcome in outcomes {
-        if let Outcome::Row(Some(row)) = outcome {
-            record::replies(table, &row, &mut found);
+        if let Outcome::Row(Some(row)) = outcome
+            && let Err(error) = record::replies(table, &row, &mut found)
+        {
+            return error_reply::from_table_error(&error);
         }
     }
     Reply::Array(found).into()
