@@ -13,7 +13,7 @@ use tokio_rustls::server::TlsStream;
 
 use crate::connection::Connection;
 use crate::endpoint::{Endpoint, Next};
-
+use crate::error::ClusterError;
 use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::Handler;
 use crate::handshake::{self, HandshakeResult};
@@ -72,6 +72,8 @@ async fn handshake_inbound(local: &Arc<Local>, stream: TcpStream, from: SocketAd
     };
     match timeout(HANDSHAKE_WITHIN, handshake).await {
         Ok(Ok((stream, Ok((met, purpose))))) => admit(local, stream, met, purpose),
+        // A node's `join` list may contain its own address. The dialler reports any error.
+        Ok(Ok((_, Err((_, ClusterError::Itself { .. }))))) => {}
         Ok(Ok((_, Err((Some(node), error))))) => local.link_log.failed(node, &error),
         Ok(Ok((_, Err((None, error))))) => tracing::debug!(%from, %error, "rejected an incoming connection"),
         Ok(Err(cause)) => tracing::debug!(%from, %cause, "the handshake of an incoming connection failed"),
@@ -191,5 +193,43 @@ impl Drop for PendingReply {
         };
         // If the queue is full, the caller is not reading and will time out.
         self.queue.push(kind, body);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_platform::net::BoundListener;
+
+    use super::*;
+    use crate::identity::NodeId;
+    use crate::links::{Links, LinksConfig};
+
+    /// Makes `dialler` connect to `acceptor`, and returns the dialler's error.
+    async fn rejection(dialler: &Links, acceptor: &Links) -> ClusterError {
+        let bound = BoundListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let (listener, address) = (bound.register().unwrap(), bound.local_addr().to_string());
+        let accepting = async {
+            let (stream, from) = listener.accept().await.unwrap();
+            handshake_inbound(&acceptor.0.local, stream, from).await;
+        };
+        let calling = dialler.call_address(&address, Vec::new(), Duration::from_secs(30));
+        let ((), called) = tokio::join!(accepting, calling);
+        called.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_node_warns_about_a_copy_of_itself_but_not_about_its_own_connection() {
+        let listen = SocketAddr::from(([127, 0, 0, 1], 0));
+        let config = LinksConfig { listen, node: NodeId(1), name: "n1".to_owned(), secret: None };
+        let node = Links::bind(config.clone()).await.unwrap();
+        let copy = Links::bind(config).await.unwrap();
+
+        let own = rejection(&node, &node).await;
+        assert!(matches!(own, ClusterError::Itself { .. }), "{own}");
+        assert_eq!(node.0.local.link_log.failures(), 0);
+
+        let other = rejection(&copy, &node).await;
+        assert!(matches!(other, ClusterError::DuplicateId { .. }), "{other}");
+        assert_eq!(node.0.local.link_log.failures(), 1);
     }
 }

@@ -135,10 +135,16 @@ pub enum ClusterError {
         /// The node that responded.
         found: NodeId,
     },
-    /// The address belongs to this node, or to a node with the same ID.
+    /// Another process has this node's ID.
     #[error(
-        "the node at {address} has this node's ID: it is either this node or was started from a copy of its data directory"
+        "the node at {address} has this node's ID: one of the two was started from a copy of the other's data directory"
     )]
+    DuplicateId {
+        /// The address.
+        address: String,
+    },
+    /// The address belongs to this node.
+    #[error("{address} is this node's own address")]
     Itself {
         /// The address.
         address: String,

@@ -11,7 +11,8 @@ use tokio_rustls::{client, server};
 
 use crate::error::ClusterError;
 use crate::hello::{
-    Admission, Claim, Greeting, Introduction, MAX_MESSAGE_BYTES, Purpose, VERSIONS, check_same_cluster,
+    Admission, Claim, Greeting, Introduction, MAX_MESSAGE_BYTES, Purpose, RUN_BYTES, VERSIONS,
+    check_same_cluster,
 };
 use crate::identity::{NodeId, Peer};
 use crate::local::Local;
@@ -100,9 +101,16 @@ pub(crate) async fn accept(
     Ok((HandshakeResult { peer, cluster: them.cluster }, claim.purpose))
 }
 
+/// Returns random bytes. Call this only after TLS is set up, which shows that the generator works.
+pub(crate) fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).expect("the system's random generator already worked at startup");
+    bytes
+}
+
 fn greet(local: &Local) -> Greeting {
-    let mut nonce = [0; 32];
-    SystemRandom::new().fill(&mut nonce).expect("the system's random generator already worked at startup");
+    let mut nonce: [u8; 32] = random();
+    nonce[..RUN_BYTES].copy_from_slice(&local.run);
     Greeting { versions: VERSIONS, node: local.node, has_secret: local.secret.is_some(), nonce }
 }
 

@@ -24,6 +24,10 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 1024;
 /// The longest name of a node, in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 255;
 
+/// The length of the nonce's prefix, which is constant during one run of a node. The prefix distinguishes
+/// a node that has dialled itself from another process with the same ID.
+pub(crate) const RUN_BYTES: usize = 16;
+
 const MAGIC: [u8; 8] = *b"mnemon\0\x01";
 
 /// The first message from each side.
@@ -105,8 +109,11 @@ impl Greeting {
         match (self.has_secret, theirs.has_secret) {
             (false, true) => Err(ClusterError::SecretMissing { address: address() }),
             (true, false) => Err(ClusterError::SecretUnexpected { address: address() }),
-            _ if self.node == theirs.node => Err(ClusterError::Itself { address: address() }),
-            _ => Ok(version),
+            _ if self.node != theirs.node => Ok(version),
+            _ if self.nonce[..RUN_BYTES] == theirs.nonce[..RUN_BYTES] => {
+                Err(ClusterError::Itself { address: address() })
+            }
+            _ => Err(ClusterError::DuplicateId { address: address() }),
         }
     }
 }

@@ -60,6 +60,7 @@ impl Reachability {
             ClusterError::NotRunning { .. }
             | ClusterError::OtherProtocol { .. }
             | ClusterError::OtherNode { .. }
+            | ClusterError::DuplicateId { .. }
             | ClusterError::Itself { .. } => Self::Stopped,
             _ => Self::Silent,
         }

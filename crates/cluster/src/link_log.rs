@@ -26,6 +26,11 @@ impl LinkLog {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn failures(&self) -> usize {
+        self.0.lock().len()
+    }
+
     pub(crate) fn reached(&self, node: NodeId, is_kept: bool, name: &str, address: &str) {
         self.met(node);
         if is_kept {

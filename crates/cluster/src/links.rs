@@ -15,6 +15,7 @@ use crate::acceptor;
 use crate::error::ClusterError;
 use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::{Class, Handler};
+use crate::handshake;
 use crate::hello::MAX_NAME_BYTES;
 use crate::identity::NodeId;
 use crate::link::{Link, Reachability};
@@ -81,6 +82,7 @@ impl Links {
             name,
             secret,
             tls: Tls::new()?,
+            run: handshake::random(),
             shared_state: SharedState::default(),
             runtime: Handle::current(),
             handler: RwLock::new(None),

@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::handler::{Class, Handler};
+use crate::hello::RUN_BYTES;
 use crate::identity::NodeId;
 use crate::link::Link;
 use crate::link_log::LinkLog;
@@ -25,6 +26,8 @@ pub(crate) struct Local {
     pub(crate) name: String,
     pub(crate) secret: Option<Secret>,
     pub(crate) tls: Tls,
+    /// Random bytes that identify this run of the node.
+    pub(crate) run: [u8; RUN_BYTES],
     pub(crate) shared_state: SharedState,
     pub(crate) runtime: Handle,
     pub(crate) handler: RwLock<Option<Arc<dyn Handler>>>,
