@@ -13,8 +13,8 @@ use crate::error::NodeError;
 /// The part of the data directory that belongs to the cluster.
 pub(crate) const DIRECTORY: &str = "cluster";
 /// The error for starting a cluster member as a standalone node.
-pub(crate) const FOREIGN_DIRECTORY: &str = "the data directory belongs to a member of a cluster; start the node with --cluster and its cluster \
- address";
+pub(crate) const FOREIGN_DIRECTORY: &str = "the data directory belongs to a member of a cluster; start the node with its cluster address, \
+ using `NodeBuilder::cluster` (flag: --cluster)";
 
 /// The default multicast group for discovery. Routers do not forward it.
 const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 71, 1), 7100);

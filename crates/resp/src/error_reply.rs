@@ -80,6 +80,11 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
     let text = match error {
         // The error code already names the kind of error.
         TableError::BadSchema(cause) | TableError::BadQuery(cause) => format!("{word} {cause}"),
+        // The library's message suggests a Rust call.
+        TableError::CrossGroup(table) => format!(
+            "{word} table {table:?} is not on the same nodes as the transaction's other tables; place them on \
+             the same nodes with T.PLACE, or use separate transactions"
+        ),
         _ => format!("{word} {error}"),
     };
     match Failure::of(error) {

@@ -150,7 +150,7 @@ pub enum TableError {
     /// The transaction used tables from more than one replication group.
     #[error(
         "table {0:?} is not on the same nodes as the transaction's other tables; place them on the same \
-         nodes with T.PLACE (in Rust, `Node::place_table`), or use separate transactions"
+         nodes with `Node::place_table`, or use separate transactions"
     )]
     CrossGroup(String),
     /// A transaction on a partitioned table used a second partition or another table.

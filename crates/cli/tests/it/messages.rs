@@ -99,8 +99,18 @@ fn a_lab_that_cannot_create_its_directory_names_the_path() {
     assert!(log.contains(&format!("cannot create the directory {}", file.display())), "{log}");
 }
 
+/// Files whose messages name the command first and the Rust call second.
+const COMMAND_FIRST: &[&str] = &[
+    // Alarms, startup log lines and the replies to `mnemon ctl leave` are written for operators.
+    "cluster/leaving.rs",
+    "cluster/local_databases.rs",
+    "cluster/outages.rs",
+    // Two errors of `partition_table`.
+    "catalog/partitioning.rs",
+];
+
 #[test]
-fn a_library_error_that_suggests_a_command_also_suggests_a_rust_call() {
+fn a_library_error_suggests_a_rust_call_before_a_command() {
     let mut files = Vec::new();
     for name in ["node", "table"] {
         rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src"), &mut files);
@@ -109,9 +119,11 @@ fn a_library_error_that_suggests_a_command_also_suggests_a_rust_call() {
     for file in files {
         let text = fs::read_to_string(&file).expect("it can be read").replace("\\\n", "");
         for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
-            let has_command =
-                ["T.PLACE", "T.COPY", "T.DROP", "T.STORAGE"].iter().any(|name| line.contains(name));
-            assert!(!has_command || line.contains("in Rust"), "{}: {line}", file.display());
+            let commands = ["T.CREATE", "T.PLACE", "T.COPY", "T.DROP", "T.STORAGE"];
+            let Some(at) = commands.into_iter().filter_map(|name| line.find(name)).min() else { continue };
+            let is_command_first = COMMAND_FIRST.iter().any(|name| file.ends_with(name));
+            let has_call = line[..at].contains("::") && line[..at].ends_with("(command: ");
+            assert!(has_call || (is_command_first && line.contains("in Rust")), "{}: {line}", file.display());
         }
     }
 }

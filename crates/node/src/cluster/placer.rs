@@ -67,7 +67,7 @@ impl ClusterTables {
         let nodes = self.nodes(group);
         if nodes.is_empty() {
             return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
-                 T.DROP (in Rust, `Node::drop_table`), or restore it from a backup"
+                 `Node::drop_table` (command: T.DROP), or restore it from a backup"
                 .to_owned();
         }
         format!(
@@ -286,8 +286,8 @@ impl Placer for ClusterTables {
             (self.controller.peers.links().clone(), table.to_owned(), placement.to_string());
         Box::pin(async move {
             let Some(node) = both.first() else {
-                let cause = "none of the new nodes has a copy of the table; first add a copy on one of them with \
-                     T.COPY ADD (in Rust, call `Node::place_table` with both the old and the new nodes)";
+                let cause = "none of the new nodes has a copy of the table; first add a copy on one of them by \
+                     calling `Node::place_table` with both the old and the new nodes (command: T.COPY ADD)";
                 return Err(TableError::Unsupported { table, cause });
             };
             let request = encode(&Request::PlaceTable { table, placement });

@@ -27,8 +27,8 @@ use crate::table::Table;
 
 /// The error cause for operations that partitioned tables do not support.
 pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does not support snapshots, searches in transactions, fetch, `dirty_` \
- operations, or changes to its schema, storage or copies. To merge its partitions, use T.PLACE table \
- COPIES n (in Rust, `Node::place_table`)";
+ operations, or changes to its schema, storage or copies. To merge its partitions, use \
+ `Node::place_table` (command: T.PLACE table COPIES n)";
 
 /// The number of hash slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
@@ -280,7 +280,7 @@ impl Catalog {
         let Some(database) = database_number(name) else {
             return Err(bad(
                 "this operation partitions only db0 to db15, while they are empty; to create a partitioned \
-             table, use T.CREATE with PARTITIONS (in Rust, `TableBuilder::partitioned`)"
+             table, use `TableBuilder::partitioned` (command: T.CREATE with PARTITIONS)"
                     .to_owned(),
             ));
         };

@@ -88,7 +88,7 @@ impl Catalog {
     pub(super) fn placer(&self, table: &str) -> Result<Arc<dyn Placer>, TableError> {
         self.placer.get().and_then(Weak::upgrade).ok_or_else(|| {
             let cause =
-                "this node is not in a cluster; start it with --cluster (in Rust, `NodeBuilder::cluster`), or create the table without copies";
+                "this node is not in a cluster; start it with `NodeBuilder::cluster` (flag: --cluster), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
         })
     }

@@ -132,7 +132,7 @@ impl Catalog {
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (in Rust, `node.catalog().change_table_storage`)";
+                 `Catalog::change_table_storage` (command: T.STORAGE)";
             return Err(TableError::Unsupported { table: own.name(), cause });
         }
         let schema = own.schema().alter().placement(placement).storage(storage);
@@ -289,7 +289,7 @@ impl Catalog {
     pub(super) fn main_group(&self, table: &str) -> Result<Arc<dyn Group>, TableError> {
         self.groups.load().first().cloned().ok_or_else(|| {
             let cause =
-                "this node is not in a cluster; start it with --cluster (in Rust, `NodeBuilder::cluster`), or create the table without copies";
+                "this node is not in a cluster; start it with `NodeBuilder::cluster` (flag: --cluster), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
         })
     }
@@ -325,8 +325,7 @@ impl Catalog {
         by_all: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
         let Some(group) = place.here else {
-            let cause =
-                "the table's rows are on this node, so this node must be one of those that get a copy";
+            let cause = "the table's rows are on this node, so the placement must include this node";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
         };
         let name = self.reserve_place(schema.name(), &Located::new(&schema, place.number), by_all).await?;

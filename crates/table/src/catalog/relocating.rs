@@ -81,7 +81,7 @@ impl Catalog {
         }
         let table = self.table(name)?;
         let Some(holders) = self.holders(&table) else {
-            let cause = "the table exists only on this node; replicate it first with T.PLACE table COPIES n (in Rust, `Node::place_table`)";
+            let cause = "the table exists only on this node; replicate it first with `Node::place_table` (command: T.PLACE table COPIES n)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         };
         // Use the committed placement, since the actual replicas may be ahead of it or behind it.
