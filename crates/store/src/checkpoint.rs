@@ -183,10 +183,9 @@ impl Store {
             match published.skipped_tables.len() {
                 0 => return Ok(report),
                 fewer if fewer < skipped_tables => skipped_tables = fewer,
-                _ => {
-                    let tables: Vec<u32> = published.skipped_tables.iter().map(|table| table.0).collect();
+                count => {
                     return Err(StoreError::DiscFull(format!(
-                        "not enough space to checkpoint the tables with IDs {tables:?}"
+                        "not enough space to checkpoint {count} of the changed tables"
                     )));
                 }
             }

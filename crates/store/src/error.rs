@@ -36,7 +36,9 @@ pub enum StoreError {
     #[error("the change was cancelled")]
     Cancelled,
     /// There is no index on this attribute.
-    #[error("the table with ID {} has no index on attribute {attribute}; add one, or use a query that needs no index", .table.0)]
+    #[error(
+        "the index on attribute {attribute} was dropped or is newer than the snapshot; retry, or use a query that needs no index"
+    )]
     NoIndex {
         /// The table.
         table: TableId,
@@ -81,7 +83,9 @@ pub enum StoreError {
         limit: usize,
     },
     /// The two tables cannot be swapped.
-    #[error("the tables with IDs {} and {} cannot be swapped; both must be sets with the same storage, and neither may be disk-only, indexed or limited in size", .0.0, .1.0)]
+    #[error(
+        "the two tables cannot be swapped; both must be sets with the same storage, and neither may be disk-only, indexed or limited in size"
+    )]
     Unlike(TableId, TableId),
     /// A snapshot was closed by its deadline or because its before-images had grown too large.
     #[error("the snapshot can no longer be read: {0}; retry with a new snapshot")]

@@ -91,8 +91,9 @@ impl Replay {
 }
 
 /// The error for rows lost because the table they were swapped with has since been cleared and written.
+/// Only local databases are swapped, and the ID of each is its number.
 fn gone(with: TableId) -> DiscError {
-    let file = format!("an earlier checkpoint of the table with ID {}", with.0);
+    let file = format!("an earlier checkpoint of db{}", with.0);
     DiscError::Missing {
         file,
         what: "it held this table's rows before the two tables were swapped".to_owned(),
@@ -131,10 +132,7 @@ pub(super) fn damaged_with(table: TableId, cause: &StoreError) -> StoreError {
         StoreError::Disc(cause) | StoreError::Encoding(cause) => cause.clone(),
         other => other.to_string(),
     };
-    StoreError::Disc(format!(
-        "it was swapped with the table with ID {}, which cannot be read: {cause}",
-        table.0
-    ))
+    StoreError::Disc(format!("it was swapped with db{}, which cannot be read: {cause}", table.0))
 }
 
 impl Store {

@@ -31,6 +31,7 @@ impl CommitTables {
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
         | StoreError::Unmergeable(id)
+        | StoreError::KeyTooLong { table: id, .. }
         | StoreError::Damaged { table: id, .. }) = &error
         else {
             return error.into();
@@ -147,7 +148,7 @@ impl Catalog {
         CommitTables { databases, users: self.tables.load_full() }
     }
 
-    /// Converts a store error, naming the table if it is loading, damaged, write-locked or has just moved.
+    /// Converts a store error, naming the table if this catalog has it or it has just moved.
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
         if let StoreError::NoTable(id) = error
             && let Some(name) = self.name_of_moved(id)
@@ -159,6 +160,7 @@ impl Catalog {
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
         | StoreError::Unmergeable(id)
+        | StoreError::KeyTooLong { table: id, .. }
         | StoreError::Damaged { table: id, .. }) = &error
         else {
             return error.into();
