@@ -1,4 +1,4 @@
-// What `deploy/tests/console` does in the browser. Each step waits for what a user would see, for a minute at most.
+// The browser steps of `deploy/tests/console`. Each waits up to a minute for the result that a user would see.
 
 const assert = require("node:assert/strict");
 const { rmSync, writeFileSync } = require("node:fs");
@@ -35,7 +35,7 @@ async function everyPage(browser, url) {
     });
     for (const name of Object.keys(PAGES)) {
       await open(page, url, name);
-      // A phone widens `innerWidth` to what the page takes.
+      // On a phone, `innerWidth` grows to the width of the page.
       const wide = await page.evaluate(() => document.documentElement.scrollWidth) - options.viewport.width;
       assert.doesNotMatch(await page.locator("main").innerText(), /\[object |undefined|NaN/);
       assert.ok(wide <= 1, `${name} is ${wide} pixels wider than the window on ${where}`);
@@ -111,7 +111,7 @@ async function copies(page, url) {
 async function alarms(page, url) {
   step("A node that is killed is an alarm within 5 seconds, and is started again from the page.");
   await open(page, url, "");
-  // From then on the page follows the node's events, and does not ask.
+  // From then on the page follows the node's events instead of polling.
   await redrawn(page.locator("h1"));
   await inLab(page, "n2", "Kill").click();
   await alarm(page, /n2 is down.*cannot tolerate another failure/).waitFor({ timeout: 5_000 });
@@ -142,7 +142,7 @@ async function alarms(page, url) {
 }
 
 async function split(page, cluster) {
-  step("A cut in the network is an alarm, and is over when it is mended.");
+  step("A network split raises an alarm, which clears when the network recovers.");
   await open(page, cluster.url, "");
   await cluster.run("cut 3 | 1,2");
   await alarm(page, "no response from").first().waitFor();
@@ -283,7 +283,7 @@ async function logs(page, url) {
 }
 
 async function processes(page, url) {
-  step("A process of another node is ended, and another one takes its place.");
+  step("A process on another node is killed and restarted.");
   await open(page, url, "processes");
   await page.getByRole("navigation", { name: "Nodes" }).getByRole("link", { name: "n3" }).click();
   await page.locator("nav [aria-current]", { hasText: "n3" }).waitFor();
@@ -336,7 +336,7 @@ async function metrics(page, cluster) {
 }
 
 async function recovery(page, url) {
-  step("The guide lets the last node go on alone.");
+  step("The guide recovers the cluster on the last node.");
   for (const node of ["n2", "n3"]) await api(url, `lab/nodes/${node}/kill`, {});
   await open(page, url, "");
   // Recovery is refused while the majority ran a moment ago.

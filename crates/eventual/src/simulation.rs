@@ -337,7 +337,7 @@ impl Cluster {
             shards.flat_map(|shard| shard.known.values().cloned().collect::<Vec<_>>()).collect::<Vec<_>>()
         };
         let all: Vec<_> = self.nodes.iter().map(known).collect();
-        (left > 0).then(|| format!("{left} deleted keys are kept in mind: {all:?}"))
+        (left > 0).then(|| format!("{left} tombstones remain: {all:?}"))
     }
 }
 

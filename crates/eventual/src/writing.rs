@@ -18,7 +18,7 @@ pub(crate) const MAX_ROW_BYTES: usize = 32 << 20;
 /// Approximate maximum length of a decimal number.
 const MAX_NUMBER_BYTES: usize = 20;
 
-/// What an operation changed.
+/// The changes that an operation made.
 enum Written<'o> {
     /// The whole value. `keeps_expiry` is set if its expiry is unchanged.
     Whole {

@@ -92,7 +92,7 @@ fn check_record(bytes: &[u8], schema: Schema) {
         assert_eq!(json::record_from_json(by_place.as_bytes(), &names).as_ref(), Ok(&record), "{by_place}");
     }
     for (place, term) in terms.iter().enumerate() {
-        assert_eq!(record.as_ref().with(place, term).as_ref(), Ok(&record), "attribute {place} put anew");
+        assert_eq!(record.as_ref().with(place, term).as_ref(), Ok(&record), "attribute {place} replaced");
     }
     write(&record, &terms, schema);
 }

@@ -11,7 +11,7 @@ pub enum NodeError {
     BadSetting {
         /// The setting.
         setting: &'static str,
-        /// What is wrong with it.
+        /// The reason that it is invalid.
         cause: String,
     },
     /// The data directory cannot be used.

@@ -122,7 +122,7 @@ impl NodeMonitor {
     }
 
     fn stopping(&self) -> Option<String> {
-        self.is_stopping.load(Relaxed).then(|| "the node is stopping; connect to another one".to_owned())
+        self.is_stopping.load(Relaxed).then(|| "the node is stopping; connect to another node".to_owned())
     }
 
     fn resp_failure(&self) -> Option<String> {

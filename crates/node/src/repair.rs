@@ -57,7 +57,7 @@ pub struct TableReport {
     pub rows: u64,
     /// Number of unreadable rows, or `None` if unknown.
     pub lost_rows: Option<u64>,
-    /// What is damaged.
+    /// A description of the damage.
     pub damage: Vec<String>,
 }
 

@@ -228,6 +228,6 @@ mod tests {
         };
         assert!((0..NAMES_MAX).all(|name| take(name).is_some()));
         assert_eq!(take(NAMES_MAX), None);
-        assert!(take(0).is_some(), "one that is held is told all the same");
+        assert!(take(0).is_some(), "a name that is held is still reported");
     }
 }

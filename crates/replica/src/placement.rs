@@ -473,7 +473,7 @@ mod tests {
         assert_eq!(nodes(&groups), [vec![50, 30], vec![30], vec![40, 50]]);
         groups.replace(40, None, &members(&[5]));
         groups.replace(30, None, &members(&[5]));
-        assert_eq!(nodes(&groups), [vec![50], vec![], vec![50]], "nobody is left to have more");
+        assert_eq!(nodes(&groups), [vec![50], vec![], vec![50]], "no node remains for more replicas");
         groups.fill(&members(&[5, 6]));
         assert_eq!(nodes(&groups), [vec![50, 60], vec![], vec![50, 60]]);
         groups.change(GroupChange::Vacate(50), &members(&[5, 6, 7])).unwrap();

@@ -1,6 +1,6 @@
 //! These tests need a single-threaded process, so they run without the test harness, which spawns threads.
 
-#![expect(unsafe_code, reason = "what was set is told by the allocator alone")]
+#![expect(unsafe_code, reason = "only the allocator can report its options")]
 
 use std::ffi::c_long;
 use std::process::Command;

@@ -17,12 +17,12 @@ use super::{database, lifetime};
 
 /// Appends a record as a line.
 ///
-/// `told` is the expiry time, if the export has that column.
+/// `expiry_column` is the expiry time, if the export has that column.
 pub(super) fn put_record(
     record: RecordRef<'_>,
     schema: &Schema,
     is_database: bool,
-    told: Option<Option<u64>>,
+    expiry_column: Option<Option<u64>>,
     out: &mut Vec<u8>,
 ) {
     let field = |(term, attribute): (TermRef<'_>, &mnemon_table::schema::Attribute)| {
@@ -32,7 +32,7 @@ pub(super) fn put_record(
         text
     };
     let mut fields: Vec<Vec<u8>> = record.iter().zip(schema.attributes()).map(field).collect();
-    if let Some(expires_at) = told {
+    if let Some(expires_at) = expiry_column {
         let mut text = Vec::new();
         lifetime::put_field(expires_at, &mut text);
         fields.push(text);

@@ -133,7 +133,7 @@ fn a_full_disc_rejects_only_writes_until_space_is_freed() {
 
     std::fs::remove_file(&ballast).expect("it can be removed");
     wait_until(|| put(&mut client, written).is_ok());
-    put_both(&mut client).expect("writes go on by themselves");
+    put_both(&mut client).expect("writes resume automatically");
     wait_until(|| crate::operator::get(&node, "/readyz") == "ok");
     let written = fill(&mut client, written + 1);
 

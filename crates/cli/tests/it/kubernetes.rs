@@ -49,7 +49,7 @@ struct Kubernetes {
 impl Kubernetes {
     /// Starts the cluster and creates the secret as the manual describes. Returns `None` if the prerequisites
     /// are missing.
-    #[expect(clippy::print_stdout, reason = "who runs the tests is told what was skipped")]
+    #[expect(clippy::print_stdout, reason = "the test output reports skipped tests")]
     fn start(name: &str) -> Option<Self> {
         let programs = std::env::var_os("MNEMON_KUBERNETES").map(PathBuf::from);
         let Some(programs) = programs.filter(|programs| programs.join("kube-apiserver").exists()) else {

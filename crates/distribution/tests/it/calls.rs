@@ -60,7 +60,7 @@ async fn each_failure_has_its_own_error() {
     let Error::Exit { node, name, reason: ExitReason::Panic(panic) } =
         one.call::<u32>("n2", "fail", &()).await.unwrap_err()
     else {
-        panic!("it is the panic that is told");
+        panic!("the panic is reported");
     };
     assert_eq!((node.as_str(), name.as_str(), panic.message.as_str()), ("n2", "fail", "no luck"));
     assert!(panic.location.as_ref().unwrap().contains("calls.rs"));

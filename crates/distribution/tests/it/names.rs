@@ -64,7 +64,7 @@ async fn a_global_name_has_one_server_and_is_free_when_that_has_ended() {
     assert_eq!(end.await.unwrap(), ExitReason::Shutdown);
     let began = Instant::now();
     let Err(Error::NoName { .. }) = ask(&nodes[0]).await else { panic!("nobody has it") };
-    assert!(began.elapsed() >= Duration::from_secs(4), "another one might have taken it over");
+    assert!(began.elapsed() >= Duration::from_secs(4), "another node may have taken it over");
     nodes[2].start_global("where", start(&nodes[2])).await.unwrap();
     assert_eq!(ask(&nodes[0]).await.as_deref(), Ok("n3"));
 }

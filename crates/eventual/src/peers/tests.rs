@@ -56,7 +56,7 @@ fn a_gap_is_noticed_and_closed() {
     assert_eq!(peers.with_gaps(), [2, 3]);
     peers.caught_up(2, at(35), &[], peers.repairs_scheduled(2));
     assert_eq!(peers.heard(), [(2, at(50)), (3, at(8))]);
-    assert_eq!(peers.knows(), HybridTimestamp::ZERO, "nobody has been asked for what the third node had");
+    assert_eq!(peers.knows(), HybridTimestamp::ZERO, "no peer has been asked for the third node's rows");
     let before = peers.repairs_scheduled(3);
     peers.schedule_repair_with_all();
     peers.caught_up(3, at(9), &[], before);

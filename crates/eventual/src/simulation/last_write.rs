@@ -167,7 +167,7 @@ fn a_replaced_replica_hands_over_its_writes_but_no_deleted_rows() {
     for other in others {
         assert_eq!(Vec::from_iter(cluster.nodes[other].rows().into_keys()), [(STRINGS, b"new".to_vec())]);
     }
-    assert!(put("later").is_err(), "nobody would hear of it");
+    assert!(put("later").is_err(), "no peer would receive it");
 }
 
 #[test]

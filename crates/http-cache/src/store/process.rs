@@ -160,7 +160,7 @@ mod tests {
         store.write(&kept("new", 3_000), Duration::from_secs(7)).await.unwrap();
         assert!(has("long").await && !has("short").await && has("middle").await && has("new").await);
         store.write(&kept("new", 3_000), Duration::from_secs(7)).await.unwrap();
-        assert!(has("middle").await, "what is replaced makes room by itself");
+        assert!(has("middle").await, "replacing an entry frees its space");
         clock.advance(6_000);
         assert!(has("long").await && !has("middle").await, "its time has passed");
     }

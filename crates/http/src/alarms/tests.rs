@@ -139,7 +139,7 @@ fn only_the_user_of_the_node_can_read_the_file() {
         node.log.merge((0..900).map(|at| record(round * 900 + at)).collect());
     }
     node.pass(1, &[]);
-    assert_eq!(mode(), 0o600, "one that was written anew");
+    assert_eq!(mode(), 0o600, "the rewritten file keeps its mode");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn nodes_converge_and_group_duplicate_alarms() {
     assert_eq!(one.log.history(9), other.log.history(9));
     one.pass(3, &[]);
     send(&one, &other, Some(sent.0));
-    assert_eq!(other.past()[0].2, None, "it goes on for one of them");
+    assert_eq!(other.past()[0].2, None, "the alarm stays raised for one of them");
     other.pass(3, &[]);
     assert_eq!(other.past(), [("node_down n2".to_owned(), 2, Some(22))]);
 }

@@ -135,13 +135,13 @@ export function chart(unit, zoom) {
     cursor.setAttribute("visibility", at == null ? "hidden" : "visible");
     cursor.setAttribute("x1", x(time));
     cursor.setAttribute("x2", x(time));
-    const told = lines.map((line) => worded(line.values[nearest(line.times, time)], unit));
-    [...legend.children].forEach((entry, place) => { entry.querySelector("strong").textContent = told[place]; });
+    const readings = lines.map((line) => worded(line.values[nearest(line.times, time)], unit));
+    [...legend.children].forEach((entry, place) => { entry.querySelector("strong").textContent = readings[place]; });
     when.textContent = at == null ? "" : new Date(at).toLocaleString();
     svg.setAttribute("aria-valuemin", from);
     svg.setAttribute("aria-valuemax", to);
     svg.setAttribute("aria-valuenow", time);
-    svg.setAttribute("aria-valuetext", `${new Date(time).toLocaleString()}: ${lines.map((line, place) => `${line.name} ${told[place]}`).join(", ")}`);
+    svg.setAttribute("aria-valuetext", `${new Date(time).toLocaleString()}: ${lines.map((line, place) => `${line.name} ${readings[place]}`).join(", ")}`);
   }
 
   function move(time) {

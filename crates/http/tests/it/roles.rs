@@ -134,7 +134,7 @@ fn table_permissions_apply_to_every_record_endpoint() {
         let status =
             |table| site.ask(method, &format!("/api/v1/tables/{table}{path}"), Some("ada"), "").status;
         assert_eq!((status("orders"), status("stock")), (200, 403), "{method} {path}");
-        assert_eq!(status("absent"), 403, "it does not tell which tables there are");
+        assert_eq!(status("absent"), 403, "it does not reveal which tables exist");
     }
     let cancel = |table| site.ask("POST", &format!("/api/v1/tables/{table}/cancel-change"), Some("otto"), "");
     assert!(cancel("orders").body.contains("NOCHANGE") && cancel("stock").status == 403);

@@ -39,7 +39,7 @@ async fn a_bucket_that_starts_too_late_is_told_of_and_watched_too() {
     let mut stream = server.buckets().events().expect("it runs").stream(16).await.expect("room for a stream");
     let supervisor = system.whereis("line.buckets").expect("it runs");
     mnemon_otp::sys::suspend(&system, supervisor, LIMIT).await.expect("it answers");
-    assert!(server.buckets().create(b"b").await.is_err(), "nobody starts it in time");
+    assert!(server.buckets().create(b"b").await.is_err(), "it is not restarted in time");
     assert_eq!(server.buckets().pid(b"b"), None);
     mnemon_otp::sys::resume(&system, supervisor, LIMIT).await.expect("it answers");
     for create in [true, false] {

@@ -68,7 +68,7 @@ async fn a_shutdown_closes_clients_and_may_be_asked_for_twice() {
     let again = node.clone();
     tokio::join!(node.shutdown(), again.shutdown());
     assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 0, "the client was closed");
-    assert!(TcpStream::connect(address).is_err(), "nobody listens any more");
+    assert!(TcpStream::connect(address).is_err(), "the listener is closed");
     users.write(&user(1, "Ada", None)).await.unwrap();
     assert!(users.read(&1).await.unwrap().is_some(), "handles outlive the node");
 }

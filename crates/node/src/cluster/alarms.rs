@@ -1,4 +1,4 @@
-//! Exchanges alarms, audit entries and start commands, so that every node has those of the whole cluster.
+//! Exchanges alarms, audit entries and start commands, so that every node has the cluster-wide set.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};

@@ -65,7 +65,7 @@ async fn fill(data: &Path, closed: bool) -> Rows {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(DEADLINE, gone).await.expect("the directory is let go of");
+        tokio::time::timeout(DEADLINE, gone).await.expect("the directory is released");
     }
     rows
 }

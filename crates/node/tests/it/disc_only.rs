@@ -55,7 +55,7 @@ async fn crash(node: Node, data: &Path) {
         }
     };
     let gone = tokio::time::timeout(DEADLINE, gone).await;
-    assert!(gone.is_ok(), "the directory is not let go of: {last:?}");
+    assert!(gone.is_ok(), "the directory is not released: {last:?}");
 }
 
 async fn count(table: &Table) -> usize {

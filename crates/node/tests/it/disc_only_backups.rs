@@ -115,7 +115,7 @@ async fn disc_only_tables_are_restored_in_every_mode() {
     assert_eq!(all(&node).await, disturbed);
     node.restore("b", RestorePlan::only(["ordered"], Mode::Keep)).await.expect("a restore");
     let kept = all(&node).await;
-    assert_eq!((&kept[0], &kept[2]), (&disturbed[0], &disturbed[2]), "those that were not named");
+    assert_eq!((&kept[0], &kept[2]), (&disturbed[0], &disturbed[2]), "the tables that were not named");
     // The backup's rows are restored alongside the rows added later.
     assert_eq!(kept[1].size, whole[1].size + 100);
     assert!(whole[1].records.iter().all(|record| kept[1].records.binary_search(record).is_ok()));

@@ -17,7 +17,7 @@ use crate::held::{FaultyCatalog, SYNC_WITHIN};
 const ROWS: i64 = 600;
 const GROUPS: i64 = 4;
 
-/// What is done to the table.
+/// The change to apply to the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Move(Storage, Storage),
@@ -168,7 +168,7 @@ async fn cut(change: Change, stop: Stop, ends: &mut [u32; 2]) -> (u64, u64) {
     for fate in [Fate::Lost, Fate::Kept, Fate::Torn(disc_steps)] {
         let again = FaultyCatalog::start_with_trees(&disc.restart(fate), &trees.restart());
         let is_applied = change.check(&again, true).await;
-        assert!(is_applied || done.is_err(), "{change:?}, {stop:?}: what was told of is undone");
+        assert!(is_applied || done.is_err(), "{change:?}, {stop:?}: an acknowledged change was undone");
         ends[usize::from(is_applied)] += 1;
     }
     (disc.steps() - disc_steps, trees.steps() - trees_steps)
@@ -349,7 +349,7 @@ async fn handles_and_subscriptions_go_on_while_the_rows_move() {
             other => panic!("{other:?} before write {next}"),
         }
     }
-    assert!(events.try_recv().is_none(), "moving writes nothing that is told");
+    assert!(events.try_recv().is_none(), "a move produces no events");
     // A handle from before the moves agrees with the catalog.
     let newest = held.catalog.table("t").expect("the table");
     assert_eq!((table.id(), table.size()), (newest.id(), newest.size()));
@@ -451,7 +451,7 @@ async fn a_snapshot_from_before_a_move_retains_its_rows_until_dropped() {
     assert_eq!(table.size() as i64, ROWS / 2);
     drop(moment);
     held.catalog.maintain();
-    assert_eq!((old.len(), old.memory()), (0, 0), "nobody sees the old rows any more");
+    assert_eq!((old.len(), old.memory()), (0, 0), "the old rows are no longer visible");
     assert!(old.is_gone());
     // A caller that still holds the old replica gets an error rather than a false "not found".
     assert!(store.read(&old, &table.key_bytes(&Term::Int(ROWS - 1))).is_err());

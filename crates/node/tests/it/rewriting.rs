@@ -90,7 +90,7 @@ async fn a_power_cut_at_any_step_of_a_transformation_finds_the_old_shape_or_the_
         }
         for fate in [Fate::Lost, Fate::Kept, Fate::Torn(stop.unwrap_or(0))] {
             let is_new = FaultyCatalog::start(&disc.restart(fate)).check().await;
-            assert!(is_new || done.is_err(), "a transformation that was told of is undone, stop {stop:?}");
+            assert!(is_new || done.is_err(), "an acknowledged transformation was undone, stop {stop:?}");
             ends[usize::from(is_new)] += 1;
         }
         stop = Some(stop.map_or(0, |step| step + 1));

@@ -120,7 +120,7 @@ async fn a_system_that_shuts_down_stops_its_applications_in_reverse() {
     let specs = vec![noted("shop").needs("store"), noted("store")];
     let applications = with(&system, specs).await;
     applications.ensure_all_started("shop").await.unwrap();
-    assert_eq!(system.shutdown(LIMIT).await, 0, "nobody had to be killed");
+    assert_eq!(system.shutdown(LIMIT).await, 0, "no process had to be killed");
     assert_eq!(*stops.lock().unwrap(), ["shop", "store"]);
 }
 

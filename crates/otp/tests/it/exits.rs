@@ -82,7 +82,7 @@ async fn of_the_exit_signals_of_one_process_the_first_that_ends_another_is_its_r
     let outside = system.watch(deaf.pid());
     me.exit(deaf.pid(), asked);
     me.exit(deaf.pid(), ExitReason::Kill);
-    assert_eq!(outside.await, ExitReason::Killed, "what is trapped ends nobody");
+    assert_eq!(outside.await, ExitReason::Killed, "a trapped exit stops no process");
 }
 
 #[tokio::test(start_paused = true)]

@@ -350,7 +350,7 @@ async fn a_suspended_supervisor_still_ends_with_its_parent() {
         mnemon_otp::sys::suspend(&system, inner, LIMIT).await.unwrap();
         if shut_down {
             mnemon_otp::sys::suspend(&system, top.pid(), LIMIT).await.unwrap();
-            assert_eq!(system.shutdown(LIMIT).await, 0, "nobody had to be killed");
+            assert_eq!(system.shutdown(LIMIT).await, 0, "no process had to be killed");
         } else {
             top.stop(LIMIT).await.unwrap();
         }

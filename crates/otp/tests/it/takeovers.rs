@@ -20,7 +20,7 @@ async fn a_system_that_shuts_down_stops_its_supervisors_in_order() {
     let spec = SupervisorSpec::new(Strategy::OneForOne).child(ChildSpec::supervisor("inner", inner));
     let top = spec.start(&system).await.expect("room for processes");
     let end = system.watch(top.pid());
-    assert_eq!(system.shutdown(LIMIT).await, 0, "nobody had to be killed");
+    assert_eq!(system.shutdown(LIMIT).await, 0, "no process had to be killed");
     assert_eq!(end.await, ExitReason::Shutdown);
 }
 

@@ -63,7 +63,7 @@ fn a_sender_that_waits_for_room_learns_of_the_end() {
         let receiver = world.process();
         let sender = sender(&receiver, 0..3);
         world.crash(&receiver);
-        assert!(!sender.join().unwrap(), "no room for three, and nobody receives");
+        assert!(!sender.join().unwrap(), "three do not fit, and there is no receiver");
     });
 }
 
@@ -76,7 +76,7 @@ fn an_answer_or_its_absence_always_wakes_who_waits() {
         let third = thread::spawn(move || late.fill(1));
         let answer = future::block_on(poll_fn(|cx| taker.poll_take(cx)));
         other.join().unwrap();
-        assert_eq!(third.join().unwrap(), answer.is_some(), "told the truth about whether it arrived");
+        assert_eq!(third.join().unwrap(), answer.is_some(), "the result reports whether the message arrived");
     });
 }
 
@@ -103,7 +103,7 @@ fn the_bound_is_for_messages_and_never_for_signals() {
             .into();
         let accepted: usize = posters.into_iter().map(|poster| poster.join().unwrap()).sum();
         assert!(signals.join().unwrap());
-        assert_eq!(accepted, 2, "as many as the bound says: nobody received");
+        assert_eq!(accepted, 2, "the mailbox is at its bound, since nothing was received");
         let all = crate::drain(&receiver);
         let count = |wanted: fn(&Message) -> bool| all.iter().filter(|message| wanted(message)).count();
         assert_eq!(count(|message| matches!(message, Message::User(_))), accepted);

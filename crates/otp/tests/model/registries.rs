@@ -110,11 +110,11 @@ fn after_the_down_of_its_holder_a_name_is_free() {
         if !drain(&watcher).is_empty() {
             // The entry must be removed, not just hidden.
             assert_eq!((names.registry.count(), names.registry.keys(holder.pid).len()), (0, 0));
-            assert_eq!(names.registry.whereis(&1), None, "told of the end, and still found");
+            assert_eq!(names.registry.whereis(&1), None, "notified of the exit, but still found");
             assert_eq!(
                 names.registry.register(watcher.pid, 1, ()),
                 Ok(()),
-                "told of the end, and still held"
+                "notified of the exit, but still held"
             );
         }
         other.join().unwrap();
@@ -138,6 +138,6 @@ fn a_name_given_back_while_its_holder_is_ending_is_given_back_once() {
         other.join().unwrap();
         assert_eq!(names.registry.whereis(&1), taken.is_ok().then_some(next.pid));
         let unregistered = drain(&listener).len() - usize::from(taken.is_ok());
-        assert_eq!(unregistered, 1, "told to be given back");
+        assert_eq!(unregistered, 1, "reported as released");
     });
 }

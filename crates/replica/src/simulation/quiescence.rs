@@ -250,7 +250,7 @@ fn a_group_without_requests_sleeps_and_sends_nothing() {
         night.tick();
         assert!(night.asleep() == MEMBERS && night.storm.frames.lock().is_empty());
     }
-    assert!(night.ask("after a long sleep") <= 1, "nobody has to be elected for it");
+    assert!(night.ask("after a long sleep") <= 1, "it needs no election");
 }
 
 #[test]

@@ -142,7 +142,7 @@ fn transactions_hold_while_one_leader_after_another_is_cut_off() {
                 let others = || group.copies.iter().zip(MEMBERS).filter(|(_, member)| *member != leader);
                 let successor =
                     || others().filter_map(|(copy, _)| copy.leader()).find(|known| *known != leader);
-                wait_until(|| successor().is_some(), || format!("nobody follows on {leader}"));
+                wait_until(|| successor().is_some(), || format!("no follower on {leader}"));
                 group.cut_off(0);
                 cuts.fetch_add(1, Ordering::SeqCst);
             }

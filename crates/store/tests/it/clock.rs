@@ -74,7 +74,7 @@ fn rows_that_cannot_be_deleted_hold_the_time_for_ten_seconds_at_most() {
         time.follow(expired, |_| ())
     };
     let events = (0..600).filter_map(|_| look(None)).count();
-    assert_eq!((events, time.now_ms()), (1, START + 60_000), "the time goes on while tables are loaded");
+    assert_eq!((events, time.now_ms()), (1, START + 60_000), "time advances while tables are loaded");
     assert_eq!((0..600).position(|_| look(Some(9)).is_some()), Some(100));
     assert_eq!(time.now_ms(), machine.now_ms());
 }
@@ -100,7 +100,7 @@ fn a_small_correction_is_never_seen_as_a_step() {
 fn a_restart_resumes_from_the_saved_time_and_then_corrects_it() {
     let (machine, time) = start();
     time.resume(START - 5);
-    assert_eq!(time.now_ms(), START, "the system clock has gone on meanwhile");
+    assert_eq!(time.now_ms(), START, "the system clock has advanced");
     time.resume(START + DAY);
     assert_eq!(time.now_ms(), START + DAY);
     let events = run(&machine, &time, 20_000);

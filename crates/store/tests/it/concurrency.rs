@@ -247,7 +247,7 @@ fn race(kind: Kind, watched: bool, seed: &Seed) {
     triple.assert_equal();
     if watched {
         watcher.follow();
-        assert_eq!(watcher.rows, state(triple.store(), &copy), "the table as its events tell it");
+        assert_eq!(watcher.rows, state(triple.store(), &copy), "the table rebuilt from its events");
     }
 }
 

@@ -320,7 +320,7 @@ impl Machine {
         self.compare_indexes(&state, &expected);
         if self.shape.watched {
             self.watcher.follow();
-            assert_eq!(self.watcher.rows, self.model.rows, "the table as its events tell it");
+            assert_eq!(self.watcher.rows, self.model.rows, "the table rebuilt from its events");
         }
     }
 

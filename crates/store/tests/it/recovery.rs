@@ -221,7 +221,7 @@ fn a_full_disc_refuses_writes_and_takes_them_again_when_there_is_room() {
         std::thread::yield_now();
         node.perform(&Step::One(put(written))).is_ok()
     });
-    assert!(resumed, "writes go on by themselves");
+    assert!(resumed, "writes resume automatically");
     node.sync();
     let again = Node::start(&disc.restart(Fate::Lost), 2).unwrap();
     assert_eq!(again.copy().len(), written as usize + 1);

@@ -60,7 +60,7 @@ impl EventModel {
         let state = TableState::of(store, &store.copy(table.id()).expect("its rows"));
         let rows: BTreeMap<Vec<u8>, u64> =
             state.rows().iter().map(|row| (row.key().to_vec(), row.version())).collect();
-        assert_eq!(rows, self.rows, "the table and what its events tell");
+        assert_eq!(rows, self.rows, "the table and the state rebuilt from its events");
     }
 }
 

@@ -205,7 +205,7 @@ impl Machine {
             .transaction(|transaction| {
                 let after = &after;
                 async move {
-                    assert!(after.lock().is_none(), "a transaction that nobody disturbs runs once");
+                    assert!(after.lock().is_none(), "a transaction without conflicts runs once");
                     let mut models = before.clone();
                     let done = perform(&transaction, tables, &mut models, steps, expires_at).await;
                     *after.lock() = Some(models);
@@ -217,7 +217,7 @@ impl Machine {
         match answer {
             Ok(()) => self.models = after.into_inner().expect("it has run"),
             Err(Failure::Deliberate) => assert!(fails),
-            Err(Failure::Table(error)) => panic!("a transaction that nobody disturbs: {error}"),
+            Err(Failure::Table(error)) => panic!("a transaction without conflicts: {error}"),
         }
     }
 

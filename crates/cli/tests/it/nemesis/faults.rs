@@ -102,7 +102,7 @@ const FAULTS: [Fault; 10] = [
 /// The upper bounds for the duration of a fault. They are dealt too, which limits the duration of a run.
 const DURATIONS_MS: [u64; 5] = [10, 100, 1_000, 10_000, 100_000];
 
-/// The machines of the nemesis test. Faults strike those of the permanent nodes.
+/// The machines of the nemesis test. Faults affect only the permanent nodes.
 pub(super) struct Machines {
     machines: [Machine; PERMANENT],
     small_disc: Option<Mounted>,

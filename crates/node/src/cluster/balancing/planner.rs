@@ -79,7 +79,7 @@ impl Iterator for Plan {
     }
 }
 
-/// What a move improves, the most important first.
+/// The reason for a move, the most important first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
     Zones,

@@ -144,7 +144,7 @@ fn changes_wait_in_memory_while_rows_cannot_be_written_until_there_are_too_many(
             Ok(()) => written += 1,
             Err(refused) => break refused,
         }
-        assert!(node.store().pending_bytes() < 4 * PENDING_BYTES, "nobody bounds what waits");
+        assert!(node.store().pending_bytes() < 4 * PENDING_BYTES, "the backlog is unbounded");
     };
     assert!(matches!(refused, StoreError::DiscFull(_)), "{refused:?}");
     assert!(written > 10, "a few wait: {written}");

@@ -84,13 +84,13 @@ fn check(again: &Node, known: Known) {
     match (copy.disc(), definition.unwrap()) {
         // The table's creation may or may not have finished.
         (None, b"" | IN_RAM) => {
-            assert!(known <= Known::Coming, "a move that was told of is undone: {known:?}");
+            assert!(known <= Known::Coming, "an acknowledged move was undone: {known:?}");
             assert_eq!(rows, 0, "rows of a table in ram came back");
         }
         (Some(Durability::Commit), ON_DISC) => {
             assert!(
                 (Known::Coming..Known::InRamAgain).contains(&known),
-                "nobody asked for it now: {known:?}"
+                "it was not requested this time: {known:?}"
             );
             let durable = match known {
                 Known::OnDisc(durable) => durable,
@@ -100,7 +100,7 @@ fn check(again: &Node, known: Known) {
             assert!(rows >= ROWS + durable, "{rows} rows, {known:?}");
         }
         (None, IN_RAM_AGAIN) => {
-            assert!(known >= Known::Leaving, "nobody asked for it yet: {known:?}");
+            assert!(known >= Known::Leaving, "it has not been requested yet: {known:?}");
             assert_eq!(rows, 0, "rows of a table in ram came back");
         }
         (disc, definition) => {

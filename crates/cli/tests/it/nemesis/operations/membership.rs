@@ -48,7 +48,7 @@ pub(super) fn leave(nodes: &Nodes<'_>) {
     wait_until_fourth_is_removed(nodes, 0, false);
 }
 
-/// Kills the fourth node for good, and removes it from the cluster.
+/// Kills the fourth node permanently, and removes it from the cluster.
 pub(super) fn forget(nodes: &Nodes<'_>, via: usize) {
     kill_fourth(nodes);
     wait_until_fourth_is_removed(nodes, via, true);
