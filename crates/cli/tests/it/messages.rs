@@ -105,8 +105,6 @@ const COMMAND_FIRST: &[&str] = &[
     "cluster/leaving.rs",
     "cluster/local_databases.rs",
     "cluster/outages.rs",
-    // Two errors of `partition_table`.
-    "catalog/partitioning.rs",
 ];
 
 #[test]

@@ -94,7 +94,7 @@ fn a_table_with_records_is_partitioned_while_clients_of_all_nodes_use_it() {
         assert_eq!(loads(&cluster, 1, name).into_values().sum::<usize>(), 12);
         assert!(
             refusal(&mut cluster.client(1), &["T.PLACE", name, "PARTITIONS", "6", "COPIES", "2"])
-                .contains("partitioned already")
+                .contains("already partitioned")
         );
     }
     // All records survive a restart.

@@ -131,7 +131,7 @@ async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
             assert_eq!(table.index_read("page", "p1").await.unwrap().len(), indexed);
         }
         let again = nodes[1].partition_table(name, 8, 2).await.unwrap_err();
-        assert!(again.to_string().contains("partitioned already"), "{again}");
+        assert!(again.to_string().contains("already partitioned"), "{again}");
     }
     stop(nodes).await;
 }

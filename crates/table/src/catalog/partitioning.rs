@@ -57,7 +57,8 @@ impl Catalog {
     ) -> Result<(), TableError> {
         self.check_placeable(name)?;
         if self.partitioned_table(name).is_some() {
-            let cause = "the table is partitioned already; to merge its partitions, use T.PLACE table COPIES n (in Rust, `Node::place_table`)";
+            let cause = "the table is already partitioned; to merge its partitions, use `Node::place_table` \
+                 (command: T.PLACE table COPIES n)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let table = self.table(name)?.newest_handle();
@@ -67,7 +68,7 @@ impl Catalog {
         }
         if table.schema().storage() == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (in Rust, `node.catalog().change_table_storage`)";
+                 `Catalog::change_table_storage` (command: T.STORAGE)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let before = Arc::clone(&table.schema());
