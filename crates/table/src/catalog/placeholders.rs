@@ -30,6 +30,9 @@ pub(super) const MAIN: u32 = 0;
 /// The pseudo-group of a partitioned table or database. Its partitions have their own groups.
 pub(super) const PARTITIONS: u32 = u32::MAX;
 
+/// How often a new table's group is chosen again because the chosen one has moved.
+const PLACEMENT_RETRIES: u32 = 3;
+
 /// This node's record of a table in a data group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Placeholder {
@@ -175,13 +178,21 @@ impl Catalog {
         }
         let name = schema.name().to_owned();
         let placer = self.placer(&name)?;
-        let place = placer.group(&name, schema.placement(), schema.storage() == Storage::Ram).await?;
-        if place.here.is_none() {
-            placer.create(place.number, schema).await?;
-            return Ok(None);
-        }
-        let changing = self.changing.lock().await;
-        let mut bulk_load = self.reserve_in(changing, schema, place, false).await?;
+        let mut retries = 0..PLACEMENT_RETRIES;
+        let mut bulk_load = loop {
+            let place = placer.group(&name, schema.placement(), schema.storage() == Storage::Ram).await?;
+            if place.here.is_none() {
+                placer.create(place.number, schema).await?;
+                return Ok(None);
+            }
+            let (group, changing) = (place.number, self.changing.lock().await);
+            match self.reserve_in(changing, schema.clone(), place, false).await {
+                // The group was moved after it was chosen, for example by rebalancing. Choose again.
+                Err(TableError::NoQuorum(_))
+                    if !placer.has_placement(group, schema.placement()) && retries.next().is_some() => {}
+                reserved => break reserved?,
+            }
+        };
         bulk_load.complete(&Arc::default()).await?;
         self.table(&name).map(Some)
     }
