@@ -40,6 +40,17 @@ async fn until_fenced(replica: &RaftReplica, is_fenced: bool) -> Result<(), Stri
     }
 }
 
+/// Waits until the only voter of a group has applied its log up to `index`.
+async fn until_applied(replica: &RaftReplica, index: u64) -> Result<(), String> {
+    while replica.applied() < index && replica.read().await.is_err() {
+        if replica.closed().is_some() {
+            return Err("the replica has closed".to_owned());
+        }
+        tokio::time::sleep(RETRY_EVERY).await;
+    }
+    Ok(())
+}
+
 /// Whether the main group has lost the registration of a member, which only its forced recovery can cause.
 async fn is_unknown(main: &RaftReplica, group: u32, member: u64) -> Result<bool, String> {
     let is_ahead =
@@ -94,8 +105,12 @@ impl GroupController {
                 group,
                 "replicated RAM tables lost their quorum; recovering them from this node's replica"
             );
+            let (_, last_index) = copy.member.last_entry();
             copy.member.start_generation(own, registry.fenced_up_to);
             until_fenced(&copy.member, false).await?;
+            // A replica that was lagging lacks the tables that were created in the meantime.
+            until_applied(&copy.member, last_index).await?;
+            self.recreate_tables(group, copy.member.clone()).await?;
         }
         // These steps may wait for a quorum that is lost, and must not delay its recovery.
         let mut groups = main.groups();

@@ -28,6 +28,13 @@ impl Places {
         let opened = self.opened.get(&(group, name.to_owned()))?;
         opened.placeholder.is_none_or(|id| id == placeholder.id).then_some(opened.id)
     }
+
+    /// The table of this name in this group, if the name now belongs to a different table of the same group.
+    pub(super) fn superseded_table(&self, group: u32, name: &str) -> Option<TableId> {
+        let placeholder = self.placeholders.get(name).filter(|placeholder| placeholder.group == group)?;
+        let opened = self.opened.get(&(group, name.to_owned()))?;
+        opened.placeholder.is_some_and(|id| id != placeholder.id).then_some(opened.id)
+    }
 }
 
 impl Catalog {

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
-use mnemon_store::{Group, SchemaChange, Store, StoreError, TableId};
+use mnemon_store::{Group, GuardedChange, SchemaChange, Store, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::eventual_partitions::{EventualPartition, PartitionReplica, group_of_placeholder};
@@ -223,14 +223,16 @@ impl Catalog {
         defined.map_err(|refused| table.explain(refused))
     }
 
-    /// Recreates the tables of a RAM group, empty, after all its replicas have stopped. Each table accepts writes
-    /// as soon as it exists. After a failure, another call creates the remaining tables.
+    /// Recreates the missing tables of a RAM group, empty, after all replicas that had them have stopped. Call it
+    /// while this node has the group's only replica. Each table accepts writes as soon as it exists. After a
+    /// failure, another call creates the remaining tables.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`.
     pub async fn make_tables_again(&self, number: u32, group: &Arc<dyn Group>) -> Result<(), TableError> {
         let exists = |name: &str| self.places.lock().opened.contains_key(&(number, name.to_owned()));
-        for name in self.tables_of_group(number).into_iter().filter(|name| !exists(name)) {
+        let is_missing = |name: &String| self.places.lock().referenced_table(number, name).is_none();
+        for name in self.tables_of_group(number).into_iter().filter(is_missing) {
             let (main, is_needed) = (self.main_group(&name)?, self.abort_moves(&name).await?);
             let placeholder = self.places.lock().placeholders.get(&name).copied();
             let Some(Placeholder { id, .. }) = placeholder.filter(|of| is_needed && of.group == number)
@@ -239,10 +241,18 @@ impl Catalog {
             };
             let located = serde_json::from_slice::<Located<Schema>>(&main.store().copy(id)?.definition());
             let Located { schema, .. } = located.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+            let superseded = self.places.lock().superseded_table(number, &name);
+            if let Some(table) = superseded {
+                group.change_guarded(GuardedChange::Drop { table, as_of: group.position() }).await?;
+            }
             let table = match group.reserve_table(new_table(&name, &schema)?).await {
                 Err(StoreError::Exists(_)) if exists(&name) => continue,
-                // An earlier call failed after it had reserved the table.
-                Err(cause @ StoreError::Exists(_)) => table_named(group.store(), &name).ok_or(cause)?,
+                // The name was reserved by an earlier call, or by a move whose rows are incomplete here.
+                Err(cause @ StoreError::Exists(_)) => {
+                    let reserved = table_named(group.store(), &name).ok_or(cause)?;
+                    group.change_guarded(GuardedChange::Revoke(reserved)).await?;
+                    group.reserve_table(new_table(&name, &schema)?).await?
+                }
                 reserved => reserved?,
             };
             let version = schema.version() + 1;
