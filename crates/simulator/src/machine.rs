@@ -62,6 +62,11 @@ impl Machine {
         self.process.borrow().is_some()
     }
 
+    /// Whether the process is running, and neither paused nor suspended.
+    pub(crate) fn is_executing(&self) -> bool {
+        self.is_running() && self.pauses.get() == 0 && self.suspends.get() == 0
+    }
+
     /// Starts the node's process.
     pub(crate) fn start(&self, launch: Launch) {
         let (terminate, terminated) = oneshot::channel();

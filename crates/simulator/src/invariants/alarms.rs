@@ -3,12 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use mnemon_http::api::{Alarm, Alarms};
+use mnemon_http::api::{Alarm, AlarmHistory, Alarms};
 
 use super::Invariant;
 use crate::client::http;
 use crate::cluster::Cluster;
 use crate::history::{Action, Call};
+use crate::machine::clock::START_MS;
 use crate::timeline;
 
 /// How long all writes to a table may fail without an alarm.
@@ -33,6 +34,10 @@ pub(crate) async fn watch(cluster: Rc<Cluster>) {
                     .violated(Some(table), "its only replica is lost, but no alarm names it".to_owned());
             }
         }
+        // A node that cannot answer counts as an alarm, as in `has_alarm`.
+        if cluster.members().into_iter().any(|node| !cluster.nodes[node].machine.is_executing()) {
+            explained_ms = timeline::now().ms;
+        }
         let Some((table, failed)) =
             (0..cluster.tables.len()).find_map(|table| Some((table, outage(&cluster, table, 0)?)))
         else {
@@ -41,6 +46,11 @@ pub(crate) async fn watch(cluster: Rc<Cluster>) {
         if has_alarm(&cluster, |alarm| !STANDING.contains(&alarm.name.as_str())).await {
             explained_ms = timeline::now().ms;
         } else if outage(&cluster, table, explained_ms).is_some() {
+            // Alarms are polled only once an outage is long, so an earlier one may already have cleared.
+            explained_ms = explained_ms.max(last_cleared_ms(&cluster).await);
+            if outage(&cluster, table, explained_ms).is_none() {
+                continue;
+            }
             let message = format!("no node has an alarm, but all writes have failed since {failed}");
             Invariant::Alarms.violated(Some(&cluster.tables[table]), message);
         }
@@ -65,6 +75,27 @@ fn outage(cluster: &Cluster, table: usize, since_ms: u64) -> Option<Call> {
     let (last, first) = (failed.first()?, failed.last()?);
     let is_long = last.start.ms > first.end.ms + WITHIN_MS && timeline::now().ms < last.end.ms + 1_000;
     is_long.then(|| (*first).clone())
+}
+
+/// The last time at which an alarm that is not in [`STANDING`] was cleared, or 0. Ignores times in the future,
+/// which come from a clock that was ahead.
+async fn last_cleared_ms(cluster: &Cluster) -> u64 {
+    let mut last_ms: u64 = 0;
+    for node in cluster.members() {
+        let asked = http::get::<AlarmHistory>(cluster, node, "/api/v1/alarms/history");
+        let Ok(Ok(AlarmHistory { entries })) = tokio::time::timeout(Duration::from_secs(1), asked).await
+        else {
+            return timeline::now().ms;
+        };
+        let now_ms = timeline::now().ms;
+        last_ms = entries
+            .iter()
+            .filter(|entry| !STANDING.contains(&entry.name.as_str()))
+            .filter_map(|entry| entry.cleared_ms?.checked_sub(START_MS))
+            .filter(|cleared_ms| *cleared_ms <= now_ms)
+            .fold(last_ms, u64::max);
+    }
+    last_ms
 }
 
 /// Whether some node has a matching alarm, or does not answer, which any monitoring system reports too.

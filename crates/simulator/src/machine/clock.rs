@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The system time at which every run starts: 2030-01-01.
-const START_MS: u64 = 1_893_456_000_000;
+pub(crate) const START_MS: u64 = 1_893_456_000_000;
 
 /// The clocks of one machine. They can be read only inside its process.
 #[derive(Default)]
