@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use mnemon_backup::{Mode, RestorePlan};
@@ -89,7 +90,9 @@ fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("it can be listed") {
         let entry = entry.expect("an entry");
-        if entry.file_type().expect("a type").is_file() {
+        // Spare segments are large, and hold no data.
+        let is_spare = entry.file_name().to_string_lossy().starts_with("spare-");
+        if entry.file_type().expect("a type").is_file() && !is_spare {
             fs::copy(entry.path(), to.join(entry.file_name())).expect("a copy");
         }
     }
@@ -114,9 +117,10 @@ fn files(data: &Path) -> Vec<(String, u64)> {
 }
 
 fn flip(path: &Path, at: u64) {
-    let mut bytes = fs::read(path).expect("it can be read");
-    bytes[usize::try_from(at).expect("small")] ^= 0x10;
-    fs::write(path, bytes).expect("it can be written");
+    let file = fs::File::options().read(true).write(true).open(path).expect("it can be opened");
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, at).expect("it can be read");
+    file.write_all_at(&[byte[0] ^ 0x10], at).expect("it can be written");
 }
 
 /// Whether every record found in a damaged directory was in the original.
