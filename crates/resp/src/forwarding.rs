@@ -92,7 +92,8 @@ impl Session {
             .collect();
         let (first, group) = touched.iter().find_map(|(table, group)| Some((table, (*group)?)))?;
         let refuse = |error: TableError| Some(Execution::Done(error_reply::from_table_error(&error)));
-        let is_lasting = command.family == Family::Transactions || command.name == "t.subscribe";
+        let is_lasting =
+            command.family == Family::Transactions || matches!(command.name, "subscribe" | "t.subscribe");
         if self.is_on_partition() {
             // The partition has just left this node. The sending node will retry.
             return refuse(TableError::Transforming(first.clone()));

@@ -222,14 +222,16 @@ fn table_exists_advice(name: &str) -> &'static str {
     }
 }
 
+/// The cause of [`TableError::eventual`].
+pub(crate) const NEEDS_CONSENSUS: &str = "it is eventually consistent and each node writes it independently, so \
+    conditional writes, reads in transactions and schema changes are unavailable; use a table with consistency strong";
+
 impl TableError {
     /// The error for an operation that needs consensus on an eventual table.
     #[doc(hidden)]
     #[must_use]
     pub fn eventual(table: &str) -> Self {
-        let cause = "it is eventually consistent and each node writes it independently, so conditional writes, reads \
-         in transactions and schema changes are unavailable; use a table with consistency strong";
-        Self::Unsupported { table: table.to_owned(), cause }
+        Self::Unsupported { table: table.to_owned(), cause: NEEDS_CONSENSUS }
     }
 
     /// Returns whether retrying the same request may succeed.

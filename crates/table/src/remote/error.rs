@@ -4,7 +4,7 @@ use mnemon_store::{OpError, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::NOT_IN_PARTITIONS;
-use crate::error::TableError;
+use crate::error::{NEEDS_CONSENSUS, TableError};
 
 impl TableError {
     /// Whether the operation was refused because the table is partitioned. Nothing was applied.
@@ -33,6 +33,7 @@ pub(crate) enum RemoteError {
     SnapshotExpired,
     Conflict,
     Partitioned,
+    Eventual,
 }
 
 impl From<TableError> for RemoteError {
@@ -51,6 +52,7 @@ impl From<TableError> for RemoteError {
             TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Self::OutcomeUnknown(cause),
             TableError::SnapshotExpired(_) => Self::SnapshotExpired,
             TableError::Conflict => Self::Conflict,
+            TableError::Unsupported { cause: NEEDS_CONSENSUS, .. } => Self::Eventual,
             other if other.needs_unpartitioned_table() => Self::Partitioned,
             other => Self::Other(other.to_string()),
         }
@@ -78,6 +80,7 @@ impl RemoteError {
             .into(),
             Self::Conflict => TableError::Conflict,
             Self::Partitioned => TableError::Unsupported { table, cause: NOT_IN_PARTITIONS },
+            Self::Eventual => TableError::eventual(&table),
         }
     }
 }
