@@ -1,5 +1,7 @@
 //! Three idle nodes send little traffic and still serve requests immediately, even if one of them is down.
 
+use std::ops::Range;
+
 use crate::cluster::{Cluster, ask};
 
 /// Longer than the idle time after which a replication group stops sending heartbeats.
@@ -17,17 +19,27 @@ fn use_tables(cluster: &Cluster, at: usize, what: &str) {
 }
 
 #[test]
-fn an_idle_cluster_serves_after_a_node_is_killed_frozen_or_restarted() {
-    let mut cluster = Cluster::found("idle_cluster", &[]);
+fn an_idle_cluster_serves_after_its_founder_is_killed_frozen_or_restarted() {
+    disturb_idle_nodes("idle_founder", 0..1);
+}
+
+#[test]
+#[ignore = "takes a minute: `just all` runs it"]
+fn an_idle_cluster_serves_after_any_node_is_killed_frozen_or_restarted() {
+    disturb_idle_nodes("idle_cluster", 0..3);
+}
+
+fn disturb_idle_nodes(name: &str, nodes: Range<usize>) {
+    let mut cluster = Cluster::found(name, &[]);
     cluster.join();
     cluster.join();
     for (table, copies, storage) in
         [("all", "all", "disc"), ("named", "n1,n2,n3", "disc"), ("ram", "all", "ram")]
     {
         let create = ["T.CREATE", table, "ATTRS", "key:int,value:int", "COPIES", copies, "STORAGE", storage];
-        ask::<()>(&mut cluster.client(0), &create).unwrap();
+        ask::<()>(&mut cluster.client(0), &create).expect("the table is created");
     }
-    for at in 0..3 {
+    for at in nodes {
         let others = [(at + 1) % 3, (at + 2) % 3];
         let idle = |cluster: &Cluster| cluster.node(others[0]).idle_for_ms(IDLE_MS);
         idle(&cluster);

@@ -73,7 +73,7 @@ write(Kind, Number) ->
     after 0 ->
         change(Kind, Number),
         %% As busy as a shop, and not as a benchmark.
-        Number rem 20 == 0 andalso timer:sleep(1),
+        Number rem 2 == 0 andalso timer:sleep(1),
         write(Kind, Number + 1)
     end.
 
