@@ -3,9 +3,13 @@
 #[cfg(unix)]
 mod alarms;
 mod backup;
+#[cfg(unix)]
+mod beam;
 mod bench;
 #[cfg(unix)]
 mod cluster;
+#[cfg(unix)]
+mod conformance;
 mod console;
 mod copies;
 #[cfg(unix)]

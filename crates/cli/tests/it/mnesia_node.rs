@@ -1,50 +1,30 @@
 //! Imports a running Mnesia: its tables are copied and followed while programs write to them.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 use crate::backup::{done, refused, start};
+use crate::beam::{ChildGuard, Epmd, NO_BUSY_WAIT, has_program};
 use crate::data::place;
 use crate::process::{DEADLINE, Running, binary, finished, wait_until};
 
 const TABLES: [&str; 6] = ["users", "ranks", "visits", "prices", "orders", "marks"];
 
-/// A child process that is killed when the test ends.
-struct ChildGuard(Child);
-
-impl Drop for ChildGuard {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 /// A private EPMD for the test, and the cookie of its nodes.
 struct Erlang {
     port: u16,
     place: PathBuf,
-    _epmd: ChildGuard,
+    _epmd: Epmd,
 }
 
 impl Erlang {
     /// `None` where Erlang is absent, unless it is required.
     fn start(name: &str) -> Option<Self> {
-        let place = place(name);
+        let (epmd, place) = (has_program("escript").then(Epmd::start)?, place(name));
         std::fs::create_dir_all(&place).expect("the tests' directory can be written");
-        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-        let port = free.local_addr().expect("it has one").port();
-        drop(free);
-        let mut epmd = Command::new("epmd");
-        epmd.args(["-port", &port.to_string(), "-address", "127.0.0.1"]).stderr(Stdio::null());
-        let Ok(epmd) = epmd.spawn() else {
-            assert!(std::env::var_os("MNEMON_REQUIRE_PEERS").is_none(), "Erlang is required here");
-            return None;
-        };
-        let erlang = Self { port, place, _epmd: ChildGuard(epmd) };
-        wait_until(|| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
+        let erlang = Self { port: epmd.address.port(), place, _epmd: epmd };
         erlang.write_cookie("cookie", "secret");
         Some(erlang)
     }
@@ -60,7 +40,10 @@ impl Erlang {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/mnesia_node.escript");
         let mut command = Command::new("escript");
         command.arg(script).args([&format!("{name}@127.0.0.1"), "secret"]).arg(self.place.join(name));
-        command.env("ERL_EPMD_PORT", self.port.to_string()).env("HOME", &self.place);
+        command
+            .env("ERL_EPMD_PORT", self.port.to_string())
+            .env("HOME", &self.place)
+            .env("ERL_FLAGS", NO_BUSY_WAIT);
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("escript runs");
         let (input, output) = process.stdin.take().zip(process.stdout.take()).expect("both are piped");
         let (lines, printed) = channel();

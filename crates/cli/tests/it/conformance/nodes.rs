@@ -1,0 +1,167 @@
+//! The suite's cluster: three nodes in this process, with all front ends, and their tables.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use mnemon::Node;
+use mnemon::erlang::{Cookie, ErlangConfig};
+use mnemon_table::database_number;
+use parking_lot::Mutex;
+use tokio::runtime::Runtime;
+
+use super::clients::{FrontEnd, Resp};
+use super::placements::Placement;
+use crate::beam::{Elixir, Epmd, has_program};
+use crate::data::place;
+use crate::process::wait_until;
+
+const COOKIE: &str = "conformance";
+
+/// The node that creates the tables, and therefore has the local ones. It does not lead the main group.
+const CREATOR: usize = 1;
+
+/// The records of a table at the start of each check.
+const RECORDS: [&str; 3] = [r#"[1,"Ada",10]"#, r#"[2,"Bob",20]"#, r#"[3,"Ada",30]"#];
+
+pub(super) struct Nodes {
+    nodes: Vec<Node>,
+    /// `None` if Elixir is not installed.
+    pub(super) elixir: Option<Mutex<Elixir>>,
+    pub(super) runtime: Runtime,
+    tables: AtomicU32,
+    directory: PathBuf,
+    _epmd: Option<Epmd>,
+}
+
+/// The tables of one placement that checks share.
+pub(super) struct Tables {
+    database: String,
+    records: String,
+    bucket: String,
+}
+
+/// A table, and the node from which a check uses it.
+pub(super) struct Site<'a> {
+    pub(super) nodes: &'a Nodes,
+    pub(super) table: &'a str,
+    pub(super) node: &'a Node,
+    /// A different node, unless the table is local.
+    pub(super) other_node: &'a Node,
+}
+
+impl Tables {
+    pub(super) fn of(&self, front_end: FrontEnd) -> &str {
+        match front_end {
+            FrontEnd::Redis => &self.database,
+            FrontEnd::Line => &self.bucket,
+            _ => &self.records,
+        }
+    }
+}
+
+impl Nodes {
+    pub(super) fn start() -> Self {
+        let (directory, epmd) = (place("conformance"), has_program("elixir").then(Epmd::start));
+        let runtime = Runtime::new().expect("a runtime can be created");
+        let mut nodes: Vec<Node> = Vec::new();
+        for name in ["n1", "n2", "n3"] {
+            let any = SocketAddr::from(([127, 0, 0, 1], 0));
+            let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
+            let mut node = Node::builder().name(name).data(directory.join(name)).cluster(any).join(founder);
+            node = node.resp(any).resp_threads(1).http(any).line(any).line_tables(true);
+            if let Some(epmd) = &epmd {
+                let name = format!("{name}@127.0.0.1").parse().expect("it is a node name");
+                let mut config = ErlangConfig::new(name, Cookie::new(COOKIE).expect("it is a cookie"));
+                config.epmd = epmd.address;
+                node = node.erlang(config).erlang_user("default");
+            }
+            let node = runtime.block_on(node.start()).expect("the node starts");
+            Resp::connect(&node).must("CONFIG SET notify-keyspace-events KA");
+            nodes.push(node);
+        }
+        let elixir = epmd.as_ref().map(|epmd| {
+            epmd.wait_for_nodes(nodes.len());
+            Mutex::new(Elixir::start(&directory, COOKIE, epmd))
+        });
+        Self { nodes, elixir, runtime, tables: AtomicU32::new(0), directory, _epmd: epmd }
+    }
+
+    pub(super) fn serves(&self, front_end: FrontEnd) -> bool {
+        front_end != FrontEnd::Erlang || self.elixir.is_some()
+    }
+
+    pub(super) fn create_tables(&self, placement: Placement) -> Tables {
+        let (database, bucket) = (format!("db{}", placement as u8), format!("line.b{}", placement as u8));
+        let mut creator = Resp::connect(&self.nodes[CREATOR]);
+        if let Some(options) = placement.database_options() {
+            creator.must(&format!("T.PLACE {database} {options}"));
+        }
+        creator.must(&format!("T.CREATE {bucket} ATTRS key,value {}", placement.table_options()));
+        Tables { database, records: self.create_table(placement), bucket }
+    }
+
+    /// Creates a table of records, and returns its name.
+    pub(super) fn create_table(&self, placement: Placement) -> String {
+        let name = format!("t{}", self.tables.fetch_add(1, Ordering::Relaxed));
+        let schema = "KIND ordered_set ATTRS id:int,name:string,n:int INDEX name";
+        let create = format!("T.CREATE {name} {schema} {}", placement.table_options());
+        Resp::connect(&self.nodes[CREATOR]).must(&create);
+        name
+    }
+
+    /// Selects a node that has a replica of the table or of one of its partitions, or a node that has none.
+    pub(super) fn site<'a>(&'a self, table: &'a str, has_replica: bool) -> Site<'a> {
+        let creator = &self.nodes[CREATOR];
+        if creator.catalog().table(table).is_ok_and(|table| !table.is_shared()) {
+            return Site { nodes: self, table, node: creator, other_node: creator };
+        }
+        let mut found = None;
+        // A new partition may still be loading.
+        wait_until(|| {
+            found = self.nodes.iter().rposition(|node| has_rows(node, table) == has_replica);
+            found.is_some()
+        });
+        let at = found.expect("it was found");
+        Site {
+            nodes: self,
+            table,
+            node: &self.nodes[at],
+            other_node: &self.nodes[(at + 1) % self.nodes.len()],
+        }
+    }
+}
+
+fn has_rows(node: &Node, table: &str) -> bool {
+    let catalog = node.catalog();
+    let partitions = match database_number(table) {
+        Some(number) => catalog.partitioned(number),
+        None => catalog.partitioned_table(table),
+    };
+    match partitions {
+        Some(partitions) => partitions.names().iter().any(|name| catalog.partition_here(name).is_some()),
+        None => catalog.remote_group(table).is_none(),
+    }
+}
+
+impl Drop for Nodes {
+    fn drop(&mut self) {
+        self.nodes.iter().for_each(|node| self.runtime.block_on(node.shutdown()));
+        drop(std::fs::remove_dir_all(&self.directory));
+    }
+}
+
+impl Site<'_> {
+    /// Empties the table, and writes the sample records unless it is a database or a bucket.
+    pub(super) fn reset(&self, front_end: FrontEnd) {
+        let mut client = Resp::connect(self.node);
+        if let Some(number) = database_number(self.table) {
+            client.must(&format!("SELECT {number}"));
+            return client.must("FLUSHDB");
+        }
+        client.must(&format!("T.CLEAR {}", self.table));
+        for record in RECORDS.iter().filter(|_| front_end != FrontEnd::Line) {
+            client.must(&format!("T.WRITE {} {record}", self.table));
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The features of the Rust API.
+
+use std::convert::Infallible;
+use std::fmt::Debug;
+
+use mnemon::{Error, Event, Load, Table};
+use serde::{Deserialize, Serialize};
+
+use super::clients::FrontEnd;
+use super::nodes::Site;
+use super::{Deviation, Feature};
+use crate::process::DEADLINE;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Row {
+    id: i64,
+    name: String,
+    n: i64,
+}
+
+fn row(id: i64, name: &str, n: i64) -> Row {
+    Row { id, name: name.to_owned(), n }
+}
+
+type Checked = Result<(), Deviation>;
+
+impl From<Error> for Deviation {
+    fn from(error: Error) -> Self {
+        let variant = format!("{error:?}").chars().take_while(char::is_ascii_alphabetic).collect();
+        Self::Error(variant, error.to_string())
+    }
+}
+
+fn same<T: Debug + PartialEq>(found: T, expected: T) -> Checked {
+    if found == expected {
+        Ok(())
+    } else {
+        Err(Deviation::Wrong(format!("{found:?} instead of {expected:?}")))
+    }
+}
+
+fn feature(
+    name: &'static str,
+    check: impl AsyncFn(&Site<'_>, &Table<Row>) -> Checked + Sync + 'static,
+) -> Feature {
+    let check = move |site: &Site<'_>| {
+        site.nodes.runtime.block_on(async { check(site, &site.node.table(site.table)?).await })
+    };
+    Feature { front_end: FrontEnd::Rust, name, alters_table: false, check: Box::new(check) }
+}
+
+pub(super) fn features() -> Vec<Feature> {
+    vec![
+        feature("Reads, writes and counters", async |_, table| {
+            table.write(&row(4, "Eve", 40)).await?;
+            same(table.update_counter(&4, "n", 2).await?, 42)?;
+            same(table.delete(&1).await?, true)?;
+            same((table.read(&1).await?, table.read(&4).await?), (None, Some(row(4, "Eve", 42))))
+        }),
+        feature("`insert_new`", async |_, table| same(table.insert_new(&row(1, "Eve", 0)).await?, false)),
+        feature("Queries, `fold`, iteration and `count`", queries),
+        feature("`dirty_read`", async |_, table| {
+            (1..=3).try_for_each(|id| same(table.dirty_read(&id)?.map(|row| row.id), Some(id)))
+        }),
+        feature("`size` and `info`", async |_, table| same((table.size(), table.info().size), (3, 3))),
+        feature("`table_names`", async |site, table| {
+            same(site.node.table_names().contains(&table.name()), true)
+        }),
+        feature("`wait_for_tables`", async |site, _| {
+            Ok(site.node.wait_for_tables(&[site.table], DEADLINE).await?)
+        }),
+        feature("Transactions on one key", transaction),
+        feature("Transactions with a search", async |site, table| {
+            let found = site.node.transaction(async |tx| tx.index_read(table, "name", "Bob").await);
+            same(found.await?, vec![row(2, "Bob", 20)])
+        }),
+        feature("`snapshot`", async |_, table| {
+            same(
+                table.snapshot().await?.records,
+                vec![row(1, "Ada", 10), row(2, "Bob", 20), row(3, "Ada", 30)],
+            )
+        }),
+        feature("`subscribe`", subscription),
+        feature("`fetch`", async |_, table| {
+            let load = async { Ok::<_, Infallible>(Load::Commit(row(4, "Eve", 40))) };
+            same(table.fetch(&4, load).await?, row(4, "Eve", 40))?;
+            same(table.read(&4).await?, Some(row(4, "Eve", 40)))
+        }),
+        Feature { alters_table: true, ..feature("`add_index`", index) },
+    ]
+}
+
+async fn queries(_: &Site<'_>, table: &Table<Row>) -> Checked {
+    same(table.select(&table.query(r#"{"n":20}"#)?).await?, vec![row(2, "Bob", 20)])?;
+    same(table.index_read("name", "Ada").await?, vec![row(1, "Ada", 10), row(3, "Ada", 30)])?;
+    same(table.range(2..).await?, vec![row(2, "Bob", 20), row(3, "Ada", 30)])?;
+    same(table.fold(0, |sum, row| sum + row.n).await?, 60)?;
+    same((table.first().await?, table.next(&1).await?), (Some(1), Some(2)))?;
+    same(table.count().await?, 3)
+}
+
+async fn transaction(site: &Site<'_>, table: &Table<Row>) -> Checked {
+    let doubled = site.node.transaction(async |tx| {
+        let n = tx.read(table, &1).await?.map_or(0, |row| row.n);
+        tx.write(table, &row(1, "Ada", 2 * n)).await
+    });
+    doubled.await?;
+    same(table.read(&1).await?, Some(row(1, "Ada", 20)))
+}
+
+async fn subscription(site: &Site<'_>, table: &Table<Row>) -> Checked {
+    let mut events = table.subscribe()?;
+    if table.schema().partitions().is_some() {
+        // This event marks the start of the subscription.
+        same(events.recv().await?, Some(Event::Lagged))?;
+    }
+    site.other_node.table(site.table)?.write(&row(4, "Eve", 40)).await?;
+    match tokio::time::timeout(DEADLINE, events.recv()).await {
+        Ok(Ok(Some(Event::Written { new, .. }))) => same(new, row(4, "Eve", 40)),
+        other => Err(Deviation::Wrong(format!("{other:?} instead of a write"))),
+    }
+}
+
+async fn index(site: &Site<'_>, table: &Table<Row>) -> Checked {
+    site.node.add_index(site.table, "n").await?;
+    same(table.index_read("n", &20).await?, vec![row(2, "Bob", 20)])
+}
