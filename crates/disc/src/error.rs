@@ -29,8 +29,11 @@ pub enum DiscError {
         /// Why the log could not grow.
         cause: String,
     },
-    /// The write backlog is too large for the log to accept more entries now. Nothing was applied.
-    #[error("the disk cannot keep up: {buffered} bytes are waiting to be written to the log; retry later")]
+    /// The write backlog is too large, or the next segment is not allocated yet. Nothing was applied.
+    #[error(
+        "the disk cannot keep up: the log is still allocating a segment or writing its backlog of {buffered} \
+         bytes; retry later"
+    )]
     Busy {
         /// Bytes waiting to be written.
         buffered: u64,

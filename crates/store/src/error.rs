@@ -96,7 +96,7 @@ pub enum StoreError {
     DiscFull(String),
     /// The log's write backlog is at its limit: the disk is slower than the writers, but not full. Nothing
     /// was applied.
-    #[error("the disk is busy with earlier writes: {0}; retry later")]
+    #[error("{0}")]
     DiscBusy(String),
     /// The log has failed and accepts no more writes.
     #[error(
