@@ -109,6 +109,7 @@ impl NodeBackups {
         {
             disc.load();
             disc.loaded().await?;
+            disc.segments_allocated().await;
             tracing::warn!(
                 "found a pending restore in the data directory; completing it before serving clients"
             );

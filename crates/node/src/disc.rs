@@ -31,6 +31,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECKS_PER_RETRY: u64 = 10;
 /// Disk space reserved so that a checkpoint can run, and free space, when the disk is full.
 const RESERVE_BYTES: u64 = 4 << 20;
+/// How long startup waits for the log's first segments before it writes to the log.
+const SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Random bytes of a node's UUID.
 const UUID_LEN: usize = 16;
 
@@ -138,6 +140,9 @@ impl Disc {
         tracing::info!(entries = found.entries, bytes = found.bytes, in_order = found.closed, "log read");
         catalog.local_store().set_log(log.clone());
         log_emptied_tables(&catalog);
+        if catalog.databases().count() < DATABASES {
+            wait_for_segments(&log);
+        }
         catalog.make_databases().map_err(|cause| Failure::from(cause).0)?;
         directory.keep_reserve(RESERVE_BYTES);
         let rows = RowsWork::of(&catalog);
@@ -179,6 +184,15 @@ impl Disc {
             Some(loads) => loads.ended().await,
             None => Ok(()),
         }
+    }
+
+    /// Waits until the log has allocated its first segments; see [`wait_for_segments`].
+    pub(crate) async fn segments_allocated(&self) {
+        if self.log.try_reserve(0).is_ok() {
+            return;
+        }
+        let log = self.log.clone();
+        let _ = mnemon_platform::spawn_blocking(move || wait_for_segments(&log)).await;
     }
 
     /// Stops loading and waits for the loader to exit.
@@ -336,6 +350,13 @@ impl StorageController for Disc {
         let mut directory = lock_blocking(&self.directory);
         self.catalog.local_store().publish_rewrite(&mut directory, table, definition, job).map(drop)
     }
+}
+
+/// Blocks until a newly opened log has allocated its first segments. On a slow disk, this takes longer than a
+/// commit waits for log space.
+fn wait_for_segments(log: &Log) {
+    // If the log still has no space, the next write reports the cause.
+    drop(log.reserve(0, SEGMENTS_TIMEOUT));
 }
 
 /// Logs the RAM tables, whose rows were lost when the previous process exited.
