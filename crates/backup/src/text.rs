@@ -196,12 +196,12 @@ pub fn export(
                 line.clear();
                 match format {
                     TextFormat::Jsonl => {
-                        let told = expiry.then(|| row.expires_at().map_or(Expiry::Never, Expiry::At));
-                        put_json(record, &names, told, &mut line)?;
+                        let expiry_field = expiry.then(|| row.expires_at().map_or(Expiry::Never, Expiry::At));
+                        put_json(record, &names, expiry_field, &mut line)?;
                     }
                     TextFormat::Csv => {
-                        let told = expiry.then_some(row.expires_at());
-                        field::put_record(record, &schema, is_database, told, &mut line);
+                        let expiry_field = expiry.then_some(row.expires_at());
+                        field::put_record(record, &schema, is_database, expiry_field, &mut line);
                     }
                 }
                 out.write_all(&line).map_err(failed())?;

@@ -130,7 +130,7 @@ fn alarms(target: &Target) -> ExitCode {
 fn summarize_alarms(alarms: &[Alarm]) -> (u8, String) {
     let mut alarms: Vec<&Alarm> = alarms.iter().collect();
     alarms.sort_by_key(|alarm| std::cmp::Reverse(alarm.severity));
-    let told = |alarm: &&Alarm| {
+    let describe = |alarm: &&Alarm| {
         let word = alarm.acknowledged.as_ref().map(|word| format!(" (acknowledged by {})", word.user));
         let of = if alarm.subject.is_empty() { &alarm.node } else { &alarm.subject };
         let named = format!("{} {of}", alarm.name);
@@ -140,7 +140,7 @@ fn summarize_alarms(alarms: &[Alarm]) -> (u8, String) {
         None => (0, "no active alarms".to_owned()),
         Some(worst) => {
             let status = if worst.severity == Severity::Critical { 2 } else { 1 };
-            (status, alarms.iter().map(told).collect::<Vec<_>>().join("; "))
+            (status, alarms.iter().map(describe).collect::<Vec<_>>().join("; "))
         }
     }
 }
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn tables_that_cannot_tolerate_a_failure_are_named() {
-        let told = |nodes: &[&str], up: &[&str]| {
+        let advice_for = |nodes: &[&str], up: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
             describe_group_at_risk(&Group {
                 tables: names(&["carts"]),
@@ -209,11 +209,11 @@ mod tests {
                 moving: [].into(),
             })
         };
-        assert!(told(&["n3"], &["n3"]).starts_with("n3 has the only copy of carts"));
-        assert!(told(&["n2", "n3"], &["n3"]).starts_with("n3 must not fail"));
-        assert!(told(&["n2", "n3"], &[]).ends_with("start n2, n3\n"));
-        assert!(told(&["n1", "n2", "n3"], &["n2", "n3"]).starts_with("n2, n3 must not fail"));
-        assert!(told(&["n1", "n2", "n3"], &["n3"]).starts_with("carts cannot be used"));
+        assert!(advice_for(&["n3"], &["n3"]).starts_with("n3 has the only copy of carts"));
+        assert!(advice_for(&["n2", "n3"], &["n3"]).starts_with("n3 must not fail"));
+        assert!(advice_for(&["n2", "n3"], &[]).ends_with("start n2, n3\n"));
+        assert!(advice_for(&["n1", "n2", "n3"], &["n2", "n3"]).starts_with("n2, n3 must not fail"));
+        assert!(advice_for(&["n1", "n2", "n3"], &["n3"]).starts_with("carts cannot be used"));
     }
 
     #[test]
@@ -233,16 +233,16 @@ mod tests {
 
     #[test]
     fn quorum_says_what_may_fail_and_what_to_do() {
-        let told = |states: &[&str]| quorum(&nodes(states));
-        let (is_safe, text) = told(&["up", "up", "up"]);
+        let quorum_of = |states: &[&str]| quorum(&nodes(states));
+        let (is_safe, text) = quorum_of(&["up", "up", "up"]);
         assert!(is_safe && text.starts_with("any one node may fail: 3 of 3"), "{text}");
-        let (is_safe, text) = told(&["up", "up", "down"]);
+        let (is_safe, text) = quorum_of(&["up", "up", "down"]);
         assert!(!is_safe && text.starts_with("no node may fail") && text.ends_with("start n3\n"), "{text}");
-        let (is_safe, text) = told(&["up", "up"]);
+        let (is_safe, text) = quorum_of(&["up", "up"]);
         assert!(!is_safe && text.ends_with("add another node\n"), "{text}");
-        let (is_safe, text) = told(&["up", "silent", "down"]);
+        let (is_safe, text) = quorum_of(&["up", "silent", "down"]);
         assert!(!is_safe && text.starts_with("no quorum") && text.ends_with("start n2, n3\n"), "{text}");
-        assert!(told(&["up", "up", "up", "up", "up"]).1.starts_with("any 2 nodes"));
-        assert!(!told(&[]).0);
+        assert!(quorum_of(&["up", "up", "up", "up", "up"]).1.starts_with("any 2 nodes"));
+        assert!(!quorum_of(&[]).0);
     }
 }

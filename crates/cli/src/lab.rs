@@ -359,8 +359,8 @@ impl Cluster {
         // The partitioned database acts as a cache and is refilled with the same keys.
         let first = if self.copies.is_some() { 0 } else { self.keys };
         self.keys = first + count;
-        let told = fill(self.machine(of)?, first, count)?;
-        print(&told);
+        let summary = fill(self.machine(of)?, first, count)?;
+        print(&summary);
         Ok(())
     }
 

@@ -77,15 +77,15 @@ pub(crate) fn resolve(
 ) -> Result<(Vec<OsString>, Vec<Effective>), ResolveError> {
     let reading = ignore_empty_variables(command.clone());
     let matches = parse_leniently(&reading, &words).map_err(ResolveError::Usage)?;
-    let (target, told) = descend(command, &matches, path);
-    let file = told.try_get_one::<PathBuf>(FILE).ok().flatten().cloned();
+    let (target, supplied) = descend(command, &matches, path);
+    let file = supplied.try_get_one::<PathBuf>(FILE).ok().flatten().cloned();
     let entries = match &file {
         None => BTreeMap::new(),
         Some(file) => read(file, target)?,
     };
     let mut all = words;
     for (id, entry) in &entries {
-        if !is_set_explicitly(told, id) {
+        if !is_set_explicitly(supplied, id) {
             all.extend(entry.words.iter().cloned());
         }
     }
@@ -93,7 +93,7 @@ pub(crate) fn resolve(
     let (_, resolved) = descend(command, &matches, path);
     let effective = settings(target).map(|arg| {
         let id = arg.get_id().as_str();
-        let source = match (told.value_source(id), entries.get(id), &file) {
+        let source = match (supplied.value_source(id), entries.get(id), &file) {
             (Some(ValueSource::CommandLine), ..) => Source::Flag(arg.get_long().unwrap_or(id).to_owned()),
             (Some(ValueSource::EnvVariable), ..) => Source::Environment(variable(arg)),
             (_, Some(entry), Some(path)) => Source::File { path: path.clone(), line: entry.line },
@@ -121,7 +121,7 @@ fn parse_leniently(command: &Command, words: &[OsString]) -> Result<ArgMatches, 
         Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
             command.clone().ignore_errors(true).try_get_matches_from(words)
         }
-        told => told,
+        parsed => parsed,
     }
 }
 
@@ -161,8 +161,8 @@ pub(crate) fn variable_of(command: &Command, long: &str) -> Option<String> {
     own.or_else(|| command.get_subcommands().find_map(|below| variable_of(below, long)))
 }
 
-fn is_set_explicitly(told: &ArgMatches, id: &str) -> bool {
-    matches!(told.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
+fn is_set_explicitly(supplied: &ArgMatches, id: &str) -> bool {
+    matches!(supplied.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
 }
 
 /// Formats a value for display.

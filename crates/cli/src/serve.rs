@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_banner_tells_how_to_connect() {
+    fn the_banner_shows_how_to_connect() {
         for (address, command) in [
             ("127.0.0.1:7070", "redis-cli -p 7070\n"),
             ("0.0.0.0:7070", "redis-cli -p 7070\n"),

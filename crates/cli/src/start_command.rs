@@ -69,14 +69,14 @@ fn command(
     words: &[String],
     secrets: &Secrets,
 ) -> String {
-    let mut told: Vec<String> = Vec::new();
+    let mut command_line: Vec<String> = Vec::new();
     if let Some(directory) = directory {
-        told.extend(["cd".to_owned(), quoted(&directory.to_string_lossy()), "&&".to_owned()]);
+        command_line.extend(["cd".to_owned(), quoted(&directory.to_string_lossy()), "&&".to_owned()]);
     }
     let mut settings: Vec<(String, String)> =
         variables.filter(|(name, value)| name.starts_with("MNEMON_") && !value.is_empty()).collect();
     settings.sort();
-    told.extend(settings.iter().map(|(name, value)| {
+    command_line.extend(settings.iter().map(|(name, value)| {
         let is_secret = secrets.variables.contains(name);
         format!("{name}={}", if is_secret { HIDDEN.to_owned() } else { quoted(value) })
     }));
@@ -84,7 +84,7 @@ fn command(
     for word in words {
         let flag = word.split('=').next().unwrap_or_default();
         let has_secret = secrets.flags.iter().any(|secret| secret == flag);
-        told.push(if is_secret {
+        command_line.push(if is_secret {
             HIDDEN.to_owned()
         } else if has_secret && word.contains('=') {
             format!("{flag}={HIDDEN}")
@@ -93,7 +93,7 @@ fn command(
         });
         is_secret = has_secret && !word.contains('=');
     }
-    told.join(" ")
+    command_line.join(" ")
 }
 
 /// Quotes a word for the shell.

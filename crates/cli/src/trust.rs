@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn a_file_without_certificates_is_named() {
         let trust = Trust { ca: Some("Cargo.toml".into()) };
-        let told = trust.config().unwrap_err().to_string();
-        assert!(told.contains("Cargo.toml") && told.contains("--ca"), "{told}");
+        let message = trust.config().unwrap_err().to_string();
+        assert!(message.contains("Cargo.toml") && message.contains("--ca"), "{message}");
     }
 }

@@ -55,13 +55,13 @@ pub(crate) fn start(url: String, log: &Arc<AlarmLog>) -> Result<(), CliError> {
 
 fn deliver_alarms(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
     // Start with this process's alarms. Those from before a restart were posted by the previous process.
-    let mut told = 0;
+    let mut last_delivered = 0;
     let mut pause = POLL_INTERVAL;
     while let Some(log) = log.upgrade() {
-        let (last, records) = log.changes(Some(told));
+        let (last, records) = log.changes(Some(last_delivered));
         drop(log);
         match records.iter().try_for_each(|record| post(agent, url, record)) {
-            Ok(()) => (told, pause) = (last, POLL_INTERVAL),
+            Ok(()) => (last_delivered, pause) = (last, POLL_INTERVAL),
             Err(cause) => {
                 // Do not log the URL, whose path may contain a secret.
                 tracing::warn!(%cause, "cannot deliver an alarm to the webhook; retrying");

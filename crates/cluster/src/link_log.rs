@@ -20,8 +20,8 @@ pub(crate) struct LinkLog(Mutex<HashSet<(NodeId, Discriminant<ClusterError>)>>);
 impl LinkLog {
     /// Logs a new failure between this node and `node`, regardless of which side dialled.
     pub(crate) fn failed(&self, node: NodeId, error: &ClusterError) {
-        let mut told = self.0.lock();
-        if told.len() < MAX_LOGGED_FAILURES && told.insert((node, discriminant(error))) {
+        let mut logged = self.0.lock();
+        if logged.len() < MAX_LOGGED_FAILURES && logged.insert((node, discriminant(error))) {
             tracing::warn!(%node, "{error}");
         }
     }

@@ -192,9 +192,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_is_leaving_once_and_before_it_has_left() {
-        let (tell, nodes) = watch::channel(Nodes::new());
+        let (sender, nodes) = watch::channel(Nodes::new());
         let mut events = NodeEvents::new(nodes);
-        tell.send_modify(|nodes| {
+        sender.send_modify(|nodes| {
             record_states(nodes, now(&[("n2", None)]));
             assert!(record_leaving(nodes, "n2").is_some() && record_leaving(nodes, "n2").is_none());
             record_states(nodes, now(&[]));
@@ -206,9 +206,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_subscriber_that_is_slow_hears_that_a_node_was_away() {
-        let (tell, nodes) = watch::channel(Nodes::new());
+        let (sender, nodes) = watch::channel(Nodes::new());
         let record_states =
-            |state| tell.send_modify(|nodes| drop(record_states(nodes, now(&[("n2", state)]))));
+            |state| sender.send_modify(|nodes| drop(record_states(nodes, now(&[("n2", state)]))));
         record_states(None);
         let mut events = NodeEvents::new(nodes);
         for _ in 0..3 {
@@ -219,7 +219,7 @@ mod tests {
         assert_eq!(events.recv().await, Some(up("n2")));
         record_states(Some(DownReason::Silent));
         assert_eq!(events.recv().await, Some(down("n2", DownReason::Silent)));
-        drop(tell);
+        drop(sender);
         assert_eq!(events.recv().await, None);
     }
 }

@@ -251,16 +251,16 @@ impl Cluster {
 
     /// Waits until this node acquires a name.
     pub(crate) async fn wait_for_name(&self, name: &str) -> Result<ClaimedName, Error> {
-        let mut told = None;
+        let mut last_warning = None;
         loop {
             let changed = self.0.names.changed();
             if self.0.names.holder(name).is_none() {
                 match self.claim_name(name).await {
                     Err(Error::NameTaken { .. }) => {}
                     Err(cause) if cause.is_retryable() || cause.is_outcome_unknown() => {
-                        if told.as_ref() != Some(&cause) {
+                        if last_warning.as_ref() != Some(&cause) {
                             tracing::warn!(name, %cause, "cannot register a global name yet");
-                            told = Some(cause);
+                            last_warning = Some(cause);
                         }
                         sleep(LEASE_RENEWAL_INTERVAL).await;
                         continue;

@@ -38,7 +38,7 @@ pub(crate) fn child(dialling: Dialer) -> ChildSpec {
 async fn maintain_connection(dialling: Dialer) -> ExitReason {
     let Dialer { node, connections, .. } = &dialling;
     // Log a failure only once, until the next successful connection.
-    let mut is_told = false;
+    let mut has_warned = false;
     loop {
         // The remote node may already have connected to this one.
         connections.wait_until_disconnected(node.as_str()).await;
@@ -47,11 +47,11 @@ async fn maintain_connection(dialling: Dialer) -> ExitReason {
             .unwrap_or_else(|late| Err(late.into()))
         {
             Ok(stream) => {
-                is_told = false;
+                has_warned = false;
                 tracing::info!(%node, "connected to an Erlang node");
                 connections.serve(node.as_str(), stream).await;
             }
-            Err(cause) if !std::mem::replace(&mut is_told, true) => {
+            Err(cause) if !std::mem::replace(&mut has_warned, true) => {
                 tracing::warn!(%node, %cause, "cannot reach an Erlang node; retrying every second");
             }
             Err(_) => {}

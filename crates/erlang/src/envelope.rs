@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn other_messages_are_told_apart() {
+    fn other_messages_are_distinguished() {
         assert_eq!(Envelope::open(b"h\x02w\x09$gen_casta\x01", Limits::default()), Envelope::Cast(13));
         for message in [&b"a\x01"[..], b"h\0", b"h\x01w\x09$gen_call", b"h\x03w\x09$gen_calla\x01a\x02", b""]
         {

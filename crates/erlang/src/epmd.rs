@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_daemon_is_told_name_and_port() {
+    async fn the_daemon_receives_the_name_and_port() {
         let (mut daemon, mut stream) = tokio::io::duplex(100);
         daemon.write_all(&[118, 0, 1, 2, 3, 4]).await.unwrap();
         register(&mut stream, "shop", 4_242).await.unwrap();

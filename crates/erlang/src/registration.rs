@@ -41,11 +41,11 @@ pub(crate) fn child(registration: Registration) -> ChildSpec {
 async fn maintain_registration(registration: Registration) -> ExitReason {
     let Registration { epmd, name, port } = &registration;
     // The last error logged, so that a lasting outage is logged only once.
-    let mut told = None;
+    let mut last_warning = None;
     loop {
         match timeout(WITHIN, register(&registration)).await.unwrap_or_else(|late| Err(late.into())) {
             Ok(mut connection) => {
-                told = None;
+                last_warning = None;
                 tracing::info!(%epmd, %name, port, "registered with EPMD; Erlang nodes can connect by name");
                 // EPMD sends nothing more, so this waits for the connection to close.
                 let mut nothing = [0; 16];
@@ -53,7 +53,7 @@ async fn maintain_registration(registration: Registration) -> ExitReason {
                 tracing::warn!(%epmd, "EPMD has stopped; this node will register again when it restarts");
             }
             Err(cause) => {
-                if told.replace(cause.kind()) != Some(cause.kind()) {
+                if last_warning.replace(cause.kind()) != Some(cause.kind()) {
                     log_failure(&registration, &cause);
                 }
             }

@@ -42,8 +42,8 @@ impl Reply {
             Self::Found(found) => found,
         };
         match (found.read.encode_results(&found.table, &found.objects, found.max_bytes), &found.token) {
-            (Ok(told), None) => Answer::encoded(&told),
-            (Ok(told), Some(token)) => Answer::with_token(&told, token),
+            (Ok(encoded), None) => Answer::encoded(&encoded),
+            (Ok(encoded), Some(token)) => Answer::with_token(&encoded, token),
             (Err(refusal), _) => refusal.into(),
         }
     }

@@ -106,7 +106,7 @@ pub(crate) fn is_set(row: Option<&Row>) -> bool {
 
 /// Selects the parts of a key to send.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Told<'n> {
+pub(crate) enum PartFilter<'n> {
     All,
     /// The parts with this timestamp, limited to the named elements if any are given.
     At(HybridTimestamp, Option<&'n [Box<[u8]>]>),
@@ -114,11 +114,11 @@ pub(crate) enum Told<'n> {
     WrittenBy(u64, HybridTimestamp),
 }
 
-impl Told<'_> {
+impl PartFilter<'_> {
     pub(crate) fn has(self, timestamp: HybridTimestamp) -> bool {
         match self {
             Self::All => true,
-            Self::At(told, _) => told == timestamp,
+            Self::At(wanted, _) => wanted == timestamp,
             Self::WrittenBy(node, after) => timestamp > after && timestamp.is_of(node),
         }
     }
@@ -131,12 +131,12 @@ impl<'a> Change<'a> {
         key: &'a [u8],
         parts: &'a Parts,
         row: Option<&'a Row>,
-        told: Told<'a>,
+        filter: PartFilter<'a>,
     ) -> Self {
-        let shares = shares_of(parts, told);
+        let shares = shares_of(parts, filter);
         // Counter shares of a record's attribute can be applied only to the record, so send the record too.
         let is_in_record = shares.iter().any(|(place, _)| matches!(place, CounterLocation::Attribute(_)));
-        let whole = (told.has(parts.whole) || is_in_record).then(|| {
+        let whole = (filter.has(parts.whole) || is_in_record).then(|| {
             // If the value expired here, the row can hold only later increments.
             let body = row.filter(|_| !parts.is_lost).and_then(|row| match row.value() {
                 Value::Bytes(body) => Some(body_without_increments(body, parts)),
@@ -145,7 +145,7 @@ impl<'a> Change<'a> {
             Whole { timestamp: parts.whole, body, is_lost: parts.is_lost }
         });
         let expires_at = row.map_or(parts.expires_at, Row::expires_at);
-        let (expiry, elements) = (parts.expiry, elements_of(parts, row, told));
+        let (expiry, elements) = (parts.expiry, elements_of(parts, row, filter));
         let initial = parts.initial.as_deref().filter(|_| is_in_record).map(Cow::Borrowed);
         let (key, is_set) = (key.into(), is_set(row));
         Self { table, key, expiry, expires_at, whole, elements, shares, initial, is_set }
@@ -178,18 +178,21 @@ impl<'a> Change<'a> {
     }
 
     /// Whether the change contains any of the selected parts.
-    pub(crate) fn has_selected_parts(&self, told: Told<'_>) -> bool {
-        self.whole.is_some() || !self.elements.is_empty() || !self.shares.is_empty() || told.has(self.expiry)
+    pub(crate) fn has_selected_parts(&self, filter: PartFilter<'_>) -> bool {
+        self.whole.is_some()
+            || !self.elements.is_empty()
+            || !self.shares.is_empty()
+            || filter.has(self.expiry)
     }
 }
 
-fn shares_of(parts: &Parts, told: Told<'_>) -> Vec<(CounterLocation, Share)> {
+fn shares_of(parts: &Parts, filter: PartFilter<'_>) -> Vec<(CounterLocation, Share)> {
     let of = |(place, shares): (&CounterLocation, &Vec<Share>)| {
-        let told = shares.iter().filter(|share| told.has(share.last));
-        told.map(|share| (place.clone(), *share)).collect::<Vec<_>>()
+        let selected = shares.iter().filter(|share| filter.has(share.last));
+        selected.map(|share| (place.clone(), *share)).collect::<Vec<_>>()
     };
-    match told {
-        Told::At(_, Some(names)) => {
+    match filter {
+        PartFilter::At(_, Some(names)) => {
             let fields = names.iter().map(|name| CounterLocation::Field(name.clone()));
             fields.filter_map(|place| parts.shares.get_key_value(&place)).flat_map(of).collect()
         }
@@ -197,14 +200,14 @@ fn shares_of(parts: &Parts, told: Told<'_>) -> Vec<(CounterLocation, Share)> {
     }
 }
 
-fn elements_of<'a>(parts: &'a Parts, row: Option<&'a Row>, told: Told<'a>) -> Vec<Element<'a>> {
+fn elements_of<'a>(parts: &'a Parts, row: Option<&'a Row>, filter: PartFilter<'a>) -> Vec<Element<'a>> {
     let element = |name: &'a [u8], timestamp| {
         let sum =
             if parts.shares.is_empty() { None } else { parts.sum(&CounterLocation::Field(name.into())) };
         let value = value_of(row, name).map(|value| text_without_increments(value, sum.unwrap_or(0)));
         Element { name: name.into(), timestamp, value }
     };
-    if let Told::At(timestamp, Some(names)) = told {
+    if let PartFilter::At(timestamp, Some(names)) = filter {
         let written = |name: &&'a [u8]| parts.element(name, value_of(row, name).is_some()) == timestamp;
         return names
             .iter()
@@ -213,9 +216,9 @@ fn elements_of<'a>(parts: &'a Parts, row: Option<&'a Row>, told: Told<'a>) -> Ve
             .map(|name| element(name, timestamp))
             .collect();
     }
-    let listed = parts.elements.iter().filter(|(_, timestamp)| told.has(**timestamp));
+    let listed = parts.elements.iter().filter(|(_, timestamp)| filter.has(**timestamp));
     let mut elements: Vec<Element<'a>> = listed.map(|(name, timestamp)| element(name, *timestamp)).collect();
-    if parts.rest > HybridTimestamp::ZERO && told.has(parts.rest) {
+    if parts.rest > HybridTimestamp::ZERO && filter.has(parts.rest) {
         let names = row.map(names_of).unwrap_or_default().into_iter();
         let rest = names.filter(|name| !parts.elements.contains_key(*name));
         elements.extend(rest.map(|name| element(name, parts.rest)));

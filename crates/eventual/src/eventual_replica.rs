@@ -322,7 +322,7 @@ impl Group for EventualReplica {
         within: Option<Duration>,
     ) -> Pin<Box<dyn Future<Output = usize> + Send>> {
         self.collect();
-        Box::pin(self.peers.clone().told(self.peers.end(), wanted, within))
+        Box::pin(self.peers.clone().wait_for_confirmations(self.peers.end(), wanted, within))
     }
 
     fn conflicts(&self, table: TableId) -> Option<Conflicts> {

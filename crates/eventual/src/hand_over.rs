@@ -4,7 +4,7 @@
 //! Invariant: it sends only its own unconfirmed writes. The others no longer retain tombstones for it, so an
 //! older row could resurrect a deleted key.
 
-use crate::change::Told;
+use crate::change::PartFilter;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::messages::{Answer, Message, append};
@@ -30,7 +30,7 @@ impl HandOver {
         }
         let mut asked = self.next.take()?;
         let items;
-        (items, asked.from) = own.items(&asked, Told::WrittenBy(own.node, self.confirmed));
+        (items, asked.from) = own.items(&asked, PartFilter::WrittenBy(own.node, self.confirmed));
         self.next = asked.from.is_some().then_some(asked);
         (!items.is_empty()).then(|| [header(), items].concat())
     }

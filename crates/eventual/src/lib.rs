@@ -33,6 +33,6 @@ mod writing;
 
 pub use eventual_replica::EventualReplica;
 pub use hand_over::HandOver;
-pub use messages::Told;
+pub use messages::BatchOutcome;
 pub use pausing::WritePause;
 pub use repair::Repair;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::sync::futures::Notified;
 
-use crate::change::{Change, Told as Parted};
+use crate::change::{Change, PartFilter};
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::KeyTimestamps;
@@ -85,7 +85,7 @@ pub(crate) enum Answer {
 /// The outcome of sending a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Told {
+pub enum BatchOutcome {
     /// The peer applied the batch.
     Taken,
     /// The peer rejected the batch, because this node's clock is ahead by this many milliseconds.
@@ -127,7 +127,7 @@ impl EventualReplica {
 
     /// The next message for a peer, if any. A message without writes is sent only on first contact, or if
     /// `is_due` and a node is waiting for progress. One message may be in flight at a time; complete it with
-    /// [`EventualReplica::told`] or [`EventualReplica::mark_unanswered`].
+    /// [`EventualReplica::process_reply`] or [`EventualReplica::mark_unanswered`].
     pub fn next_message_for(&self, peer: u64, is_due: bool) -> Option<Vec<u8>> {
         self.collect();
         let stretch = self.peers.stretch(peer, MAX_BATCH_WRITES)?;
@@ -164,37 +164,43 @@ impl EventualReplica {
         let Some(key) = &news.key else {
             return append(&Item::Cleared { table: news.table, timestamp: news.timestamp }, to);
         };
-        self.append_key(&table, key, Parted::At(news.timestamp, news.names.as_deref()), to)
+        self.append_key(&table, key, PartFilter::At(news.timestamp, news.names.as_deref()), to)
     }
 
     /// Appends the selected parts of a key.
-    pub(crate) fn append_key(&self, table: &Table, key: &[u8], told: Parted<'_>, to: Vec<u8>) -> Vec<u8> {
+    pub(crate) fn append_key(
+        &self,
+        table: &Table,
+        key: &[u8],
+        filter: PartFilter<'_>,
+        to: Vec<u8>,
+    ) -> Vec<u8> {
         let mut shard = table.lock(table.shard_of(key));
         let locked = Locked::new(table, key, &mut shard);
         let Some(parts) = locked.known().map(KeyTimestamps::parts) else { return to };
         let row = locked.row();
-        let change = Change::of(table.number(), key, &parts, row.as_ref(), told);
-        if !change.has_selected_parts(told) {
+        let change = Change::of(table.number(), key, &parts, row.as_ref(), filter);
+        if !change.has_selected_parts(filter) {
             return to;
         }
         append(&if change.is_set { Item::SetChange(change) } else { Item::Change(change) }, to)
     }
 
     /// Processes a peer's reply to a batch.
-    pub fn told(&self, peer: u64, answer: &[u8]) -> Told {
+    pub fn process_reply(&self, peer: u64, answer: &[u8]) -> BatchOutcome {
         match postcard::from_bytes(answer) {
             Ok(Answer::Heard { start, heard, waits }) => {
                 self.peers.meet(peer, start);
                 self.peers.answered(peer, heard, waits);
-                Told::Taken
+                BatchOutcome::Taken
             }
             Ok(Answer::Ahead { by_ms }) => {
                 self.peers.failed(peer);
-                Told::Ahead(by_ms)
+                BatchOutcome::Ahead(by_ms)
             }
             _ => {
                 self.peers.failed(peer);
-                Told::Unknown
+                BatchOutcome::Unknown
             }
         }
     }

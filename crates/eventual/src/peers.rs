@@ -31,7 +31,7 @@ struct Peer {
     /// The queue position of the first write not yet sent to the peer.
     next: u64,
     /// The peer has been sent all local writes up to this time.
-    told: HybridTimestamp,
+    sent_until: HybridTimestamp,
     /// The peer has confirmed all local writes up to this time.
     confirmed: HybridTimestamp,
     /// This node has all of the peer's writes up to this time.
@@ -144,7 +144,7 @@ impl State {
 
     /// Whether a peer has confirmed everything sent to it, and has fetched the writes that bypassed the queue.
     fn has_confirmed(&self, peer: &Peer) -> bool {
-        peer.confirmed >= peer.told.max(self.gap)
+        peer.confirmed >= peer.sent_until.max(self.gap)
     }
 
     /// Whether a peer has confirmed all writes before queue position `end`, without gaps.
@@ -182,8 +182,9 @@ impl Peers {
         for (number, name) in nodes {
             let peer = old.remove(&number);
             has_changed |= peer.is_none();
-            let (next, told) = (state.first, state.lost);
-            let peer = peer.unwrap_or_else(|| Peer { next, told, repairs_scheduled: 1, ..Peer::default() });
+            let (next, sent_until) = (state.first, state.lost);
+            let peer =
+                peer.unwrap_or_else(|| Peer { next, sent_until, repairs_scheduled: 1, ..Peer::default() });
             state.peers.insert(number, Peer { name, ..peer });
         }
         old.iter().for_each(|(number, peer)| state.removed.push_front((*number, peer.heard)));
@@ -224,7 +225,7 @@ impl Peers {
         let first = peer.next.max(state.first);
         // If writes were dropped before they were sent, start the range after them so that the peer detects
         // the gap.
-        let from = if peer.next < state.first { state.lost } else { peer.told.max(state.gap) };
+        let from = if peer.next < state.first { state.lost } else { peer.sent_until.max(state.gap) };
         let skipped = usize::try_from(first - state.first).ok()?;
         let news: Vec<LocalWrite> = state.news.iter().skip(skipped).take(most).cloned().collect();
         let is_all = skipped + news.len() >= state.news.len();
@@ -266,9 +267,9 @@ impl Peers {
         if let Some(sent) = peer.sent.take() {
             if heard >= sent.until || heard < lost {
                 // The peer is up to date, or must use anti-entropy for writes that are no longer queued here.
-                (peer.next, peer.told) = (sent.next, sent.until);
+                (peer.next, peer.sent_until) = (sent.next, sent.until);
             } else {
-                (peer.next, peer.told) = (first, heard);
+                (peer.next, peer.sent_until) = (first, heard);
             }
         }
         state.trim();
@@ -298,7 +299,10 @@ impl Peers {
     /// The time up to which local writes have been sent to a peer, including a batch in flight.
     pub(crate) fn sent_to(&self, number: u64) -> HybridTimestamp {
         let state = self.state.lock();
-        state.peers.get(&number).map_or(state.limit, |peer| peer.sent.map_or(peer.told, |sent| sent.until))
+        state
+            .peers
+            .get(&number)
+            .map_or(state.limit, |peer| peer.sent.map_or(peer.sent_until, |sent| sent.until))
     }
 
     /// The time up to which the writes of a removed, or soon to be removed, replica have been received.
@@ -438,7 +442,7 @@ impl Peers {
 
     /// Waits until `wanted` peers (`None`: all responsive ones) have all writes before position `end`.
     /// Returns how many have.
-    pub(crate) async fn told(
+    pub(crate) async fn wait_for_confirmations(
         self: Arc<Self>,
         end: u64,
         wanted: Option<usize>,
@@ -447,12 +451,13 @@ impl Peers {
         let mut answers = self.answers.subscribe();
         let count =
             |state: &State| state.peers.values().filter(|peer| state.has_confirmed_until(peer, end)).count();
-        let are_told = |_: &u64| {
+        let is_confirmed = |_: &u64| {
             let state = self.state.lock();
-            let told = count(&state);
-            wanted.unwrap_or_else(|| state.peers.values().filter(|peer| peer.answers).count()) <= told
+            let confirmations = count(&state);
+            wanted.unwrap_or_else(|| state.peers.values().filter(|peer| peer.answers).count())
+                <= confirmations
         };
-        let waited = answers.wait_for(are_told);
+        let waited = answers.wait_for(is_confirmed);
         match within {
             // The returned count shows whether the wait timed out.
             Some(within) => drop(tokio::time::timeout(within, waited).await),

@@ -9,7 +9,7 @@ use mnemon_store::{Row, Scan, Source, Value};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::change::Told;
+use crate::change::PartFilter;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{CounterLocation, KeyHash, Parts};
@@ -148,12 +148,12 @@ impl EventualReplica {
     }
 
     pub(crate) fn page(&self, asked: &PageRequest) -> Page {
-        let (items, next) = self.items(asked, Told::All);
+        let (items, next) = self.items(asked, PartFilter::All);
         Page { now: self.clock.limit(self.store.now_ms()), items, next }
     }
 
     /// Encodes the selected parts of one page of requested keys, and returns the cursor for the next page.
-    pub(crate) fn items(&self, asked: &PageRequest, told: Told<'_>) -> (Vec<u8>, Option<Cursor>) {
+    pub(crate) fn items(&self, asked: &PageRequest, filter: PartFilter<'_>) -> (Vec<u8>, Option<Cursor>) {
         let tables = self.tables.load_full();
         let mut items = Vec::new();
         let first = asked.from.as_ref().map_or(0, |from| from.table);
@@ -166,7 +166,7 @@ impl EventualReplica {
                 items = append(&Item::Cleared { table: table.number(), timestamp: table.cleared() }, items);
             }
             let next;
-            (items, next) = self.page_of(table, cursor, asked, told, items);
+            (items, next) = self.page_of(table, cursor, asked, filter, items);
             if next.is_some() {
                 return (items, next);
             }
@@ -180,7 +180,7 @@ impl EventualReplica {
         table: &Table,
         mut cursor: Cursor,
         asked: &PageRequest,
-        told: Told<'_>,
+        filter: PartFilter<'_>,
         mut items: Vec<u8>,
     ) -> (Vec<u8>, Option<Cursor>) {
         let is_asked = |key: &[u8]| asked.has(bucket_of(table.number(), key));
@@ -189,7 +189,7 @@ impl EventualReplica {
             let mut scan = Scan::new(Source::Rows, from, Bound::Unbounded, false);
             while let Ok(Some(page)) = scan.next_page(&self.store, &table.copy, None) {
                 for key in page.rows.iter().map(Row::key).filter(|key| is_asked(key)) {
-                    items = self.append_key(table, key, told, items);
+                    items = self.append_key(table, key, filter, items);
                     if items.len() >= MESSAGE_TARGET_BYTES {
                         cursor.rows = Some(Bound::Excluded(table.copy.position(key)));
                         return (items, Some(cursor));
@@ -206,7 +206,7 @@ impl EventualReplica {
                 gone.map(|(hash, gone)| (*hash, gone.key.clone())).collect();
             drop(shard);
             for (hash, key) in gone {
-                items = self.append_key(table, &key, told, items);
+                items = self.append_key(table, &key, filter, items);
                 if items.len() >= MESSAGE_TARGET_BYTES {
                     cursor.hash = Some(hash);
                     return (items, Some(cursor));

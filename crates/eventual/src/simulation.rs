@@ -20,7 +20,7 @@ use mnemon_term::{Record, Term};
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::KeyTimestamps;
 use crate::table::Locked;
-use crate::{EventualReplica, Told};
+use crate::{BatchOutcome, EventualReplica};
 
 const STRINGS: u32 = 3;
 const RECORDS: u32 = 300;
@@ -171,7 +171,7 @@ impl Cluster {
         let Some(message) = one.next_message_for(number(to), true) else { return false };
         let answer = other.answer(number(from), &message);
         if is_answered {
-            assert_eq!(one.told(number(to), &answer), Told::Taken);
+            assert_eq!(one.process_reply(number(to), &answer), BatchOutcome::Taken);
         } else {
             one.mark_unanswered(number(to));
         }

@@ -152,14 +152,14 @@ impl HttpCache {
     ///
     /// Must be called inside a tokio runtime.
     pub fn follow(&self, channel: Channel) -> Following {
-        let (tell, is_connected) = watch::channel(false);
+        let (connected_sender, is_connected) = watch::channel(false);
         let cache = self.clone();
         let task = tokio::spawn(async move {
             let [first, longest] = RECONNECT_DELAYS;
             let mut wait = first;
             loop {
-                let Err(cause) = cache.process_messages(&channel, &tell).await;
-                if tell.send_replace(false) {
+                let Err(cause) = cache.process_messages(&channel, &connected_sender).await;
+                if connected_sender.send_replace(false) {
                     wait = first;
                 }
                 tracing::warn!(channel = channel.name, server = channel.shown, %cause, "not receiving invalidations; reconnecting");
@@ -174,12 +174,12 @@ impl HttpCache {
     async fn process_messages(
         &self,
         channel: &Channel,
-        tell: &watch::Sender<bool>,
+        connected_sender: &watch::Sender<bool>,
     ) -> Result<std::convert::Infallible, String> {
         let late = |_| "the server is not responding".to_owned();
         let mut messages = timeout(RESPONSE_TIMEOUT, channel.connect()).await.map_err(late)??;
         self.forget_all().await.map_err(|cause| cause.to_string())?;
-        tell.send_replace(true);
+        connected_sender.send_replace(true);
         tracing::info!(channel = channel.name, server = channel.shown, "subscribed to invalidations");
         loop {
             match timeout(PING_INTERVAL, messages.next()).await {

@@ -47,14 +47,14 @@ impl Flights {
         if let Some(outcome) = flights.get(url) {
             return outcome.clone();
         }
-        let (tell, outcome) = watch::channel(None);
+        let (outcome_sender, outcome) = watch::channel(None);
         flights.insert(url.to_owned(), outcome.clone());
         let (load, landing) = (load(), FlightGuard { flights: self.clone(), url: url.to_owned() });
         tokio::spawn(async move {
             let loaded = load.await;
             // From here on, new callers find the response in the store.
             drop(landing);
-            tell.send_replace(Some(loaded));
+            outcome_sender.send_replace(Some(loaded));
         });
         outcome
     }

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_of_machines_and_private_networks_are_told_from_public_ones() {
+    fn local_and_private_addresses_are_distinguished_from_public_ones() {
         let private = [
             "0.0.0.0",
             "10.1.2.3",

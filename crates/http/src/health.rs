@@ -56,7 +56,7 @@ pub(crate) fn evaluate_checks(
     let named = |what: &str| words.iter().filter_map(|word| word.strip_prefix(what)).collect::<Vec<&str>>();
     let (excluded, required) = (named("exclude="), named("require="));
     let mut text = String::new();
-    let (mut is_healthy, mut is_told) = (true, is_verbose);
+    let (mut is_healthy, mut lists_checks) = (true, is_verbose);
     for check in checks.iter().filter(|check| check.weight == Weight::Vital || probe != Probe::Live) {
         let line = match &check.failure {
             _ if excluded.contains(&check.name) => format!("[+]{} excluded: ok\n", check.name),
@@ -65,13 +65,13 @@ pub(crate) fn evaluate_checks(
                 let cause = cause.replace(['\r', '\n'], " ");
                 let is_notice = check.weight == Weight::Notice && !required.contains(&check.name);
                 is_healthy &= is_notice;
-                is_told |= is_notice;
+                lists_checks |= is_notice;
                 format!("[{}]{} failed: {cause}\n", if is_notice { '!' } else { '-' }, check.name)
             }
         };
         text.push_str(&line);
     }
-    if is_healthy && !is_told {
+    if is_healthy && !lists_checks {
         return ProbeResult { is_healthy, text: "ok".to_owned() };
     }
     if let Some((by_ms, age_ms)) = clock.last_step.filter(|_| is_verbose && probe != Probe::Live) {
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_told_by_name_and_cause_and_only_vital_ones_concern_livez() {
+    fn a_failure_is_reported_by_name_and_cause_and_only_vital_ones_concern_livez() {
         let checks =
             [check("ping", None, Weight::Vital), check("resp", Some("not\nlistening"), Weight::Ready)];
         let ready = evaluate_checks(Probe::Ready, &checks, "");

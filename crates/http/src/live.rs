@@ -174,8 +174,8 @@ mod tests {
 
     #[test]
     fn an_event_is_one_line_whatever_is_in_the_answer() {
-        let told = event("a\"b", &(200, Bytes::from_static(b"{\"c\":\n1}")));
-        assert_eq!(told, "data: {\"path\":\"a\\\"b\",\"status\":200,\"body\":{\"c\": 1}}\n\n");
+        let encoded = event("a\"b", &(200, Bytes::from_static(b"{\"c\":\n1}")));
+        assert_eq!(encoded, "data: {\"path\":\"a\\\"b\",\"status\":200,\"body\":{\"c\": 1}}\n\n");
         assert!(event("a", &(502, Bytes::from_static(b"<b>"))).contains("\"body\":null"));
     }
 }

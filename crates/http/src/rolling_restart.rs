@@ -185,18 +185,18 @@ mod tests {
 
     #[test]
     fn a_node_is_restarted_only_while_the_others_suffice() {
-        let told = |problems: &[Option<&str>], name| risks(&nodes(problems), &[], 0, name);
-        assert!(told(&[None, None, None], "n2").is_empty());
-        let two = told(&[None, None], "n2");
+        let risks_of = |problems: &[Option<&str>], name| risks(&nodes(problems), &[], 0, name);
+        assert!(risks_of(&[None, None, None], "n2").is_empty());
+        let two = risks_of(&[None, None], "n2");
         assert!(
             two.len() == 1 && two[0].contains("1 of 2 voting nodes remain, but a quorum is 2"),
             "{two:?}"
         );
-        let one_away = told(&[None, None, Some("it does not run")], "n2");
+        let one_away = risks_of(&[None, None, Some("it does not run")], "n2");
         assert!(one_away.len() == 2 && one_away[0] == "n3: it does not run", "{one_away:?}");
         // Starting the node that is down does not affect the remaining nodes.
-        assert_eq!(told(&[None, None, Some("it does not run")], "n3").len(), 1);
-        assert!(told(&[None], "n1")[0].contains("only node"));
+        assert_eq!(risks_of(&[None, None, Some("it does not run")], "n3").len(), 1);
+        assert!(risks_of(&[None], "n1")[0].contains("only node"));
         assert_eq!(risks(&nodes(&[None; 3]), &[], LAG_MAX + 1, "n1").len(), 1);
     }
 
@@ -212,9 +212,13 @@ mod tests {
             needed: 1,
             moving: [].into(),
         };
-        let told = |name| risks(&nodes(&[None; 3]), std::slice::from_ref(&group), 0, name);
-        assert!(told("n3").is_empty());
-        assert!(told("n2")[0].contains("t0, t1, t2, t3, t4, t5, t6, t7 and 3 more"), "{:?}", told("n2"));
+        let risks_of = |name| risks(&nodes(&[None; 3]), std::slice::from_ref(&group), 0, name);
+        assert!(risks_of("n3").is_empty());
+        assert!(
+            risks_of("n2")[0].contains("t0, t1, t2, t3, t4, t5, t6, t7 and 3 more"),
+            "{:?}",
+            risks_of("n2")
+        );
     }
 
     #[test]

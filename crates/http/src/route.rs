@@ -166,13 +166,13 @@ impl IntoResponse for Refused {
     fn into_response(self) -> Response {
         let status = self.status;
         let mut response = json(status, &Failure::from(self));
-        let told = match status {
+        let extra_header = match status {
             StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, "Basic realm=\"mnemon\", Bearer")),
             StatusCode::METHOD_NOT_ALLOWED => Some((ALLOW, "GET, HEAD")),
             StatusCode::TOO_MANY_REQUESTS => Some((RETRY_AFTER, "4")),
             _ => None,
         };
-        if let Some((name, value)) = told {
+        if let Some((name, value)) = extra_header {
             response.headers_mut().insert(name, HeaderValue::from_static(value));
         }
         response

@@ -126,7 +126,7 @@ impl Connection {
         let Self { stream, lines, feeds, turn, .. } = self;
         *turn = turn.wrapping_add(1);
         let first = *turn;
-        let told = poll_fn(|cx| {
+        let next_change = poll_fn(|cx| {
             for step in 0..feeds.len() {
                 let at = (first + step) % feeds.len();
                 if let Some((_, feed)) = feeds.get_mut(at)
@@ -139,7 +139,7 @@ impl Connection {
         });
         tokio::select! {
             read = stream.read_buf(lines.input_buffer()) => read.map(ConnectionEvent::Read),
-            change = told => Ok(ConnectionEvent::FeedUpdate(change)),
+            change = next_change => Ok(ConnectionEvent::FeedUpdate(change)),
         }
     }
 }

@@ -43,9 +43,9 @@ pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     // A weak reference, so that the process does not keep a dropped node alive.
     let monitor = Arc::downgrade(monitor);
     let work = move |_| {
-        let (looking, telling) = (look(monitor.clone()), share_periodically(monitor.clone()));
+        let (looking, sharing) = (look(monitor.clone()), share_periodically(monitor.clone()));
         async move {
-            tokio::join!(looking, telling);
+            tokio::join!(looking, sharing);
         }
     };
     ChildSpec::process("alarms", "node::Alarms", work)

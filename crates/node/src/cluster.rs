@@ -181,8 +181,8 @@ pub(crate) enum State {
 }
 
 /// Publishes a new state. `Removed` and `Left` are final and are never overwritten.
-fn announce(tell: &watch::Sender<State>, state: State) {
-    tell.send_if_modified(|known| {
+fn announce(state_sender: &watch::Sender<State>, state: State) {
+    state_sender.send_if_modified(|known| {
         let is_new = !matches!(known, State::Removed(_) | State::Left) && *known != state;
         if is_new {
             *known = state;
@@ -243,7 +243,7 @@ impl Cluster {
         let peers = Arc::new(Peers::new(links.clone(), node, beacon.clone()));
         catalog.expect_groups();
         catalog.set_default_placement(settings.copies.clone());
-        let (tell, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
+        let (state_sender, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
         let (give, member) = watch::channel(None);
         let copies = Arc::new(Copies::new(&path));
         let timing = timing(&settings, snapshot_bytes);
@@ -275,20 +275,20 @@ impl Cluster {
             disc: disc.clone(),
             catalog: catalog.clone(),
             timing,
-            tell: tell.clone(),
+            state_sender: state_sender.clone(),
             give,
         };
         let (splits, weak) = (Arc::new(Splits::default()), Arc::downgrade(&peers));
         let mut tasks = vec![
             tokio::spawn(enter(entering)),
             tokio::spawn(check_reachability(weak.clone(), copies.clone(), member.clone(), splits.clone())),
-            tokio::spawn(notice_removal(weak, member.clone(), tell.clone())),
+            tokio::spawn(notice_removal(weak, member.clone(), state_sender.clone())),
             tokio::spawn(keep_groups(controller.clone(), member.clone())),
         ];
         tasks.extend(answering.map(tokio::spawn));
         let status = ClusterStatus {
             state,
-            tell,
+            state_sender,
             member,
             copies,
             catalog: catalog.clone(),

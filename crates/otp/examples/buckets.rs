@@ -34,9 +34,9 @@ impl Buckets {
             events: EventManager::start(system).await?,
         };
         let events = buckets.events.clone();
-        let teller =
-            system.spawn_with(SpawnOptions::new().module("buckets::Teller"), |me| tell(me, events))?;
-        buckets.registry.listen(teller);
+        let forwarder = system
+            .spawn_with(SpawnOptions::new().module("buckets::Teller"), |me| forward_events(me, events))?;
+        buckets.registry.listen(forwarder);
         Ok(buckets)
     }
 
@@ -58,7 +58,7 @@ impl Buckets {
 }
 
 /// Translates registry events into bucket events.
-async fn tell(mut me: Context, events: EventManager<Event>) -> Result<(), Error> {
+async fn forward_events(mut me: Context, events: EventManager<Event>) -> Result<(), Error> {
     loop {
         let Message::User(payload) = me.receive().await else { continue };
         match payload.downcast() {

@@ -174,8 +174,8 @@ impl<R: Read> Snapshot<R> {
         let found = self.input.from.sum.clone().finalize();
         // Versions before 5 have no checksum, and 0 means that none was computed.
         if self.version >= 5 {
-            let told = u64::from_le_bytes(self.input.array()?);
-            if told != 0 && told != found {
+            let stored = u64::from_le_bytes(self.input.array()?);
+            if stored != 0 && stored != found {
                 return Err(RdbError::Checksum);
             }
         }

@@ -87,7 +87,7 @@ impl Claims {
         &mut self,
         change: NameChange,
         by: Proposer,
-        tell: &watch::Sender<Names>,
+        publisher: &watch::Sender<Names>,
     ) -> Option<(Claim, bool)> {
         match change {
             NameChange::Take(name) => {
@@ -99,7 +99,7 @@ impl Claims {
                 }
                 self.made += 1;
                 let claim = Claim { by, number: self.made };
-                tell.send_modify(|names| {
+                publisher.send_modify(|names| {
                     names.insert(name.clone(), claim);
                 });
                 self.names.insert(name, claim);
@@ -108,29 +108,29 @@ impl Claims {
             NameChange::Free { name, claim } => {
                 if self.names.get(&name).is_some_and(|held| held.number == claim) {
                     self.names.remove(&name);
-                    tell.send_modify(|names| {
+                    publisher.send_modify(|names| {
                         names.remove(&name);
                     });
                 }
                 None
             }
             NameChange::FreeAll { member, up_to } => {
-                self.free(tell, |claim| claim.by.member == member && claim.number <= up_to);
+                self.free(publisher, |claim| claim.by.member == member && claim.number <= up_to);
                 None
             }
         }
     }
 
     /// Releases the names of a member that was removed or has restarted.
-    pub(crate) fn release_member_names(&mut self, member: u64, tell: &watch::Sender<Names>) {
-        self.free(tell, |claim| claim.by.member == member);
+    pub(crate) fn release_member_names(&mut self, member: u64, publisher: &watch::Sender<Names>) {
+        self.free(publisher, |claim| claim.by.member == member);
     }
 
-    fn free(&mut self, tell: &watch::Sender<Names>, is_free: impl Fn(&Claim) -> bool) {
+    fn free(&mut self, publisher: &watch::Sender<Names>, is_free: impl Fn(&Claim) -> bool) {
         let held = self.names.len();
         self.names.retain(|_, claim| !is_free(claim));
         if self.names.len() < held {
-            tell.send_modify(|names| names.retain(|_, claim| !is_free(claim)));
+            publisher.send_modify(|names| names.retain(|_, claim| !is_free(claim)));
         }
     }
 }
@@ -202,10 +202,10 @@ mod tests {
 
     #[test]
     fn a_name_has_one_holder_until_its_claim_ends() {
-        let (mut claims, tell) = (Claims::default(), watch::Sender::new(Names::new()));
+        let (mut claims, publisher) = (Claims::default(), watch::Sender::new(Names::new()));
         let by = |member, start| Proposer { member, start };
         let mut change =
-            |change, by| claims.change(change, by, &tell).map(|(held, is_new)| (held.by, is_new));
+            |change, by| claims.change(change, by, &publisher).map(|(held, is_new)| (held.by, is_new));
         let take = || NameChange::Take("counter".to_owned());
         assert_eq!(change(take(), by(2, 1)), Some((by(2, 1), true)));
         assert_eq!(change(take(), by(2, 1)), Some((by(2, 1), false)), "a node has a name once");
@@ -215,16 +215,16 @@ mod tests {
         change(NameChange::Free { name: "counter".to_owned(), claim: 1 }, by(2, 1));
         change(NameChange::FreeAll { member: 3, up_to: 1 }, by(1, 1));
         assert_eq!(change(take(), by(2, 1)), Some((by(3, 1), false)), "those were earlier claims");
-        claims.release_member_names(3, &tell);
+        claims.release_member_names(3, &publisher);
         assert!(claims.names().is_empty());
-        assert_eq!(*tell.borrow(), *claims.names());
+        assert_eq!(*publisher.borrow(), *claims.names());
     }
 
     #[test]
     fn the_number_of_names_is_limited() {
-        let (mut claims, tell) = (Claims::default(), watch::Sender::new(Names::new()));
+        let (mut claims, publisher) = (Claims::default(), watch::Sender::new(Names::new()));
         let mut take = |name: usize| {
-            claims.change(NameChange::Take(name.to_string()), Proposer { member: 1, start: 1 }, &tell)
+            claims.change(NameChange::Take(name.to_string()), Proposer { member: 1, start: 1 }, &publisher)
         };
         assert!((0..NAMES_MAX).all(|name| take(name).is_some()));
         assert_eq!(take(NAMES_MAX), None);

@@ -65,8 +65,8 @@ mod tests {
     #[test]
     fn the_advice_fits_the_cause() {
         let address: SocketAddr = "8.8.8.8:7070".parse().unwrap();
-        let told = |kind: io::ErrorKind| RespError::Bind { address, cause: kind.into() }.to_string();
-        assert!(told(io::ErrorKind::AddrInUse).contains("free the port"));
-        assert!(told(io::ErrorKind::AddrNotAvailable).contains("that this machine has"));
+        let message = |kind: io::ErrorKind| RespError::Bind { address, cause: kind.into() }.to_string();
+        assert!(message(io::ErrorKind::AddrInUse).contains("free the port"));
+        assert!(message(io::ErrorKind::AddrNotAvailable).contains("that this machine has"));
     }
 }

@@ -197,9 +197,9 @@ impl Host {
     pub(crate) fn now_us(&self) -> u64 {
         let within_ms = u64::from(self.created.elapsed().subsec_micros() % 1_000);
         let (now, last) = (self.now_ms().saturating_mul(1_000) + within_ms, self.last_us.load(Relaxed));
-        let told = if last > now && last - now < 1_000 { last } else { now };
-        self.last_us.store(told, Relaxed);
-        told
+        let adjusted = if last > now && last - now < 1_000 { last } else { now };
+        self.last_us.store(adjusted, Relaxed);
+        adjusted
     }
 
     /// The monotonic clock used for ages, timeouts and pauses.

@@ -125,7 +125,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn told(watch: &MemoryWatch, free: u64, held: u64) -> bool {
+    fn is_exhausted_with(watch: &MemoryWatch, free: u64, held: u64) -> bool {
         watch.record_system_memory(
             Some(ProcessMemory { limit: 1024 * MIB, free: free * MIB, held: held * MIB }),
             100 * MIB,
@@ -137,8 +137,11 @@ mod tests {
     fn the_reserve_blocks_writes_with_hysteresis() {
         let watch = MemoryWatch::default();
         let short = [(200, 800), (100, 900), (110, 890), (130, 870), (110, 890)];
-        assert_eq!(short.map(|(free, held)| told(&watch, free, held)), [false, true, true, false, false]);
-        assert!(!told(&watch, 10, 100), "others use the memory");
+        assert_eq!(
+            short.map(|(free, held)| is_exhausted_with(&watch, free, held)),
+            [false, true, true, false, false]
+        );
+        assert!(!is_exhausted_with(&watch, 10, 100), "others use the memory");
         watch.record_system_memory(None, 100 * MIB);
         assert!(!watch.is_exhausted());
     }
@@ -147,18 +150,18 @@ mod tests {
     fn memory_freed_by_rows_counts_as_available() {
         let watch = MemoryWatch::default();
         watch.record_usage(800 * MIB, 900 * MIB);
-        assert!(told(&watch, 90, 900));
+        assert!(is_exhausted_with(&watch, 90, 900));
         watch.record_usage(400 * MIB, 900 * MIB);
-        assert!(!told(&watch, 90, 900) && watch.refusal(90 << 20).is_some());
-        assert!(told(&watch, 20, 970), "there was less than it seemed");
+        assert!(!is_exhausted_with(&watch, 90, 900) && watch.refusal(90 << 20).is_some());
+        assert!(is_exhausted_with(&watch, 20, 970), "there was less than it seemed");
         watch.record_usage(400 * MIB, 500 * MIB);
-        assert!(told(&watch, 90, 500), "the system has it, and has given it to others");
+        assert!(is_exhausted_with(&watch, 90, 500), "the system has it, and has given it to others");
     }
 
     #[test]
     fn a_large_value_needs_room_for_its_copies() {
         let watch = MemoryWatch::default();
-        assert!(!told(&watch, 300, 700));
+        assert!(!is_exhausted_with(&watch, 300, 700));
         let is_refused = |mib: usize| watch.refusal(mib << 20).is_some();
         assert_eq!([0, 90, 110].map(is_refused), [false, false, true]);
     }

@@ -103,9 +103,9 @@ mod tests {
         put(&wakeup_queue, 0..10_000);
         for turn in 0..8 {
             // New messages requeue the woken clients after the others.
-            let (told, more) = take(&wakeup_queue, 1);
-            assert!(told.len() >= 1_000 && more, "{turn}");
-            put(&wakeup_queue, told[0]..told[0] + told.len() as u64);
+            let (woken, more) = take(&wakeup_queue, 1);
+            assert!(woken.len() >= 1_000 && more, "{turn}");
+            put(&wakeup_queue, woken[0]..woken[0] + woken.len() as u64);
         }
         assert!(take(&wakeup_queue, 1).0[0] < 1_250, "the first hears again");
     }

@@ -120,8 +120,8 @@ impl Late {
             return apply(&*self.0.replica);
         }
         let answer = Arc::new(Mutex::new(None));
-        let (group, told) = (self.0.clone(), answer.clone());
-        let proposal = Box::new(move |replica: &dyn Replica| *told.lock() = apply(replica).ready());
+        let (group, answer_slot) = (self.0.clone(), answer.clone());
+        let proposal = Box::new(move |replica: &dyn Replica| *answer_slot.lock() = apply(replica).ready());
         group.proposals.lock().push_back(proposal);
         CommitResult::Later(Box::pin(async move {
             if answer.lock().is_none() {

@@ -191,9 +191,9 @@ impl RowSlot for RowGuard<'_, '_> {
             Err(change) => change,
         };
         let present = self.row().and_then(Row::as_collection);
-        let is_told_whole = present.is_some_and(|present| !matches!(**present, Collection::Hash(_)));
+        let is_reported_whole = present.is_some_and(|present| !matches!(**present, Collection::Hash(_)));
         let is_seen = self.row().is_some_and(|row| self.context.is_seen(row.version()));
-        let needs_old = is_seen || !self.indexes.is_empty() || (self.subscribed && is_told_whole);
+        let needs_old = is_seen || !self.indexes.is_empty() || (self.subscribed && is_reported_whole);
         let expires_at = self.row().and_then(Row::expires_at);
         let before = self.shard.bytes();
         let old = if needs_old { self.row().cloned() } else { self.shard.take(self.at) };

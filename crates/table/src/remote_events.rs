@@ -146,8 +146,8 @@ impl TableVersion {
     }
 
     /// Subscribes to all partitions. The returned watch becomes true once the subscription has started, and
-    /// all later writes are reported. If `tells_begin` is set, the subscriber also receives `Lagged` at that
-    /// point, for callers that do not wait on the watch.
+    /// all later writes are reported. If `reports_start` is set, the subscriber also receives `Lagged` at
+    /// that point, for callers that do not wait on the watch.
     ///
     /// # Errors
     /// `NoTable`; `Aborted` outside of a tokio runtime.
@@ -155,7 +155,7 @@ impl TableVersion {
         &self,
         detail: Detail,
         queue: Option<usize>,
-        tells_begin: bool,
+        reports_start: bool,
     ) -> Result<(Subscription, watch::Receiver<bool>), TableError> {
         let remote = self.remote.as_ref().filter(|_| !self.is_dropped());
         let partitions = remote.and_then(|remote| Some((remote.placer.clone(), remote.partitions.clone()?)));
@@ -164,7 +164,7 @@ impl TableVersion {
         let runtime = runtime.map_err(|none| TableError::Aborted(none.to_string()))?;
         let (send, events) = mpsc::channel(queue.unwrap_or(DEFAULT_QUEUE).max(1));
         let (begun, has_begun) = watch::channel(false);
-        let first = tells_begin.then(|| send.clone());
+        let first = reports_start.then(|| send.clone());
         runtime.spawn(async move {
             follow_all(placer, &of, detail, send).await;
             begun.send_replace(true);

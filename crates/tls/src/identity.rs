@@ -120,7 +120,7 @@ mod tests {
         std::fs::create_dir_all(&directory).unwrap();
         let paths = ["cert.pem", "key.pem"].map(|name| directory.join(name));
         let settings = TlsSettings { certificate: paths[0].clone(), key: paths[1].clone(), addr: None };
-        for (certificate, key, at_fault, told) in [
+        for (certificate, key, at_fault, expected) in [
             (&key, &certificate, 0, "no certificate; found: private key"),
             (&request, &key, 0, "no certificate; found: certificate request"),
             (&"not PEM".to_owned(), &key, 0, "not a PEM file"),
@@ -131,7 +131,7 @@ mod tests {
             std::fs::write(&paths[0], certificate).unwrap();
             std::fs::write(&paths[1], key).unwrap();
             let TlsError::Identity { path, cause } = settings.read(&[]).unwrap_err();
-            assert!(path == paths[at_fault] && cause.contains(told), "{told}: {cause}");
+            assert!(path == paths[at_fault] && cause.contains(expected), "{expected}: {cause}");
         }
         std::fs::write(&paths[1], &key).unwrap();
         assert!(settings.read(&[]).is_ok());

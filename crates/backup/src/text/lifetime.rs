@@ -65,15 +65,15 @@ fn refusal(found: &str) -> String {
 /// # Errors
 /// A message that describes the problem.
 pub(super) fn parse_line(text: &[u8], names: &[&str]) -> Result<(Record, Option<Expiry>), String> {
-    let told = |cause: mnemon_term::Error| cause.to_string();
+    let to_message = |cause: mnemon_term::Error| cause.to_string();
     let is_object = text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');
     let mentions = text.windows(EXPIRES_AT.len()).any(|part| part == EXPIRES_AT.as_bytes());
     if !is_object || !mentions {
-        return Ok((json::record_from_json(text, names).map_err(told)?, None));
+        return Ok((json::record_from_json(text, names).map_err(to_message)?, None));
     }
     let all: Vec<&str> = names.iter().copied().chain([EXPIRES_AT]).collect();
-    let whole = json::record_from_json(text, &all).map_err(told)?;
-    let mut terms = whole.as_ref().to_terms().map_err(told)?;
+    let whole = json::record_from_json(text, &all).map_err(to_message)?;
+    let mut terms = whole.as_ref().to_terms().map_err(to_message)?;
     let expiry = terms.pop().map_or(Ok(None), |term| parse_term(&term))?;
-    Ok((Record::new(&terms).map_err(told)?, expiry))
+    Ok((Record::new(&terms).map_err(to_message)?, expiry))
 }

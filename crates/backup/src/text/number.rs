@@ -210,11 +210,11 @@ mod tests {
         check("1,250", COMMAS, None);
         check("1,250", SEMICOLONS, Some("1.250"));
         check("1.250", SEMICOLONS, None);
-        let told = |mark| NumberFormat { mark: Some(mark), default_mark: Some(DecimalMark::Point) };
-        check("1,250", told(DecimalMark::Point), Some("1250"));
-        check("1,250", told(DecimalMark::Comma), Some("1.250"));
-        check("1.250", told(DecimalMark::Comma), Some("1250"));
-        check("1,5", told(DecimalMark::Point), None);
+        let with_mark = |mark| NumberFormat { mark: Some(mark), default_mark: Some(DecimalMark::Point) };
+        check("1,250", with_mark(DecimalMark::Point), Some("1250"));
+        check("1,250", with_mark(DecimalMark::Comma), Some("1.250"));
+        check("1.250", with_mark(DecimalMark::Comma), Some("1250"));
+        check("1,5", with_mark(DecimalMark::Point), None);
     }
 
     #[test]

@@ -62,8 +62,8 @@ async fn records_of_a_text_that_were_read_for_the_old_shape_are_refused() {
         let (catalog, table) = payments().await;
         let text = BufReader::new(Slow { text, catalog: Some(catalog) });
         let refused = import(&table, format, text).await;
-        let is_told = matches!(refused, Err(BackupError::Table(TableError::Transforming(_))));
-        assert!(is_told, "{format}: {refused:?}");
+        let is_transforming = matches!(refused, Err(BackupError::Table(TableError::Transforming(_))));
+        assert!(is_transforming, "{format}: {refused:?}");
         assert_eq!(table.size(), 1, "{format}");
     }
 }

@@ -40,9 +40,9 @@ async fn an_empty_node_gets_everything_back() {
 
         let new = catalog();
         let restored = restore_bytes(&new, &file, &RestorePlan::default()).await.unwrap();
-        let told: Vec<(&str, bool, u64)> =
+        let reported: Vec<(&str, bool, u64)> =
             restored.tables.iter().map(|table| (table.name.as_str(), table.made, table.rows)).collect();
-        assert_eq!(told, [("db0", false, 3), ("people", true, 600)]);
+        assert_eq!(reported, [("db0", false, 3), ("people", true, 600)]);
         let again = new.table("people").unwrap();
         assert_eq!(rows(&again), rows(&table));
         assert_eq!(rows(new.database(0)), rows(old.database(0)));

@@ -194,8 +194,8 @@ async fn an_unclosed_quote_is_rejected_and_earlier_lines_are_imported() {
         ("id,name\n1,\"abc\n2,x\n3,y\n", "line 2", 0),
     ] {
         let (_, table) = people_table().await;
-        let told = import(&table, TextFormat::Csv, text.as_bytes()).await.unwrap_err().to_string();
-        assert!(told.contains(line) && told.contains("quote"), "{told}");
+        let message = import(&table, TextFormat::Csv, text.as_bytes()).await.unwrap_err().to_string();
+        assert!(message.contains(line) && message.contains("quote"), "{message}");
         assert_eq!(table.size(), there, "{text:?}");
     }
     let (_, table) = people_table().await;

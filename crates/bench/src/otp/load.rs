@@ -196,7 +196,7 @@ async fn spawns(system: &System, phase: Duration) -> Result<f64, Error> {
 
 /// Kills a child repeatedly. The loop runs in a process on one of the two threads, as a real caller would.
 async fn restarts(system: &System) -> Result<f64, Error> {
-    let (whom, mut told) = unbounded_channel();
+    let (whom, mut starts) = unbounded_channel();
     let top = SupervisorSpec::new(Strategy::OneForOne)
         .intensity(1_000_000, Duration::from_secs(1))
         .child(ChildSpec::server::<StartReporter>("child", whom))
@@ -205,13 +205,13 @@ async fn restarts(system: &System) -> Result<f64, Error> {
     let (sender, mut receiver) = unbounded_channel();
     system.spawn(move |me| async move {
         let mut times = Vec::with_capacity(RESTARTS);
-        let mut live = told.recv().await;
+        let mut live = starts.recv().await;
         while let Some((pid, _)) = live
             && times.len() < RESTARTS
         {
             let before = now();
             me.exit(pid, ExitReason::Kill);
-            live = told.recv().await;
+            live = starts.recv().await;
             times.extend(live.map(|(_, at)| (at - before).as_secs_f64() * 1e6));
         }
         drop(sender.send(times));

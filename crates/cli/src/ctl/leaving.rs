@@ -41,7 +41,7 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
 
 /// Makes a node leave, and waits without a deadline for its tables to move to other nodes.
 fn leave(target: &Target) -> Result<LetGo, CliError> {
-    let mut told = String::new();
+    let mut last_message = String::new();
     loop {
         let said = target.post("/api/v1/leave", b"{}")?;
         let Some(moving) =
@@ -49,8 +49,8 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
         else {
             return target.decode_response(&said);
         };
-        if std::mem::replace(&mut told, moving.message) != told {
-            crate::output::note(told.trim_end_matches("; retry shortly"));
+        if std::mem::replace(&mut last_message, moving.message) != last_message {
+            crate::output::note(last_message.trim_end_matches("; retry shortly"));
         }
     }
 }

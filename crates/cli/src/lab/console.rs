@@ -161,12 +161,12 @@ fn proxy_request(
     node.write_all(head.for_node().as_bytes())?;
     let mut to = node.try_clone()?;
     let body = std::thread::spawn(move || io::copy(&mut from, &mut to));
-    let mut told = BufReader::new(&mut node);
+    let mut response = BufReader::new(&mut node);
     let mut status = Vec::new();
-    (&mut told).take(HEAD_MAX).read_until(b'\n', &mut status)?;
+    (&mut response).take(HEAD_MAX).read_until(b'\n', &mut status)?;
     client.write_all(&status)?;
     client.write_all(b"x-mnemon-lab: 1\r\n")?;
-    let answered = io::copy(&mut told, &mut client);
+    let answered = io::copy(&mut response, &mut client);
     // Unblocks the thread that forwards the request body.
     let ended = client.shutdown(Shutdown::Both);
     drop(body.join());

@@ -131,12 +131,12 @@ fn commands(docs: Reply, infos: &Reply) -> Vec<Entry> {
             let fact =
                 |wanted: &str| facts.iter().find(|(name, _)| text(name) == wanted).map(|(_, fact)| *fact);
             let name = text(name);
-            let told = fact("arguments")
+            let documented = fact("arguments")
                 .map(|arguments| items(arguments).iter().map(|one| argument(one, 0)).collect());
             let info =
                 items(infos).iter().find(|info| items(info).first().is_some_and(|own| text(own) == name));
             Entry {
-                arguments: told
+                arguments: documented
                     .or_else(|| syntax::arguments(&name))
                     .or_else(|| info.map(|info| placeholders(&name, info)))
                     .unwrap_or_default(),

@@ -23,11 +23,12 @@ impl Lab {
         let mut command = binary();
         command.args(["lab", "3", "--console"]).env_remove("DISPLAY").env_remove("WAYLAND_DISPLAY");
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
-        let mut told = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
-        let address = told
+        let mut stdout_lines =
+            BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
+        let address = stdout_lines
             .find_map(|line| Some(line.strip_prefix("console  http://")?.trim_end_matches('/').to_owned()));
         // Drain the lab's output, so that it does not block on a full pipe.
-        std::thread::spawn(move || told.for_each(drop));
+        std::thread::spawn(move || stdout_lines.for_each(drop));
         Self { stdin: child.stdin.take(), child, address: address.expect("it says where the console is") }
     }
 
@@ -186,7 +187,7 @@ fn a_webhook_receives_raised_and_cleared_alarms() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}/hook", listener.local_addr().expect("an address"));
     listener.set_nonblocking(true).expect("it can be asked");
-    let told = || {
+    let next_alarm = || {
         let mut accepted = None;
         wait_until(|| {
             accepted = listener.accept().ok();
@@ -211,8 +212,9 @@ fn a_webhook_receives_raised_and_cleared_alarms() {
     let flags = ["--alarm", "many_processes=1:off", "--alarm", "disc_full=off", "--alarm", "memory=off"];
     let mut command = binary_on(&data);
     let node = Running::start(command.args(["--http", "127.0.0.1:0", "--alarm-webhook", &url]).args(flags));
-    let next =
-        || std::iter::repeat_with(told).find(|alarm| alarm["name"] == "many_processes").expect("it comes");
+    let next = || {
+        std::iter::repeat_with(next_alarm).find(|alarm| alarm["name"] == "many_processes").expect("it comes")
+    };
     assert_eq!(next()["cleared_ms"], Value::Null);
     ctl(&node, &["ctl", "alarm", "clear", "many_processes"]);
     assert_eq!(next()["cleared_by"], "default");

@@ -292,18 +292,18 @@ fn consecutive_replica_changes_work_through_different_nodes() {
     }
 
     // A backup lists the tables that it lacks, and a table on another node is never reported as missing.
-    let told = |words: &[&str]| {
+    let output_of = |words: &[&str]| {
         let output = finished(binary().args(words).args(["--connect", &cluster.node(0).http()]));
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
     };
-    let taken = told(&["ctl", "backup", "create", "all"]);
+    let taken = output_of(&["ctl", "backup", "create", "all"]);
     assert!(taken.contains("left out") && taken.contains("t0, t1, t2, t3, t4"), "{taken}");
     for words in [
         &["ctl", "export", "t0", "-"][..],
         &["ctl", "backup", "create", "one", "--tables", "t0"],
         &["ctl", "table", "t0"],
     ] {
-        let refused = told(words);
+        let refused = output_of(words);
         assert!(refused.contains("NOCOPY") && refused.contains("n3"), "{refused}");
     }
 }

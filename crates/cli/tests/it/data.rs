@@ -41,8 +41,8 @@ fn the_default_data_directory_is_in_the_working_directory() {
         Running::start(&mut command)
     };
     let node = start(&[]);
-    let told = format!("data     in {}\n", here.join("mnemon-data").display());
-    assert!(node.banner().contains(&told), "{}", node.banner());
+    let expected = format!("data     in {}\n", here.join("mnemon-data").display());
+    assert!(node.banner().contains(&expected), "{}", node.banner());
     node.connect().ask("SET k v", "+OK\r\n");
     stop(node);
     assert!(here.join("mnemon-data").is_dir());
@@ -66,15 +66,16 @@ fn a_repeatedly_paused_node_keeps_serving_and_loses_nothing() {
     let node = start();
     let enough = AtomicBool::new(false);
     let counted = std::thread::scope(|scope| {
-        let (tell, progress) = channel();
+        let (progress_sender, progress) = channel();
         let counts = |client| {
-            let (mut connection, tell, enough) = (node.connect(), tell.clone(), &enough);
+            let (mut connection, progress_sender, enough) =
+                (node.connect(), progress_sender.clone(), &enough);
             scope.spawn(move || {
                 let mut count = 0;
                 while !enough.load(Ordering::Relaxed) {
                     count += 1;
                     connection.ask(&format!("INCR n:{client}"), &format!(":{count}\r\n"));
-                    tell.send(()).expect("somebody listens");
+                    progress_sender.send(()).expect("somebody listens");
                 }
                 count
             })
@@ -140,8 +141,9 @@ fn a_table_without_a_storage_option_uses_the_node_default() {
         assert_eq!(kept(&node, name), *expected, "{name} stays as it was");
     }
     let log = node.stop();
-    let told = log.lines().find(|line| line.contains("empty after the start")).expect("the log names them");
-    assert!(told.contains("cache") && !told.contains("plain") && !told.contains("db"), "{told}");
+    let warning =
+        log.lines().find(|line| line.contains("empty after the start")).expect("the log names them");
+    assert!(warning.contains("cache") && !warning.contains("plain") && !warning.contains("db"), "{warning}");
 }
 
 #[test]

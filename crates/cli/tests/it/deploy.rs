@@ -101,9 +101,9 @@ fn systemd_finds_nothing_wrong_with_the_unit() {
     std::fs::write(&unit, installed).expect("the tests' directory can be written");
     let output = finished(Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&unit));
     // Ignore messages about the system's own units.
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    let ours: Vec<&str> = told.lines().filter(|line| line.contains("mnemon")).collect();
-    assert!(ours.is_empty() && output.status.success(), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    let ours: Vec<&str> = stderr.lines().filter(|line| line.contains("mnemon")).collect();
+    assert!(ours.is_empty() && output.status.success(), "{stderr}");
 }
 
 #[test]
@@ -112,8 +112,8 @@ fn a_container_serves_others_only_with_a_password() {
     let variables: Vec<&str> =
         file.lines().filter_map(|line| line.strip_prefix("ENV ")).flat_map(|line| line.split(' ')).collect();
     let refused = finished(binary_with(variables.clone()).args(["config", "check"]));
-    let told = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(refused.status.code() == Some(2) && told.contains("MNEMON_PASSWORD"), "{told}");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert!(refused.status.code() == Some(2) && stderr.contains("MNEMON_PASSWORD"), "{stderr}");
     let mut command = binary_with(variables);
     command.env("MNEMON_PASSWORD", "s3cret");
     assert_eq!(data_directory(command), ("/data".to_owned(), "environment MNEMON_DATA".to_owned()));
@@ -128,8 +128,8 @@ fn leave_if_scaled_down_does_not_remove_a_node_outside_a_pod() {
     let mut leave = binary();
     leave.args(["ctl", "leave", "--if-scaled-down", "--connect", &node.http()]);
     let refused = finished(&mut leave);
-    let told = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(refused.status.code() == Some(1) && told.contains("is not a pod name"), "{told}");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert!(refused.status.code() == Some(1) && stderr.contains("is not a pod name"), "{stderr}");
     node.connect().ask("PING", "+PONG\r\n");
 }
 
@@ -151,8 +151,8 @@ fn kubernetes_knows_every_field_of_the_manifests() {
     let files: Vec<String> = files.flatten().map(|file| file.path().display().to_string()).collect();
     let words: Vec<&str> = ["--strict"].into_iter().chain(files.iter().map(String::as_str)).collect();
     let checked = python(&words).expect("it has just run");
-    let told = String::from_utf8_lossy(&[checked.stdout, checked.stderr].concat()).into_owned();
-    assert!(checked.status.success() && told.matches(" passed ").count() >= files.len(), "{told}");
+    let printed = String::from_utf8_lossy(&[checked.stdout, checked.stderr].concat()).into_owned();
+    assert!(checked.status.success() && printed.matches(" passed ").count() >= files.len(), "{printed}");
 }
 
 /// The program is a wrapper script for the real binary, because only the packaging is tested.

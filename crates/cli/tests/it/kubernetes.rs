@@ -103,8 +103,8 @@ impl Kubernetes {
     fn settle(&self) {
         let mut waiting = self.plane.command(&["rollout", "status", "statefulset/mnemon", "--timeout=180s"]);
         let said = waiting.output().expect("kubectl can be started");
-        let told = String::from_utf8_lossy(&said.stderr).into_owned();
-        assert!(said.status.success(), "{told}{}", container::logs(&self.machines.place));
+        let stderr = String::from_utf8_lossy(&said.stderr).into_owned();
+        assert!(said.status.success(), "{stderr}{}", container::logs(&self.machines.place));
         wait_until(|| self.machines.service().len() == self.replicas());
     }
 

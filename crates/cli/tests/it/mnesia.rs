@@ -42,9 +42,9 @@ fn made(directory: &Path, users: usize, visits: usize) -> Option<PathBuf> {
     script.arg(fixture("backup.escript")).arg(&file).args([users, visits].map(|count| count.to_string()));
     match script.output() {
         Ok(output) => {
-            let told = String::from_utf8_lossy(&output.stdout).into_owned()
+            let printed = String::from_utf8_lossy(&output.stdout).into_owned()
                 + &String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "{told}");
+            assert!(output.status.success(), "{printed}");
             Some(file)
         }
         Err(_) => {
@@ -131,9 +131,9 @@ fn mnesia_tables_are_imported_completely() {
     }
     assert!(!done(&node, &["ctl", "tables"]).contains("users"));
 
-    let told = done(&node, &import(&file, &["--skip-unsupported"]));
+    let printed = done(&node, &import(&file, &["--skip-unsupported"]));
     let users = ["users", "users", "set", "disc", "id,name,age,info", "name,age", "22"];
-    assert!(told.lines().any(|line| line.split_whitespace().eq(users)), "{told}");
+    assert!(printed.lines().any(|line| line.split_whitespace().eq(users)), "{printed}");
     check(&node, 20, 30);
     let mut client = node.connect();
     client.ask("T.INDEXREAD visits page 7", "*1\r\n$19\r\n{\"user\":8,\"page\":7}\r\n");
@@ -209,11 +209,14 @@ fn a_dry_run_does_not_contact_a_node() {
     let file = fixture("tables.backup");
     let words = import(&file, &["--dry-run", "--tables", "users,orders", "--connect", "http://127.0.0.1:1"]);
     let output = finished(binary().args(&words));
-    let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(told.contains("fragments") && !told.contains("sessions"), "{told}");
-    assert_eq!(output.status.code(), Some(1), "{told}");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(printed.contains("fragments") && !printed.contains("sessions"), "{printed}");
+    assert_eq!(output.status.code(), Some(1), "{printed}");
     let output = finished(binary().args(&words).arg("--skip-unsupported"));
-    assert_eq!((output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned()), (Some(0), told));
+    assert_eq!(
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned()),
+        (Some(0), printed)
+    );
 }
 
 #[test]

@@ -205,13 +205,13 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
     let dry =
         import("shop@127.0.0.1", &["--tables", "users", "--dry-run", "--connect", "http://127.0.0.1:1"]);
     let output = finished(binary().args(&dry));
-    let told = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success() && told.contains("20000"), "{told}");
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success() && stdout.contains("20000"), "{stdout}");
 
     erlang.write_cookie("cookie", "another");
     let output = finished(binary().args(import("shop@127.0.0.1", &[])));
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(2) && told.contains("a different cookie"), "{told}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.code() == Some(2) && stderr.contains("a different cookie"), "{stderr}");
 }
 
 #[test]

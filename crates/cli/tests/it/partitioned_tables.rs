@@ -101,8 +101,8 @@ fn a_partitioned_table_works_from_every_node_and_survives_a_kill() {
         ask::<Value>(&mut follower, &["T.SUBSCRIBE", "carts"]).unwrap();
         for id in 20..24 {
             write(&mut clients[id % 3], "carts", id);
-            let told = format!("{:?}", follower.recv_response().unwrap());
-            assert!(told.contains("write") && told.contains(&format!("\\\"id\\\":{id}")), "{told}");
+            let event = format!("{:?}", follower.recv_response().unwrap());
+            assert!(event.contains("write") && event.contains(&format!("\\\"id\\\":{id}")), "{event}");
         }
     }
 

@@ -249,9 +249,9 @@ fn a_partitioned_database_cannot_be_dropped() {
 pub(crate) fn ctl(cluster: &Cluster, at: usize, words: &[&str]) -> String {
     let target = cluster.node(at).http();
     let done = finished(binary().arg("ctl").args(words).args(["--connect", &target]));
-    let (told, failed) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
-    assert!(done.status.success(), "{words:?}: {told}{failed}");
-    told.into_owned()
+    let (stdout, failed) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+    assert!(done.status.success(), "{words:?}: {stdout}{failed}");
+    stdout.into_owned()
 }
 
 #[test]
@@ -279,8 +279,8 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
         } else {
             ask::<()>(&mut keys, &["T.WRITE", "carts", r#"{"id":1000,"v":"b"}"#]).unwrap();
         }
-        let told = ctl(&cluster, at, &["restore", "all"]);
-        assert!(told.contains("carts") && told.contains("db1"), "{told}");
+        let stdout = ctl(&cluster, at, &["restore", "all"]);
+        assert!(stdout.contains("carts") && stdout.contains("db1"), "{stdout}");
         assert_eq!((ask::<usize>(&mut keys, &["DBSIZE"]).unwrap(), size(&mut keys)), (101, 100));
         assert_eq!(ask::<Vec<String>>(&mut keys, &["LRANGE", "list", "0", "-1"]).unwrap(), ["a", "b"]);
     }
@@ -289,8 +289,8 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
     let file = file.to_str().expect("it is text");
     ctl(&cluster, 1, &["export", "carts", file]);
     ask::<()>(&mut keys, &["T.DELETE", "carts", "7"]).unwrap();
-    let told = ctl(&cluster, 0, &["import", "carts", file]);
-    assert!(told.contains("100 records read, 99 replaced"), "{told}");
+    let stdout = ctl(&cluster, 0, &["import", "carts", file]);
+    assert!(stdout.contains("100 records read, 99 replaced"), "{stdout}");
     assert_eq!(size(&mut keys), 100);
 }
 

@@ -35,7 +35,7 @@ fn run(words: &[&str]) -> Output {
 }
 
 /// The text of stdout and stderr.
-fn told(output: &Output) -> [String; 2] {
+fn stdout_and_stderr(output: &Output) -> [String; 2] {
     [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned())
 }
 
@@ -68,7 +68,7 @@ fn every_tool_connects_to_a_tls_only_node() {
         let output = run(words);
         assert!(output.status.success(), "{words:?}: {output:?}");
     }
-    assert_eq!(told(&run(&["shell", "--connect", &resp, "--ca", &ca, "-c", "GET a"]))[0], "1\n");
+    assert_eq!(stdout_and_stderr(&run(&["shell", "--connect", &resp, "--ca", &ca, "-c", "GET a"]))[0], "1\n");
 }
 
 #[test]
@@ -83,15 +83,15 @@ fn the_tools_refuse_an_untrusted_certificate() {
         &["bench", "--connect", &resp, "--ca", &other, "-n", "1"],
     ] {
         let output = run(words);
-        let [_, log] = told(&output);
+        let [_, log] = stdout_and_stderr(&output);
         assert_eq!((output.status.code(), log.lines().count()), (Some(2), 1), "{words:?}: {log}");
         assert!(log.contains("certificate"), "{words:?}: {log}");
     }
     // A plain HTTP client gets an error that points to HTTPS.
     let plain = http.replace("https://", "http://");
-    let [_, log] = told(&run(&["ctl", "status", "--connect", &plain]));
+    let [_, log] = stdout_and_stderr(&run(&["ctl", "status", "--connect", &plain]));
     assert!(log.contains("TLSREQUIRED") && log.contains("https://"), "{log}");
-    let [_, log] = told(&run(&["ctl", "status", "--connect", &http, "--ca", "absent.pem"]));
+    let [_, log] = stdout_and_stderr(&run(&["ctl", "status", "--connect", &http, "--ca", "absent.pem"]));
     assert!(log.contains("absent.pem") && log.lines().count() == 1, "{log}");
 }
 
@@ -105,7 +105,7 @@ fn plain_http_can_run_alone_or_alongside_https() {
     for url in [plain, secure] {
         let url = url.trim_end_matches("/healthz");
         let output = run(&["check", "ready", "--connect", url, "--ca", &ca]);
-        assert_eq!(told(&output)[0], "ready\n", "{url}: {output:?}");
+        assert_eq!(stdout_and_stderr(&output)[0], "ready\n", "{url}: {output:?}");
     }
     let (node, _) = start("off", &["--http-tls", "off"]);
     assert!(node.http().starts_with("http://"), "{}", node.banner());
@@ -119,7 +119,7 @@ fn https_needs_a_certificate_and_a_password_on_public_addresses() {
         (&["--http-tls", "0.0.0.0:0", "--tls-cert", "a", "--tls-key", "b"], "--unprotected"),
     ] {
         let output = finished(binary().args(["--resp", "127.0.0.1:0", "--http", "127.0.0.1:0"]).args(flags));
-        let [_, log] = told(&output);
+        let [_, log] = stdout_and_stderr(&output);
         assert_eq!((output.status.code(), log.lines().count()), (Some(2), 1), "{log}");
         assert!(log.contains(part), "{log}");
     }
@@ -132,6 +132,9 @@ fn config_check_refuses_a_key_that_is_not_the_certificates() {
     assert!(check(&key).status.success());
     for wrong in [other.as_str(), "absent.pem"] {
         let output = check(wrong);
-        assert!(output.status.code() == Some(2) && told(&output)[1].contains(wrong), "{output:?}");
+        assert!(
+            output.status.code() == Some(2) && stdout_and_stderr(&output)[1].contains(wrong),
+            "{output:?}"
+        );
     }
 }

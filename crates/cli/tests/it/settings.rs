@@ -210,10 +210,10 @@ fn http_accepts_the_configured_host_names() {
         let answer = crate::operator::get_as(&node, host, "/metrics");
         assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{host}: {answer}");
     }
-    let told = |command: &mut Command| of(&effective(command), "http_host").0.to_owned();
-    assert_eq!(told(binary().env("MNEMON_HTTP_HOST", "a,b.c").args(["config", "effective"])), "a, b.c");
+    let http_host = |command: &mut Command| of(&effective(command), "http_host").0.to_owned();
+    assert_eq!(http_host(binary().env("MNEMON_HTTP_HOST", "a,b.c").args(["config", "effective"])), "a, b.c");
     let twice = ["config", "effective", "--http-host", "a", "--http-host", "b"];
-    assert_eq!(told(binary().args(twice)), "a, b");
+    assert_eq!(http_host(binary().args(twice)), "a, b");
     let said = refusal(&finished(binary().args(["config", "check", "--http-host", "shop1:7072"])));
     assert!(said.contains("--http-host") && said.contains("only a host name"), "{said}");
 }

@@ -90,14 +90,14 @@ impl Handler for Freezing {
 async fn a_frozen_node_is_disconnected_without_blocking_others() {
     let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
     let (thaw, frozen) = mpsc::channel();
-    let (tell_address, address) = tokio::sync::oneshot::channel();
+    let (address_sender, address) = tokio::sync::oneshot::channel();
     let (end, ended) = tokio::sync::oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let links = Links::bind(config(3, Some("cobalt"))).await.unwrap();
             links.serve(Arc::new(Freezing(Mutex::new(frozen))));
-            tell_address.send(links.local_addr().to_string()).unwrap();
+            address_sender.send(links.local_addr().to_string()).unwrap();
             let _ = ended.await;
         });
     });

@@ -112,8 +112,8 @@ fn every_flipped_byte_is_reported_or_harmless() {
                 Ok(numbers) if is_in_last_entry(&disc, &name, place) => assert_eq!(numbers, whole[..10]),
                 Ok(numbers) => assert_eq!(numbers, whole, "{name}:{place}"),
                 Err(cause) => {
-                    let told = cause.to_string();
-                    assert!(told.contains(&name), "{name}:{place}: {told}");
+                    let message = cause.to_string();
+                    assert!(message.contains(&name), "{name}:{place}: {message}");
                     let directory_report = DirectoryReport::of(&copy).unwrap();
                     assert!(
                         directory_report

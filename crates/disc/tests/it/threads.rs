@@ -264,16 +264,16 @@ fn writers_lose_nothing_while_the_committer_changes_its_thread() {
     let path = directory("shifts");
     let disc = Arc::new(FsDisc::open(&path).unwrap());
     let (log, workers, _) = start(disc.clone());
-    let told = AtomicU64::new(0);
+    let acknowledged = AtomicU64::new(0);
     std::thread::scope(|scope| {
         let writers: Vec<_> = (0..4_u8)
             .map(|writer| {
-                let (log, told) = (&log, &told);
+                let (log, acknowledged) = (&log, &acknowledged);
                 scope.spawn(move || {
                     for number in 0..100_u8 {
                         let position = append(log, &[writer, number], Durability::Commit);
                         log.synced(position).wait(WAIT).unwrap();
-                        told.fetch_add(1, Ordering::Relaxed);
+                        acknowledged.fetch_add(1, Ordering::Relaxed);
                     }
                 })
             })
@@ -281,12 +281,12 @@ fn writers_lose_nothing_while_the_committer_changes_its_thread() {
         let at_work = || writers.iter().any(|writer| !writer.is_finished());
         let mut shifts = 0;
         while shifts == 0 || at_work() {
-            let before = told.load(Ordering::Relaxed);
+            let before = acknowledged.load(Ordering::Relaxed);
             let shift = workers.take_committer().unwrap();
             shifts += 1;
             // On a busy machine, a committer thread may be stopped before it does any work. Let every fourth
             // one make progress first.
-            while shifts % 4 == 0 && told.load(Ordering::Relaxed) == before && at_work() {
+            while shifts % 4 == 0 && acknowledged.load(Ordering::Relaxed) == before && at_work() {
                 std::thread::yield_now();
             }
             drop(shift);

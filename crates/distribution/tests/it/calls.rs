@@ -81,15 +81,15 @@ async fn each_failure_has_its_own_error() {
 #[tokio::test(start_paused = true)]
 async fn one_deadline_holds_over_all_hops_and_ends_what_runs() {
     let (_net, nodes) = Net::of(3);
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (sender, mut receiver) = mpsc::unbounded_channel();
     let third = nodes[2].clone();
     // The nested call asks for a minute, but is capped by its caller's deadline.
     nodes[1].register("ask_third", move |(): ()| {
-        let (third, tell) = (third.clone(), tell.clone());
+        let (third, sender) = (third.clone(), sender.clone());
         async move {
             let began = Instant::now();
             let asked = third.call_within::<()>("n3", "wait", &(), Duration::from_secs(60)).await;
-            tell.send((asked.is_err(), began.elapsed())).expect("the test listens");
+            sender.send((asked.is_err(), began.elapsed())).expect("the test listens");
         }
     });
     struct Ends(mpsc::UnboundedSender<()>);
@@ -111,7 +111,7 @@ async fn one_deadline_holds_over_all_hops_and_ends_what_runs() {
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
     ended.recv().await.expect("the last function is ended, too");
     assert!(began.elapsed() < 3 * SECOND, "{:?}", began.elapsed());
-    if let Ok((is_refused, after)) = told.try_recv() {
+    if let Ok((is_refused, after)) = receiver.try_recv() {
         assert!(is_refused && after < 3 * SECOND, "{after:?}");
     }
 }
@@ -134,13 +134,13 @@ async fn a_multicall_gives_the_replies_and_the_nodes_that_failed() {
 #[tokio::test]
 async fn a_cast_runs_without_an_answer_and_a_ping_has_one() {
     let (net, nodes) = Net::of(2);
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (sender, mut receiver) = mpsc::unbounded_channel();
     nodes[1].register("log", move |text: String| {
-        let tell = tell.clone();
-        async move { tell.send(text).expect("the test listens") }
+        let sender = sender.clone();
+        async move { sender.send(text).expect("the test listens") }
     });
     nodes[0].cast("n2", "log", "hello").unwrap();
-    assert_eq!(told.recv().await.as_deref(), Some("hello"));
+    assert_eq!(receiver.recv().await.as_deref(), Some("hello"));
     assert!(nodes[0].ping("n2", SECOND).await.is_ok() && nodes[0].ping("n1", SECOND).await.is_ok());
 
     nodes[0].disconnect(&["n2"]);

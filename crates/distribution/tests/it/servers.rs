@@ -86,10 +86,10 @@ async fn a_server_that_was_started_again_is_found_and_one_that_is_not_exposed_is
 }
 
 #[tokio::test]
-async fn a_monitor_tells_why_a_server_of_another_node_has_ended() {
+async fn a_monitor_reports_why_a_remote_server_exited() {
     let (net, nodes, system) = two_nodes();
     let (server, log) = log(&nodes, &system).await;
-    let (tell, told) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let watched = log.clone();
     nodes[0]
         .system()
@@ -97,11 +97,11 @@ async fn a_monitor_tells_why_a_server_of_another_node_has_ended() {
             let monitor = watched.monitor(&me).unwrap();
             let gone = me.receive_down(monitor).await;
             let again = watched.monitor(&me).unwrap();
-            let _ = tell.send((gone, me.receive_down(again).await));
+            let _ = sender.send((gone, me.receive_down(again).await));
         })
         .unwrap();
     server.stop(ExitReason::shutdown("upgrade"), Duration::from_secs(5)).await.unwrap();
-    assert_eq!(told.await.unwrap(), (ExitReason::shutdown("upgrade"), ExitReason::NoProcess));
+    assert_eq!(receiver.await.unwrap(), (ExitReason::shutdown("upgrade"), ExitReason::NoProcess));
 
     Start::<Log>::new(()).name("log").start(&system).await.unwrap();
     let end = log.watch();
@@ -118,16 +118,16 @@ async fn a_link_carries_ends_both_ways() {
     let (server, log) = log(&nodes, &system).await;
     let linked = |trap| {
         let log = log.clone();
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let body = async move |mut me: Context| {
             me.trap_exit(trap);
-            let _ = tell.send(log.link(&me).unwrap());
+            let _ = sender.send(log.link(&me).unwrap());
             match me.receive().await {
                 Message::Exit { reason, .. } => reason,
                 _ => ExitReason::Normal,
             }
         };
-        (nodes[0].system().spawn(body).unwrap(), told)
+        (nodes[0].system().spawn(body).unwrap(), receiver)
     };
     let here = nodes[0].system();
 

@@ -65,7 +65,7 @@ impl History {
             message.truncate(message.len() - items);
         }
         if self.cluster.random.chance(70) {
-            one.told(number(to), &other.answer(number(from), &message));
+            one.process_reply(number(to), &other.answer(number(from), &message));
         } else {
             one.mark_unanswered(number(to));
         }
@@ -198,7 +198,7 @@ fn writes_that_are_over_a_minute_ahead_are_refused_until_their_time_has_come() {
     ahead.clock.advance(100_000);
     ahead.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
     let answer = other.engine.answer(number(0), &ahead.engine.next_message_for(number(1), true).unwrap());
-    assert!(matches!(ahead.engine.told(number(1), &answer), Told::Ahead(60_001..)));
+    assert!(matches!(ahead.engine.process_reply(number(1), &answer), BatchOutcome::Ahead(60_001..)));
     assert!(!other.engine.rejects_rows_of(number(0)));
     let mut repair = other.engine.repair_from(number(0));
     while let Some(request) = repair.request() {

@@ -53,12 +53,12 @@ impl Messages {
         let config = tls()?;
         let (client, mut connection) =
             settings.connect(Tls(TlsConnector::from(Arc::new(config)))).await.map_err(failed)?;
-        let (tell, payloads) = mpsc::unbounded_channel();
+        let (sender, payloads) = mpsc::unbounded_channel();
         // The task exits when the client is dropped or the connection closes.
         tokio::spawn(async move {
             while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
                 if let AsyncMessage::Notification(notification) = message
-                    && tell.send(notification.payload().to_owned()).is_err()
+                    && sender.send(notification.payload().to_owned()).is_err()
                 {
                     return;
                 }

@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(read("disc_full=70:80.5").unwrap(), "disc_full=70:80.5");
         assert_eq!(read("cpu=off").unwrap(), "cpu=off:off");
         assert_eq!(read("certificate=30:7").unwrap(), "certificate=30:7");
-        for (text, told) in [
+        for (text, expected) in [
             ("disc=1:2", "the alarms are disc_full"),
             ("cpu", "NAME=WARNING"),
             ("cpu=1:x", "\"x\""),
@@ -157,7 +157,7 @@ mod tests {
             ("certificate=3:14", "before the warning"),
         ] {
             let cause = read(text).unwrap_err();
-            assert!(cause.contains(told), "{text}: {cause}");
+            assert!(cause.contains(expected), "{text}: {cause}");
         }
     }
 

@@ -376,15 +376,18 @@ mod tests {
     #[test]
     fn a_value_near_its_threshold_does_not_flap() {
         let limits = (Some(80.0), Some(95.0));
-        let told = |value, raised| severity(value, limits, raised, false);
+        let severity_of = |value, raised| severity(value, limits, raised, false);
         assert_eq!(
-            [79.0, 80.0, 95.0].map(|value| told(value, None)),
+            [79.0, 80.0, 95.0].map(|value| severity_of(value, None)),
             [None, Some(Severity::Warning), Some(Severity::Critical)]
         );
         let (warning, critical) = (Some(Severity::Warning), Some(Severity::Critical));
-        assert_eq!([told(77.0, warning), told(75.0, warning), told(94.0, warning)], [warning, None, warning]);
         assert_eq!(
-            [told(91.0, critical), told(90.0, critical), told(77.0, critical)],
+            [severity_of(77.0, warning), severity_of(75.0, warning), severity_of(94.0, warning)],
+            [warning, None, warning]
+        );
+        assert_eq!(
+            [severity_of(91.0, critical), severity_of(90.0, critical), severity_of(77.0, critical)],
             [critical, warning, warning]
         );
         assert_eq!(severity(1e9, (None, None), None, false), None);
@@ -398,9 +401,9 @@ mod tests {
         let (mut measured, limits) = (Measured::default(), AlarmLimits::default());
         let all = all.into_iter().chain([week]).collect();
         measured.apply_thresholds(certificates(all, 100 * day, &limits).collect(), &limits);
-        let told: Vec<_> =
+        let reported: Vec<_> =
             measured.alarms.iter().map(|alarm| (alarm.subject.as_str(), alarm.severity)).collect();
-        assert_eq!(told, [("1.pem", Severity::Critical), ("10.pem", Severity::Warning)]);
+        assert_eq!(reported, [("1.pem", Severity::Critical), ("10.pem", Severity::Warning)]);
         assert!(
             certificates(vec![(PathBuf::new(), 0..1)], day, &limits)
                 .next()
@@ -413,13 +416,16 @@ mod tests {
     #[test]
     fn a_large_disc_with_room_is_not_full() {
         let limits = AlarmLimits::default();
-        let told = |free: f64, was_full, limits: &AlarmLimits| {
+        let alarm_value = |free: f64, was_full, limits: &AlarmLimits| {
             disc_usage_reading((1e12 - free, 1e12), was_full, limits).map(|of| of.value.round())
         };
-        assert_eq!([140e9, 20.5e9, 19e9].map(|free| told(free, false, &limits)), [None, None, Some(98.0)]);
-        assert_eq!([22e9, 20.5e9].map(|free| told(free, true, &limits)), [None, Some(98.0)]);
+        assert_eq!(
+            [140e9, 20.5e9, 19e9].map(|free| alarm_value(free, false, &limits)),
+            [None, None, Some(98.0)]
+        );
+        assert_eq!([22e9, 20.5e9].map(|free| alarm_value(free, true, &limits)), [None, Some(98.0)]);
         let set = AlarmLimits::new(&["disc_full=80:90".parse().unwrap()], None);
-        assert_eq!(told(140e9, false, &set), Some(86.0));
+        assert_eq!(alarm_value(140e9, false, &set), Some(86.0));
     }
 
     #[test]

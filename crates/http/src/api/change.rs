@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_tells_how_far_it_is() {
+    fn a_change_reports_its_progress() {
         let (table, what) = ("orders".to_owned(), "add index age".to_owned());
         let indexing = Change {
             table,

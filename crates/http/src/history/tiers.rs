@@ -223,7 +223,7 @@ mod tests {
         tiers.push_minute(row(time_ms, value), &|at| at == 1);
     }
 
-    fn told(tiers: &Tiers, from_ms: u64, now_ms: u64) -> Vec<(u64, Option<f32>)> {
+    fn points_between(tiers: &Tiers, from_ms: u64, now_ms: u64) -> Vec<(u64, Option<f32>)> {
         let points = tiers.points(from_ms, now_ms, now_ms).points;
         let first = |row: &Row| row.values.first().copied();
         points.into_iter().map(|(time_ms, row)| (time_ms, row.and_then(first))).collect()
@@ -293,7 +293,7 @@ mod tests {
             push(&mut tiers, START_MS + minute * MINUTE_MS, minute as f32);
         }
         let now_ms = START_MS + 12 * MINUTE_MS;
-        let minutes: Vec<u64> = told(&tiers, now_ms - 2 * HOUR_MS, now_ms)
+        let minutes: Vec<u64> = points_between(&tiers, now_ms - 2 * HOUR_MS, now_ms)
             .into_iter()
             .map(|(time_ms, _)| (time_ms - START_MS) / MINUTE_MS)
             .collect();
@@ -310,7 +310,7 @@ mod tests {
         tiers.push_live(row(now_ms - 5_000, 5.5));
         tiers.push_live(row(now_ms, 6.0));
         let values: Vec<Option<f32>> =
-            told(&tiers, START_MS, now_ms).into_iter().map(|(_, value)| value).collect();
+            points_between(&tiers, START_MS, now_ms).into_iter().map(|(_, value)| value).collect();
         assert_eq!(values, [Some(1.0), Some(2.0), Some(3.0), Some(4.0), Some(5.5), Some(6.0)]);
     }
 
@@ -322,12 +322,12 @@ mod tests {
         let now_ms = START_MS + 11 * MINUTE_MS;
         let gap = (START_MS + MINUTE_MS, None);
         let last = (START_MS + 10 * MINUTE_MS, Some(2.0));
-        assert_eq!(told(&tiers, START_MS, now_ms), [(START_MS, Some(1.0)), gap, last]);
+        assert_eq!(points_between(&tiers, START_MS, now_ms), [(START_MS, Some(1.0)), gap, last]);
         // The clock jumps an hour ahead, then returns.
         push(&mut tiers, START_MS + HOUR_MS, 3.0);
         push(&mut tiers, START_MS + 10 * MINUTE_MS, 4.0);
         push(&mut tiers, START_MS + 11 * MINUTE_MS, 5.0);
         let after = [(START_MS, Some(1.0)), gap, (last.0, Some(4.0)), (now_ms, Some(5.0))];
-        assert_eq!(told(&tiers, START_MS, now_ms), after);
+        assert_eq!(points_between(&tiers, START_MS, now_ms), after);
     }
 }

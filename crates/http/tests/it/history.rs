@@ -40,7 +40,7 @@ fn ask(node: &MockNode, question: &str) -> Result<String, Failure> {
 }
 
 /// The values of a series, by minute since [`START_MS`].
-fn told(node: &MockNode, series: &str, minutes: u64) -> Vec<(u64, Option<f32>)> {
+fn points_of(node: &MockNode, series: &str, minutes: u64) -> Vec<(u64, Option<f32>)> {
     let question = format!("history?series={series}&from=-{}", minutes * MINUTE_MS);
     let answer = ask(node, &question).expect("an answer");
     let answer: MetricsHistory = serde_json::from_str(&answer).expect("JSON");
@@ -65,8 +65,8 @@ fn counters_become_rates_and_a_reset_becomes_a_gap() {
     pass_minute(&node, 5);
     pass_minute(&node, 120);
     let rates = [(1, Some(10.0)), (2, Some(1.0)), (3, None), (4, Some(2.0))];
-    assert_eq!(told(&node, "commands", 30), rates);
-    assert_eq!(told(&node, "clients", 30), [1, 2, 3, 4].map(|minute| (minute, Some(3.0))));
+    assert_eq!(points_of(&node, "commands", 30), rates);
+    assert_eq!(points_of(&node, "clients", 30), [1, 2, 3, 4].map(|minute| (minute, Some(3.0))));
 }
 
 #[test]
@@ -85,18 +85,18 @@ fn a_restart_preserves_the_history_and_leaves_a_gap() {
     pass_minute(&second, 60);
     let mut rates: Vec<(u64, Option<f32>)> = (1..=7).map(|minute| (minute, Some(10.0))).collect();
     rates.extend([(7, Some(2.0)), (9, None), (10, Some(1.0))]);
-    assert_eq!(told(&second, "commands", 30), rates);
+    assert_eq!(points_of(&second, "commands", 30), rates);
 
     // Simulate a kill during a write. The last complete file is intact, and the partial temporary file is
     // ignored.
     std::fs::write(directory.join("metrics-history.draft"), "half of").expect("a file");
     let third = node(START_MS + 12 * MINUTE_MS, Some(&directory));
-    assert_eq!(told(&third, "commands", 30).iter().filter(|(_, rate)| rate.is_some()).count(), 9);
+    assert_eq!(points_of(&third, "commands", 30).iter().filter(|(_, rate)| rate.is_some()).count(), 9);
 
     std::fs::write(directory.join("metrics-history"), "no history").expect("a file");
     let fourth = node(START_MS + 13 * MINUTE_MS, Some(&directory));
     pass_minute(&fourth, 60);
-    assert_eq!(told(&fourth, "commands", 30), [(14, Some(1.0))]);
+    assert_eq!(points_of(&fourth, "commands", 30), [(14, Some(1.0))]);
     std::fs::remove_dir_all(directory).expect("it can go");
 }
 
@@ -107,11 +107,11 @@ fn live_samples_are_taken_while_a_client_is_watching() {
     for _ in 0..3 {
         node.commands.fetch_add(50, Relaxed);
         node.clock.advance(5_000);
-        assert!(told(&node, "commands", 5).last().is_some_and(|(_, rate)| *rate == Some(10.0)));
+        assert!(points_of(&node, "commands", 5).last().is_some_and(|(_, rate)| *rate == Some(10.0)));
     }
-    assert_eq!(told(&node, "commands", 5).len(), 4, "a minute, and 3 values 5 seconds apart");
+    assert_eq!(points_of(&node, "commands", 5).len(), 4, "a minute, and 3 values 5 seconds apart");
     pass_minute(&node, 450);
-    let latest = told(&node, "commands", 60).into_iter().last();
+    let latest = points_of(&node, "commands", 60).into_iter().last();
     assert_eq!(
         latest,
         Some((2, Some(8.0))),
@@ -120,7 +120,7 @@ fn live_samples_are_taken_while_a_client_is_watching() {
 }
 
 #[test]
-fn the_largest_tables_are_told_by_name() {
+fn the_largest_tables_are_reported_by_name() {
     let node = node(START_MS, None);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for (name, rows) in [("a:b", 3), ("small", 1)] {
@@ -132,8 +132,8 @@ fn the_largest_tables_are_told_by_name() {
         }
     }
     pass_minute(&node, 0);
-    assert_eq!(told(&node, "table_rows%3Aa%3Ab", 30), [(1, Some(3.0))]);
-    assert_eq!(told(&node, "table_rows:(other)", 30), [(1, Some(0.0))]);
+    assert_eq!(points_of(&node, "table_rows%3Aa%3Ab", 30), [(1, Some(3.0))]);
+    assert_eq!(points_of(&node, "table_rows:(other)", 30), [(1, Some(0.0))]);
     let refused = ask(&node, "history?series=table_rows:none").expect_err("there is none");
     assert!(refused.error == "NOSERIES" && refused.message.contains("table_rows:small"), "{refused:?}");
 }
@@ -147,7 +147,7 @@ fn a_full_week_fits_in_bounded_memory() {
         note(&node);
     }
     const { assert!(HISTORY_BYTES_MAX < 768 << 10) };
-    let values = told(&node, "clients", 7 * 24 * 60);
+    let values = points_of(&node, "clients", 7 * 24 * 60);
     assert!(values.len() >= 672 && values.iter().all(|(_, value)| value.is_some()), "{}", values.len());
 }
 
@@ -156,7 +156,7 @@ fn read<T: serde::de::DeserializeOwned>(answer: &Answer) -> T {
 }
 
 #[test]
-fn the_paths_list_the_series_and_tell_what_is_wrong() {
+fn the_paths_list_the_series_and_report_errors() {
     let (site, node) = TestServer::start(HttpConfig::default(), node(START_MS, None));
     pass_minute(&node, 600);
     let list: MetricsSeries = read(&site.get("/api/v1/metrics/series"));

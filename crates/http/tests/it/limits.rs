@@ -114,9 +114,9 @@ fn a_silent_client_is_disconnected() {
         let mut stream = site.connect();
         stream.write_all(said.as_bytes()).unwrap();
         // The read returns only if the server closes the idle connection.
-        let mut told = String::new();
-        stream.read_to_string(&mut told).unwrap();
-        assert_eq!(told.starts_with("HTTP/1.1 200"), said.ends_with("\r\n\r\n"), "{told}");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert_eq!(response.starts_with("HTTP/1.1 200"), said.ends_with("\r\n\r\n"), "{response}");
     }
 }
 
@@ -138,10 +138,10 @@ fn connections_are_limited_and_permits_are_released() {
     let (mut first, mut second) = (site.connect(), site.connect());
     assert!(asked(&mut first));
     assert!(asked(&mut second));
-    let mut told = String::new();
+    let mut response = String::new();
     // The client sends nothing, so closing the connection cannot cause a reset that discards the 503.
-    site.connect().read_to_string(&mut told).unwrap();
-    assert!(told.starts_with("HTTP/1.1 503"), "{told}");
+    site.connect().read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     drop(first);
     let freed = (0..10_000).find(|_| {
         std::thread::yield_now();

@@ -45,7 +45,7 @@ fn probes_say_what_is_wrong() {
 }
 
 #[test]
-fn a_change_of_a_table_is_told_by_verbose_probes_and_by_the_table() {
+fn a_change_of_a_table_is_reported_by_verbose_probes_and_by_the_table() {
     let (site, node) = site();
     // While this bulk load is open, other changes to the table are queued.
     let held = site.runtime.block_on(node.catalog.bulk_load_in_place("users")).expect("a refill");
@@ -57,15 +57,15 @@ fn a_change_of_a_table_is_told_by_verbose_probes_and_by_the_table() {
             tokio::task::yield_now().await;
         }
     });
-    let told = "add index id: waiting for its turn, running for 0 s";
+    let expected = "add index id: waiting for its turn, running for 0 s";
     for path in ["/readyz", "/healthz"] {
         let listed = site.get(&format!("{path}?verbose")).body;
-        assert!(listed.contains(&format!("[~]change of users: {told}\n")), "{listed}");
+        assert!(listed.contains(&format!("[~]change of users: {expected}\n")), "{listed}");
         assert_eq!(site.get(path).body, "ok", "it is nothing to worry about");
     }
     assert!(!site.get("/livez?verbose").body.contains("users"));
     let table: Table = read(&site.get("/api/v1/tables/users"));
-    assert_eq!(table.changes.iter().map(ToString::to_string).collect::<Vec<_>>(), [told]);
+    assert_eq!(table.changes.iter().map(ToString::to_string).collect::<Vec<_>>(), [expected]);
     drop(held);
     drop(site.runtime.block_on(changing).expect("it ends"));
     assert!(read::<Table>(&site.get("/api/v1/tables/users")).changes.is_empty());

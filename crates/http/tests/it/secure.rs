@@ -68,7 +68,7 @@ impl Drop for Identity {
 }
 
 #[test]
-fn with_a_certificate_only_https_is_spoken_and_others_are_told_so() {
+fn with_a_certificate_only_https_is_served_and_other_clients_get_an_error() {
     let identity = Identity::new("only");
     let (site, _) = TestServer::start(identity.config(None), MockNode::new());
     assert_eq!(site.server.tls_addr(), Some(site.addr));

@@ -20,7 +20,7 @@ async fn a_bucket_that_crashes_is_forgotten_and_can_be_made_again() {
 }
 
 #[tokio::test]
-async fn events_tell_of_buckets_that_come_and_go() {
+async fn events_report_buckets_that_start_and_exit() {
     let (system, server) = server(|_| {}).await;
     let events = server.buckets().events().expect("it runs");
     let mut stream = events.stream(16).await.expect("room for a stream");
@@ -34,7 +34,7 @@ async fn events_tell_of_buckets_that_come_and_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bucket_that_starts_too_late_is_told_of_and_watched_too() {
+async fn a_bucket_that_starts_too_late_is_reported_and_watched_too() {
     let (system, server) = server(|_| {}).await;
     let mut stream = server.buckets().events().expect("it runs").stream(16).await.expect("room for a stream");
     let supervisor = system.whereis("line.buckets").expect("it runs");

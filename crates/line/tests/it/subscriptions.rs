@@ -31,7 +31,7 @@ async fn a_client_follows_several_buckets_and_each_once() {
 }
 
 #[tokio::test]
-async fn a_subscriber_that_does_not_read_costs_the_writer_nothing_and_is_told() {
+async fn a_subscriber_that_does_not_read_costs_the_writer_nothing_and_is_notified() {
     let (system, server) = server(|config| config.subscriber_queue = 4).await;
     let (mut writer, mut reader) = (Client::of(&server).await, Client::of(&server).await);
     writer.say("CREATE b", "OK\r\n").await;

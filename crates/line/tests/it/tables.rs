@@ -39,14 +39,14 @@ async fn a_bucket_may_be_a_table_that_others_see() {
 }
 
 #[tokio::test]
-async fn events_tell_of_tables_that_come_and_go_whoever_drops_them() {
+async fn events_report_created_and_dropped_tables_whoever_drops_them() {
     let catalog = catalog();
     let (system, server) = server(|config| config.backing = Backing::Table(catalog.clone())).await;
     let mut stream = server.buckets().events().expect("it runs").stream(16).await.expect("room for a stream");
     let mut expect = async |event: BucketEvent| {
         let next = tokio::time::timeout(LIMIT, stream.next()).await.expect("an event in time");
-        let Some(Streamed::Event(told)) = next else { panic!("an event") };
-        assert_eq!(told, event);
+        let Some(Streamed::Event(received)) = next else { panic!("an event") };
+        assert_eq!(received, event);
     };
     let (create, exit) = (BucketEvent::Create((*b"b").into()), BucketEvent::Exit((*b"b").into()));
     let mut client = Client::of(&server).await;

@@ -295,9 +295,12 @@ async fn a_typed_table_rejects_records_of_another_type() {
         (vec![Term::from(-1), text("a"), text("b"), Term::from(1)], "id"),
     ] {
         let error = write_terms(&payments, &node, bad).await.unwrap_err();
-        let told = error.to_string();
-        assert!(matches!(error, Error::BadRecord { .. }), "{told}");
-        assert!(told.contains("payments") && told.contains(named) && told.contains("Payment"), "{told}");
+        let message = error.to_string();
+        assert!(matches!(error, Error::BadRecord { .. }), "{message}");
+        assert!(
+            message.contains("payments") && message.contains(named) && message.contains("Payment"),
+            "{message}"
+        );
     }
     write_terms(&payments, &node, vec![Term::from(1), text("Ada"), text("Bob"), Term::from(250)])
         .await

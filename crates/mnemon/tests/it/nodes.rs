@@ -137,7 +137,7 @@ async fn a_loading_table_is_waited_for_and_answers_nothing_before() {
 }
 
 #[tokio::test]
-async fn a_new_table_is_kept_in_the_data_directory_unless_it_is_told_otherwise() {
+async fn a_new_table_is_stored_in_the_data_directory_by_default() {
     let data = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("default-storage");
     drop(std::fs::remove_dir_all(&data));
     let kept = |table: &Table<(u32, u32)>| (table.schema().storage(), table.schema().durability());

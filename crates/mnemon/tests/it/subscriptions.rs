@@ -22,7 +22,7 @@ fn clock<T>(event: &Event<T>) -> u64 {
 }
 
 #[tokio::test]
-async fn events_tell_the_old_and_the_new_value() {
+async fn events_carry_the_old_and_the_new_value() {
     let node = node().await;
     let stock: Table<(String, u32)> = node.create_table("stock").await.unwrap();
     stock.write(&("nuts".to_owned(), 1)).await.unwrap();
@@ -67,7 +67,7 @@ async fn a_transactions_events_share_its_clock_and_an_aborted_one_has_none() {
 }
 
 #[tokio::test]
-async fn expiry_and_eviction_are_told_apart() {
+async fn expiry_and_eviction_are_distinguished() {
     let (node, time) = node_at(1_000).await;
     let sessions = node.create_table::<(u32, u32)>("sessions").ttl(Duration::from_millis(10)).await.unwrap();
     let mut changes = sessions.subscribe().unwrap();

@@ -40,7 +40,7 @@ impl GroupController {
     /// Rebalances partitions whenever this node leads the main group. Runs until the node stops.
     pub(super) async fn balance(self, main: Arc<RaftReplica>) {
         let own = main.membership().member;
-        let (mut told, mut remains) = (String::new(), BTreeMap::new());
+        let (mut last_warning, mut remains) = (String::new(), BTreeMap::new());
         loop {
             sleep(CHECK_INTERVAL).await;
             if main.leader() == Some(own) {
@@ -58,9 +58,9 @@ impl GroupController {
                     self.hand_on(&partition, &step.nodes).await
                 };
                 if let Err(cause) = done {
-                    if cause != told {
+                    if cause != last_warning {
                         tracing::warn!(partition, cause, "cannot move a partition yet; retrying");
-                        told = cause;
+                        last_warning = cause;
                     }
                     failed.insert(partition);
                     continue;

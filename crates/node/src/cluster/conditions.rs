@@ -183,22 +183,28 @@ mod tests {
     #[test]
     fn all_tables_with_one_copy_are_one_alarm() {
         let names: Vec<String> = (1..=300).map(|number| format!("t{number}")).collect();
-        let told = |count| one_copy(&names[..count]).map(|alarm| alarm.text).unwrap_or_default();
+        let alarm_text = |count| one_copy(&names[..count]).map(|alarm| alarm.text).unwrap_or_default();
         assert_eq!(one_copy(&[]), None);
-        assert!(told(1).starts_with("t1 has one copy"));
-        assert!(told(8).starts_with("8 tables") && told(8).ends_with("t7, t8)"));
-        assert!(told(300).starts_with("300 tables") && told(300).ends_with("t7, t8, …)"));
+        assert!(alarm_text(1).starts_with("t1 has one copy"));
+        assert!(alarm_text(8).starts_with("8 tables") && alarm_text(8).ends_with("t7, t8)"));
+        assert!(alarm_text(300).starts_with("300 tables") && alarm_text(300).ends_with("t7, t8, …)"));
     }
 
     #[test]
     fn it_is_critical_when_no_majority_is_up() {
-        let told = |up, voting| availability(up, voting);
+        let availability_of = |up, voting| availability(up, voting);
         assert!(
-            told(2, 3).0 == Severity::Warning && told(2, 3).1.ends_with("cannot tolerate another failure")
+            availability_of(2, 3).0 == Severity::Warning
+                && availability_of(2, 3).1.ends_with("cannot tolerate another failure")
         );
-        assert!(told(4, 5).1.ends_with("one more failure") && told(5, 7).1.ends_with("one more failure"));
-        assert!(told(6, 7).1.ends_with("2 more failures"));
-        assert!(told(1, 3).0 == Severity::Critical && told(1, 3).1.starts_with("1 of 3"));
-        assert_eq!(told(1, 2).0, Severity::Critical);
+        assert!(
+            availability_of(4, 5).1.ends_with("one more failure")
+                && availability_of(5, 7).1.ends_with("one more failure")
+        );
+        assert!(availability_of(6, 7).1.ends_with("2 more failures"));
+        assert!(
+            availability_of(1, 3).0 == Severity::Critical && availability_of(1, 3).1.starts_with("1 of 3")
+        );
+        assert_eq!(availability_of(1, 2).0, Severity::Critical);
     }
 }

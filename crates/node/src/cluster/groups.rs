@@ -82,7 +82,7 @@ impl GroupController {
     }
 
     async fn reconcile_group(self, main: Arc<RaftReplica>, group: u32) {
-        let (mut groups, mut told, mut failing_since) = (main.groups(), String::new(), None);
+        let (mut groups, mut last_warning, mut failing_since) = (main.groups(), String::new(), None);
         loop {
             let placed = groups.borrow_and_update().get(&group).cloned();
             let copy = self.copies.get(group).map(|copy| copy.member);
@@ -95,7 +95,7 @@ impl GroupController {
             };
             failing_since = failure.as_ref().map(|_| failing_since.unwrap_or_else(Instant::now));
             if let Some(cause) = failure
-                && cause != told
+                && cause != last_warning
                 && failing_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
             {
                 tracing::warn!(
@@ -103,7 +103,7 @@ impl GroupController {
                     cause,
                     "a replica group is not yet running on the nodes assigned to it; retrying"
                 );
-                told = cause;
+                last_warning = cause;
             }
             let is_settled = placed.is_some_and(|placed| self.is_settled(group, copy.as_deref(), &placed));
             let wait = if is_settled { SETTLED_CHECK_INTERVAL } else { CHECK_INTERVAL };

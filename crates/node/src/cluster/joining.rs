@@ -47,7 +47,7 @@ pub(super) struct Entering {
     pub(super) disc: Arc<Disc>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) timing: Timing,
-    pub(super) tell: watch::Sender<State>,
+    pub(super) state_sender: watch::Sender<State>,
     pub(super) give: watch::Sender<Option<Arc<RaftReplica>>>,
 }
 
@@ -61,8 +61,8 @@ pub(super) async fn enter(mut entering: Entering) {
             State::Refused(cause)
         }
     };
-    announce(&entering.tell, state);
-    if *entering.tell.borrow() == State::In {
+    announce(&entering.state_sender, state);
+    if *entering.state_sender.borrow() == State::In {
         local_databases::log(&entering.catalog);
     }
 }
@@ -113,9 +113,9 @@ impl Entering {
     /// Reports why this node has not entered the cluster yet, and waits before the next attempt.
     async fn wait_to_retry(&self, causes: String) {
         let state = State::Entering(causes.clone());
-        if !causes.is_empty() && *self.tell.borrow() != state {
+        if !causes.is_empty() && *self.state_sender.borrow() != state {
             tracing::warn!(causes, "waiting to join the cluster");
-            announce(&self.tell, state);
+            announce(&self.state_sender, state);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -215,7 +215,7 @@ impl Entering {
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
         self.give.send_replace(Some(member.clone()));
-        announce(&self.tell, State::Entering("the replicated tables are still loading".to_owned()));
+        announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));
         self.catch_up(&member).await;
         if let Err(cause) = member.free_earlier_names().await {
             tracing::warn!(%cause, "cannot release the global process names that this node held before it restarted; they \
@@ -256,8 +256,8 @@ impl Entering {
         let others = async {
             while let Err(cause) = member.read().await {
                 tracing::warn!(%cause, "waiting for the other nodes of the cluster");
-                announce(&self.tell, State::Entering(cause.to_string()));
-                if member.closed().is_some() || matches!(*self.tell.borrow(), State::Removed(_)) {
+                announce(&self.state_sender, State::Entering(cause.to_string()));
+                if member.closed().is_some() || matches!(*self.state_sender.borrow(), State::Removed(_)) {
                     return false;
                 }
             }
@@ -268,7 +268,7 @@ impl Entering {
             Moving { peers: self.peers.clone(), join: self.join.clone(), address: self.address.clone() };
         let is_there = tokio::select! {
             is_there = others => is_there,
-            () = moving.tell() => false,
+            () = moving.announce_address() => false,
         };
         if !is_there {
             return;

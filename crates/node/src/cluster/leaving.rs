@@ -100,7 +100,7 @@ impl ClusterStatus {
             match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
                 Some(Reply::Gone) => {
                     handed_over.finish();
-                    announce(&self.tell, State::Left);
+                    announce(&self.state_sender, State::Left);
                     return Ok(());
                 }
                 Some(Reply::Refused(cause) | Reply::Later(cause)) => last = cause,
@@ -268,7 +268,7 @@ async fn ask_any(peers: &Peers, now: &Status, own: u64, request: &Request) -> Op
 pub(super) async fn notice_removal(
     peers: Weak<Peers>,
     member: watch::Receiver<Option<Arc<RaftReplica>>>,
-    tell: watch::Sender<State>,
+    state_sender: watch::Sender<State>,
 ) {
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -285,7 +285,7 @@ pub(super) async fn notice_removal(
             let cause = "this node was removed from the cluster, and its tables now belong to the other nodes. To \
              rejoin as a new node, move the directory `cluster` out of its data directory and start \
              it with --join";
-            announce(&tell, State::Removed(cause.to_owned()));
+            announce(&state_sender, State::Removed(cause.to_owned()));
             return;
         }
     }

@@ -25,7 +25,7 @@ pub(super) struct Moving {
 
 impl Moving {
     /// Repeatedly announces this node's address to the other nodes.
-    pub(super) async fn tell(&self) {
+    pub(super) async fn announce_address(&self) {
         let (links, here) = (self.peers.links(), encode(&Request::Here(self.address.clone())));
         loop {
             let mut found = Vec::new();
@@ -62,7 +62,7 @@ impl Moving {
         };
         tokio::select! {
             () = propose => {}
-            () = self.tell() => {}
+            () = self.announce_address() => {}
             _ = member.ended() => {}
             _ = status.wait_for(|now| now.address_of(own) == Some(&self.address)) => {}
         }

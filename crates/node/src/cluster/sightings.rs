@@ -68,8 +68,8 @@ impl FailureDetector {
             known.own.get_mut(&node).map(|before| std::mem::replace(before, seen))
         };
         let has_changed = before != Some(seen) && (before.is_some() || seen == NodeLiveness::Present);
-        let (number, told) = known.all.get(&node).copied().unwrap_or_default();
-        if !has_changed || told == seen {
+        let (number, reported) = known.all.get(&node).copied().unwrap_or_default();
+        if !has_changed || reported == seen {
             return None;
         }
         known.all.insert(node, (number + 1, seen));

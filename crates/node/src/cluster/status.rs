@@ -24,7 +24,7 @@ const LEADERLESS_MS: u64 = 5_000;
 #[derive(Clone)]
 pub(crate) struct ClusterStatus {
     pub(super) state: watch::Receiver<State>,
-    pub(super) tell: watch::Sender<State>,
+    pub(super) state_sender: watch::Sender<State>,
     pub(super) member: watch::Receiver<Option<Arc<RaftReplica>>>,
     pub(super) copies: Arc<Copies>,
     pub(super) catalog: Arc<Catalog>,

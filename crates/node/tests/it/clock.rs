@@ -63,8 +63,8 @@ async fn a_node_that_adopted_a_wrong_time_recovers_and_reports_it() {
     machine.set_offset_ms(DAY_MS);
     run(&first, &machine, 1_000);
     let health = get(http, "/healthz?verbose");
-    let told = "[!]clock failed: the system clock is 86400.0 s ahead of the node's time";
-    assert!(health.starts_with("HTTP/1.1 200") && health.contains(told), "{health}");
+    let expected = "[!]clock failed: the system clock is 86400.0 s ahead of the node's time";
+    assert!(health.starts_with("HTTP/1.1 200") && health.contains(expected), "{health}");
     run(&first, &machine, 10_000);
     let health = get(http, "/healthz?verbose");
     assert!(health.contains("[+]clock ok\n"), "{health}");

@@ -311,8 +311,8 @@ async fn damaged_rows_are_never_served_and_the_intact_part_is_saved() {
     drop((good, bad));
     node.shutdown().await;
 
-    let told = repair(&data, true).expect("a look").to_string();
-    assert!(told.contains("table bad") && told.contains("LOST") && told.contains("rows/"), "{told}");
+    let report = repair(&data, true).expect("a look").to_string();
+    assert!(report.contains("table bad") && report.contains("LOST") && report.contains("rows/"), "{report}");
     let report = repair(&data, false).expect("a repair");
     let aside = report.aside.expect("there is damage");
     assert!(fs::read_dir(&aside).expect("it").any(|entry| {

@@ -218,8 +218,8 @@ async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything
         table.write(kept.as_ref()).await.expect("a write");
         for mode in [Mode::Clear, Mode::Keep] {
             let refused = node.restore(name, RestorePlan::all(mode)).await;
-            let told = refused.expect_err("it cannot be").to_string();
-            assert!(told.contains("\"t\"") && told.contains("at most 65519"), "{told}");
+            let message = refused.expect_err("it cannot be").to_string();
+            assert!(message.contains("\"t\"") && message.contains("at most 65519"), "{message}");
             assert_eq!(
                 table.read(&Term::from(100)).await.expect("a read").map(|found| found.record().arity()),
                 Some(2)
@@ -247,8 +247,8 @@ async fn an_oversized_key_in_exec_fails_only_its_own_command() {
     let cause = "-BADRECORD invalid record for table \"d\": a key of 70002 bytes is too long; keys and index \
                  entries of disk-only tables can have at most 65519 bytes\r\n";
     assert_replies(addr, "T.CREATE d STORAGE disc_only\r\n", "+OK\r\n");
-    let told = format!("+OK\r\n{}*3\r\n+OK\r\n{cause}+OK\r\n", "+QUEUED\r\n".repeat(3));
-    assert_replies(addr, &format!("MULTI\r\nSET a 1\r\n{write}SET b 2\r\nEXEC\r\n"), &told);
+    let expected = format!("+OK\r\n{}*3\r\n+OK\r\n{cause}+OK\r\n", "+QUEUED\r\n".repeat(3));
+    assert_replies(addr, &format!("MULTI\r\nSET a 1\r\n{write}SET b 2\r\nEXEC\r\n"), &expected);
     assert_replies(addr, "MGET a b\r\n", "*2\r\n$1\r\n1\r\n$1\r\n2\r\n");
     node.shutdown().await;
 }

@@ -68,15 +68,15 @@ impl ClientProgress {
 fn write(
     addr: SocketAddr,
     client: u64,
-    told: &Arc<ClientProgress>,
+    progress: &Arc<ClientProgress>,
     lines: fn(u64, u64) -> (String, usize),
     yes: &'static str,
 ) -> JoinHandle<()> {
-    let told = told.clone();
+    let progress = progress.clone();
     std::thread::spawn(move || {
-        let acknowledged = &told.acknowledged[client as usize];
+        let acknowledged = &progress.acknowledged[client as usize];
         let mut connection: Option<BufReader<TcpStream>> = None;
-        while !told.over.load(SeqCst) {
+        while !progress.over.load(SeqCst) {
             let number = acknowledged.load(SeqCst) + 1;
             let mut assert_replies = || -> std::io::Result<bool> {
                 let stream = match &mut connection {
@@ -102,7 +102,7 @@ fn write(
                 Ok(true) => acknowledged.store(number, SeqCst),
                 Ok(false) | Err(_) => {
                     connection = None;
-                    told.retried.fetch_add(1, SeqCst);
+                    progress.retried.fetch_add(1, SeqCst);
                 }
             }
         }
@@ -178,9 +178,9 @@ async fn each_process_can_be_killed_under_load_and_nothing_acknowledged_is_lost(
         .await;
     }
     assert!(get(http, "/readyz").starts_with("HTTP/1.1 200"), "{}", get(http, "/readyz?verbose"));
-    for told in [&redis, &lines] {
-        told.over.store(true, SeqCst);
-        assert!(told.retried.load(SeqCst) > 0, "the doors were killed too");
+    for progress in [&redis, &lines] {
+        progress.over.store(true, SeqCst);
+        assert!(progress.retried.load(SeqCst) > 0, "the doors were killed too");
     }
     clients.into_iter().for_each(|client| client.join().expect("a client sees errors and never panics"));
     for client in 0..CLIENTS {

@@ -21,7 +21,7 @@ async fn closures_run_in_the_order_they_were_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_a_closure_ends_the_agent_and_tells_the_caller() {
+async fn a_panic_in_a_closure_ends_the_agent_and_is_reported_to_the_caller() {
     let system = system();
     let agent = Agent::start(&system, || 1_u8).await.unwrap();
     let failed = agent.update(|_| panic!("in a closure")).await;

@@ -101,7 +101,7 @@ async fn a_monitored_handler_goes_with_its_owner_and_its_owner_hears_when_it_goe
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_is_too_slow_is_told_what_it_missed() {
+async fn a_slow_stream_receives_the_number_of_missed_events() {
     let system = system();
     let manager = EventManager::start(&system).await.unwrap();
     let mut stream = manager.stream(2).await.unwrap();

@@ -44,8 +44,8 @@ async fn trapped_exits_become_messages_even_normal_ones() {
     for reason in [ExitReason::Normal, ExitReason::error("crash")] {
         let other = me.spawn_link(obey).unwrap();
         system.send(other, End(reason.clone())).unwrap();
-        let Some(Message::Exit { from, reason: told }) = mailbox.recv().await else { panic!("an exit") };
-        assert_eq!((from, told), (other, reason));
+        let Some(Message::Exit { from, reason: received }) = mailbox.recv().await else { panic!("an exit") };
+        assert_eq!((from, received), (other, reason));
     }
 }
 

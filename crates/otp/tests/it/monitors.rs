@@ -14,7 +14,7 @@ fn down(message: Option<Message>) -> (Ref, mnemon_otp::Pid, ExitReason) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_monitor_tells_the_reason_and_ends_nobody() {
+async fn a_monitor_reports_the_reason_and_terminates_no_process() {
     let system = system();
     let other = idle(&system);
     let (me, mut mailbox) = trapping(&system);
@@ -32,7 +32,7 @@ async fn a_monitor_tells_the_reason_and_ends_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_monitor_of_one_process_tells_for_itself() {
+async fn each_monitor_of_one_process_reports_independently() {
     let system = system();
     let other = idle(&system);
     let (me, mut mailbox) = trapping(&system);
@@ -40,15 +40,15 @@ async fn each_monitor_of_one_process_tells_for_itself() {
     let gone = monitors.remove(1);
     assert!(me.demonitor(gone));
     system.exit(other, ExitReason::Kill);
-    let mut told = vec![down(mailbox.recv().await).0, down(mailbox.recv().await).0];
-    told.sort_unstable();
-    assert_eq!(told, monitors);
+    let mut received = vec![down(mailbox.recv().await).0, down(mailbox.recv().await).0];
+    received.sort_unstable();
+    assert_eq!(received, monitors);
     system.watch(other).await;
     assert!(mailbox.try_recv().is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn monitoring_a_dead_process_tells_noproc_at_once() {
+async fn monitoring_a_dead_process_reports_noproc_at_once() {
     let system = system();
     let dead = idle(&system);
     system.exit(dead, ExitReason::Kill);

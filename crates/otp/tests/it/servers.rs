@@ -244,7 +244,7 @@ async fn what_is_left_to_do_comes_before_the_next_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_limit_tells_a_timeout_unless_a_message_comes() {
+async fn an_idle_limit_delivers_a_timeout_unless_a_message_arrives() {
     let system = system();
     let (server, mut notes) = start(&system, Opening::Timeout).await;
     assert_eq!(notes.recv().await.as_deref(), Some("timeout"));
@@ -385,12 +385,12 @@ async fn sys_shows_the_state_the_statistics_and_the_trace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_state_that_cannot_be_told_harms_no_server() {
+async fn a_state_that_cannot_be_shown_harms_no_server() {
     let system = system();
     let (server, _notes) = start(&system, Opening::Ready).await;
     server.cast(Cast::Add(13)).unwrap();
-    let told = sys::get_state(&system, server.pid(), LIMIT).await.unwrap();
-    assert!(told.starts_with("cannot show the state: panic at") && told.contains("unlucky"), "{told}");
+    let shown = sys::get_state(&system, server.pid(), LIMIT).await.unwrap();
+    assert!(shown.starts_with("cannot show the state: panic at") && shown.contains("unlucky"), "{shown}");
     assert_eq!(server.call(Call::Sum).await, Ok(13));
 }
 

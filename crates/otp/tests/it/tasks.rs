@@ -33,7 +33,7 @@ async fn a_task_gives_its_value_and_leaves_no_message() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_of_a_linked_task_ends_its_owner_and_of_an_isolated_one_is_told() {
+async fn a_crash_of_a_linked_task_ends_its_owner_and_of_an_isolated_one_is_reported() {
     let system = system();
     let pid = system
         .spawn(async |me: Context| {

@@ -23,7 +23,7 @@ async fn timers_run_out_in_the_order_of_their_times() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cancelled_timer_tells_what_it_had_left_and_delivers_nothing() {
+async fn a_cancelled_timer_returns_its_remaining_time_and_delivers_nothing() {
     let system = system();
     let (me, mut mailbox) = trapping(&system);
     let timer = me.send_after(Duration::from_secs(10), "never").unwrap();

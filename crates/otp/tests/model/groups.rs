@@ -58,7 +58,7 @@ fn after_the_down_of_a_member_nobody_finds_it_in_the_group() {
 }
 
 #[test]
-fn who_is_told_noproc_of_a_member_that_is_ending_finds_it_no_more() {
+fn an_exiting_member_is_not_listed_after_a_monitor_reports_noproc() {
     for shared in [true, false] {
         check(move || {
             let names = if shared { Names::shared() } else { Names::new() };

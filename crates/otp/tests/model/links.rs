@@ -127,14 +127,14 @@ fn a_kill_at_the_time_of_a_normal_end_is_one_end_with_one_reason_for_all() {
         dropper.join().unwrap();
         killer.join().unwrap();
         let exits = drain(&linked);
-        let [Message::Exit { from, reason: told }] = &exits[..] else { panic!("{exits:?}") };
+        let [Message::Exit { from, reason: received }] = &exits[..] else { panic!("{exits:?}") };
         let downs = drain(&watcher);
         let [Message::Down { pid, reason: down, .. }] = &downs[..] else { panic!("{downs:?}") };
         assert_eq!((*from, *pid), (ending.pid, ending.pid));
         let polled = outside.poll_take(&mut std::task::Context::from_waker(std::task::Waker::noop()));
         let std::task::Poll::Ready(Some(seen)) = polled else { panic!("nobody answered") };
-        assert!(*told == ExitReason::Normal || *told == ExitReason::Killed, "{told:?}");
-        assert_eq!((told, &seen), (down, down), "all receive the same reason");
+        assert!(*received == ExitReason::Normal || *received == ExitReason::Killed, "{received:?}");
+        assert_eq!((received, &seen), (down, down), "all receive the same reason");
         assert_eq!(world.kernel.table.len(), 2, "the two that live are counted, and it is not, once");
         assert!(
             !world.kernel.exit(ending.pid, ending.pid, &ExitReason::Kill),

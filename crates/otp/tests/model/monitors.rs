@@ -80,9 +80,9 @@ fn each_of_several_monitors_fires_once_whoever_sets_them_and_when() {
         let second = world.kernel.monitor(&one, target.pid);
         let third = setter.join().unwrap();
         ender.join().unwrap();
-        let mut told = references(drain(&one));
-        told.sort_unstable();
-        assert_eq!(told, [first, second]);
+        let mut received = references(drain(&one));
+        received.sort_unstable();
+        assert_eq!(received, [first, second]);
         assert_eq!(references(drain(&other)), [third]);
         assert_eq!((one.lock().monitoring.len(), other.lock().monitoring.len()), (0, 0));
     });

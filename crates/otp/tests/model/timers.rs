@@ -21,7 +21,7 @@ fn run(timers: &Timers) {
 }
 
 #[test]
-fn a_timer_is_delivered_or_cancelled_and_who_cancels_is_told_which() {
+fn a_timer_is_delivered_or_cancelled_and_cancel_reports_which() {
     check(|| {
         let world = World::new();
         let (process, timers) = (world.process(), Timers::new(4));

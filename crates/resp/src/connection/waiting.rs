@@ -139,9 +139,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Closes the connection of a disconnected client. A TLS client is sent `close_notify`, because it would
     /// treat a bare close as a truncation attack.
     pub(super) async fn hang_up(&mut self) {
-        let told = poll_fn(|context| Pin::new(&mut self.stream).poll_shutdown(context));
+        let shutdown = poll_fn(|context| Pin::new(&mut self.stream).poll_shutdown(context));
         // Do not wait for a client that is not reading. Errors mean that it has already gone.
-        let _ = tokio::time::timeout(HANG_UP_WITHIN, told).await;
+        let _ = tokio::time::timeout(HANG_UP_WITHIN, shutdown).await;
     }
 
     /// Writes the last replies for as long as the client keeps reading. If unprocessed input remains, waits a

@@ -8,25 +8,25 @@ use mnemon_table::Event;
 
 use super::Class;
 
-/// Calls `tell` with the class, name and key of each notification for an event.
-pub(super) fn each(event: &Event, mut tell: impl FnMut(Class, &'static str, &[u8])) {
+/// Calls `notify` with the class, name and key of each notification for an event.
+pub(super) fn each(event: &Event, mut notify: impl FnMut(Class, &'static str, &[u8])) {
     match event {
         Event::Row { cause, old, new, .. } => {
             let Some(row) = new.as_ref().or(old.as_ref()) else { return };
-            let mut tell = |class, name| tell(class, name, row.key());
+            let mut notify = |class, name| notify(class, name, row.key());
             match (cause, new) {
-                (_, Some(new)) => written(old.as_ref(), new, tell),
-                (Cause::Expired, None) => tell(Class::Expired, "expired"),
-                (Cause::Evicted, None) => tell(Class::Evicted, "evicted"),
-                (_, None) => tell(Class::Generic, "del"),
+                (_, Some(new)) => written(old.as_ref(), new, notify),
+                (Cause::Expired, None) => notify(Class::Expired, "expired"),
+                (Cause::Evicted, None) => notify(Class::Evicted, "evicted"),
+                (_, None) => notify(Class::Generic, "del"),
             }
         }
         Event::Fields { key, fields, .. } => {
             if fields.iter().any(|(_, value)| value.is_some()) {
-                tell(Class::Hash, "hset", key);
+                notify(Class::Hash, "hset", key);
             }
             if fields.iter().any(|(_, value)| value.is_none()) {
-                tell(Class::Hash, "hdel", key);
+                notify(Class::Hash, "hdel", key);
             }
         }
         // Redis also sends no notification when a database is flushed or swapped.
@@ -43,28 +43,28 @@ fn is_same_value(old: &Row, new: &Row) -> bool {
     }
 }
 
-fn written(old: Option<&Row>, new: &Row, mut tell: impl FnMut(Class, &'static str)) {
+fn written(old: Option<&Row>, new: &Row, mut notify: impl FnMut(Class, &'static str)) {
     let (had, expires) = (old.and_then(Row::expires_at), new.expires_at());
     if old.is_some_and(|old| is_same_value(old, new)) {
         return match expires {
-            Some(_) => tell(Class::Generic, "expire"),
-            None if had.is_some() => tell(Class::Generic, "persist"),
+            Some(_) => notify(Class::Generic, "expire"),
+            None if had.is_some() => notify(Class::Generic, "persist"),
             None => {}
         };
     }
     if old.is_none() {
-        tell(Class::New, "new");
+        notify(Class::New, "new");
     }
     let Some(value) = new.as_collection() else {
-        tell(Class::String, "set");
+        notify(Class::String, "set");
         if expires.is_some() && expires != had {
-            tell(Class::Generic, "expire");
+            notify(Class::Generic, "expire");
         }
         return;
     };
     let before = old.and_then(Row::as_collection).map(|value| &**value);
     if let Some((class, name)) = changed(before, value) {
-        tell(class, name);
+        notify(class, name);
     }
 }
 

@@ -98,8 +98,8 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     // A stream command with several faults may report a different one, because all arguments are parsed
     // before the stream is looked up.
     let of_names = matches!(ours, Reply::Error(text) if text.starts_with("ERR Invalid stream ID"));
-    let tells_nothing = !matches!(theirs, Reply::Bulk(_) | Reply::Simple(_));
-    if name.starts_with(b"X") && (ours.is_error() && theirs.is_error() || of_names && tells_nothing) {
+    let has_no_text = !matches!(theirs, Reply::Bulk(_) | Reply::Simple(_));
+    if name.starts_with(b"X") && (ours.is_error() && theirs.is_error() || of_names && has_no_text) {
         return true;
     }
     match (&name[..], ours, theirs) {

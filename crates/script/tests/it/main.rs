@@ -139,7 +139,7 @@ fn script_results_convert_to_replies() {
 }
 
 #[test]
-fn keys_and_arguments_are_told_apart() {
+fn keys_and_arguments_are_distinguished() {
     let script = Script::new(b"return {#KEYS, #ARGV, KEYS[#KEYS] or '', ARGV[1] or ''}").unwrap();
     let mut interpreter = interpreter();
     let words: Vec<String> = (0..40).map(|word| word.to_string()).collect();

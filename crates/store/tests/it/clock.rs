@@ -54,9 +54,9 @@ fn the_time_stands_still_while_expired_rows_are_deleted_and_then_goes_back() {
         assert_eq!((time.now_ms(), time.recent_ms()), (held, held));
     }
     machine.pass(100);
-    let mut told = None;
-    let stepped = time.follow(Some(0), |held_ms| told = Some(held_ms));
-    assert_eq!((stepped, told), (Some(ClockEvent::Stepped(-A_DAY)), Some(held)));
+    let mut reported = None;
+    let stepped = time.follow(Some(0), |held_ms| reported = Some(held_ms));
+    assert_eq!((stepped, reported), (Some(ClockEvent::Stepped(-A_DAY)), Some(held)));
     assert_eq!((time.now_ms(), time.recent_ms()), (START + 10_500 - DAY, START + 10_500 - DAY));
     assert_eq!(time.monotonic_ms(), START + 10_500, "deadlines know nothing of it");
     machine.pass(1_000);

@@ -331,7 +331,7 @@ impl BulkLoad<'_> {
                 self.finished = true;
                 // Wait for the other nodes, because the client may use the table on one of them as soon as
                 // this returns.
-                self.catalog.tell_all().await;
+                self.catalog.wait_for_nodes().await;
                 Ok(())
             }
             LoadMode::Aside { schema, .. } => {

@@ -42,7 +42,7 @@ impl Catalog {
         }
         for (number, (group, names)) in suspects {
             // Wait for the other nodes, which keep reading the old rows until they have applied the move.
-            self.tell_all().await;
+            self.wait_for_nodes().await;
             if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
                 tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
             }

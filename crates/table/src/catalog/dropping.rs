@@ -65,7 +65,7 @@ impl Catalog {
             return Err(TableError::NoTable(name.to_owned()));
         };
         self.main_group(name)?.change_schema(&SchemaChange::Drop { table: id }).await?;
-        self.tell_all().await;
+        self.wait_for_nodes().await;
         Ok(())
     }
 

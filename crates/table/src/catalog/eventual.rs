@@ -41,7 +41,7 @@ impl Catalog {
         let located = Located::new(&schema, EVENTUAL_GROUP);
         self.reserve_place(&name, &located, false).await?.open(None).await?;
         drop(changing);
-        self.tell_all().await;
+        self.wait_for_nodes().await;
         self.table(&name)
     }
 

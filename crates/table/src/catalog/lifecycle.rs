@@ -173,7 +173,7 @@ impl Catalog {
         }
         in_force();
         // Wait for the other nodes, because the client may rely on the change there as soon as this returns.
-        self.tell_all().await;
+        self.wait_for_nodes().await;
         Ok(())
     }
 

@@ -120,7 +120,7 @@ impl Catalog {
                 return Err(cause);
             }
         }
-        self.tell_all().await;
+        self.wait_for_nodes().await;
         Ok(())
     }
 
@@ -220,7 +220,7 @@ impl Catalog {
                 }
             }
         }
-        self.tell_all().await;
+        self.wait_for_nodes().await;
     }
 
     /// Whether the table is partitioned and its layout includes this partition number.

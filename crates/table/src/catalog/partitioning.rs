@@ -164,7 +164,7 @@ impl Catalog {
             lock.is_over = matches!(opened, Ok(()) | Err(TableError::OutcomeUnknown(_)));
         }
         opened?;
-        self.tell_all().await;
+        self.wait_for_nodes().await;
         Ok(())
     }
 

@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_partitions_are_told_from_others() {
+    fn partition_names_are_distinguished_from_other_names() {
         assert_eq!(partition_number("db1:16"), Some((1, 16)));
         assert_eq!(partition_number("db15:255"), Some((15, 255)));
         for other in ["db1", "db1:15", "db1:256", "db16:20", "db1:016", "db1:+16", "users:16", "db1:16:1"] {

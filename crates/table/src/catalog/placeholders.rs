@@ -219,7 +219,7 @@ impl Catalog {
             return Err(TableError::Occupied { table: name, node, keys });
         }
         reserved.open(None).await?;
-        self.tell_all().await;
+        self.wait_for_nodes().await;
         Ok(())
     }
 

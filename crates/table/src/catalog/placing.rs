@@ -49,7 +49,7 @@ pub(super) fn new_table(name: &str, schema: &Schema) -> Result<NewTable, TableEr
 }
 
 /// How long to wait for reachable nodes to apply a table change.
-const TELL_WITHIN: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Converts the store's error for a failed name reservation.
 pub(super) fn reservation_refused(name: &str, refused: StoreError) -> TableError {
@@ -181,10 +181,10 @@ impl Catalog {
     }
 
     /// Waits until all reachable nodes have applied the current set of tables.
-    pub(super) async fn tell_all(&self) {
+    pub(super) async fn wait_for_nodes(&self) {
         let main = self.groups.load().first().cloned();
         if let Some(main) = main {
-            main.copied(None, Some(TELL_WITHIN)).await;
+            main.copied(None, Some(APPLY_TIMEOUT)).await;
         }
     }
 

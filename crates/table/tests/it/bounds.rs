@@ -86,7 +86,7 @@ proptest! {
         runtime.block_on(async {
             let (catalog, triple, table) = bounded(kind).await;
             let mut events = table.subscribe(Detail::Detailed, Some(10_000)).unwrap();
-            let mut told = EventModel::default();
+            let mut model = EventModel::default();
             for (key, choice) in steps {
                 match choice {
                     0..7 => {
@@ -100,8 +100,8 @@ proptest! {
                     _ => drop(table.dirty_read(&Term::Int(key)).unwrap()),
                 }
                 prop_assert!(table.size() as u64 <= BOUND, "{} rows", table.size());
-                told.follow(&mut events);
-                told.compare(&catalog, &table);
+                model.follow(&mut events);
+                model.compare(&catalog, &table);
             }
             triple.assert_equal();
             Ok(())
@@ -116,14 +116,14 @@ fn a_full_table_evicts_one_row_per_insert() {
         for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
             let (catalog, triple, table) = bounded(kind).await;
             let mut events = table.subscribe(Detail::Detailed, Some(10_000)).unwrap();
-            let mut told = EventModel::default();
+            let mut model = EventModel::default();
             for key in 0..500 {
                 table.dirty_write(record(key, key).as_ref()).unwrap();
                 assert!(table.dirty_read(&Term::Int(key)).unwrap().is_some(), "it made room for itself");
             }
-            told.follow(&mut events);
-            told.compare(&catalog, &table);
-            assert_eq!((table.size() as u64, told.evicted as u64), (BOUND, 500 - BOUND));
+            model.follow(&mut events);
+            model.compare(&catalog, &table);
+            assert_eq!((table.size() as u64, model.evicted as u64), (BOUND, 500 - BOUND));
             triple.assert_equal();
         }
     });

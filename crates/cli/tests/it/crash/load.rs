@@ -73,10 +73,10 @@ impl Load {
         rng: RandomSource,
     ) -> Self {
         // Notifications may be dropped when the channel is full, because the caller needs no more.
-        let (tell, acknowledged) = sync_channel(1 << 16);
+        let (ack_sender, acknowledged) = sync_channel(1 << 16);
         let write = |(writer, known): (usize, Known)| {
-            let tell = tell.clone();
-            spawn(move || write(address, writer as u64, known, &tell))
+            let ack_sender = ack_sender.clone();
+            spawn(move || write(address, writer as u64, known, &ack_sender))
         };
         let writers = known.into_iter().enumerate().map(write).collect();
         let moves = moves.clone();
@@ -100,7 +100,7 @@ impl Load {
     }
 }
 
-fn write(address: SocketAddr, writer: u64, mut known: Known, tell: &SyncSender<()>) -> Known {
+fn write(address: SocketAddr, writer: u64, mut known: Known, ack_sender: &SyncSender<()>) -> Known {
     let Ok(mut client) = connect(address) else { return known };
     loop {
         let n = known.acknowledged;
@@ -115,7 +115,7 @@ fn write(address: SocketAddr, writer: u64, mut known: Known, tell: &SyncSender<(
         known.acknowledged = n + 1;
         known.world.advance(n);
         // A full channel already holds enough notifications.
-        let _ = tell.try_send(());
+        let _ = ack_sender.try_send(());
     }
 }
 

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 /// Runs `ip`.
 fn ip(words: &[&str]) -> Result<(), String> {
     let output = Command::new("ip").args(words).output().map_err(|cause| format!("ip: {cause}"))?;
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.success() { Ok(()) } else { Err(format!("ip {}: {}", words.join(" "), told.trim())) }
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    if output.status.success() { Ok(()) } else { Err(format!("ip {}: {}", words.join(" "), stderr.trim())) }
 }
 
 /// The name prefix of interfaces and namespaces. It is followed by the ID of the creating process.

@@ -77,7 +77,7 @@ impl Pod {
         let probe = |name| Probe::of(self.container.part(), name, self.host.address);
         let (mut startup, mut liveness, mut readiness) =
             (Some(probe("startupProbe")), probe("livenessProbe"), probe("readinessProbe"));
-        let (mut is_ready, mut told) = (false, None);
+        let (mut is_ready, mut reported) = (false, None);
         while !self.is_deleted.load(Ordering::SeqCst) {
             if ended(process).is_some() {
                 return false;
@@ -93,8 +93,8 @@ impl Pod {
             {
                 is_ready = now;
             }
-            if told != Some(is_ready) && self.report(is_ready) {
-                told = Some(is_ready);
+            if reported != Some(is_ready) && self.report(is_ready) {
+                reported = Some(is_ready);
             }
             std::thread::park_timeout(POLL_INTERVAL);
         }

@@ -150,13 +150,13 @@ fn machines_that_are_drained_together_take_one_node_away_at_a_time() {
             drain.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("kubectl can be started")
         })
         .collect();
-    let mut told = String::new();
+    let mut stderr = String::new();
     for drain in drains {
         let output = drain.wait_with_output().expect("it ends");
-        told += &String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{told}");
+        stderr += &String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{stderr}");
     }
-    assert!(told.contains("disruption budget"), "none had to wait for another: {told}");
+    assert!(stderr.contains("disruption budget"), "none had to wait for another: {stderr}");
     kubernetes.settle();
     let met = load.check(&kubernetes.addresses(), 0);
     assert_eq!(met.unanswered.load(Ordering::SeqCst), 0);

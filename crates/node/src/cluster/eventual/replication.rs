@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
-use mnemon_eventual::{EventualReplica, Told};
+use mnemon_eventual::{BatchOutcome, EventualReplica};
 use mnemon_platform::spawn_blocking;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -95,7 +95,7 @@ impl Replication {
 
 /// Sends local writes to one peer. Runs until aborted.
 async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
-    let mut told_at = Instant::now();
+    let mut last_sent_at = Instant::now();
     loop {
         let news = replica.writes_notified();
         tokio::pin!(news);
@@ -108,16 +108,16 @@ async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
             sleep(PAUSE).await;
             continue;
         }
-        let (own, is_due) = (replica.clone(), told_at.elapsed() >= PROGRESS_INTERVAL);
+        let (own, is_due) = (replica.clone(), last_sent_at.elapsed() >= PROGRESS_INTERVAL);
         let Ok(Some(message)) = spawn_blocking(move || own.next_message_for(to.id, is_due)).await else {
             drop(timeout(PROGRESS_INTERVAL, news).await);
             continue;
         };
-        told_at = Instant::now();
-        match route.ask(&to, message).await.map(|answer| replica.told(to.id, &answer)) {
-            Some(Told::Taken) if route.partition.is_some() => sleep(BATCH_FOR).await,
-            Some(Told::Taken) => {}
-            Some(Told::Ahead(by_ms)) => {
+        last_sent_at = Instant::now();
+        match route.ask(&to, message).await.map(|answer| replica.process_reply(to.id, &answer)) {
+            Some(BatchOutcome::Taken) if route.partition.is_some() => sleep(BATCH_FOR).await,
+            Some(BatchOutcome::Taken) => {}
+            Some(BatchOutcome::Ahead(by_ms)) => {
                 if let Some(replicas) = route.peers.eventual.get() {
                     *replicas.refused.lock() = Some((Instant::now(), by_ms));
                 }

@@ -129,10 +129,10 @@ fn a_large_write_keeps_its_place_among_the_commands_around_it() {
         "STRLEN k\r\nQUIT\r\n",
     ];
     client.send_bytes(commands.concat().as_bytes());
-    let told = String::from_utf8(client.rest()).unwrap();
+    let received = String::from_utf8(client.rest()).unwrap();
     let expected =
         "+OK\r\n+OK\r\n+OK\r\n:5242880\r\n+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n:6291456\r\n:7340032\r\n+OK\r\n";
-    assert_eq!(told, expected);
+    assert_eq!(received, expected);
 }
 
 #[test]

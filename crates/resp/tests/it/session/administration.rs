@@ -107,18 +107,18 @@ fn info_has_what_exporters_and_alerts_read() {
 #[test]
 fn time_has_microseconds_and_never_goes_back() {
     let mut client = Node::new().client();
-    let mut told = || {
+    let mut time_us = || {
         let answer = client.say("TIME");
         let numbers: Vec<u64> = answer.lines().filter_map(|line| line.parse().ok()).collect();
         numbers[0] * 1_000_000 + numbers[1]
     };
-    let times: Vec<u64> = (0..10_000).map(|_| told()).collect();
+    let times: Vec<u64> = (0..10_000).map(|_| time_us()).collect();
     assert!(times.is_sorted());
     assert!(times.iter().any(|us| us % 1_000 != 0));
 }
 
 #[test]
-fn tools_that_ask_for_replicas_modules_and_latencies_are_told_there_are_none() {
+fn tools_that_ask_for_replicas_modules_and_latencies_get_empty_replies() {
     let node = Node::new();
     let mut client = node.client();
     check(

@@ -67,7 +67,7 @@ fn events_around_a_transformation_name_the_attributes_of_each_record_s_own_shape
 }
 
 #[test]
-fn a_detailed_subscription_tells_what_was_there_before() {
+fn a_detailed_subscription_reports_the_old_value() {
     let node = Node::new();
     let (mut client, mut other) = (node.client(), node.client());
     client.say("HELLO 3");
@@ -203,9 +203,9 @@ fn a_channel_carries_the_events_of_its_table_as_json() {
         event.remove("clock");
         Some((parts[1].trim_start_matches("__mnemon__:table:").to_owned(), serde_json::Value::Object(event)))
     };
-    let told: Vec<(String, serde_json::Value)> = std::iter::from_fn(&mut next).collect();
+    let received: Vec<(String, serde_json::Value)> = std::iter::from_fn(&mut next).collect();
     let of = |table: &str| {
-        told.iter().filter(|(of, _)| of == table).map(|(_, event)| event.clone()).collect::<Vec<_>>()
+        received.iter().filter(|(of, _)| of == table).map(|(_, event)| event.clone()).collect::<Vec<_>>()
     };
     use serde_json::json;
     assert_eq!(

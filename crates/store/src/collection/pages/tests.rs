@@ -133,7 +133,7 @@ fn iteration_order_is_independent_of_history() {
 }
 
 #[test]
-fn fields_of_one_hash_are_told_apart_by_the_next_round() {
+fn fields_of_one_hash_are_distinguished_by_the_next_round() {
     let (mut pages, mut shared) = (Pages::<Colliding>::default(), Vec::new());
     for at in 0..10_000_u32 {
         pages.insert(&[&[3][..], &at.to_be_bytes()].concat(), b"v");

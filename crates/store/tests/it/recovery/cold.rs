@@ -76,14 +76,14 @@ fn no_writer_waits_for_a_page_that_is_read_from_the_disc() {
     let snapshot = store.snapshot(60_000);
     for at in [None, Some(&snapshot)] {
         trees.hold_walks(true);
-        let (told, answers) = mpsc::channel();
+        let (sender, answers) = mpsc::channel();
         thread::scope(|threads| {
             let scanning = threads.spawn(|| {
                 let page = Scan::all().next_page(store, &copy, at);
                 page.map(|page| page.map_or(0, |page| page.rows.len()))
             });
             let is_reading = trees.wait_for_walk(DEADLINE);
-            threads.spawn(|| told.send(store.commit_one(&copy, START_MS, &put(7)).map(drop)));
+            threads.spawn(|| sender.send(store.commit_one(&copy, START_MS, &put(7)).map(drop)));
             let written = answers.recv_timeout(DEADLINE);
             trees.hold_walks(false);
             assert!(is_reading, "the scan reads the disc");
@@ -106,9 +106,9 @@ fn a_blocked_writer_resumes_when_buffered_rows_are_moved() {
         .take_while(|_| store.pending_bytes() <= 2 * PENDING_BYTES)
         .for_each(|number| write(number).unwrap());
     woken.try_iter().for_each(drop);
-    let (told, answers) = mpsc::channel();
+    let (sender, answers) = mpsc::channel();
     thread::scope(|threads| {
-        threads.spawn(|| told.send(write(7)));
+        threads.spawn(|| sender.send(write(7)));
         woken.recv_timeout(DEADLINE).expect("it asks for room");
         store.release_pending_bytes(&copy);
         assert_eq!(answers.recv_timeout(DEADLINE), Ok(Ok(())), "it still waits");
