@@ -70,7 +70,7 @@ pub(super) fn features() -> Vec<Feature> {
             Ok(site.node.wait_for_tables(&[site.table], DEADLINE).await?)
         }),
         feature("Transactions on one key", transaction),
-        feature("Transactions with a search", async |site, table| {
+        feature("Read-only transactions with a search", async |site, table| {
             let found = site.node.transaction(async |tx| tx.index_read(table, "name", "Bob").await);
             same(found.await?, vec![row(2, "Bob", 20)])
         }),
