@@ -131,7 +131,7 @@ fn decompress_lzf(mut packed: &[u8], length: u64) -> Result<Vec<u8>> {
             if count <= back {
                 out.extend_from_within(from..from + count);
             } else {
-                // The reference overlaps its own output.
+                // The source range overlaps the bytes being written, so copy one byte at a time.
                 for place in from..from + count {
                     out.push(out.get(place).copied().unwrap_or_default());
                 }

@@ -28,11 +28,12 @@ pub(crate) enum Kind {
     SetListpack,
     /// A stream. The version determines which metadata, including that of groups and consumers, is stored.
     Stream(u8),
-    /// A hash with per-field expiry. The flag is set if the earliest expiry precedes the fields.
+    /// A hash with per-field expiry. If the flag is set, the hash's earliest expiry time is stored before its fields.
     HashExpiring(bool),
-    /// Valkey's hash with per-field expiry, which follows each field and value.
+    /// Valkey's hash with per-field expiry. An expiry time is stored after each field-value pair.
     HashExpiringValkey,
-    /// Like `HashExpiring`, as a listpack.
+    /// A hash with per-field expiry, stored as a listpack. If the flag is set, the hash's earliest expiry
+    /// time is stored before the listpack.
     HashListpackExpiring(bool),
     Module,
 }

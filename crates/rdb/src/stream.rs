@@ -16,8 +16,9 @@ use crate::packing::{Listpack, put_number, put_string};
 const DELETED: i64 = 1;
 /// Flag for an entry with the same fields as the first entry of its listpack.
 const SAME_FIELDS: i64 = 2;
-/// Redis's limits on the entries and bytes of a listpack.
+/// Redis's limit on the number of stream entries in one listpack.
 const PACK_ENTRIES: usize = 100;
+/// Redis's limit on the size of one listpack of stream entries, in bytes.
 const PACK_BYTES: usize = 4_096;
 
 /// The maximum size of a decoded stream. A limit is needed because field names are stored once per listpack

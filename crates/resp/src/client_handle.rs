@@ -34,7 +34,7 @@ const IDLE: u8 = 1 << 3;
 /// Close the connection after replying to the commands already received. Unlike the other flags, this one
 /// lets running commands finish.
 const GRACEFUL_CLOSE: u8 = 1 << 4;
-/// Client buffers exceeded their total limit, and this client's were the largest.
+/// The total size of all client buffers exceeded its limit, and this client had the largest buffers.
 const EVICT: u8 = 1 << 5;
 
 /// The reason for closing a connection.
@@ -48,7 +48,7 @@ pub(crate) enum CloseReason {
     Stalled,
     /// The idle timeout expired.
     Idle,
-    /// Client buffers exceeded their total limit, and this client's are the largest.
+    /// The total size of all client buffers exceeded its limit, and this client has the largest buffers.
     Evict,
 }
 

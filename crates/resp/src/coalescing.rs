@@ -16,9 +16,10 @@ use std::time::Duration;
 
 /// Duration of a rest, the short uninterruptible sleep during which commands accumulate.
 const REST: Duration = Duration::from_micros(30);
-/// The thread rests only if it has served at least this many clients since it last ran out of work.
+/// The thread sleeps for `REST` only if it has served at least this many clients since it last ran out of work.
 const MIN_CLIENTS_SERVED: u64 = 4;
-/// The thread rests only if the clients just served are at most `1 / MIN_ACTIVE_RATIO` of the recently active clients.
+/// The thread sleeps for `REST` only if the clients just served are at most `1 / MIN_ACTIVE_RATIO` of the
+/// recently active clients.
 const MIN_ACTIVE_RATIO: u64 = 3;
 /// Recently active clients are counted over a window in which the thread runs out of work this many times.
 const WINDOW: u64 = 64;
@@ -30,8 +31,9 @@ pub(crate) struct Coalescing {
     served: AtomicU64,
     /// Number of times the thread has run out of work.
     waits: AtomicU64,
-    /// Clients served in the current window (`clients`) and in the previous one (`previous_clients`).
+    /// Number of distinct clients served in the current window (see `WINDOW`).
     clients: AtomicU64,
+    /// Number of distinct clients served in the previous window.
     previous_clients: AtomicU64,
     /// Number of clients whose replies are waiting for another thread.
     suspension: AtomicU64,

@@ -41,8 +41,8 @@ use pipeline::InFlightReply;
 const OUTPUT_HIGH: usize = 1 << 20;
 /// Bytes read from one client before yielding to others on its thread. A long request takes many reads.
 const TURN_BYTES: usize = 1 << 20;
-/// A batch of at least this many commands counts as a pipeline: its client has probably gone to sleep by the
-/// time it ends.
+/// A batch of at least this many commands counts as a pipeline. Such a batch takes long enough that the
+/// client has probably gone to sleep while waiting for the replies.
 const PIPELINE: u64 = 4;
 
 /// Yields to the connections that are ready now, so that their replies are sent together. Waking a sleeping
@@ -75,7 +75,7 @@ pub(crate) struct Connection<S> {
     guarded: bool,
     timer: CommandTimer,
     limits: Limits,
-    /// The cached limits. They are reloaded when the server's change counter no longer equals `epoch`.
+    /// A cached copy of the server's limits, reloaded when the server's change counter differs from `epoch`.
     bounds: Arc<Bounds>,
     epoch: u64,
     /// Bytes read since the last memory check.
@@ -227,7 +227,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                 }
                 BatchEnd::Long(answer) => {
-                    // No further sync is needed: the wait above already covered the data in this reply.
+                    // No further disk sync is needed: the batch's sync already covered the data in this reply.
                     if self.deliver(answer).await?.is_none() {
                         return self.overflow();
                     }

@@ -192,7 +192,7 @@ impl Host {
         self.catalog.now_ms()
     }
 
-    /// Like `now_ms`, in microseconds but accurate only to a millisecond. The sub-millisecond digits come
+    /// The wall-clock time in microseconds, accurate only to a millisecond. The sub-millisecond digits come
     /// from another clock, and are adjusted so that they never make the result go backwards.
     pub(crate) fn now_us(&self) -> u64 {
         let within_ms = u64::from(self.created.elapsed().subsec_micros() % 1_000);
@@ -319,8 +319,9 @@ impl Host {
         if client.over_soft_since(limit, now_ms).is_some_and(|since| longer(since, limit.soft_seconds)) {
             return Some(CloseReason::Overflow);
         }
-        // The operating system accepts a long reply in chunks of up to several megabytes, so a slow reader
-        // shows progress only occasionally. The write timeout covers that case.
+        // A client that is slowly reading a long reply can look idle, because the operating system accepts
+        // output in chunks of up to several megabytes. Apply the write timeout to it instead of the idle
+        // timeout.
         let reads = bounds.write_timeout_s > 0 && stalled > 0;
         let waits = listens || reads || client.blocked.load(Relaxed);
         let silent = bounds.idle_timeout_s > 0 && !waits;

@@ -33,7 +33,7 @@ pub(crate) struct MemoryWatch {
     /// Free bytes in excess of the reserve.
     room: AtomicU64,
     arrivals: AtomicUsize,
-    /// Peak row memory, and the process's memory at that time.
+    /// Two sizes in bytes: the peak memory used by rows, and the memory of the whole process at that peak.
     most: [AtomicU64; 2],
     /// Memory that rows have freed but the allocator retains. New rows will reuse it.
     kept: AtomicU64,

@@ -43,9 +43,9 @@ impl Host {
         self.run(Session::forwarded(self, database, Version::Resp3), words).await
     }
 
-    /// Like `run_for_operator`, with the table permissions of `user`. `administers` also allows commands that
-    /// affect the server or other clients, except those that reveal data written to any table or grant
-    /// another user's permissions.
+    /// Runs one command on the given database with the table permissions of `user`. `administers` also allows
+    /// commands that affect the server or other clients, except those that reveal data written to any table
+    /// or grant another user's permissions.
     pub async fn run_for_user(
         self: &Arc<Self>,
         user: &str,

@@ -151,7 +151,8 @@ impl Server {
     /// Listens and starts the I/O threads. Clients wait until the server's [`child`](Self::child) is started.
     ///
     /// # Errors
-    /// As [`bind`](Self::bind).
+    /// Returns `Bind` if an address cannot be bound, `Tls` if the certificate or key is unusable, and
+    /// `Thread` if a thread cannot be created.
     pub fn listen(config: ServerConfig, catalog: Arc<Catalog>) -> Result<Self, RespError> {
         let tls = config.tls.clone().map(|tls| Acceptor::new(tls, &[])).transpose()?.map(Arc::new);
         let secure_addr = config.tls.as_ref().and_then(|tls| tls.addr);

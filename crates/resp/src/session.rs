@@ -80,7 +80,8 @@ pub enum Execution {
     /// The reply is pending. Later commands must wait too, so that replies stay in order. Must be awaited inside a tokio
     /// runtime.
     Later(PendingReply),
-    /// Like `Later`, for a blocking command such as `BLPOP`, which may never complete. Drop it if the client disconnects.
+    /// The reply to a blocking command such as `BLPOP` is pending, and may never arrive. Later commands must
+    /// wait too. Await it inside a tokio runtime, and drop it if the client disconnects.
     Waiting(PendingReply),
     /// The command has not run, because this node may be missing rows. Await the future, pass its result to
     /// [`Session::caught_up`], and run the command again.
@@ -142,7 +143,8 @@ pub struct Session {
     /// Whether commands need extra checks before they run. See [`Self::intercept`].
     needs_extra_checks: bool,
     queue: Option<Box<Queue>>,
-    /// The database and client name to restore if the last transaction is rejected, and a flag that is set if it is.
+    /// The database and client name from before the last transaction. They are restored if the flag is set,
+    /// which means that the transaction was rejected.
     return_to: Option<(usize, Arc<[u8]>, Arc<AtomicBool>)>,
     watches: Watches,
     follows: Vec<TableSubscription>,
@@ -183,8 +185,8 @@ impl Session {
         Self::between(host, id, None, [peer.into(), local])
     }
 
-    /// Like `new`, with a given client ID and I/O thread. `ends` holds the client's address and the server address that it
-    /// connected to.
+    /// Creates the session of a new client with a given client ID and I/O thread. `ends` holds the client's
+    /// address and the server address that it connected to.
     pub(crate) fn between(host: Arc<Host>, id: u64, thread: Option<usize>, ends: [String; 2]) -> Self {
         let authenticated = !host.users.need_password();
         let client_handle = Arc::new(ClientHandle::new(id, thread, ends, host.monotonic_ms()));
@@ -334,8 +336,9 @@ impl Session {
                 if let Execution::Done(answer) = &execution
                     && answer.rejection() == Some(Rejection::DiscFull)
                 {
-                    // A disk-full error reveals no data, so send it without waiting for a sync. Otherwise earlier commits could wait
-                    // for disk space that a client frees only after it has seen this error.
+                    // A disk-full error reveals no data, so send it without waiting for a sync. Waiting could
+                    // deadlock: the sync of earlier commits may need disk space that the client frees only
+                    // after it has seen this error.
                     self.touched = touched;
                 }
                 execution

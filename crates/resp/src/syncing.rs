@@ -156,7 +156,7 @@ mod tests {
         opened.committer.step().unwrap_err();
         for client in &mut clients {
             assert_eq!(client.woken(), 1);
-            // The leader lets others run first.
+            // The client that becomes the leader yields once before it waits, so poll it again.
             let heard = match client.poll() {
                 Poll::Pending if client.woken() > 0 => client.poll(),
                 heard => heard,

@@ -38,7 +38,8 @@ impl Drop for Loan<'_> {
     }
 }
 
-/// Runs `work` as one run with these keys and arguments, whose commands go to `calls`.
+/// Calls `work` to run a script. While it runs, the script's commands go to `calls`, and `words` holds its
+/// keys and arguments.
 pub(crate) fn lend<T>(
     running: &Shared,
     calls: &mut dyn Calls,

@@ -17,8 +17,8 @@ pub(crate) struct Options {
     digits: usize,
     /// Whether sparse arrays are encoded as objects instead of causing an error.
     converts_sparse: bool,
-    /// The maximum ratio of an array's length to its element count, and the length up to which the ratio is
-    /// ignored.
+    /// The `(ratio, safe_length)` that defines a sparse array. An array is sparse if its highest index
+    /// exceeds both `ratio` times its element count and `safe_length`. A ratio of 0 disables the check.
     sparse: (usize, usize),
 }
 

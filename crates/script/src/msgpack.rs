@@ -127,12 +127,13 @@ pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Re
     Ok(values)
 }
 
-/// Returns the next offset (-1 at the end) and the value at an offset.
+/// `cmsgpack.unpack_one`: unpacks the value at an offset. Returns the next offset (-1 at the end) and the value.
 pub(crate) fn unpack_one(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
     unpack_up_to(lua, arguments.first(), 1, arguments.get(1), stop)
 }
 
-/// Like `unpack_one`, for up to a given number of values.
+/// `cmsgpack.unpack_limit`: unpacks up to a given number of values, starting at an offset. Returns the next
+/// offset (-1 at the end) and the values.
 pub(crate) fn unpack_limit(
     lua: &Lua,
     arguments: &[Value],

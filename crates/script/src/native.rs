@@ -24,7 +24,7 @@ const MAX_STACK_FRAMES: usize = 32;
 
 /// A success flag, and the result or an error message.
 pub(crate) type Answer = (bool, Value);
-/// Like `Answer`, with a list of results and their count.
+/// A success flag, a list of results or an error message, and the number of results.
 pub(crate) type Answers = (bool, Value, usize);
 
 pub(crate) fn success(lua: &Lua, result: impl IntoLua) -> mlua::Result<Answer> {

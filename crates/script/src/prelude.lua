@@ -23,7 +23,7 @@ local function frozen(real)
     return shown
 end
 
--- A stopped script must not continue after a protected call.
+-- Passes on the results of a protected call, but raises an error if the call failed and the script must stop.
 local function stopped(ok, ...)
     if not ok and native.is_stopped() then
         error('the script was stopped', 0)
@@ -42,7 +42,7 @@ local function raising(call)
     end
 end
 
--- Like `raising`, for functions with several results.
+-- Wraps a native function with several results so that it raises its error at the call site.
 local function raising_list(call)
     return function(...)
         local ok, results, count = call(...)
@@ -86,7 +86,7 @@ function base.pcall(call, ...)
     return caught(pcall(call, ...))
 end
 
--- Skip the handler if the script is being stopped, because nothing could interrupt it.
+-- Skip the error handler if the script is being stopped, because the handler could not be interrupted.
 function base.xpcall(call, handler)
     return stopped(xpcall(call, function(raised)
         if native.is_stopped() then
@@ -322,7 +322,7 @@ function redis.setresp(...)
     native.set_version((...))
 end
 
--- Scripts are always replicated by their effects, so the function that enabled this does nothing.
+-- In Redis, this function switches to replicating a script's effects. Mnemon always does that, so it is a no-op.
 function redis.replicate_commands()
     return true
 end

@@ -28,8 +28,9 @@ const TIMED_OUT: u8 = 2;
 pub struct Signals {
     created_at: Instant,
     stop: AtomicU8,
-    /// The script's start time, in microseconds after `created_at`. The deadline `deadline_us` uses the same scale.
+    /// The script's start time, in microseconds after `created_at`.
     started_us: AtomicU64,
+    /// The script's deadline, in microseconds after `created_at`.
     deadline_us: AtomicU64,
 }
 
@@ -83,7 +84,7 @@ impl Signals {
         }
     }
 
-    /// Like `stopped`, but checks the deadline first.
+    /// Checks whether the deadline has passed, then returns the reason the script must stop, if any.
     pub(crate) fn check_stop(&self) -> Option<Stop> {
         if self.stopped().is_none()
             && micros(self.created_at.elapsed()) >= self.deadline_us.load(Ordering::Relaxed)

@@ -35,13 +35,15 @@ use crate::value::MAX_TOTAL_BYTES;
 use crate::words::Words;
 use crate::{Value, number_text};
 
-/// The upvalues of [`run`] that the prelude creates: the read-only environment, the globals behind it, and
-/// the error handler.
+/// The upvalue of [`run`] that holds the read-only environment, which the prelude creates.
 const ENVIRONMENT: c_int = lua_upvalueindex(2);
+/// The upvalue of [`run`] that holds the prelude's table of globals behind the read-only environment.
 const GLOBALS: c_int = lua_upvalueindex(3);
+/// The upvalue of [`run`] that holds the prelude's error handler.
 const ERROR_HANDLER: c_int = lua_upvalueindex(4);
-/// Upvalues that hold the Lua strings `KEYS` and `ARGV`.
+/// The upvalue that holds the Lua string `KEYS`.
 const KEYS_NAME: c_int = lua_upvalueindex(5);
+/// The upvalue that holds the Lua string `ARGV`.
 const ARGV_NAME: c_int = lua_upvalueindex(6);
 
 /// The state that the C functions use.
@@ -90,7 +92,7 @@ unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn xpcall(state: *mut lua_State) -> c_int {
-    // SAFETY: as in `pcall`.
+    // SAFETY: no local needs dropping if Lua raises an error, and Lua guarantees twenty free stack slots.
     unsafe {
         luaL_checkany(state, 2);
         lua_settop(state, 2);
@@ -103,7 +105,8 @@ unsafe extern "C-unwind" fn xpcall(state: *mut lua_State) -> c_int {
 /// number of results.
 ///
 /// # Safety
-/// As for [`push_words`]. The function and its arguments must be on the stack.
+/// The caller must hold no values that need dropping, because Lua may raise an error with `longjmp`. The
+/// function and its arguments must be on the stack.
 unsafe fn call_protected(state: *mut lua_State, handler: c_int) -> c_int {
     // SAFETY: guaranteed by the caller. After an error the call leaves only one value, so there is stack
     // space.
@@ -223,7 +226,7 @@ unsafe fn perform(state: *mut lua_State, context: &Context) {
             }
         }
         if running.words.size() > MAX_TOTAL_BYTES {
-            running.reply = Some(refused("the command called by the script has too many bytes"));
+            running.reply = Some(refused("a command in the script has too many bytes (limit: 512 MiB)"));
             return;
         }
     }
@@ -281,7 +284,7 @@ unsafe fn push_words(state: *mut lua_State, words: &Words, places: Range<usize>)
 }
 
 /// # Safety
-/// As for [`push_words`].
+/// The caller must hold no values that need dropping, because Lua may raise an error with `longjmp`.
 unsafe fn push_text(state: *mut lua_State, text: &[u8]) {
     // SAFETY: Lua copies the bytes.
     unsafe { lua_pushlstring_(state, text.as_ptr().cast(), text.len()) }
@@ -292,11 +295,11 @@ fn size(len: usize) -> c_int {
     c_int::try_from(len).unwrap_or(c_int::MAX)
 }
 
-/// Pushes a reply in the form that scripts see. In version 2, nil becomes false, because a Lua table cannot
-/// hold nil.
+/// Pushes a reply in the form that scripts see. In RESP2 (`version` 2), nil becomes false, because a Lua
+/// table cannot hold nil.
 ///
 /// # Safety
-/// As for [`push_words`].
+/// The caller must hold no values that need dropping, because Lua may raise an error with `longjmp`.
 unsafe fn push(state: *mut lua_State, reply: &Value, version: u8) {
     // SAFETY: guaranteed by the caller, nothing here needs dropping, and stack space is checked for each
     // level.
@@ -358,7 +361,8 @@ unsafe fn push(state: *mut lua_State, reply: &Value, version: u8) {
 /// Pops the top value into a named field of the table below it.
 ///
 /// # Safety
-/// As for [`push_words`]. The table must have no metatable.
+/// The caller must hold no values that need dropping, because Lua may raise an error with `longjmp`. The
+/// table must have no metatable.
 unsafe fn name(state: *mut lua_State, field: &CStr) {
     // SAFETY: guaranteed by the caller.
     unsafe { lua_setfield(state, -2, field.as_ptr()) }

@@ -17,9 +17,10 @@ local is_stopped, next_match = native.is_stopped, native.next_match
 local INT_MAX = 2 ^ 31 - 1
 -- Maximum number of values that a C function can return.
 local MOST_RESULTS = 8000
--- Work on more bytes or elements than this also checks for a stop.
+-- A function that handles more bytes or elements than this also checks whether the script must stop.
 local SMALL = 256
--- Maximum number of elements that a C function may move. A table of 31 elements can have a length of 2^30.
+-- Maximum number of elements that a C function may move. The memory limit does not bound this number, because
+-- a sparse table with 31 elements can have a length of 2^30.
 local MOST_MOVED = 2 ^ 16
 
 -- Raises an error if the script must stop, and otherwise returns its argument.
@@ -74,7 +75,8 @@ function _G.unpack(list, first, last)
     return unpack(list, first, last)
 end
 
--- Each coroutine counts its instructions from zero, so many short ones would never reach the hook.
+-- Each coroutine counts its instructions from zero, so a script that runs many short coroutines would never
+-- trigger the instruction hook that stops it.
 function coroutine.create(body)
     return poll(create(body))
 end
@@ -139,7 +141,8 @@ function table.maxn(...)
     return poll(maxn(...))
 end
 
--- A callback that reaches the hook even if it is a C function.
+-- Wraps a callback in a Lua function, so that the instruction hook can stop the script even if the callback
+-- is a C function.
 local function hooked(callback)
     if type(callback) ~= 'function' then
         return callback
@@ -192,7 +195,8 @@ function string.rep(text, count)
     return poll_if_long(rep(text, count))
 end
 
--- The results of a search. It is reached by a tail call, which counts as a level.
+-- Returns the results of a native search, or raises its error. The error level is 3 because this function is
+-- reached by a tail call, which counts as a stack level.
 local function results(ok, ...)
     if not ok then
         error((...), 3)
@@ -228,7 +232,8 @@ end
 
 string.gfind = string.gmatch
 
--- The positions of a match, and its replacement from a table or a function.
+-- Returns the first and last position of a `gsub` match, and the replacement that the table or function
+-- `replacement` gives for it.
 local function look_up(replacement, ok, first, last, ...)
     if not ok then
         error(first, 3)

@@ -38,7 +38,8 @@ impl ClientRegistry {
         self.iter_after(0)
     }
 
-    /// Like `iter`, but only for IDs greater than `after`.
+    /// Iterates over the clients with IDs greater than `after`, in ID order. Clients that connect or
+    /// disconnect concurrently may be missed or included.
     pub(crate) fn iter_after(&self, after: u64) -> impl Iterator<Item = Arc<ClientHandle>> {
         let mut last = after;
         let mut page = Vec::new().into_iter();

@@ -16,7 +16,7 @@ pub(crate) fn arg(args: Args<'_>, place: usize) -> &[u8] {
     args.get(place).unwrap_or_default()
 }
 
-/// Like `arg`, in the form that operations take.
+/// The argument at index `place` as the `Cow` that store operations take; empty if out of range.
 #[inline]
 pub(crate) fn bytes(args: Args<'_>, place: usize) -> Cow<'_, [u8]> {
     Cow::Borrowed(arg(args, place))

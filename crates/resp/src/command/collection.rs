@@ -34,8 +34,8 @@ pub(super) fn read<T: CollectionType>(
     Plan::Read(key, Box::new(move |row| of_row(row.as_ref()).map_or_else(|refusal| refusal, answer)))
 }
 
-/// Like `read`, but the reply refers to the row instead of copying its elements. Replies with `absent` if
-/// there is no row.
+/// Reads the collection at a key and replies with the elements that `part` selects. The reply refers to the
+/// row instead of copying the elements. Replies with `absent` if there is no row.
 pub(super) fn read_shared<T: CollectionType>(
     key: &[u8],
     absent: Answer,

@@ -99,7 +99,7 @@ pub(crate) fn find(name: &[u8]) -> Option<&'static Command> {
 /// A command and its index in the command table, if found.
 pub(crate) type Found = Option<(usize, &'static Command)>;
 
-/// Like [`find`], but also returns the command's index.
+/// Finds a command by name, ignoring case, and returns it with its index in the command table.
 #[inline]
 pub(crate) fn find_with_index(name: &[u8]) -> Found {
     if name.len() > MAX_NAME_LEN {

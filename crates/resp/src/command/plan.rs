@@ -42,7 +42,7 @@ pub(crate) type FinishMany = fn(&Table, Args<'_>, &mut Outcomes<'_>) -> Answer;
 /// Decides what to do, given the current rows of the requested keys.
 pub(crate) type Decide = for<'a> fn(&Table, Args<'a>, &[Option<Row>]) -> Decision<'a>;
 
-/// Like `Decide`, for keys in several tables. Each key is paired with its table.
+/// Decides what to do, given the current rows of keys in several tables. Each key is paired with its table.
 pub(crate) type DecideAcross = for<'a> fn(&[TableKey<'a>], Args<'a>, &[Option<Row>]) -> Decision<'a>;
 /// Builds the reply from the row at one key.
 pub(crate) type FinishRead = Box<dyn FnOnce(Option<Row>) -> Answer + Send>;
@@ -71,7 +71,8 @@ pub(crate) enum Plan<'a> {
     /// Operations on the selected database that depend on rows: read these keys, decide, and commit only if
     /// they are unchanged (optimistic concurrency control).
     Guarded(Vec<&'a [u8]>, Decide),
-    /// Like `Guarded`, with keys in several databases.
+    /// Operations that depend on rows in several databases: read these keys, decide, and commit only if the
+    /// rows are unchanged.
     Across(Vec<TableKey<'a>>, DecideAcross),
     /// A read of several rows of a table.
     Query(Box<Request>),

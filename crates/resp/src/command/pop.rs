@@ -63,7 +63,8 @@ fn decide<'a, T: Ordered>(
     Decision::Answered(Reply::NullArray.into())
 }
 
-/// `numkeys key [key ...] END [COUNT count]`, with `numkeys` at index `AT`.
+/// Plans `LMPOP`, `ZMPOP` or a blocking variant. The arguments from index `AT` on are
+/// `numkeys key [key ...] END [COUNT count]`.
 pub(super) fn pop_several<'a, T: Ordered, const AT: usize>(args: Args<'a>) -> Plan<'a> {
     let (keys, ..) = match several::<T>(args, AT) {
         Ok(several) => several,

@@ -23,10 +23,7 @@ pub(super) struct RandomCount {
 }
 
 impl RandomCount {
-    /// Parses `[count [word]]` after the key.
-    ///
-    /// # Errors
-    /// Returns the error reply for the client.
+    /// Parses `[count [word]]` after the key, where `word` is an option name such as `WITHVALUES`.
     pub(super) fn read(args: Args<'_>, word: Option<&str>, seed: u64) -> Result<Self, Answer> {
         let Some(count) = args.get(2) else { return Ok(Self { count: None, with_values: false, seed }) };
         if args.len() > 3 && word.is_none() {
@@ -64,7 +61,7 @@ impl RandomCount {
                     && (count.unsigned_abs() > REPEATS_MAX
                         || count.unsigned_abs().saturating_mul(average) > BYTES_MAX) =>
             {
-                let text = "TOOLARGE a negative count may return at most 1048576 elements or 512 MiB; \
+                let text = "TOOLARGE with a negative count, the reply is limited to 1048576 elements and 512 MiB; \
                     request fewer elements";
                 Err(Answer::error(text))
             }

@@ -32,8 +32,8 @@ pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, An
     found.map_err(|error| error_reply::from_table_error(&error))
 }
 
-/// Like `table`, but rejects a read-only table. The check is needed here because a commit of several
-/// operations does not repeat it.
+/// Looks up the table that an argument names, and rejects it if it is read-only. The check is needed here
+/// because a commit of several operations does not check the access mode.
 ///
 /// # Errors
 /// Returns the error reply for the client.

@@ -97,7 +97,8 @@ impl Request {
         }
     }
 
-    /// Like `answer`, but on a blocking thread, so that other clients of this I/O thread are not delayed.
+    /// Runs the query and builds the reply on a blocking thread, so that other clients of this I/O thread are
+    /// not delayed.
     ///
     /// # Panics
     /// Outside of a tokio runtime.

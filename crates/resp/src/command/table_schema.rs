@@ -293,7 +293,8 @@ fn place_partitioned(context: &Context<'_>, name: String, options: Args<'_>) -> 
 pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
     let mut names: Vec<String> = catalog.tables().iter().map(|table| table.name()).collect();
-    // Skip databases that are already listed, because every node has a local table for each.
+    // Every node has a local table for each database, so a remote database may already be in `names`. Do not
+    // list it twice.
     let elsewhere: Vec<String> =
         catalog.remote_tables().into_iter().filter(|name| !names.contains(name)).collect();
     names.extend(elsewhere);

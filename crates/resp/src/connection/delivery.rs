@@ -15,7 +15,8 @@ use crate::session::Session;
 
 /// Replies of at least this many bytes take milliseconds to encode.
 const LONG: usize = 1 << 20;
-/// Like `LONG`, for a reply with a single string value, which is faster to encode.
+/// A reply with a single string value of at least this many bytes takes milliseconds to encode. The threshold
+/// is higher than `LONG` because one string is faster to encode.
 const LONG_COPY: usize = 16 << 20;
 /// Array replies with at least this many elements take milliseconds to encode.
 const LONG_ARRAY: usize = 16 << 10;
@@ -24,7 +25,7 @@ const LONG_ARRAY: usize = 16 << 10;
 pub(super) enum EncodeResult {
     /// The reply is in the output buffer.
     Done,
-    /// The reply must go through [`Connection::deliver`].
+    /// The reply is slow to encode, so the caller must pass it to [`Connection::deliver`].
     Long(Answer),
     /// The reply would exceed the output limit.
     Overflow,

@@ -6,8 +6,9 @@
 
 use std::cell::RefCell;
 
-/// Limits on the total size and the number of a thread's spare buffers.
+/// Maximum total size of a thread's spare buffers in bytes.
 const MAX_RETAINED_BYTES: usize = 2 * 1024 * 1024;
+/// Maximum number of spare buffers per thread.
 const KEEP_COUNT: usize = 64;
 /// Buffers of at least this size take milliseconds to free, so they are dropped on a blocking thread.
 const LARGE: usize = 16 << 20;

@@ -42,7 +42,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// Like `run_pipelined`, for commands already in the buffer. Returns a read hint if it ran out of input.
+    /// Runs the commands in the read buffer until one must wait for earlier replies. If the input runs out
+    /// first, returns a hint for how many bytes to read.
     fn run_buffered(&mut self, answers: &mut VecDeque<InFlightReply>) -> Option<usize> {
         let Self { session, parser, input, host, place, timer, bounds, .. } = self;
         let stats = place.stats();

@@ -24,8 +24,8 @@ const MEMORY_CHECK_BYTES: usize = 1 << 20;
 const UNTRACKED_BUFFER_BYTES: usize = 128 * 1024;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Like `poll_socket`, but returns `None` once the server is stopping and all received commands have been
-    /// answered.
+    /// Writes pending output and reads more input. Returns the number of bytes read (0 at the end of the
+    /// stream), or `None` once the server is stopping and all received commands have been answered.
     pub(super) fn poll_input(
         &mut self,
         context: &mut Context<'_>,

@@ -27,8 +27,9 @@ impl Default for Limits {
     }
 }
 
-/// Limits for unauthenticated clients, as in Redis. They are enough for any form of `AUTH` and `HELLO`.
+/// Maximum number of arguments from an unauthenticated client, as in Redis. Enough for any `AUTH` or `HELLO`.
 const UNAUTHENTICATED_ARGS: usize = 10;
+/// Maximum argument length for an unauthenticated client, as in Redis. Enough for any `AUTH` or `HELLO`.
 const UNAUTHENTICATED_BULK_LEN: usize = 16 * 1024;
 
 impl Limits {

@@ -68,8 +68,9 @@ pub enum Progress {
 #[derive(Debug)]
 pub struct Parser {
     limits: Limits,
-    /// The limits currently in effect, which are lower while the client is unauthenticated.
+    /// The current limit on the number of arguments. It is lower while the client is unauthenticated.
     accepted_args: usize,
+    /// The current limit on the length of an argument. It is lower while the client is unauthenticated.
     accepted_bulk_len: usize,
     /// The arguments found so far, relative to the request's first byte or to `text`.
     spans: Vec<Span>,

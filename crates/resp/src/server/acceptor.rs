@@ -214,8 +214,8 @@ fn prepare(stream: &TcpStream, bounds: &Bounds) {
     let _ = stream.set_nodelay(true);
     if bounds.tcp_keepalive_s > 0 {
         let after = Duration::from_secs(bounds.tcp_keepalive_s);
-        // As in Redis, probing lasts as long as the idle time. The system counts whole seconds and rejects a
-        // zero interval.
+        // As in Redis, spread the probes over a period equal to the keepalive idle time. The operating system
+        // counts whole seconds and rejects a zero interval.
         let interval = (after / KEEPALIVE_PROBES).max(Duration::from_secs(1));
         let keepalive =
             TcpKeepalive::new().with_time(after).with_interval(interval).with_retries(KEEPALIVE_PROBES);

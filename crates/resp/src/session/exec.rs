@@ -280,7 +280,7 @@ async fn exec_later(
         attempt = planner.attempt(&queue, &watches);
         for (piece, before) in attempt.pieces.iter_mut().zip(pieces) {
             if matches!(piece, PlannedReply::Session(_)) {
-                // A session command runs only once.
+                // Keep the reply from the previous attempt, because a session command must run only once.
                 *piece = before;
             }
         }

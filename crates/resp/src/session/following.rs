@@ -146,7 +146,8 @@ impl Session {
         poll_fn(|context| self.poll_push(context)).await
     }
 
-    /// As [`next_push`](Self::next_push), for callers that wait for other things too.
+    /// Polls for the next push message. Use it instead of [`next_push`](Self::next_push) to wait for other
+    /// events at the same time.
     pub fn poll_push(&mut self, context: &mut Context<'_>) -> Poll<Answer> {
         self.register_waker(context.waker());
         if let Some(message) = self.client_handle.take_message() {

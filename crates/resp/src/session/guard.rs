@@ -61,7 +61,8 @@ pub(super) fn places<'k>(home: &Arc<Table>, keys: Vec<&'k [u8]>) -> Vec<TableKey
     keys.into_iter().map(|key| (home.clone(), key.into())).collect()
 }
 
-/// The database that physically stores this database's rows, given the swaps in an overlay.
+/// The database that physically stores the rows of `table`. It differs from `table` if `overlay` holds an
+/// uncommitted `SWAPDB` of that database.
 pub(crate) fn origin<'t>(catalog: &'t Catalog, overlay: &Overlay, table: &'t Arc<Table>) -> &'t Arc<Table> {
     let origin = overlay.origin(table.id());
     if origin == table.id() { table } else { catalog.database_of(origin).unwrap_or(table) }

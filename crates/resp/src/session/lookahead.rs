@@ -39,7 +39,8 @@ fn keys(pipeline: &[u8]) -> impl Iterator<Item = &[u8]> {
     subjects(pipeline).filter_map(|subject| subject.key)
 }
 
-/// The key of the next two commands, if it is the same and both have an argument that could be a hash field.
+/// The key shared by the next two commands. Returns `None` if their keys differ, or if either command has no
+/// argument that could be a hash field.
 fn common_key(pipeline: &[u8]) -> Option<&[u8]> {
     let mut subjects = subjects(pipeline);
     let (one, other) = (subjects.next()?, subjects.next()?);

@@ -122,8 +122,8 @@ impl Session {
         }
         self.in_flight.forwarded += 1;
         self.in_flight.add(on.slots, &Pending::Forwarded);
-        // The task ends with the connection, because a late retry could overwrite what the client wrote on a
-        // new connection.
+        // Dropping the `JoinSet` aborts the task when the connection closes. Otherwise a late retry could
+        // overwrite what the client has since written on a new connection.
         let mut task = JoinSet::new();
         task.spawn(self.ask(on.partition, on.args));
         Some(Execution::Later(Box::pin(async move {

@@ -73,7 +73,8 @@ impl Session {
         }))
     }
 
-    /// Like `partition_of_table`, for a command on the selected database.
+    /// The partition that a command on the selected database accesses, and the command to run there. Returns
+    /// `None` if the command does not use a partition.
     fn partition_of_database(
         &self,
         command: &Command,

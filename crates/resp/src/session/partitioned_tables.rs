@@ -42,7 +42,7 @@ pub(super) fn targets(
     Ok(slots(command, table, args)?.into_iter().map(|slot| of.of_slot(slot)).collect())
 }
 
-/// Like `targets`, but returns hash slots.
+/// The hash slot of each key or record of a command, in argument order.
 fn slots(command: &Command, table: &Table, args: Args<'_>) -> Result<Vec<u16>, Answer> {
     let takes_one = matches!(command.name, "t.write" | "t.counter");
     let words = args.skip(2).iter().take(if takes_one { 1 } else { usize::MAX });

@@ -285,7 +285,8 @@ async fn ask(host: &Arc<Host>, name: &str, request: &ArgsBuf, version: Version) 
     ask_in_order(host, name, std::slice::from_ref(request), version).await
 }
 
-/// Like `ask`, for several commands of one client. Returns the reply to the last one.
+/// Runs several commands of one client, in order, on the node that has a partition, retrying while the
+/// partition moves. Returns the reply to the last command.
 pub(super) async fn ask_in_order(
     host: &Arc<Host>,
     name: &str,

@@ -152,7 +152,8 @@ impl Session {
                 return Execution::Done(Reply::NullArray.into());
             }
         }
-        // Session commands run now, because the future has no session.
+        // Run commands that act on the session now, because the future that runs the transaction cannot
+        // borrow the session.
         let is_script =
             |(command, _): &(&command::Command, ArgsBuf)| matches!(command.run, command::Run::Script(_));
         let scripts_end = queue.commands.iter().rposition(is_script).unwrap_or(0);

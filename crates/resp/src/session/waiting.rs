@@ -167,7 +167,8 @@ impl Session {
             table: (!is_elsewhere).then(|| self.database.clone()),
             keys: keys.collect(),
             request: args.to_buf(),
-            // `XREADGROUP` may have taken entries from its other streams.
+            // `XREADGROUP` cannot ignore a `WRONGTYPE` error, because it may already have taken entries from
+            // its other streams.
             ignores_wrong_type: command.name != "xreadgroup",
             client_handle: self.client_handle.clone(),
         }

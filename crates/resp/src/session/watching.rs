@@ -21,7 +21,8 @@ struct Watch {
     table: Arc<Table>,
     /// The version of the key's row, or 0 if the key was absent.
     version: u64,
-    /// When the database was last swapped. As in Redis, a swap counts as a change to a key that existed.
+    /// The commit clock of the database's last `SWAPDB`. As in Redis, a swap counts as a change to a key that
+    /// existed.
     swapped: u64,
     /// The commit clock before the key was read.
     clock: u64,

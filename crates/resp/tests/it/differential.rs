@@ -38,7 +38,7 @@ type Command = Vec<Vec<u8>>;
 impl Pair {
     fn ask(&mut self, command: &Command) -> (Reply, Reply) {
         if self.is_cluster && command[0].eq_ignore_ascii_case(b"SWAPDB") {
-            // Replicated databases reject this command.
+            // Replicated databases reject `SWAPDB`, so send `PING` instead.
             return self.ask(&vec![b"PING".to_vec()]);
         }
         let shown = command.iter().map(|arg| arg.escape_ascii().to_string()).collect::<Vec<_>>().join(" ");

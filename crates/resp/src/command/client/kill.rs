@@ -84,7 +84,7 @@ pub(super) fn kill(session: &mut Session, args: Args<'_>) -> Answer {
         } else if filters.skip_self {
             continue;
         } else {
-            // The client must still receive the reply to this command.
+            // The client is killing itself. Close its connection only after the reply to this command.
             session.close();
         }
         killed += 1;

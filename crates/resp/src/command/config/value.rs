@@ -16,7 +16,7 @@ pub(super) fn number(text: &str, range: RangeInclusive<i64>) -> Result<i64, Stri
     Err(format!("argument must be between {} and {} inclusive", range.start(), range.end()))
 }
 
-/// Like `number`, for non-negative values.
+/// Parses a non-negative integer within `range`.
 pub(super) fn natural(text: &str, range: RangeInclusive<i64>) -> Result<u64, String> {
     number(text, range).map(|number| u64::try_from(number).unwrap_or(0))
 }

@@ -87,7 +87,7 @@ fn decide_move<'a>(args: Args<'a>, rows: &[Option<Row>], from: End, to: End) -> 
     let push = Op::ChangeList { key: arg(args, 2).into(), step };
     let mut ops = vec![List::popped(arg(args, 1), from, 1), push];
     if arg(args, 1) == arg(args, 2) {
-        // Push first, so that the list never becomes empty and keeps its TTL.
+        // The source is also the destination. Push first, so that the list never becomes empty and loses its TTL.
         ops.reverse();
     }
     Decision::Commit(ops, finish_move)

@@ -72,8 +72,8 @@ struct Query {
 }
 
 impl Query {
-    /// Parses `min max` at index `at`, and the options that follow. `given` holds `by` and `reversed` if the
-    /// command name implies them.
+    /// Parses `min max` at index `at`, and the options that follow. `given` holds the range kind and whether
+    /// the order is reversed, for commands whose name implies them, such as `ZREVRANGEBYSCORE`.
     fn parse(
         args: Args<'_>,
         at: usize,

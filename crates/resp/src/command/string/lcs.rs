@@ -99,7 +99,8 @@ struct Table {
 }
 
 impl Table {
-    /// O(one × other) time, plus one bit of memory per cell if `way_back` is set.
+    /// Computes the length of the longest common subsequence in O(one × other) time. If `way_back` is set,
+    /// also stores one bit per cell for backtracking.
     fn compare(one: &[u8], other: &[u8], way_back: bool) -> Self {
         let cells = if way_back { one.len() * other.len() } else { 0 };
         let mut up = vec![0_u64; cells.div_ceil(64)];

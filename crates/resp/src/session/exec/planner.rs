@@ -68,8 +68,9 @@ impl Planner<'_> {
         let queried: BTreeSet<TableId> = pieces.iter().filter_map(PlannedReply::queried_table).collect();
         let has_queries = !queried.is_empty();
         let submitted = if has_queries {
-            // A commit goes to the group of the tables that it names, and its snapshot covers only that
-            // group. Name each queried table with a read. These come last, so no reply takes their outcomes.
+            // A commit goes to the replication group of the tables in its operations, and its snapshot covers
+            // only that group. Add a `Count` for each queried table so that the snapshot includes it. These
+            // operations come last, so their outcomes are not used for any reply.
             ops.extend(queried.into_iter().map(|table| TableOp { table, op: Op::Count }));
             self.host.catalog.submit_around(checks, ops)
         } else if is_guarded {

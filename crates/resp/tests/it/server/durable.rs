@@ -45,7 +45,7 @@ fn a_slow_query_returns_only_durable_rows() {
     let (server, _workers) = serve_on(&disc, Gate { arrived, opened: Mutex::new(opened) });
     let [mut writer, mut reader] = [(); 2].map(|()| Client::connect(server.local_addr()));
     assert_eq!(writer.say("T.CREATE t ATTRS id STORAGE disc DURABILITY commit"), Reply::OK);
-    // The row has a TTL, so the query reads the clock after reading it.
+    // The row has a TTL, so a query that reads the row then reads the clock, where `Gate` blocks it.
     assert_eq!(writer.say("T.WRITE t {\"id\":1} TTL 1000000"), Reply::OK);
     reader.send_bytes(b"*3\r\n$7\r\nT.MATCH\r\n$1\r\nt\r\n$2\r\n{}\r\n");
     // All earlier writes are durable, so the query had nothing to wait for at the start.

@@ -48,7 +48,8 @@ fn announced_lengths_use_no_memory() {
     until("all of it is read", || server.host().stats().totals().bytes_in > 20 * 100_000);
     is_alive(&server);
     if let (Some(before), Some(after)) = (before, resident()) {
-        // Other tests run concurrently in this process. The 20 announced values would take 8 GB.
+        // The bound is loose because other tests run concurrently in this process. Allocating the 20
+        // announced values would take 8 GB.
         let grown = after.saturating_sub(before);
         println!("20 half-sent values of 400 MB: {grown} bytes of memory");
         assert!(grown < 1 << 30, "{grown}");
@@ -87,7 +88,7 @@ fn half_sent_requests_take_no_more_memory_than_all_clients_may() {
         println!(
             "20 values of 400 MB, 48 MB sent of each: {grown} bytes of memory, {evicted} clients sent away"
         );
-        // Other tests run concurrently in this process. The clients sent 960 MB.
+        // The bound is loose because other tests run concurrently in this process. The clients sent 960 MB in total.
         assert!(grown < 4 * MAX, "{grown}");
     }
     assert!(evicted >= 10, "{evicted}");

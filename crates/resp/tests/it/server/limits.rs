@@ -48,7 +48,7 @@ fn a_client_that_reads_nothing_is_not_read_from_for_ever() {
     (0..1_000).for_each(|_| writer::write_command(&mut bytes, ["GET", "k"]));
     let mut lazy = Client::connect(server.local_addr());
     lazy.send_bytes(&bytes);
-    // Replying to all of them would take a gibibyte. The server has written far less than that.
+    // Replying to all 1,000 `GET`s would take 1 GiB. Check that the server has written far less.
     assert_eq!(reader.say("PING"), Reply::simple("PONG"));
     let before = server.host().stats().totals();
     assert!(before.bytes_out < 64 << 20, "{before:?}");

@@ -182,7 +182,7 @@ impl Random {
             }
             15 => {
                 let name = self.pick(&["ZLEXCOUNT", "ZREMRANGEBYLEX"]);
-                // The result is defined only if all scores are equal.
+                // Use the key `lex`, because a lexicographical range is defined only if all scores are equal.
                 command(&[name, "lex", self.pick(&MEMBER_BOUNDS), self.pick(&MEMBER_BOUNDS)])
             }
             16 => {
