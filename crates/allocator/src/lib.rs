@@ -48,7 +48,7 @@ pub fn keep_freed_memory() -> bool {
 }
 
 /// Sets an option unless the user has set it. Returns whether the option now has our value.
-#[expect(unsafe_code, reason = "worth a sixth of a write under a snapshot; there is no safe form")]
+#[expect(unsafe_code, reason = "saves a sixth of a write's time during a snapshot; no safe API exists")]
 fn set(setting: &Setting) -> bool {
     // SAFETY: both functions require that no other thread is running. The caller has checked that this is the
     // only thread, and only this thread could start a new one. The functions accept any option number, and

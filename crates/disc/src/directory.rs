@@ -75,12 +75,12 @@ impl DataDirectory {
         let names = disc.list().map_err(DiscError::io("list", "the data directory"))?;
         if names.iter().any(|name| name == REPAIR_MARK) {
             let what = "a repair was interrupted; run `mnemon repair` again".to_owned();
-            return Err(DiscError::Missing { file: "a part of the data directory".to_owned(), what });
+            return Err(DiscError::Missing { file: "part of the data directory".to_owned(), what });
         }
         let node = if names.iter().any(|name| name == IDENTITY_NAME) {
             identity::read(&*disc)?
         } else if let Some(left) = names.iter().find(|name| is_data_file(name)) {
-            let what = format!("this file must hold the node's ID, because the directory contains {left}");
+            let what = format!("it holds the node's ID, which is needed to use the existing file {left}");
             return Err(DiscError::Missing { file: IDENTITY_NAME.to_owned(), what });
         } else {
             let node = NodeId::from_random(random());

@@ -149,8 +149,8 @@ impl Inspector<'_> {
             return report(name, FileKind::Unknown, false, Ok(0));
         };
         if let Some(generation) = parse_manifest_name(name) {
-            // A manifest that is newer than the usable one counts as required, because it should have been
-            // the current one.
+            // Treat a manifest that is newer than the usable one as required, because it would be the current
+            // manifest if it were usable.
             let current = self.manifest.as_ref().map_or(0, |manifest| manifest.generation);
             let read = Manifest::read(self.disc, generation, node);
             return report(name, FileKind::Manifest, generation >= current, read.map(|_| 0));

@@ -60,7 +60,7 @@ use frame::FrameKind;
 use shared::Shared;
 use state::{CommitterState, LogState, cost};
 
-/// Entries of at least this size are likely to need segments that are not prepared yet.
+/// The size from which an entry is likely to need more segments than are preallocated.
 const LARGE_ENTRY: usize = 1 << 20;
 
 /// When an entry is synced.
@@ -97,7 +97,7 @@ pub enum Purpose {
     /// The entry may add data.
     #[default]
     Write,
-    /// The entry deletes data and may use all but one sixteenth of the reserved segment.
+    /// The entry deletes data. It may use up to 15/16 of the segment that is reserved for freeing space.
     Delete,
     /// The entry is small, deletes whole tables of data, and may use the entire reserved segment.
     Clear,
@@ -461,7 +461,8 @@ fn schedule_sync(state: &mut LogState, last: u64, durability: Durability) -> boo
     match state.committer_state {
         CommitterState::Busy => false,
         CommitterState::Asleep => true,
-        // The first waiter wakes the committer for a sync. Until then, more entries can join the batch.
+        // Do not wake the committer for a sync: the first caller that waits for one does that. Until then, more
+        // entries can join the batch.
         CommitterState::BriefWait => state.batch.bytes >= WRITE_AT_BYTES,
     }
 }

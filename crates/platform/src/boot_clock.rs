@@ -23,8 +23,8 @@ pub fn since_boot() -> Duration {
     }
 }
 
-/// [`since_boot`] as an `Instant`. Compare it only with other results of this function, because it gains on
-/// `Instant::now` with every suspend.
+/// Returns [`since_boot`] as an `Instant`. Compare it only with other results of this function, because each
+/// suspend moves it further ahead of `Instant::now`.
 #[must_use]
 pub fn boot_instant() -> Instant {
     #[expect(clippy::disallowed_methods, reason = "it serves only as an origin")]

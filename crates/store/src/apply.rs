@@ -13,8 +13,8 @@ use crate::row_slot::RowSlot;
 
 /// Applies one operation on one key.
 pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpError> {
-    // A read must not delete an expired row. Whether a read holds the write lock depends on the shard layout,
-    // so replicas would diverge.
+    // A read must not delete an expired row, or replicas would diverge: whether a read holds the write lock
+    // depends on each replica's shard layout.
     if op.is_read() {
         let live = slot.row().filter(|row| !row.is_expired(slot.now_ms()));
         live.iter().for_each(|row| slot.record_access(row));

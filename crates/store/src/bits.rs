@@ -68,8 +68,8 @@ impl BitField {
         self.offset.saturating_add(u64::from(self.bits)).div_ceil(8)
     }
 
-    /// Returns the field's first byte, and the number of bits that follow the field in the nine-byte window
-    /// starting there.
+    /// Returns the index of the field's first byte, and the number of bits after the field within the nine
+    /// bytes that start at that index.
     fn place(&self) -> (usize, u32) {
         let first = usize::try_from(self.offset / 8).unwrap_or(usize::MAX);
         (first, 72 - (self.offset % 8) as u32 - u32::from(self.bits))

@@ -368,8 +368,8 @@ impl Store {
         space.trees.retain(&named).map_err(failed)
     }
 
-    /// Returns the current list of tables. It includes every table known to the log when the checkpoint
-    /// started.
+    /// Returns the current list of tables, which includes every table that the log referred to when the
+    /// checkpoint started.
     fn image(&self, snapshot: &Snapshot, change: Option<&StorageChange>) -> StoreImage {
         let image = |copy: &TableReplica| {
             let mut image = TableImage::of(copy);
@@ -384,14 +384,14 @@ impl Store {
         StoreImage { clock: snapshot.clock(), time_ms: self.now_ms(), tables }
     }
 
-    /// Like `image`, for a single table.
+    /// Returns a table list that contains only `copy`.
     fn image_of(&self, copy: &TableReplica, clock: u64) -> StoreImage {
         StoreImage { clock, time_ms: self.now_ms(), tables: vec![TableImage::of(copy)] }
     }
 }
 
-/// Returns a replica's damage after waiting for logged commits to finish, because a commit that clears the
-/// table also repairs it.
+/// Returns why the replica is damaged, if it is. Waits for logged commits to finish first, because a commit
+/// that clears the table also repairs it.
 fn damage_of(copy: &TableReplica) -> Option<Arc<Damage>> {
     copy.damaged()?;
     copy.quiesce();

@@ -34,9 +34,9 @@ pub enum Check<'a> {
         table: TableId,
         /// The attribute of the index that was scanned, or `None` for a scan of the rows.
         index: Option<u16>,
-        /// Where the scan began: a key, or an index's composite key.
+        /// The scan's start bound: a key, or an index's composite key.
         from: Bound<Box<[u8]>>,
-        /// Where it ended.
+        /// The scan's end bound.
         to: Bound<Box<[u8]>>,
         /// The keys and versions that the scan returned.
         seen: Vec<Seen>,

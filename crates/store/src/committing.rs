@@ -41,8 +41,9 @@ type Copies<'c> = SmallVec<[&'c TableReplica; 2]>;
 struct RowLocation {
     /// The index of the replica in the commit's list.
     copy: usize,
-    /// The key's hash and shard; 0 where there is no key.
+    /// The key's hash, or 0 if there is no key.
     hash: u64,
+    /// The key's shard, or 0 if there is no key.
     shard: usize,
 }
 
@@ -57,7 +58,8 @@ struct RowLocations<'c> {
 struct LockSet<'g, 'i> {
     copies: &'g [&'g TableReplica],
     shards: ShardLocks<'g>,
-    /// Indexed like `copies`. Empty if none of the commit's tables has an index.
+    /// The locked indexes of each replica, in the order of `copies`. Empty if none of the commit's tables has
+    /// an index.
     indexes: Vec<LockedIndexes<'i>>,
 }
 
@@ -132,8 +134,8 @@ impl Store {
             Ok(logged) => logged.flatten(),
             Err(error) => {
                 if commit.with_before {
-                    // A snapshot was announced above. Open and close it, or it would count as opening
-                    // indefinitely.
+                    // Open and close the snapshot that `announce_snapshot` registered. Otherwise it would stay
+                    // in the "opening" state forever.
                     drop(self.before(context.version, Vec::new()));
                 }
                 return Err(error);
@@ -236,7 +238,7 @@ impl<'c> RowLocations<'c> {
         self.copies.iter().any(|copy| copy.is_disc_only())
     }
 
-    /// Whether the pending entry covers every write that must be logged. This is checked under the locks,
+    /// Whether the prepared log entry covers every write that must be logged. This is checked under the locks,
     /// because a table may have become disk-backed since the entry was encoded.
     fn writes_are_logged(&self, commit: &Commit<'_>, pending_entry: Option<&PendingEntry<'_>>) -> bool {
         let writes = commit.ops.iter().zip(&self.ops).filter(|(op, _)| !op.op.is_read());
@@ -293,7 +295,7 @@ fn copies_of<'c>(commit: &Commit<'_>, tables: &'c Tables) -> Result<Copies<'c>, 
     let swapped = commit.ops.iter().filter_map(|op| op.op.other_table());
     let ids = commit.ops.iter().map(|op| op.table).chain(commit.checks.iter().map(Check::table));
     for id in ids.chain(swapped) {
-        // Most commits touch one table, and the others tend to name each table several times in a row.
+        // Search from the end: a commit usually touches one table, or names each table several times in a row.
         if copies.iter().rev().any(|copy| copy.id() == id) {
             continue;
         }

@@ -36,7 +36,7 @@ pub struct Counters {
     pub(crate) subscribed: AtomicUsize,
     /// The number of commits in progress that have thousands of operations.
     pub(crate) long_commits: AtomicUsize,
-    /// The number of replicas that are closed to all access.
+    /// The number of replicas that reject all access because they are loading or damaged.
     pub(crate) closed: Arc<AtomicUsize>,
 }
 

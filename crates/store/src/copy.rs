@@ -40,8 +40,8 @@ pub struct TableOptions {
     pub max_bytes: Option<u64>,
     /// The durability of a disk-backed table, or `None` for a RAM-only table.
     pub disc: Option<Durability>,
-    /// Whether the rows are stored on disk, with only a few in RAM, so that they may exceed memory. Requires `disc` and
-    /// excludes bounds.
+    /// Whether the rows are stored on disk, with only a few in RAM, so that they may exceed memory. Requires
+    /// `disc`, and cannot be combined with `max_entries` or `max_bytes`.
     // Serialized separately, so that data written before disk-only tables existed stays readable.
     #[serde(skip)]
     pub disc_only: bool,
@@ -84,11 +84,11 @@ pub struct TableReplica {
     pub(crate) schema_version: AtomicU64,
     /// The clock at which a schema change created the replica, or 0 if it was loaded.
     pub(crate) created_at_clock: AtomicU64,
-    /// Controls access to the replica.
+    /// Whether the replica is loading, damaged or write-locked.
     pub(crate) gate: Gate,
-    /// The row count and total size, maintained only for tables with size limits. Other tables sum their
-    /// shards on demand.
+    /// The row count, maintained only for tables with size limits. Other tables sum their shards on demand.
     entries: AtomicI64,
+    /// The total size of the rows, maintained only for tables with size limits.
     bytes: AtomicI64,
     /// Cached totals over all shards.
     pub(crate) totals: CachedTotals,
@@ -106,7 +106,7 @@ pub struct TableReplica {
     pub(crate) swaps: Swaps,
     /// The counter that numbers key leases.
     pub(crate) leases_taken: AtomicU64,
-    /// Clients that wait for elements.
+    /// Clients that block until an element is added under a key.
     pub(crate) arrivals: Arc<KeyWaiters>,
     /// The on-disk rows of a disk-only table.
     pub(crate) disc_table: Option<Box<DiscOnlyTable>>,
@@ -284,7 +284,7 @@ impl TableReplica {
         self.subscribed.load(Ordering::SeqCst)
     }
 
-    /// Attributes with an index that is complete.
+    /// Returns the attributes whose indexes are fully built.
     #[must_use]
     pub fn indexed(&self) -> Vec<u16> {
         self.indexes.load().iter().filter(|index| index.is_complete()).map(|index| index.attribute).collect()

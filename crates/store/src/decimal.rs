@@ -86,7 +86,7 @@ pub fn add(one: &[u8], other: &[u8]) -> Result<String, OpError> {
     }
     match (Exact::parse(one), Exact::parse(other)) {
         (Ok(one), Ok(other)) => Ok(one.add(other).rounded(SCALE as usize).checked()?.text()),
-        // `NotANumber` takes precedence over `NotFinite`.
+        // If one operand is not a number and the other is infinite, report `NotANumber`.
         (Err(OpError::NotANumber), _) | (_, Err(OpError::NotANumber)) => Err(OpError::NotANumber),
         (Err(cause), _) | (_, Err(cause)) => Err(cause),
     }

@@ -43,8 +43,8 @@ const CHANGE_OVERHEAD: usize = 80;
 /// Maximum length of a row key or index entry ([`entry_keys`](crate::entry_keys)) in a disk-only table. It
 /// leaves room for the prefix that distinguishes them in the tree.
 pub const MAX_KEY_BYTES: usize = MAX_ROW_KEY_BYTES - 16;
-/// A record of up to this size cannot have a key or index entry that exceeds `MAX_KEY_BYTES`, because encoded
-/// keys are less than four times as long as their terms.
+/// The record size up to which key lengths need no check. An encoded key is less than four times as long as its
+/// term, so no key or index entry of such a record can exceed `MAX_KEY_BYTES`.
 pub const SHORT_RECORD_BYTES: usize = MAX_KEY_BYTES / 4;
 
 /// What a map stores. The maps of a table share one tree, and each has its own key prefix.
@@ -91,7 +91,7 @@ impl MapKind {
 pub(crate) struct Change {
     /// `None` if the row was deleted, in which case the flush writes a tombstone.
     pub(crate) row: Option<Row>,
-    /// The key did not exist before, so deleting the row needs no tombstone.
+    /// Whether the key was absent before this change, so that deleting the row needs no tombstone.
     is_new: bool,
 }
 
@@ -124,7 +124,7 @@ pub(crate) struct DiscOnlyRows {
     /// Whether a key that is not found in memory can be assumed absent from the tree on insert. This is false
     /// while an index is being built.
     is_complete: bool,
-    /// Ranges that scans can skip.
+    /// Key ranges that are known to be empty, which scans can skip.
     gaps: Arc<EmptyRanges>,
     /// Incremented whenever the tree changes, so that a reader can detect that its unlocked read is stale.
     tree_version: u64,

@@ -37,7 +37,7 @@ impl AtomicDurability {
     const RAM: u64 = 0;
     const COMMIT: u64 = 1;
     const NONE: u64 = 2;
-    /// Values from here on encode an interval in milliseconds, offset by this constant.
+    /// A stored value of `INTERVAL + n` encodes a sync interval of `n` milliseconds.
     const INTERVAL: u64 = 3;
 
     pub(crate) fn new(disc: Option<Durability>) -> Self {

@@ -74,7 +74,7 @@ pub enum StoreError {
     },
     /// A commit exceeds the size limit for messages between nodes.
     #[error(
-        "a commit of {bytes} bytes exceeds the limit of {limit} bytes for replicated tables; write less at once"
+        "a commit of {bytes} bytes exceeds the limit of {limit} bytes for replicated tables; split the write"
     )]
     TooLarge {
         /// Its length.

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-/// Freeing this many rows or elements takes about a millisecond.
+/// The number of rows or elements from which a value is freed in the background. Freeing that many takes about
+/// a millisecond.
 const BACKGROUND_FREE_MIN: usize = 10_000;
 
 thread_local! {
@@ -16,7 +17,7 @@ thread_local! {
 
 #[cfg(test)]
 thread_local! {
-    /// The number of values that this thread has handed off.
+    /// The number of values that this thread has passed to the background thread.
     static HANDED_OFF: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -76,7 +77,7 @@ mod tests {
     use crate::kind::Kind;
     use crate::{ManualClock, Op, Row, Store, StoreConfig, TableId};
 
-    /// Counts the values that this thread hands off while `during` runs.
+    /// Counts the values that this thread passes to the background thread while `during` runs.
     fn left(during: impl FnOnce()) -> usize {
         let before = HANDED_OFF.get();
         during();

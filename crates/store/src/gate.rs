@@ -34,7 +34,7 @@ pub(crate) struct Gate {
     damage: Mutex<Option<Arc<Damage>>>,
     load_done: AtomicU64,
     load_total: AtomicU64,
-    /// The number of closed replicas in the store.
+    /// The number of replicas in the store that reject all access.
     closed: Arc<AtomicUsize>,
 }
 
@@ -126,7 +126,7 @@ impl TableReplica {
         if self.gate.has(SEALED | CLOSED | GONE) { Err(self.refusal()) } else { Ok(()) }
     }
 
-    /// Returns the error for a replica that is closed or sealed.
+    /// Returns the error for a replica that rejects all access or is write-locked.
     #[cold]
     fn refusal(&self) -> StoreError {
         match self.damaged() {

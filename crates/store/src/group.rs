@@ -141,8 +141,8 @@ pub trait Group: Replica {
     /// only commits that check its schema version. It is dropped if the requesting node stops before then.
     fn reserve_table(&self, table: NewTable) -> CommitResult<Result<TableId, StoreError>>;
 
-    /// Waits until the other nodes have freed the name of a reserved table. With `by_all`, unreachable nodes
-    /// must do so too.
+    /// Waits until the other nodes have confirmed that no local data uses the name of a reserved table. With
+    /// `by_all`, unreachable nodes must confirm too.
     ///
     /// # Errors
     /// `Occupied` with the name of the node, `NoQuorum` if a node did not reply, `NoTable`.
@@ -171,7 +171,7 @@ pub trait Group: Replica {
         0
     }
 
-    /// The fenced tables, as of [`position`](Self::position) or later.
+    /// Returns the tables whose writes are blocked by a [`Fence`], as of [`position`](Self::position) or later.
     fn fences(&self) -> Vec<(TableId, Fence)> {
         Vec::new()
     }
@@ -180,7 +180,8 @@ pub trait Group: Replica {
     /// also aborts the table moves of unreachable members by lifting their fences. Does not wait.
     fn release_abandoned(&self) {}
 
-    /// Reports that this node has freed the name of a reserved table, or what occupies it. Does not wait.
+    /// Reports whether the name of a reserved table is free on this node: `occupied` is `None` if it is, and
+    /// otherwise describes the local data that uses it. Does not wait.
     fn answer_reservation(&self, table: TableId, occupied: Option<Occupied>);
 }
 

@@ -13,10 +13,11 @@ use crate::event::TableId;
 pub struct Fence {
     /// Identifies one attempt to move the table. Chosen at random.
     pub id: u64,
-    /// The placeholder in the main group whose fence, with the same ID, decides the move.
+    /// The main group's placeholder for this table. The placeholder has a fence with the same ID, called the
+    /// deciding fence, which determines whether the move completes.
     ///
-    /// `None` marks the deciding fence itself. Lifting it aborts the move, so the group may lift it at any
-    /// time. Other fences may be lifted only after the deciding one.
+    /// `None` if this is the deciding fence. Lifting that fence aborts the move, so the group may lift it at
+    /// any time. Other fences may be lifted only after the deciding one.
     pub placeholder: Option<TableId>,
 }
 

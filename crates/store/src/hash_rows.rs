@@ -95,12 +95,12 @@ impl HashRows {
         self.leaves[at].segment.find_mut(hash, |row| row.is_of(key))
     }
 
-    /// See [`Segment::chunk_address`].
+    /// Returns the address of the bucket for `hash`, for prefetching; see [`Segment::chunk_address`].
     pub(crate) fn chunk_address(&self, hash: u64) -> *const u8 {
         self.segment_at(hash).chunk_address(hash)
     }
 
-    /// See [`Segment::row_address`].
+    /// Returns the address of the likely row for `hash`, for prefetching; see [`Segment::row_address`].
     pub(crate) fn row_address(&self, hash: u64) -> *const u8 {
         self.segment_at(hash).row_address(hash)
     }

@@ -30,8 +30,8 @@ const SPACE_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The log of a store that may have disk-backed tables.
 pub(crate) struct Journal {
     pub(crate) log: Log,
-    /// The log sequence number up to which entries must be synced before they are acknowledged (exclusive),
-    /// or 0 if there are no such entries.
+    /// One past the sequence number of the last entry that must be synced before it is acknowledged, or 0 if
+    /// there is no such entry.
     awaited: AtomicU64,
     /// Counts deleting commits and schema changes.
     deletions: AtomicU64,
@@ -197,7 +197,8 @@ impl PendingEntry<'_> {
     pub(crate) fn note(mut self, clock: u64) -> Result<Appended, StoreError> {
         entry::set_clock(&mut self.bytes, clock);
         for copy in &self.copies {
-            // Update this before appending: a redundant checkpoint is harmless, but a skipped one is not.
+            // Update `last_logged` before appending. At worst, this causes a redundant checkpoint of the table;
+            // the opposite order could skip a necessary one.
             copy.last_logged.fetch_max(clock, Ordering::SeqCst);
         }
         let journal = self.journal;

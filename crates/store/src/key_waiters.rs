@@ -45,8 +45,8 @@ impl Waiter {
 }
 
 impl Queue {
-    /// Notifies the first waiter for `key` whose ticket is at least `from`. A waiter with an unconsumed
-    /// notification will see this element too.
+    /// Notifies the first waiter for `key` whose queue number is at least `from`. If that waiter already has a
+    /// pending notification, it finds the new element when it handles that one.
     fn notify(&mut self, key: &[u8], from: u64) {
         let first = self.by_key.get(key).and_then(|tickets| tickets.range(from..).next());
         first.and_then(|ticket| self.waiters.get_mut(ticket)).into_iter().for_each(Waiter::notify);
@@ -157,7 +157,7 @@ impl Drop for KeyWaiter {
                     queue.by_key.remove(key);
                 }
             }
-            // This waiter may have left elements behind or never checked, so notify the next one.
+            // Notify the next waiter, because this one may be leaving without having taken every available element.
             queue.notify(key, 0);
         }
     }

@@ -16,8 +16,8 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 /// Rows that a commit has built and not yet written, and rows it has replaced.
 #[derive(Debug, Default)]
 pub(crate) struct LargeRows {
-    /// Each row is stored with the address of its source bytes, so the row of a failed operation is not used
-    /// by another.
+    /// Prebuilt rows, each with the address of the bytes it was built from. Matching by address keeps an
+    /// operation from taking the row that was built for an earlier, failed operation.
     built: Vec<(usize, Row)>,
     replaced: Vec<Row>,
     built_bytes: usize,

@@ -55,7 +55,7 @@ pub fn kilobytes_in(file: &str, name: &str) -> Option<u64> {
     Some(kilobytes * 1024)
 }
 
-/// Returns `None` in a simulation, which must not depend on the real machine.
+/// Reads a system file. Returns `None` in a simulation, which must not depend on the real machine.
 fn read_system_file(file: &str) -> Option<String> {
     if mnemon_platform::is_simulated() { None } else { std::fs::read_to_string(file).ok() }
 }

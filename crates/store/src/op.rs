@@ -248,8 +248,8 @@ pub enum Op<'a> {
         /// The other table.
         with: TableId,
     },
-    /// Like `Counter`, for an attribute whose type has a narrower integer range. A sum outside the range
-    /// fails with `OutOfRange`. Outcome: `Int`.
+    /// Adds to an integer attribute whose type has a narrower range than `i64`. A sum outside that range fails
+    /// with `OutOfRange`. Outcome: `Int`.
     BoundedCounter {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]

@@ -71,7 +71,8 @@ impl Store {
 }
 
 impl TableReplica {
-    /// Checks a schema epoch. Call this only with no concurrent writers; a commit checks it under its locks.
+    /// Checks that an operation prepared in schema epoch `epoch` is still valid. Writers must be excluded
+    /// during the call, as they are under a commit's locks.
     ///
     /// # Errors
     /// `WriteLocked` if `epoch` is older than the replica's current epoch.

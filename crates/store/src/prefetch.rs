@@ -48,7 +48,7 @@ impl TableReplica {
         let places = keys.into_iter().take(KEYS_MAX).map(|key| self.at(key));
         let mut places: SmallVec<[HashedKey<'_>; KEYS_MAX]> = places.collect();
         places.dedup_by_key(|at| at.hash);
-        // Prefetch all chunks first, so that they have arrived when the row addresses are read.
+        // Prefetch all hash buckets first, so that they are cached when the row addresses are read from them.
         self.fetch(&places, HashRows::chunk_address);
         self.fetch(&places, HashRows::row_address);
     }
@@ -103,7 +103,7 @@ pub(crate) fn prefetch_line(address: *const u8) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
     #[expect(
         unsafe_code,
-        reason = "worth a fifth of a pipelined command on a large table; there is no safe form yet"
+        reason = "saves a fifth of a pipelined command's time on a large table; no safe API exists yet"
     )]
     // SAFETY: the instruction has no observable effect and cannot fault for any address. It is part of SSE,
     // which every x86-64 processor supports.

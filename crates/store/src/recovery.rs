@@ -69,7 +69,7 @@ struct Replay {
 /// An entry that is to be applied to the rows of a table.
 #[derive(Clone)]
 struct LoggedOp {
-    /// The table that held the rows when the commit began.
+    /// The table that held the affected rows before the commit. A swap can move them to another table.
     home: TableId,
     bytes: Arc<[u8]>,
 }
@@ -91,8 +91,8 @@ impl Replay {
             || self.rows.get(&table).is_some_and(|rows| clock <= *rows)
     }
 
-    /// Whether the table already has an entry with this clock, which makes a copied entry a duplicate. Marks
-    /// the clock as seen.
+    /// Whether an entry with this clock was already seen for the table, and records the clock as seen.
+    /// Duplicates occur because checkpoints copy entries to the end of the log.
     fn is_duplicate(&mut self, table: TableId, clock: u64) -> bool {
         let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
         let clocks = || logged.iter().filter_map(|logged| entry::clock(&logged.bytes)).collect();

@@ -55,7 +55,7 @@ mod tests {
         for clock in 11..11 + MAX_RECENT_REMOVALS as u64 {
             removals.note(8, clock);
         }
-        // The deletion is forgotten, so any query from before it gets a conservative `true`.
+        // The deletion has left the ring buffer, so a query with an earlier clock conservatively returns `true`.
         assert!(removals.any_since(7, 9) && removals.any_since(9, 9));
         assert!(!removals.any_since(7, 10));
     }

@@ -132,7 +132,8 @@ pub enum SchemaChange {
         /// The definition, which is opaque to the store.
         definition: Vec<u8>,
     },
-    /// Like `Define`, but atomically drops another table: after a crash, exactly one of the two is in effect.
+    /// Stores the definition of `table` and drops `replaces` atomically: after a crash, exactly one of the two
+    /// tables is in effect.
     Replace {
         /// The table that is defined.
         table: TableId,
@@ -216,7 +217,7 @@ pub trait Replica: Send + Sync + 'static {
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>>;
 
-    /// Like `commit_prepared`, without preconditions.
+    /// Commits one operation with no checks or preconditions.
     fn commit_one(
         &self,
         copy: &TableReplica,
@@ -234,9 +235,9 @@ pub trait Replica: Send + Sync + 'static {
         CommitResult::Ready(Err(StoreError::NoTable(change.table())))
     }
 
-    /// Like [`SchemaChange::AddIndex`], but tracked by `job`. Where supported, reports progress and fails
-    /// with `Cancelled` as soon as the job is cancelled, leaving no index. The caller must call the job's
-    /// `decide` method.
+    /// Adds an index, tracked by `job`. Where supported, reports progress and fails with `Cancelled` as soon as
+    /// the job is cancelled, leaving no index. The caller must call [`SchemaJob::decide`] to make the change
+    /// final.
     fn build_index(
         &self,
         table: TableId,

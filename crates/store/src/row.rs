@@ -11,7 +11,7 @@ use triomphe::ThinArc;
 use crate::collection::Collection;
 use crate::freeing;
 
-/// Bytes an allocation of a row holds besides its key and value: reference count, header, length.
+/// Bytes in a row's allocation besides its key and value: the reference count, header and length.
 const OVERHEAD: usize = 8 + size_of::<Header>() + 8;
 const EXPIRY_LEN: usize = 8;
 const HAS_EXPIRY: u8 = 1;

@@ -200,7 +200,8 @@ impl RowSlot for RowGuard<'_, '_> {
         let existed = old.is_some();
         let kept = needs_old.then(|| old.clone()).flatten();
         let mut collection = old.and_then(Row::into_collection).unwrap_or_else(|| Arc::new(empty()));
-        // `into_collection` handed out the only reference unless the old row is still needed.
+        // This copies the collection only if the old row is still needed. Otherwise `into_collection` returned
+        // the only reference.
         let value = Arc::make_mut(&mut collection);
         let result = change(value);
         let is_hash = matches!(value, Collection::Hash(_));

@@ -180,8 +180,8 @@ impl Rows {
         }
     }
 
-    /// Like `walk`, but returns the span's first rows without their positions, and the last position covered.
-    /// Returns at most `most` hashed rows, in ascending order.
+    /// Returns the first rows of `span` without their positions, and the last position covered. A hashed map
+    /// returns at most `most` rows, in ascending order.
     pub(crate) fn first(
         &self,
         span: Span<'_>,

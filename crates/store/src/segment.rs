@@ -17,9 +17,11 @@ const CHUNKS_MAX: usize = 32;
 /// Rows in a full segment: nine tenths of its slots. Also the most rows that a scan visits per lock
 /// acquisition.
 pub(crate) const SEGMENT_ROWS: usize = CHUNKS_MAX * SLOTS * 9 / 10;
-/// The index in `marks` of the overflow count, the number of rows that moved on to the next chunk.
+/// The index in `Chunk::marks` of the overflow count: the number of rows that found this chunk full and were
+/// stored in a later one.
 const OVERFLOW_INDEX: usize = 7;
-/// A saturated count is never decremented, because the true count may be higher.
+/// The value at which a chunk's overflow count saturates. It is then never decremented, because the true count
+/// may be higher.
 const OVERFLOW_MAX: u8 = u8::MAX;
 
 #[derive(Default)]
@@ -37,8 +39,9 @@ pub(crate) struct Segment {
     len: u32,
     /// The number of leading bits that all hashes in the segment share.
     prefix_bits: u8,
-    /// To get a chunk number, a hash is rotated left by `rotation` and shifted right by `shift + 1`.
+    /// The first step in mapping a hash to a chunk number: the hash is rotated left by this many bits.
     rotation: u8,
+    /// The second step: the rotated hash is shifted right by `shift + 1` bits.
     shift: u8,
 }
 
@@ -62,8 +65,8 @@ fn mark(hash: u64) -> u8 {
     ((hash >> 8) as u8).max(1)
 }
 
-/// Compares all marks at once (SWAR) and sets a bit for each slot that may match. False positives are rare
-/// and harmless.
+/// Compares a chunk's hash bytes with `mark` all at once (SWAR) and sets a bit for each slot that may match.
+/// False positives are rare and harmless.
 fn candidates(marks: [u8; 8], mark: u8) -> u64 {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const HIGHS_OF_SLOTS: u64 = 0x0080_8080_8080_8080;
@@ -97,7 +100,7 @@ impl Segment {
         self.len as usize
     }
 
-    /// Returns the home chunk of a hash, or 0 if there are no chunks.
+    /// Returns the home chunk of a hash, which is where a search for it starts, or 0 if there are no chunks.
     fn home(&self, hash: u64) -> usize {
         ((hash.rotate_left(self.rotation.into()) >> 1) >> self.shift) as usize
     }

@@ -104,7 +104,7 @@ impl Shard {
         self.rows.rows.get(at)
     }
 
-    /// Inserts a row. `keeping` is set if snapshots are open.
+    /// Inserts a row. If snapshots are open, `keeping` determines whether the old row is kept for them.
     pub(crate) fn put(
         &mut self,
         at: HashedKey<'_>,
@@ -129,7 +129,7 @@ impl Shard {
     }
 
     /// Modifies a row's collection in place if `is_wanted` accepts it. Returns `change` unused if the row is
-    /// shared (a row with an expiry is also held by the queue) or visible to an open snapshot (up to
+    /// shared, for example with the expiry queue, or if an open snapshot can see it (its version is at most
     /// `seen_up_to`). If the collection ends up empty, the caller must remove the row.
     pub(crate) fn change_collection<R, F>(
         &mut self,
@@ -240,7 +240,7 @@ impl Shard {
         }
     }
 
-    /// Requeues a victim that was not removed.
+    /// Returns a row to the eviction queue after it was selected for eviction but not removed.
     pub(crate) fn keep(&mut self, at: HashedKey<'_>) {
         if self.rows.rows.get(at).is_some()
             && let Some(policy) = &mut self.policy

@@ -134,8 +134,8 @@ impl Snapshots {
         }
     }
 
-    /// Returns which images must be kept, or `None` if none can be purged now. `clock` is the group's commit
-    /// clock.
+    /// Returns which before-images must be kept, or `None` if none can be purged now. `clock` is the group's
+    /// commit clock.
     pub(crate) fn to_purge(&self, clock: &AtomicU64) -> Option<Retention> {
         if !self.needs_purge.swap(false, Ordering::SeqCst) {
             return None;
@@ -167,15 +167,15 @@ impl Snapshots {
 /// Which before-images a commit must keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VersionRetention {
-    /// The commit's clock, up to which the images are valid.
+    /// The commit's clock. The rows that it replaces were current until then.
     pub(crate) until: u64,
     /// No open snapshot sees rows newer than this.
     pub(crate) seen_up_to: u64,
 }
 
 impl VersionRetention {
-    /// Whether a snapshot may see a row of this version. A row written by the same commit is visible to none,
-    /// and must not shadow the version that a snapshot does see.
+    /// Whether an open snapshot may see a row of this version. No snapshot sees a row that the current commit
+    /// wrote, so keeping such a row would hide the older version that snapshots do see.
     pub(crate) fn wants(&self, version: u64) -> bool {
         version < self.until && version <= self.seen_up_to
     }
@@ -197,7 +197,7 @@ impl Retention {
         until > self.horizon || self.open.get(first_that_sees).is_some_and(|clock| *clock < until)
     }
 
-    /// Whether all images superseded up to `until` can be dropped.
+    /// Whether all before-images of rows that were replaced at or before the clock `until` can be dropped.
     pub(crate) fn can_drop_all_up_to(&self, until: u64) -> bool {
         self.open.is_empty() && until <= self.horizon
     }

@@ -25,7 +25,7 @@ use imbl::shared_ptr::DefaultSharedPtr;
 use mnemon_disc::{Log, Synced};
 use parking_lot::{Mutex, MutexGuard};
 
-/// How long the snapshot of the state before a commit stays readable.
+/// How long the snapshot requested by [`Commit::with_before`] stays readable.
 const BEFORE_DEADLINE_MS: u64 = 60_000;
 
 /// The number of commits between updates of `recent_clock`.
@@ -120,9 +120,9 @@ impl Store {
         self.time.monotonic_ms()
     }
 
-    /// Makes group time follow its source: the system clock or the group leader's. Call this about every 100 ms, right
-    /// after deleting expired rows. `expired` is the number deleted, or `None` while loading tables may still contain
-    /// expired rows.
+    /// Adjusts group time towards the system clock or the group leader's clock. Call this about every 100 ms,
+    /// right after deleting expired rows. `expired` is the number deleted, or `None` if tables that are still
+    /// loading may contain expired rows.
     pub fn follow_clock(&self, expired: Option<usize>) -> Option<ClockEvent> {
         self.time.follow(expired, |held_ms| self.snapshots.keep_expired(held_ms))
     }
@@ -132,7 +132,8 @@ impl Store {
         self.time.status()
     }
 
-    /// Returns the clock of the last commit. It may still be running; a reader that takes its locks sees its rows.
+    /// Returns the clock of the last commit. That commit may still be running, but readers wait for its locks
+    /// and so see its rows.
     #[must_use]
     pub fn clock(&self) -> u64 {
         self.clock.load(Ordering::SeqCst)

@@ -20,7 +20,7 @@ pub(crate) struct TableTotals {
     pub(crate) bytes: usize,
     /// Rows with a time to live.
     pub(crate) expiring: usize,
-    /// The earliest expiry time, or 0 if it is known only on disk.
+    /// The earliest expiry time, or 0 if it cannot be determined without reading the disk.
     pub(crate) next_due_ms: Option<u64>,
 }
 
@@ -48,8 +48,8 @@ impl CachedTotals {
 }
 
 impl Store {
-    /// Whether any table in the catalog was created or written since the last call. Only the first write
-    /// after a table's totals were read counts.
+    /// Whether any table in the catalog was created or written since the last call. A write counts only if it
+    /// invalidates the table's cached totals, so read the totals to detect further writes.
     #[must_use]
     pub fn take_written(&self) -> bool {
         self.counters.written.swap(false, Ordering::SeqCst)

@@ -21,7 +21,7 @@ pub(crate) struct Versioned {
     removals: Removals,
 }
 
-/// Some rows of a span, in its direction.
+/// One page of a scan, with its rows in scan order.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     pub(crate) rows: Vec<Row>,

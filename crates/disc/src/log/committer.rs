@@ -34,7 +34,7 @@ pub struct Committer {
     open: Option<(String, Arc<dyn DiscFile>)>,
     /// Data written to the open segment since the last sync.
     unsynced: Unsynced,
-    /// The plan that was interrupted by a full disk.
+    /// The write or sync that a full disk interrupted. The next step retries it.
     halted: Option<Plan>,
 }
 
@@ -54,7 +54,7 @@ enum NextAction {
     LeaveThread,
 }
 
-/// The work for one step.
+/// The work for one step of the committer: a batch to write, and whether to sync it.
 #[derive(Debug)]
 struct Plan {
     batch: Batch,
@@ -202,7 +202,8 @@ impl Committer {
         });
         named.map_err(DiscError::io("rename", &spare.name))?;
         if *first == 1 {
-            // A crash before this step leaves an empty segment, so the next run opens segment 1 again.
+            // A crash before the marker file exists leaves the first segment empty. The next run then opens
+            // segment 1 again and creates the marker.
             self.shared.disc.create(LOG_MARK, 0).map_err(DiscError::io("create", LOG_MARK))?;
         }
         self.shared.counters.opened_segment();
@@ -212,7 +213,8 @@ impl Committer {
         Ok(())
     }
 
-    /// Runs until the log is closed or fails, or the committer is recalled. Call this on a dedicated thread.
+    /// Runs until the log is closed or fails, or the committer is asked to leave its thread. Call this on a
+    /// dedicated thread.
     pub(crate) fn run(mut self) -> End {
         let _guard = FailOnPanic(self.shared.clone());
         loop {
@@ -243,7 +245,7 @@ impl Committer {
         !was_closing
     }
 
-    /// Waits until there is work, the log has stopped, or the committer is recalled.
+    /// Waits until there is work, the log has stopped, or the committer is asked to leave its thread.
     fn await_work(&self) -> NextAction {
         let durable = self.shared.durable.until();
         let delay = Duration::from_millis(self.shared.config.write_delay_ms);

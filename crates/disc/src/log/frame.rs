@@ -61,7 +61,7 @@ impl FrameKind {
             .find(|kind| *kind as u8 == byte)
     }
 
-    /// Whether the frame keeps its segment from being freed while its stream needs it.
+    /// Whether a frame of this kind prevents its segment from being freed until the frame's stream has purged it.
     pub(crate) fn pins(self) -> bool {
         matches!(self, Self::Whole | Self::First | Self::Middle | Self::Last)
     }

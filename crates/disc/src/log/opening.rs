@@ -246,7 +246,7 @@ pub(crate) fn load(disc: &dyn Disc, first: u64, node: NodeId) -> Result<(Vec<u8>
     if bytes.len() as u64 == header.len {
         Ok((bytes, salt))
     } else {
-        let what = format!("it has {} bytes instead of {}", bytes.len(), header.len);
+        let what = format!("it has {} bytes, but its header declares {}", bytes.len(), header.len);
         Err(DiscError::corrupt(&name, bytes.len() as u64, what))
     }
 }
@@ -305,11 +305,12 @@ impl SegmentReplay<'_> {
     fn finish(&mut self, name: &str, scan: &Scan<'_>, followed_by: Option<u64>) -> Result<(), DiscError> {
         let (offset, expected) = (scan.offset() as u64, scan.expected());
         match followed_by {
-            // The next header confirms that this segment ends here, so the remaining bytes are irrelevant.
+            // The next segment starts with the expected entry, so this segment is complete and its remaining
+            // bytes can be ignored.
             Some(next) if next == expected => Ok(()),
             Some(next) => {
                 let what = format!(
-                    "entry {expected} is corrupt or missing, and the next segment begins with {next}"
+                    "entry {expected} is corrupt or missing; the next segment starts at entry {next}"
                 );
                 Err(DiscError::corrupt(name, offset, what))
             }

@@ -119,7 +119,8 @@ impl Preparer {
         spare_name(self.shared.last_spare.fetch_add(1, Relaxed) + 1)
     }
 
-    /// Runs until the log is closed or fails, or the preparer is recalled. Call this on a dedicated thread.
+    /// Runs until the log is closed or fails, or the preparer is asked to leave its thread. Call this on a
+    /// dedicated thread.
     pub fn run(mut self) {
         let _guard = NotifyOnPanic(self.shared.clone());
         let retry = Duration::from_millis(self.shared.config.retry_ms);
@@ -143,7 +144,7 @@ impl Preparer {
     }
 }
 
-/// Notifies the preparer's monitor if the preparer panics.
+/// Wakes the task that supervises the preparer if the preparer panics.
 struct NotifyOnPanic(Arc<Shared>);
 
 impl Drop for NotifyOnPanic {

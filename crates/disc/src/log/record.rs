@@ -68,8 +68,8 @@ struct Partial {
 }
 
 impl Assembler {
-    /// Consumes the next frame. `leads` is true for the first frame of a segment. Only there may the previous
-    /// entry be unfinished, because after a crash the log continues in a new segment.
+    /// Consumes the next frame. `leads` is true for the first frame of a segment. Only such a frame may follow
+    /// an unfinished entry, because after a crash the log continues in a new segment.
     pub(crate) fn feed<'a>(
         &mut self,
         frame: Frame<'a>,

@@ -14,8 +14,8 @@ use super::segment;
 use super::worker_run::WorkerWatch;
 use crate::identity::NodeId;
 
-/// Bytes per segment excluded from space accounting. They cover the frame header that continues a split
-/// entry, and a remainder too short for a frame.
+/// Bytes per segment that cannot be reserved. They leave space for the extra frame header of an entry that is
+/// split across segments, and for a leftover at the end that is too short for a frame.
 const MARGIN: u64 = 64;
 /// A part of a split entry is written to a segment only if at least this many bytes remain.
 const MIN_PART_BYTES: u64 = frame::HEADER as u64 + 4;
@@ -230,7 +230,7 @@ impl LogState {
 
     fn push(&mut self, kind: FrameKind, stream: StreamId, payload: &[u8], payload_checksum: u32) {
         let sequence = self.next;
-        let active = self.active.as_mut().expect("`left` has shown that a segment is open");
+        let active = self.active.as_mut().expect("the caller has ensured that a segment is open");
         let header = FrameHeader {
             payload_checksum,
             sequence,
@@ -255,7 +255,7 @@ impl LogState {
 
     /// Switches to a new segment.
     fn roll(&mut self) {
-        let spare = self.spares.pop_front().expect("what is appended was reserved, so a segment is ready");
+        let spare = self.spares.pop_front().expect("the reservation guarantees a spare segment");
         if let Some(full) = self.active.take() {
             self.sealed.push_back(Sealed { first: full.first, streams: full.streams });
         }
@@ -278,10 +278,12 @@ impl LogState {
         self.retire();
     }
 
-    /// Retires the segments that no stream needs. Two kinds of segment are always kept. The newest segment on
-    /// disk records the end of the log; a segment that exists only in memory cannot replace it. A segment
-    /// that extends past the next startup's replay position stays even if it has only control frames there,
-    /// because recovery could not tell that the missing frames held no data.
+    /// Queues the segments that no stream needs for removal or reuse. Two kinds of segment are always kept:
+    ///
+    /// - The newest segment on disk, because it records where the log ends. A newer segment that exists only in
+    ///   memory cannot do that.
+    /// - A segment that extends past the next startup's replay position, even if it has only control frames
+    ///   there. Recovery could not verify that the missing frames held no data.
     fn retire(&mut self) {
         let read_from = self.next_replay_start();
         while let Some(oldest) = self.sealed.front()

@@ -24,7 +24,7 @@ pub(crate) struct WorkerWatch {
     pub(crate) crashed: bool,
     /// The number of live `WorkerRun` handles.
     runs: usize,
-    /// The waker of the worker's monitor.
+    /// The waker of the task that waits for the worker to exit.
     pub(crate) monitor: Option<Waker>,
 }
 
@@ -36,7 +36,7 @@ impl LogState {
         }
     }
 
-    /// Takes the wakers of both monitors. Wake them after releasing the lock.
+    /// Takes the wakers of the tasks that wait for either worker to exit. Wake them after releasing the lock.
     pub(crate) fn monitors(&mut self) -> impl Iterator<Item = Waker> + use<> {
         [self.committer.monitor.take(), self.preparer.monitor.take()].into_iter().flatten()
     }

@@ -47,7 +47,7 @@ impl Workers {
         Ok(Self { shared, committer: Mutex::new(CommitterThread::Ended(Ok(()))), preparer })
     }
 
-    /// Like [`close`](Self::close), for a committer that its owner has been driving.
+    /// Closes the log like [`close`](Self::close), when the caller has been calling [`Committer::step`] itself.
     ///
     /// # Errors
     /// The error that failed the log, or `Io` if a thread cannot be spawned.
@@ -133,7 +133,7 @@ impl Workers {
         let slot = std::mem::replace(self.committer.get_mut(), CommitterThread::Ended(Ok(())));
         let committed = match join(slot) {
             End::Done(outcome) => outcome,
-            // The committer was recalled and not restarted, so finish its work on this thread.
+            // The committer left its thread and was not restarted, so finish its work on this thread.
             End::Recalled(committer) => {
                 self.shared.end_recall(WorkerKind::Committer);
                 match committer.run() {

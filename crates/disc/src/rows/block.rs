@@ -12,7 +12,7 @@ const REMOVED: [u8; 2] = [1, 2];
 const END: u8 = 255;
 const TRAILER: usize = 31;
 
-/// A key in a run, with its value unless it is a tombstone.
+/// An entry of a data block: a key, with its value unless it is a tombstone.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) key: Vec<u8>,

@@ -125,7 +125,7 @@ pub(super) fn check_runs(path: &Path, name: &str, list: &str) -> Result<(), Disc
     Ok(())
 }
 
-/// A sequential reader of a run.
+/// A sequential reader of one sorted run (a data file of the LSM tree).
 struct Run {
     file: Option<BufReader<File>>,
     /// The end offset of the data blocks, if known.

@@ -73,8 +73,8 @@ impl Change {
         }
     }
 
-    /// Applies the change as a torn write, keeping the sectors that `coin` picks. A sector that missed one
-    /// write also misses all later ones, because it reaches the disk in the state it had at a single moment.
+    /// Applies the change as a torn write, keeping the sectors that `coin` picks. Once a write to a sector is
+    /// lost, all later writes to it are lost too, because the disk holds the sector as it was at one moment.
     fn apply_torn(&self, to: &mut Bytes, missed: &mut BTreeSet<usize>, coin: &mut dyn FnMut() -> bool) {
         match self {
             Self::Write { offset, bytes } => {

@@ -201,7 +201,7 @@ impl RowTree for MemoryTree {
     fn ingest(&self, changes: &mut dyn Iterator<Item = RowChange>) -> Result<(), DiscError> {
         let changes: Vec<RowChange> = changes.collect();
         let ascending = changes.windows(2).all(|pair| pair[0].0 < pair[1].0);
-        assert!(ascending, "a batch is in the order of its keys");
+        assert!(ascending, "a batch must be sorted by key");
         {
             let mut state = self.trees.0.lock();
             state.check_write()?;

@@ -318,7 +318,7 @@ fn a_full_disc_reuses_purged_segments() {
 fn a_failed_sync_is_final() {
     let (disc, mut opened, _) = filled(&[vec![1; 10]]);
     let position = append(&opened.log, b"unknown", Durability::Commit).unwrap();
-    // The write is the next step, the sync the one after.
+    // Fail the sync, which is the disk operation after the upcoming write.
     disc.fail_at(disc.steps() + 1, Fault::Error(ErrorKind::Other));
     let synced = opened.log.synced(position);
     assert!(opened.committer.step().is_err());

@@ -53,7 +53,7 @@ pub(crate) enum Step {
 pub(crate) struct Run {
     disc: FaultyDisc,
     opened: Option<Opened>,
-    /// Every accepted entry, with the sequence number after its last part.
+    /// Every accepted entry: its sequence number, the sequence number after its last part, and its payload.
     pub(crate) appended: Vec<(u64, u64, Vec<u8>)>,
     /// All entries below this sequence number are durable.
     pub(crate) acknowledged: u64,

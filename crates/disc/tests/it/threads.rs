@@ -124,7 +124,7 @@ fn a_future_is_woken_when_its_entry_is_durable() {
 #[test]
 fn an_entry_that_nobody_waits_for_is_synced_soon() {
     let (log, workers, _) = start(Arc::new(FaultyDisc::new()));
-    // This also holds while the next scheduled sync is far away.
+    // The entry must be synced soon even if the next scheduled sync is an hour away (`far`).
     for far in [false, true].into_iter().flat_map(|far| [far; 25]) {
         if far {
             append(&log, b"in an hour", Durability::Interval(3_600_000));
@@ -284,8 +284,8 @@ fn writers_lose_nothing_while_the_committer_changes_its_thread() {
             let before = acknowledged.load(Ordering::Relaxed);
             let shift = workers.take_committer().unwrap();
             shifts += 1;
-            // On a busy machine, a committer thread may be stopped before it does any work. Let every fourth
-            // one make progress first.
+            // On a busy machine, a committer thread may be stopped before it does any work. Wait for every
+            // fourth thread to make progress before stopping it.
             while shifts % 4 == 0 && acknowledged.load(Ordering::Relaxed) == before && at_work() {
                 std::thread::yield_now();
             }
@@ -294,7 +294,7 @@ fn writers_lose_nothing_while_the_committer_changes_its_thread() {
         // The last committer thread was stopped, so start another.
         drop(workers.take_committer().unwrap());
     });
-    // Close the log while the committer is recalled and not yet restarted.
+    // Close the log while the committer has left its thread and has not been restarted.
     let position = append(&log, &[9, 9], Durability::None);
     workers.close().unwrap();
     assert!(log.is_durable(position));
@@ -424,7 +424,7 @@ fn the_log_goes_on_while_the_preparer_changes_its_thread() {
             shifts += 1;
         }
     });
-    // With the preparer recalled, the writer runs out of prepared segments until the next run starts.
+    // While the preparer is stopped, the writer runs out of preallocated segments.
     let refused = loop {
         match log.reserve(5000, Duration::from_millis(1)) {
             Ok(room) => drop(log.append(room, StreamId::LOCAL, &[2; 5000], Durability::Commit).unwrap()),

@@ -17,8 +17,8 @@ enum Kind<L> {
     Simulated(Arc<dyn Listener>),
 }
 
-/// A listening socket that belongs to no runtime. Connections wait in its backlog while nothing accepts
-/// them, so it can outlive the task that does.
+/// A listening socket that is not tied to a tokio runtime, so it can outlive the task that accepts connections.
+/// While no task is accepting, connections wait in its backlog.
 pub struct BoundListener {
     kind: Kind<std::net::TcpListener>,
     address: SocketAddr,

@@ -20,7 +20,8 @@ pub(crate) fn number(count: usize) -> Outcome {
     Outcome::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// Modifies the collection, creating it if necessary. Call this only if `present` succeeds.
+/// Modifies the row's collection, creating it if necessary. The caller must first check the row's type with
+/// `present`.
 pub(crate) fn change<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
@@ -28,7 +29,7 @@ pub(crate) fn change<T: CollectionType, R: Default>(
     change_and_report(slot, change, Vec::new)
 }
 
-/// Like `change`, but also reports the changed fields to subscribers.
+/// Modifies the row's collection, creating it if necessary, and reports the changed fields to subscribers.
 pub(crate) fn change_and_report<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,

@@ -84,7 +84,7 @@ fn put_object(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> 
     Outcome::Put { stored, old: None }
 }
 
-/// Like `put_object`, when the key's expiry changes. Updates the expiry and the objects as one change.
+/// Adds an object under a key of a bag and sets the key's new expiry, as a single change.
 fn put_object_with_expiry(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> Outcome {
     let mut bag = match slot.row().map(Row::value) {
         Some(Value::Collection(Collection::Bag(bag))) => bag.clone(),

@@ -14,7 +14,7 @@
 
 /// The largest offset that is corrected gradually (slewed). A larger one is corrected at once (stepped).
 const STEP_THRESHOLD_MS: u64 = 500;
-/// How long a large offset must last before it is stepped.
+/// How long a large offset must persist before group time jumps to correct it (NTP's stepout interval).
 pub(super) const STEPOUT_MS: u64 = 10_000;
 /// Slewing changes the time by at most 1 ms for every `SLEW_DIVISOR` ms that elapse.
 const SLEW_DIVISOR: u64 = 20;
@@ -100,7 +100,7 @@ impl Discipline {
         }
     }
 
-    /// The state after a step.
+    /// Returns the state after group time has jumped by `by_ms`.
     pub(super) fn step(self, by_ms: i64) -> Self {
         Self { offset_ms: self.offset_ms.saturating_add(by_ms), large_offset: None, ..self }
     }

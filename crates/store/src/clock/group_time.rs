@@ -20,7 +20,8 @@ use super::discipline::{Discipline, STEPOUT_MS, difference};
 /// The number of low bits of a stamp that hold the time. The upper bits count backward steps.
 const TIME_BITS: u32 = 48;
 const TIME_MASK: u64 = (1 << TIME_BITS) - 1;
-/// The stamp value that represents the Unix epoch. It is nonzero so that `base` can hold a negative offset.
+/// The encoded time that represents the Unix epoch. It is nonzero so that `GroupTime::base` can hold a negative
+/// offset.
 const EPOCH: u64 = 1 << (TIME_BITS - 2);
 /// The latest reading that a stamp can hold, about 4,400 years after the epoch.
 const READING_MAX: u64 = (1 << (TIME_BITS - 1)) - 1;
@@ -35,8 +36,9 @@ fn time_of(stamp: u64) -> u64 {
 /// A group's time, which follows a [`Clock`].
 pub struct GroupTime {
     source: Box<dyn Clock>,
-    /// The creation time, on the source's monotonic clock (if it has one) and on its wall clock.
+    /// The source's monotonic time when `self` was created, if the source has a monotonic clock.
     started: Option<Instant>,
+    /// The source's wall-clock time when `self` was created.
     started_ms: u64,
     /// The offset, as a stamp, that is added to a clock reading to get the current time.
     base: AtomicU64,
@@ -50,8 +52,9 @@ pub struct GroupTime {
 /// State needed only for following the system clock.
 struct SyncState {
     discipline: Discipline,
-    /// For a source without a monotonic clock: its last reading and its total forward movement.
+    /// The source's last reading. Used only if the source has no monotonic clock.
     read_ms: u64,
+    /// The sum of the source's forward movements, which substitutes for a missing monotonic clock.
     forward_ms: u64,
     /// Set while time is paused before a backward step.
     pause: Option<Pause>,
@@ -77,7 +80,7 @@ pub struct ClockStatus {
     pub is_apart: bool,
     /// The number of times that group time has jumped to follow the system clock.
     pub steps: u64,
-    /// The last step, in milliseconds, and how long ago it was made.
+    /// The size of the last jump of group time and the time since that jump, both in milliseconds.
     pub last_step: Option<(i64, u64)>,
 }
 
@@ -153,7 +156,7 @@ impl GroupTime {
         time_of(self.latest.load(Ordering::Relaxed))
     }
 
-    /// Returns monotonic milliseconds for deadlines and ages. The value started at the wall-clock time when
+    /// Returns monotonic milliseconds for deadlines and ages, counting up from the wall-clock time at which
     /// `self` was created.
     pub fn monotonic_ms(&self) -> u64 {
         if self.started.is_some() {
@@ -229,7 +232,7 @@ impl GroupTime {
                 Some(sync_state.stepped(by_ms, monotonic_ms))
             }
             Some(by_ms) if expired.is_some() && self.can_step_backward() => {
-                // `latest` is a lower bound on the time, so time is paused from here on.
+                // The clock never returns less than `latest`, so this shift pauses it.
                 self.shift(by_ms);
                 sync_state.pause = Some(Pause { since_ms: monotonic_ms, by_ms });
                 None
@@ -265,7 +268,7 @@ impl GroupTime {
         }
     }
 
-    /// Whether a stamp can count another backward step. The limit is 65,535.
+    /// Whether the counter of backward steps in a timestamp's high bits is below its limit of 65,535.
     fn can_step_backward(&self) -> bool {
         self.base.load(Ordering::Relaxed) >> TIME_BITS < u64::MAX >> TIME_BITS
     }

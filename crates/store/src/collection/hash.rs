@@ -97,7 +97,8 @@ impl Hash {
         }
     }
 
-    /// See [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields).
+    /// Prefetches these fields into the CPU cache; see
+    /// [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields).
     pub(crate) fn prefetch<'f>(&self, fields: impl Iterator<Item = &'f [u8]>) {
         if let Form::Large(pages) = &self.form {
             pages.prefetch(fields);

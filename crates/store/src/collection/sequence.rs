@@ -27,14 +27,14 @@ enum Node {
 #[derive(Clone)]
 struct Child {
     count: usize,
-    /// The prefix of the node's first element. A search can compare it without visiting the node, which is
-    /// rarely in the cache.
+    /// The first eight bytes of the node's first element. A search can compare them without visiting the node,
+    /// which is rarely in the CPU cache.
     prefix: u64,
     node: Node,
 }
 
-/// Where an insertion falls in the whole sequence. Splits at either end leave full pages, because most lists
-/// grow there.
+/// Where an insertion falls in the whole sequence. Most lists grow at an end, so a split there leaves the old
+/// page full instead of halving it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Edge {
     First,

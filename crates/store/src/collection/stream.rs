@@ -121,7 +121,7 @@ pub enum StreamTrim {
 ///
 /// let mut stream = Stream::default();
 /// let id = StreamId { ms: 7, sequence: 0 };
-/// assert!(stream.push(id, &[b"field", b"value"]) && !stream.push(id, &[]), "names only rise");
+/// assert!(stream.push(id, &[b"field", b"value"]) && !stream.push(id, &[]), "IDs must increase");
 /// assert_eq!(stream.range(StreamId::MIN..=StreamId::MAX).next().unwrap().id(), id);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

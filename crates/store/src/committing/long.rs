@@ -8,14 +8,14 @@ use crate::config::Counters;
 use crate::copy::TableReplica;
 use crate::store::Store;
 
-/// This many operations take about a millisecond.
+/// The number of operations from which a commit counts as long. Applying that many takes about a millisecond.
 const LONG_COMMIT_OPS: usize = 4096;
 
 /// A guard that marks tables as busy with a long commit until it is dropped.
 pub(super) struct LongCommit<'c, 'i>(&'c Counters, &'i [&'c TableReplica]);
 
 impl<'c, 'i> LongCommit<'c, 'i> {
-    /// Call this before taking the locks. Returns `None` for a short commit.
+    /// Marks the tables as busy, or returns `None` for a short commit. Call this before taking the locks.
     #[inline]
     pub(super) fn begin(counters: &'c Counters, copies: &'i Copies<'c>, ops: usize) -> Option<Self> {
         (ops >= LONG_COMMIT_OPS).then(|| {

@@ -24,8 +24,8 @@ use crate::snapshot::Retention;
 use crate::store::Store;
 use crate::versioned::Versioned;
 
-/// The minimum number of swaps remembered per table. They are needed to check whether an absent key has
-/// existed in the meantime.
+/// The minimum number of swaps remembered per table. The history is needed to check whether a key that was read
+/// as absent has existed since.
 const MIN_SWAP_HISTORY: usize = 16;
 
 /// Records where a swap moved a replica's rows.
@@ -46,7 +46,7 @@ pub(crate) struct Swaps {
 
 #[derive(Default)]
 struct SwapHistory {
-    /// The swaps that open snapshots need, plus the last few, in order.
+    /// The swaps that open snapshots need, plus the most recent `MIN_SWAP_HISTORY` swaps, oldest first.
     moves: VecDeque<Moved>,
     /// The clock of the latest swap that was dropped from `moves`.
     forgotten: u64,
@@ -74,7 +74,7 @@ impl Swaps {
     fn note(&self, moved: Moved, is_seen: bool) {
         let mut history = self.history.lock();
         history.moves.push_back(moved);
-        // If `is_seen` is false, no older snapshot is open.
+        // If no older snapshot is open (`is_seen` is false), only the minimum history is needed.
         history.shorten(|_| !is_seen);
         // Store this last, so that a reader that sees the clock also finds the record.
         self.last.store(moved.at.0, Ordering::SeqCst);
@@ -189,9 +189,7 @@ impl Store {
                 }
                 None if last <= moment.0 => return Ok(home.map(|home| (home, moment.0))),
                 None => {
-                    return Err(StoreError::SnapshotExpired(
-                        "the tables it reads were swapped after it was opened",
-                    ));
+                    return Err(StoreError::SnapshotExpired("its tables were swapped after it was opened"));
                 }
             }
         }

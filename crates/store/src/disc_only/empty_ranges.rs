@@ -41,7 +41,7 @@ impl EmptyRanges {
         insert(&mut gaps, from, to);
     }
 
-    /// Removes `key` from its gap because a row is being written there.
+    /// Removes `key` from the empty range that contains it, because a row is being written there.
     pub(crate) fn fill(&self, key: &[u8]) {
         let mut gaps = self.0.lock();
         let before = gaps.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
@@ -57,7 +57,7 @@ impl EmptyRanges {
         }
     }
 
-    /// Whether a gap begins here.
+    /// Whether a known empty range starts at `position`.
     pub(crate) fn begins_at(&self, position: &[u8]) -> bool {
         self.0.lock().contains_key(position)
     }
@@ -114,7 +114,7 @@ impl EmptyRanges {
 
 fn insert(gaps: &mut BTreeMap<Position, Position>, from: Position, to: Position) {
     if gaps.len() >= MAX_RANGES {
-        // Later scans quickly rediscover the gaps that matter.
+        // Dropping all cached ranges is cheap: later scans quickly record the useful ones again.
         gaps.clear();
     }
     gaps.insert(from, to);

@@ -26,7 +26,7 @@ use crate::store::Store;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of entries of a dropped index that one flush deletes.
 const INDEX_TOMBSTONES_PER_FLUSH: usize = 10_000;
-/// Tombstones are flushed early if they free a large part of a tree of at least this size.
+/// The minimum size of a tree whose tombstones are flushed early when that would free a large part of it.
 const EARLY_FLUSH_MIN_TREE_BYTES: u64 = 1 << 20;
 
 /// The result of a flush.
@@ -75,8 +75,8 @@ impl Store {
         self.flush_up_to(copy, || self.clock())
     }
 
-    /// Like `flush_rows`. `clock` is called under the locks and returns the clock up to which the replica
-    /// holds all commits.
+    /// Flushes the changes of a disk-only table. `clock` is called under the locks and returns the clock up to
+    /// which the replica holds all commits.
     pub(super) fn flush_up_to(
         &self,
         copy: &TableReplica,
@@ -211,8 +211,8 @@ impl TableReplica {
         let mut shard = self.shards.first()?.write();
         let indexes = Arc::clone(&self.indexes());
         let mut entries: Vec<_> = indexes.iter().map(|index| (index, index.entries.write())).collect();
-        // A commit holds the locks from taking its clock until it ends, so all commits on the table up to
-        // this clock are included.
+        // A commit holds the locks from the moment it advances the clock until it ends, so the frozen changes
+        // include all commits on the table up to this clock.
         let clock = clock();
         let (len, bytes, expiring) = (shard.len(), shard.bytes(), shard.expiring());
         let (rows, expiry) = shard.disc_only_mut()?;

@@ -15,7 +15,7 @@ use crate::rows::{PAGE_ROWS, Position, ScanStep, Span};
 
 /// Maximum number of entries, including tombstones, that one page reads from a source.
 const PAGE_ENTRIES: usize = 8 * PAGE_ROWS;
-/// Minimum number of rows to read for a page, because the rows in the tree may all have been deleted since.
+/// Minimum number of rows to read for a page, because unflushed deletions may hide all the rows read from the tree.
 const MIN_PAGE_ROWS: usize = 32;
 
 /// The entries that one layer (memory or disk) contributes to a scan page. Tombstones are `None`.
@@ -174,7 +174,8 @@ impl DiscOnlyRows {
         part
     }
 
-    /// Records gaps where a page has skipped many tombstones. `entries` are in scan order.
+    /// Records the runs of tombstones in a page as empty ranges that later scans can skip. `entries` are in
+    /// scan order.
     fn record_gaps<V>(
         &self,
         span: Span<'_>,

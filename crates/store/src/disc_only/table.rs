@@ -234,7 +234,7 @@ impl TableReplica {
     pub(crate) fn due_disc_only(&self, now_ms: u64, limit: usize) -> Result<Vec<Row>, StoreError> {
         let Some(shard) = self.shards.first() else { return Ok(Vec::new()) };
         let keys = shard.read().due_keys(now_ms, limit).map_err(|cause| self.read_failed(&cause))?;
-        // A row that was written since then may have a new expiry time.
+        // Check the expiry again: the row may have been rewritten since its key was looked up.
         let due = |row: &Row| row.is_expired(now_ms);
         keys.iter()
             .filter_map(|key| self.get_disc_only(key).map(|(row, _)| row.filter(due)).transpose())

@@ -17,8 +17,8 @@ use crate::store::Store;
 /// How long a commit waits for buffer space while the disk catches up. It does not wait if the disk has
 /// failed.
 const SPACE_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Commits wait when the buffer exceeds this multiple of the flush threshold. Commits that only delete rows
-/// may use one more multiple.
+/// Commits wait when the buffer exceeds this multiple of the flush threshold. For commits that only delete
+/// rows, the factor is one higher.
 const BACKPRESSURE_FACTOR: usize = 2;
 
 /// The callback that requests a flush.
@@ -93,7 +93,7 @@ impl Store {
     /// commit that needs space flushes synchronously. Only the first call has an effect.
     pub fn set_flusher(&self, wake: impl Fn() + Send + Sync + 'static) {
         if let Some(space) = self.space.get() {
-            // There is only one flusher, as there is only one write buffer.
+            // Ignore a second call: the write buffer has only one flush callback.
             let _ = space.flusher.set(Box::new(wake));
         }
     }
@@ -132,8 +132,8 @@ impl Store {
             space.freed.notify_all();
             flushed?;
             if space.pending.load(Ordering::Relaxed) >= before {
-                // Either writers are keeping pace with the flush, or readers of a cleared table hold the
-                // memory.
+                // Flushing is not shrinking the buffer: either writers refill it just as fast, or readers of a
+                // cleared table still hold the memory.
                 break;
             }
         }

@@ -28,7 +28,7 @@ pub(crate) enum Probe {
     Heat(u8),
 }
 
-/// The three queues.
+/// The S3-FIFO state of one shard: the small, main and ghost queues.
 pub(crate) struct S3Fifo<T> {
     small: VecDeque<T>,
     main: VecDeque<T>,

@@ -24,7 +24,7 @@ impl RowSlot for OverlaySlot<'_> {
         self.kind
     }
 
-    /// Only a commit gives a row a version.
+    /// Returns a placeholder, because a row gets its version only when it is committed.
     fn version(&self) -> u64 {
         0
     }

@@ -80,7 +80,7 @@ pub(crate) struct TableLoad {
 }
 
 impl TableLoad {
-    /// Creates the load for a table in a snapshot, whose checkpoint contains all its rows.
+    /// Describes the loading of a table from a group snapshot, whose checkpoint contains all the table's rows.
     pub(crate) fn of_image(
         copy: Arc<TableReplica>,
         checkpoint: Option<CheckpointRef>,
@@ -233,7 +233,7 @@ impl Reading {
 }
 
 struct Queue {
-    /// Popped from the end.
+    /// The tables whose loading has not started. The next one is at the end.
     waiting: Vec<TableLoad>,
     reading: Vec<Arc<Reading>>,
 }
@@ -298,7 +298,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         Ok(())
     }
 
-    /// The on-disk data of swapped tables can only be interpreted together, so all of it is kept.
+    /// Marks swapped tables as damaged and keeps all their on-disk data, which can only be interpreted together.
     fn give_up_swapped(&self, load: &TableLoad, cause: &StoreError) {
         load.copy.set_damage(Damage::of_load(cause, None));
         let others = load.swapped.iter().filter_map(|table| self.store.copy(*table).ok());

@@ -42,7 +42,7 @@ impl SwappedTables {
         }
     }
 
-    /// Removes a cleared table, which no longer depends on earlier state.
+    /// Removes a cleared table from its set of swapped tables, because its rows no longer depend on theirs.
     pub(super) fn leave(&mut self, table: TableId) {
         self.lost.remove(&table);
         for other in self.groups.remove(&table).unwrap_or_default() {
@@ -90,8 +90,9 @@ impl Replay {
     }
 }
 
-/// The error for rows lost because the table they were swapped with has since been cleared and written.
-/// Only local databases are swapped, and the ID of each is its number.
+/// The error for a table whose rows were in an old checkpoint of `with`, which was cleared and checkpointed
+/// again after the swap. Only the local databases `db0`…`db15` can be swapped, and their table ID is the
+/// database number.
 fn gone(with: TableId) -> DiscError {
     let file = format!("an earlier checkpoint of db{}", with.0);
     DiscError::Missing {
@@ -132,7 +133,7 @@ pub(super) fn damaged_with(table: TableId, cause: &StoreError) -> StoreError {
         StoreError::Disc(cause) | StoreError::Encoding(cause) => cause.clone(),
         other => other.to_string(),
     };
-    StoreError::Disc(format!("it was swapped with db{}, which cannot be read: {cause}", table.0))
+    StoreError::Disc(format!("the database was swapped with db{}, which cannot be read: {cause}", table.0))
 }
 
 impl Store {

@@ -21,7 +21,7 @@ use crate::watcher::Watcher;
 const TABLE: TableId = TableId(3);
 const WRITERS: u64 = 3;
 const COMMITS: u64 = 2_500;
-/// Kept small so that threads contend.
+/// The number of contended keys. It is small so that threads conflict often.
 const HOT_KEYS: u64 = 12;
 
 /// The contents of a snapshot: its clock and its rows by key.

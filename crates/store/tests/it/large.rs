@@ -23,7 +23,7 @@ struct Side {
     copy: Arc<TableReplica>,
     time: Arc<ManualClock>,
     snapshots: Vec<Snapshot>,
-    /// One value per byte. The same buffer is written to several keys.
+    /// The test values, each of which repeats one byte. The same buffer is written to several keys.
     values: Vec<Vec<u8>>,
 }
 

@@ -61,7 +61,7 @@ fn crash_over(kind: Kind, disc_only: bool, steps: &[Step], syncs: &[bool], fate:
     let now_ms = node.store().now_ms();
     // Restore the previous time, so that expired rows stay expired.
     again.time.advance(now_ms - START_MS);
-    // Earlier states contain rows that have expired since.
+    // Filter out expired rows, which the states recorded earlier still contain.
     let live = |rows: &[Row]| {
         let live = rows.iter().filter(|row| !row.is_expired(now_ms));
         live.map(|row| format!("{row:?}")).collect::<Vec<_>>()
@@ -303,8 +303,8 @@ fn an_entry_that_a_checkpoint_contains_already_is_not_applied_again() {
             local.store().checkpoint(&mut directory).unwrap();
             assert!(clock.armed.lock().is_empty(), "a checkpoint reads the clock");
         }
-        // Check that the test hit the window: the entries are past the log position, and the checkpoint
-        // contains them.
+        // Check that the commits ran in the middle of the checkpoint: their entries are after its log position,
+        // and yet it contains their changes.
         let manifest = directory.manifest();
         assert!(manifest.log_from < log.next() - 1, "entries stand behind the place of the checkpoint");
         assert_eq!(manifest.checkpoints[0].clock, local.store().clock(), "and are in it");

@@ -1,4 +1,4 @@
-//! Steps that proptest chooses and shrinks.
+//! Test steps that proptest generates and shrinks.
 
 mod streams;
 

@@ -78,7 +78,7 @@ impl Walk {
     ) -> bool {
         let page = self.scan.next_page(store, copy, opened.map(|opened| &opened.snapshot));
         if matches!(page, Ok(None)) {
-            // All pages had already been read, so later events do not matter.
+            // The scan had already read all its pages, so later changes to the table cannot affect it.
             self.finish(opened, store.now_ms());
             return true;
         }

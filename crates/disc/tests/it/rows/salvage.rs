@@ -119,7 +119,7 @@ fn salvage_does_not_replace_lost_rows_with_older_versions() {
     }
 }
 
-/// Regression: such a byte made the library allocate 100 GB, which aborted the process.
+/// Regression: one damaged byte in a table of contents made `lsm-tree` allocate 100 GB, which aborted the process.
 #[test]
 fn a_corrupt_table_of_contents_is_an_error_not_an_abort() {
     let place = TempDirectory::new();

@@ -11,7 +11,7 @@ fn hash(slot: &impl RowSlot) -> Result<Option<&Hash>, OpError> {
     elements::present(slot)
 }
 
-/// Modifies the hash. Call this only if `hash(slot)` succeeds.
+/// Modifies the row's hash. The caller must first check the row's type with `hash(slot)`.
 fn change<R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut Hash) -> R,

@@ -12,7 +12,8 @@ use crate::prefetch::{CACHE_LINE, KEYS_MAX, prefetch_line};
 type Lookups<T> = SmallVec<[T; KEYS_MAX]>;
 
 impl<R: Rank> Pages<R> {
-    /// See [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields). O(fields · log n).
+    /// Prefetches these fields into the CPU cache; see
+    /// [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields). O(fields · log n).
     pub(crate) fn prefetch<'f>(&self, fields: impl Iterator<Item = &'f [u8]>) {
         let sought = fields.take(KEYS_MAX).map(Lookup::new::<R>);
         let mut ways: Lookups<(Lookup<'_>, &Branch)> = sought.map(|sought| (sought, &self.root)).collect();

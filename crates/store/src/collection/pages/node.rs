@@ -139,8 +139,8 @@ impl Branch {
     /// Modifies the children in place, first copying the branch if it is shared.
     fn change<T>(&mut self, change: impl FnOnce(&mut [Node]) -> T) -> T {
         if self.0.with_arc(|shared| !shared.is_unique()) {
-            // Cloning increments each child's reference count. Reading all counts first overlaps the cache
-            // misses.
+            // Cloning increments each child's reference count. Read all the counts first, so that the CPU
+            // handles their cache misses in parallel.
             std::hint::black_box(self.children().iter().map(Node::ref_count).sum::<usize>());
             self.0 = ThinArc::from_header_and_iter(self.starts(), self.children().iter().cloned());
         }
@@ -270,7 +270,7 @@ impl Node {
     fn deepen<R: Rank>(&mut self, stand: SlotRange) {
         let below = SlotRange { level: stand.level + 1, values: BRANCH_SLOTS };
         if below.round() > stand.round() {
-            // The order is unchanged, but the tags now come from the next hash.
+            // The elements keep their order, but their tags must be recomputed from the next round's hash.
             let elements: SmallVec<[Element<'_>; PAGE_ELEMENTS]> = Elements::of(self).collect();
             let page = Self::page::<R>(&elements, below);
             drop(elements);

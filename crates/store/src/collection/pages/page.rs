@@ -14,16 +14,16 @@ use crate::prefetch::prefetch_line;
 
 /// Maximum combined size of a field and value that are stored inline.
 const INLINE_MAX: usize = 512;
-/// Beyond this size, all new elements are stored out of line, because offsets have 16 bits.
+/// Once a page exceeds this size, all new elements are stored out of line, because offsets have 16 bits.
 const BYTES_MAX: usize = 48 * 1024;
-/// Size of an element's prefix: two lengths, or [`OUT_OF_LINE`] and an index.
+/// Size of an element's prefix: the field and value lengths, or [`OUT_OF_LINE`] and an index.
 const PREFIX: usize = 4;
-/// Replaces the field length when the element is stored out of line.
+/// The marker stored in place of the field length when the element is in a separate allocation.
 const OUT_OF_LINE: u16 = u16::MAX;
 /// Tags are compared eight at a time.
 const TAGS_PER_WORD: usize = 8;
-/// How many bytes ahead a lookup makes a dummy read. The data there will be needed and is probably on the
-/// next cache line, so the CPU fetches both lines in parallel.
+/// The distance of a dummy read that a lookup uses as a prefetch. The bytes there are needed next and are
+/// probably on the following cache line, so the CPU fetches both lines in parallel.
 const READ_AHEAD_BYTES: usize = 48;
 /// Size of a page excluding the slice: the reference count, the slice length and the header.
 const HEADER_BYTES: usize = 16 + size_of::<Header>();
@@ -40,7 +40,7 @@ struct Header {
     used: u16,
     /// Used bytes that no longer belong to any element.
     waste: u16,
-    #[allow(clippy::box_collection, reason = "most pages have none, and then it is one word")]
+    #[allow(clippy::box_collection, reason = "most pages have no such list; a box takes only one word")]
     out_of_line: Option<Box<Vec<OutOfLine>>>,
 }
 

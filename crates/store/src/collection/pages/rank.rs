@@ -17,7 +17,7 @@ pub(super) const ROUND_LEVELS: u32 = 10;
 pub(super) const ROUNDS: u32 = 5;
 /// Maximum depth of the trie. Fields that still collide at this depth have the same SHA-256.
 pub(super) const LEVELS_MAX: u32 = ROUNDS * ROUND_LEVELS;
-/// The bits used in a round. The lowest bits of a hash are masked because no branch uses them.
+/// Selects the bits of a 64-bit hash that the trie uses. No branch uses the lowest bits.
 const ROUND_MASK: u64 = !(u64::MAX >> (BRANCH_BITS * ROUND_LEVELS));
 
 /// The hash function for fields. Tests substitute one that produces collisions.

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Produces few distinct hashes in the first round, and more in later rounds.
+/// A hash function with few distinct values in the first round, and more in later rounds.
 enum Colliding {}
 
 impl Rank for Colliding {
@@ -20,7 +20,7 @@ impl Rank for Colliding {
     }
 }
 
-/// One hash for all fields.
+/// A hash function under which all fields collide.
 enum Alike {}
 
 impl Rank for Alike {

@@ -2,7 +2,8 @@
 
 use std::ops::{AddAssign, Range, SubAssign};
 
-/// Offsets take two bytes because most pages are short, or four if an element follows a very long one.
+/// The start offsets of a page's elements. They take two bytes each because most pages are short, or four if an
+/// element follows a very long one.
 #[derive(Clone)]
 pub(super) enum Offsets {
     Short(Vec<u16>),
@@ -64,7 +65,7 @@ impl Offsets {
         }
     }
 
-    /// Appends offsets. Elements are shorter than 4 GiB because requests are.
+    /// Appends offsets. Elements are shorter than 4 GiB, because the size of a request is limited.
     pub(super) fn extend(&mut self, more: impl ExactSizeIterator<Item = usize>) {
         match self {
             Self::Short(offsets) => reserve(offsets, more.len()),

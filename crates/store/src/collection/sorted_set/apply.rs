@@ -74,7 +74,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Resul
     }
 }
 
-/// Sets scores in order, because a member may be listed more than once.
+/// Sets the scores one by one in the order given, because a member may be listed more than once.
 fn add(slot: &mut impl RowSlot, members: &Scores<'_>, when: When, score: ScoreWhen) -> Outcome {
     let set: Option<&SortedSet> = present(slot).ok().flatten();
     let changes = |set: Option<&SortedSet>, new: f64, member: &[u8]| {

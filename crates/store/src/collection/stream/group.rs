@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::StreamId;
 
-/// Estimated size of a pending entry, and of a consumer excluding its name.
+/// The estimated bytes per pending entry. Also used as the overhead per consumer, excluding its name.
 const PENDING_BYTES: usize = 64;
 
 /// An entry that was delivered to a consumer and is not yet acknowledged.

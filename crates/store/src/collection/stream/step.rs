@@ -95,7 +95,7 @@ pub enum GroupStep<'a> {
         /// Raises the group's last-delivered ID to at least this ID.
         last: Option<StreamId>,
     },
-    /// Like `Claim`, but searches for idle pending entries. Outcome: `Claimed`.
+    /// Searches for idle pending entries and transfers them to this consumer. Outcome: `Claimed`.
     ClaimAny {
         /// The new owner.
         #[serde(borrow, with = "serde_bytes")]

@@ -7,7 +7,7 @@ use mnemon_store::{SchemaJob, StorageChange};
 
 use super::*;
 
-/// The table's definition in each of its three phases.
+/// The table's definition before it moves to disk. Each phase has a distinct definition.
 const IN_RAM: &[u8] = b"in ram";
 const ON_DISC: &[u8] = b"on disc";
 const IN_RAM_AGAIN: &[u8] = b"in ram again";

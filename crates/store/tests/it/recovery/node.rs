@@ -31,7 +31,7 @@ impl Node {
         Self::start_over(disc, &MemoryTrees::default(), shards)
     }
 
-    /// Like `start`, with existing disk-only rows.
+    /// Starts a node on a disk, with existing disk-only rows.
     pub(super) fn start_over(
         disc: &FaultyDisc,
         rows: &MemoryTrees,
@@ -40,7 +40,7 @@ impl Node {
         Self::start_with(disc, rows, shards, PENDING_BYTES)
     }
 
-    /// Like `start_over`, with a write buffer of `pending_bytes`.
+    /// Starts a node on a disk, with existing disk-only rows and a write buffer of `pending_bytes`.
     pub(super) fn start_with(
         disc: &FaultyDisc,
         rows: &MemoryTrees,

@@ -17,7 +17,7 @@ fn key_of(number: u32) -> Vec<u8> {
     number.to_be_bytes().to_vec()
 }
 
-/// A job and its state.
+/// Returns a write of a job-queue record with this number and state.
 fn job(number: u32, state: u32) -> Op<'static> {
     let body = Record::new(&[number, state].map(Term::from)).unwrap().into_bytes();
     let (expiry, when) = (Expiry::Never, When::Always);
@@ -114,7 +114,7 @@ fn rows_that_come_and_go_between_two_flushes_leave_nothing_on_disc() {
     assert!(more < 100, "{more} bytes more");
 }
 
-/// Regression: the space was not freed until the next write, which could take hours.
+/// Regression: the disk space of deleted rows was not freed until the next write, which could take hours.
 #[test]
 fn deleted_rows_free_disc_space_without_another_write() {
     let (_, mut node) = jobs(0);
