@@ -51,9 +51,9 @@ pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
 pub(crate) struct Codec {
     /// Positions of the type's fields in a record; `None` if they are in declaration order.
     order: Option<Arc<FieldOrder>>,
-    /// The table's shape number (the version of its record layout) when the handle was created, or `None` if
-    /// a transformation was running. While the table's number differs, the field order is looked up per
-    /// record.
+    /// The version of the table's record layout (`shape()`) when the handle was created, or `None` if a
+    /// transformation was running. If the table's current layout version differs, `order` may be outdated, so
+    /// the field order is looked up for each record.
     shape: Option<u32>,
     /// Whether the Rust type has fixed fields, unlike `Vec<Term>`. Values of such a type are not validated
     /// against the schema's record type, because a program may store several types in one table.
@@ -66,7 +66,7 @@ impl Codec {
     /// # Errors
     /// `BadSchema` if the table's records cannot be read as `T`.
     pub(crate) fn new<T: Serialize + DeserializeOwned>(table: &Table) -> Result<Self, TableError> {
-        // An odd shape number means that the records are being rewritten.
+        // An odd layout version means that a transformation is rewriting the records.
         let shape = Some(table.shape()).filter(|shape| shape % 2 == 0);
         let schema = table.schema();
         let order = order_of::<T>(&schema).map_err(|misfit| misfit.into_error(schema.name()))?;
@@ -101,8 +101,8 @@ impl Codec {
         version: u64,
         record: RecordRef<'_>,
     ) -> Result<T, TableError> {
-        // Check the shape after reading the record: a new shape is published before any record is written
-        // with it.
+        // Check the layout version after reading the record. A new version is published before any record is
+        // written in the new layout, so this order cannot miss a change.
         if Some(table.shape()) != self.shape {
             return decode_with_old_schema(table, version, record);
         }

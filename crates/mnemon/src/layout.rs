@@ -64,8 +64,9 @@ pub(crate) fn order_of<T: DeserializeOwned>(
         return Ok(None);
     }
     let is_reordered = listed.len() == names.len() && listed.iter().all(|name| names.contains(name));
-    // serde lists aliases as if they were fields. If the names are just the attributes in another order,
-    // there are no aliases and the type need not be probed.
+    // serde lists a field's aliases as if they were more fields. If the listed names are just the attribute
+    // names in another order, the type has no aliases. Otherwise, find out which names belong to the same
+    // field.
     let places = if is_reordered { (0..listed.len()).collect() } else { field_indexes::<T>(listed) };
     match_fields(&names, listed, &places, schema.knows_fields())
 }

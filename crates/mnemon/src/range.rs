@@ -18,7 +18,7 @@ use crate::codec;
 /// # let _ = (newest, by_name, all);
 /// ```
 #[derive(Clone, Debug)]
-#[must_use = "a range does nothing until a table is asked for it"]
+#[must_use = "a key range does nothing until it is passed to `range`"]
 pub struct KeyRange {
     bounds: Result<mnemon_table::KeyRange, TableError>,
 }

@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[allow(dead_code, reason = "the fields are never read, only asked for")]
+    #[allow(dead_code, reason = "the fields are only probed, never read")]
     fn shapes_are_detected_without_a_value() {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn probing_a_recursive_type_terminates() {
         #[derive(Deserialize)]
-        #[allow(dead_code, reason = "it cannot be made")]
+        #[allow(dead_code, reason = "the type is only probed, never constructed")]
         struct Endless(Box<Endless>);
         assert_eq!(shape_of::<Endless>(), Shape::Open);
     }

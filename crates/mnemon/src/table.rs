@@ -256,7 +256,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         budget::consume().await;
         let bytes = codec::key_bytes(&self.table, key)?;
         let version = self.version();
-        // Await the result only after the borrow of the operation has ended.
+        // Await in a separate statement, so that the temporary operation is not borrowed across the await.
         let verdict = version.submit(&delete_op(&bytes));
         let any = match verdict.await {
             Ok(outcome) => removed(&self.accepted(outcome)?),

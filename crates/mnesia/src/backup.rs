@@ -27,8 +27,10 @@ pub struct Backup<R> {
     log: Log<R>,
     tables: Vec<Definition>,
     by_name: HashMap<String, usize>,
-    /// The last item read, and its length.
+    /// The bytes of the last item read.
     item: Vec<u8>,
+    /// The full length of the last item, which exceeds `item.len()` if the item was too long to read
+    /// completely.
     length: u64,
     item_offset: u64,
     /// Whether `item` holds the first record, which was read to find the end of the tables.

@@ -42,7 +42,7 @@ pub(crate) fn read(
     if attributes == 1 {
         return match reader.term() {
             Ok(key) => Ok(Some(Change::Delete(key))),
-            // No record with such a key is ever imported.
+            // Mnemon cannot represent this key, so no imported record has it and the deletion can be skipped.
             Err(Error::Foreign { .. } | Error::TooDeep) => Ok(None),
             Err(cause) => Err(cause.to_string()),
         };

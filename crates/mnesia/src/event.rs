@@ -82,7 +82,7 @@ impl Events {
         let change = match (operation.as_str(), change) {
             ("write" | "delete", change) => change,
             ("delete_object", Some(Change::Write(record))) => Some(Change::DeleteObject(record)),
-            // No such record was ever imported.
+            // Mnemon cannot represent this record, so it was never imported and the deletion can be skipped.
             ("delete_object", _) => None,
             (other, _) => return Err(wrong(format!("the operation {other:?} is unknown"))),
         };

@@ -9,9 +9,10 @@ use crate::schema::Kind;
 use crate::table_version::TableVersion;
 
 impl Catalog {
-    /// Submits operations as one commit, without retries. Unless one of `checks` fails, all are applied, each
-    /// with its own outcome. Operations prepared against a table's schema need a [`Check::SchemaEpoch`].
-    /// Yields to transactions as [`TableVersion::submit_at`] does.
+    /// Submits operations as one commit, without retries. Unless one of `checks` fails, all operations are
+    /// applied, each with its own outcome. Operations prepared against a table's schema need a
+    /// [`Check::SchemaEpoch`]. If a repeatedly conflicting transaction is blocking writers of these rows, the
+    /// commit queues behind it.
     ///
     /// # Errors
     /// `Conflict`, `NoTable`, `Transforming`.
@@ -32,7 +33,8 @@ impl Catalog {
     }
 
     /// Like [`Catalog::submit`], for pipelined commits, which are applied in call order. Returns `None`
-    /// without submitting if the commit might have to yield to a transaction.
+    /// without submitting if any transaction is blocking writers, because the commit might have to queue
+    /// behind it.
     pub fn submit_in_order<'a>(
         &self,
         checks: Vec<Check<'a>>,
@@ -45,8 +47,9 @@ impl Catalog {
         Some(self.with_table_errors(&commit, self.submit_commit(&commit)))
     }
 
-    /// Returns the current schema epoch. Read it before the schemas used to prepare operations; see
-    /// [`epoch_checks`]. Costs one memory load.
+    /// Returns the current schema epoch, a counter used to reject writes that were prepared for an outdated
+    /// schema. Read the epoch first, then the schemas, and pass it to [`epoch_checks`]. Costs one memory
+    /// load.
     #[must_use]
     pub fn schema_epoch(&self) -> u64 {
         self.store().schema_epoch()
@@ -182,7 +185,8 @@ impl TableVersion {
         changes.iter().filter(|(_, change)| is_replaced(change)).count() as u64
     }
 
-    /// Like `check_writable`, but also accepts remote tables.
+    /// Checks that the table accepts writes. Unlike `check_writable`, it accepts a table whose rows are on
+    /// other nodes.
     fn check_accepts_writes(&self) -> Result<(), TableError> {
         match self.check_writable() {
             Err(TableError::NoCopy { .. } | TableError::Unsupported { .. }) if self.is_remote() => {

@@ -7,5 +7,5 @@ use std::pin::Pin;
 
 use crate::error::TableError;
 
-/// The boxed future of an operation that is too slow for one allocation to matter.
+/// A boxed future, for operations that take long enough that the extra allocation does not matter.
 pub(crate) type Boxed<'f, T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send + 'f>>;

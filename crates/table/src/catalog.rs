@@ -88,7 +88,7 @@ pub struct Catalog {
     /// The engine of this node's local tables.
     pub(crate) replica: Arc<dyn Replica>,
     groups: Groups,
-    /// Whether this node belongs to any group.
+    /// Whether this node belongs to any replication group.
     has_groups: AtomicBool,
     /// False until this node has caught up with its replication groups after starting.
     are_groups_loaded: AtomicBool,
@@ -108,8 +108,8 @@ pub struct Catalog {
     tables: ArcSwap<Tables>,
     /// Held while `tables` is changed.
     tables_lock: Mutex<()>,
-    /// Held while a group's schema change is applied to this catalog, because each group applies on its own
-    /// thread.
+    /// Held while a replication group's schema change is applied to this catalog. Each group applies its
+    /// changes on its own thread, so they would otherwise race.
     following: Mutex<()>,
     /// Counts changes of `tables`.
     changes: watch::Sender<u64>,
@@ -180,8 +180,8 @@ impl Catalog {
         let name = schema.name().to_owned();
         let copy = self.store().copy(id)?;
         self.adjust_indexes(&copy, &schema)?;
-        // A placement other than `Local` means that a replicated table was to replace this one, so wait for
-        // it.
+        // A stored placement other than `Local` means that a replicated table was about to replace this local
+        // one. In that case, wait for the replicated table's rows.
         copy.await_rows(*schema.placement() != Placement::Local);
         let table = Table::new(schema, copy, self.replica.clone(), self.shared());
         if let Some(place) = self.databases.get(id.0 as usize) {
@@ -254,7 +254,7 @@ impl Catalog {
         }
     }
 
-    /// The catalog state shared with each table.
+    /// Returns handles to the subscription feed, retry queues and move tracker, which all tables share.
     fn shared(&self) -> Shared {
         (self.feed.clone(), self.retry_queues.clone(), self.moves.clone())
     }
@@ -294,7 +294,8 @@ impl Catalog {
         }
     }
 
-    /// Returns the error for a table that is not on this node, which may exist on other nodes.
+    /// Returns the error for a table that this node does not have: `NoCopy` if other nodes store it,
+    /// `Loading` if this node is still waiting for its replication groups, and otherwise `NoTable`.
     #[must_use]
     pub fn absence(&self, name: &str) -> TableError {
         match self.remote_group(name) {
@@ -343,7 +344,7 @@ impl Catalog {
             .attribute("value", AttributeType::Any)
             .kind(Kind::Set)
             .build()
-            .expect("a fixed schema that a test builds")
+            .expect("the fixed schema of db0…db15 is valid")
     }
 
     /// Creates a numbered database in the store.

@@ -4,7 +4,7 @@ use mnemon_store::{Occupied, OpError, StoreError, TableId};
 
 use crate::catalog::database_number;
 
-/// Stands in for a table's name, followed by the table's ID, in errors for which the name is unknown.
+/// The prefix of "the table with ID 7", which an error shows when the table's name is unknown.
 const UNNAMED: &str = "the table with ID ";
 
 /// An error from a table operation. Unless a variant states otherwise, the operation had no effect.
@@ -203,7 +203,8 @@ fn unnamed(id: TableId) -> String {
     format!("{UNNAMED}{}", id.0)
 }
 
-/// Formats a table's name, or the result of `unnamed`, for a message.
+/// Formats a table for an error message, as `table "name"`. A "the table with ID …" text is returned
+/// unchanged.
 fn describe_table(name: &str) -> String {
     if name.starts_with(UNNAMED) { name.to_owned() } else { format!("table {name:?}") }
 }
@@ -222,7 +223,7 @@ fn table_exists_advice(name: &str) -> &'static str {
     }
 }
 
-/// The cause of [`TableError::eventual`].
+/// The explanation in the error for an operation that an eventually consistent table does not support.
 pub(crate) const NEEDS_CONSENSUS: &str = "it is eventually consistent and each node writes it independently, so \
     conditional writes, reads in transactions and schema changes are unavailable; use a table with consistency strong";
 
@@ -250,8 +251,8 @@ impl TableError {
         )
     }
 
-    /// Converts the error of a later step of an operation whose first step, described by `done`, was applied.
-    /// Other errors promise that nothing was applied.
+    /// Converts an error to `OutcomeUnknown` because an earlier step of the operation, described by `done`,
+    /// was already applied. Any other variant would wrongly promise that nothing was applied.
     #[doc(hidden)]
     #[must_use]
     pub fn after_partial(self, done: &str) -> Self {

@@ -88,12 +88,12 @@ pub struct Subscription {
     held: Option<(Vec<Event>, Synced)>,
 }
 
-/// Holds back events until their commits are durable. The fields are the table's replica and whether its
-/// commits require a sync.
+/// Holds back events until their commits are durable. Field 0 is the table's replica. Field 1 is true if the
+/// table's commits require a disk sync.
 struct DurabilityGate(Arc<dyn Replica>, Arc<AtomicBool>);
 
 impl DurabilityGate {
-    /// Returns the sync to await before delivering events.
+    /// Returns the disk sync to await before delivering events, or `None` if they can be delivered now.
     fn closed(&self) -> Option<Synced> {
         self.1.load(Ordering::SeqCst).then(|| self.0.store().unsynced()).flatten()
     }
@@ -130,7 +130,8 @@ impl Subscription {
         }
     }
 
-    /// The clock after which every commit is reported. A snapshot opened from now on shows at least that state.
+    /// The commit clock at which the subscription starts. Every later commit is reported, and a snapshot
+    /// opened from now on includes all commits up to this clock.
     #[must_use]
     pub fn clock(&self) -> u64 {
         self.clock
@@ -210,8 +211,8 @@ impl Feed {
         self.subscribers.lock().remove(&table);
     }
 
-    /// Transfers subscribers to another table that already publishes its commits. `is_whole` is true if every
-    /// change to the old table was reported.
+    /// Moves the subscribers of table `from` to table `to`, which must already publish its commits. Pass
+    /// `is_whole: false` if some changes to `from` were not reported; the subscribers then receive `Lagged`.
     pub(crate) fn hand_over(&self, from: TableId, to: TableId, is_whole: bool) {
         let mut subscribers = self.subscribers.lock();
         let mut of_table = subscribers.remove(&from).unwrap_or_default();

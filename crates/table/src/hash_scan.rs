@@ -93,7 +93,8 @@ impl Table {
         self.version_in(state)?.scan_pages(state, from, usize::MAX, visit)
     }
 
-    /// The version that holds the rows of a state. A snapshot's clock is meaningless in any other store.
+    /// Returns the table version that holds the rows of `state`. A snapshot must be read from the store that
+    /// it was opened on, because commit clocks of different stores are not comparable.
     fn version_in(&self, state: State<'_>) -> Result<TableVersionRef<'_>, TableError> {
         match state {
             State::Present => Ok(TableVersionRef::Here(self)),

@@ -29,9 +29,10 @@ pub const TRY_AGAIN_EVERY: Duration = Duration::from_millis(10);
 #[derive(Default)]
 pub(crate) struct Moves {
     names: Mutex<BTreeSet<String>>,
-    /// Whether any table is moving, so that the common case costs one memory load.
+    /// Whether `names` is non-empty. Checking this first avoids the lock in the common case that no table is
+    /// moving.
     any: AtomicBool,
-    /// The main group, which decides table locations.
+    /// The main replication group, which spans all nodes and decides where each table is stored.
     main: Mutex<Option<Weak<dyn Group>>>,
 }
 
@@ -64,7 +65,8 @@ impl Moves {
         }
     }
 
-    /// Whether this node's replica of the main group has a placeholder.
+    /// Whether this placeholder exists in this node's replica of the main group. A placeholder is an empty
+    /// table that identifies the group holding a table's rows.
     pub(crate) fn has_placeholder(&self, placeholder: TableId) -> bool {
         let main = self.main.lock().as_ref().and_then(Weak::upgrade);
         main.is_some_and(|main| main.store().copy(placeholder).is_ok())
@@ -76,7 +78,8 @@ impl Moves {
     }
 }
 
-/// Whether the error may be caused by a move, so that the operation had no effect and may succeed afterwards.
+/// Whether a table move can cause this error. If a move did cause it, the operation had no effect and may
+/// succeed once the move has finished.
 fn passes(refused: &TableError) -> bool {
     matches!(
         refused,
@@ -97,7 +100,8 @@ impl TableVersion {
         self.moves.has(&self.name()) || self.has_gone_on()
     }
 
-    /// Whether an operation was refused, without effect, because the table is moving or has moved. It may then be retried.
+    /// Whether an operation was refused, without effect, because the table is moving or has moved. Such an
+    /// operation can be retried.
     pub async fn is_refused_by_move(&self, refused: &TableError) -> bool {
         if !passes(refused) {
             return false;
@@ -105,7 +109,8 @@ impl TableVersion {
         if self.is_moving() {
             return true;
         }
-        // The table's group may have locked it for a move that this node has not yet applied from the main group.
+        // The table's own replication group may already have write-locked it for a move, while this node has
+        // not yet applied the main group's entry for that move.
         let may_lag = matches!(refused, TableError::Transforming(_))
             && self.id().is_shared()
             && !self.schema().is_eventual();
@@ -117,8 +122,8 @@ impl TableVersion {
         self.handle().is_some_and(|table| !std::ptr::eq(table.newest_handle().first_version(), self))
     }
 
-    /// Whether a moving table has already moved according to the main group, in which case other nodes may be
-    /// writing to the new location.
+    /// Whether the table has moved, in which case other nodes may be writing to the new location. If a move
+    /// is in progress, first catches up with the main group, which decides when the move takes effect.
     ///
     /// # Errors
     /// `NoQuorum`.
@@ -129,7 +134,8 @@ impl TableVersion {
         Ok(self.has_gone_on())
     }
 
-    /// Waits like `caught_up`, then returns whether a replicated table has moved.
+    /// Waits until this node's replica has caught up with its group, then returns whether the table is
+    /// replicated and has moved.
     ///
     /// # Errors
     /// Same as `caught_up`.

@@ -12,7 +12,7 @@ pub struct Object(Form);
 #[derive(Clone, Debug)]
 enum Form {
     Row(Row),
-    /// One of the records under a bag's key.
+    /// An owned record: one of the records under a bag's key, or a record that is not backed by a local row.
     Own {
         record: Record,
         version: u64,

@@ -46,7 +46,8 @@ impl TableVersion {
         expiry: Expiry,
         when: When,
     ) -> Result<R, TableError> {
-        // Read the epoch before the schema that the record is checked against.
+        // Read the schema epoch before validating the record, so that a schema change in between rejects the
+        // write.
         let epoch = self.schema_epoch().min(schema_epoch);
         Ok(perform(self, epoch, &put_op(&self.record_key(record)?, record, expiry, when)))
     }
@@ -446,8 +447,8 @@ impl TableVersion {
         *moved = true;
         if self.copy().is_subscribed() {
             self.store().set_subscribed(next.copy(), true);
-            // The move skips expired rows without sending events for them. If the sizes differ, subscribers
-            // receive `Lagged`.
+            // A move drops expired rows without sending events for them. Different row counts reveal this,
+            // and the subscribers then receive `Lagged`.
             self.feed.hand_over(self.id(), next.id(), self.size() == next.size());
         }
     }

@@ -367,7 +367,8 @@ mod tests {
     use crate::catalog::{Catalog, GroupPlace, Placing};
     use crate::schema::{Placement, Schema};
 
-    /// A placer whose first node stops before replying, and whose second node has the table too.
+    /// A test `Placer` that simulates two nodes with the table: the first stops before replying, and the
+    /// second answers.
     struct Ending(Arc<Catalog>, AtomicBool);
 
     impl Placer for Ending {

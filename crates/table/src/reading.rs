@@ -135,7 +135,7 @@ pub(crate) fn index_read(
     })
 }
 
-/// The spans of a source, in the order in which to walk them.
+/// Converts `spans` to ranges over `source` (the rows or an index), in the order in which to scan them.
 fn spans_in(source: Source, spans: Spans, reverse: bool) -> SmallVec<[Span; 2]> {
     let span = |(from, to)| Span { source, from, to, reverse };
     let mut spans: SmallVec<_> = spans.into_bounds().map(span).collect();
@@ -193,7 +193,7 @@ pub(crate) fn match_object(
     find(view, table, route, (None, false), |object| pattern.matches(object.record()))
 }
 
-/// Returns the records along a route for which `wanted` holds.
+/// Reads the records that the access path `route` selects, and returns those for which `wanted` is true.
 fn find(
     view: &mut impl View,
     table: &TableVersion,

@@ -64,7 +64,8 @@ impl Remote {
     }
 }
 
-/// A request that one node forwards to another on behalf of an embedding program.
+/// A request that a node without a replica forwards to a node that has one, on behalf of the application that
+/// embeds Mnemon.
 #[derive(Serialize, Deserialize)]
 struct Question {
     table: String,
@@ -235,7 +236,8 @@ impl TableVersion {
         self.ask_prepared(Prepared::new(schema_epoch, request)).await?.changed()
     }
 
-    /// Sends a request to a node that has the rows, regardless of its schema version.
+    /// Sends a request to a node that has the rows. If that node has a different schema, adopts the schema
+    /// and resends the request, unless it is a commit.
     ///
     /// # Errors
     /// The errors of the operation; `NoQuorum` if no such node is reachable.

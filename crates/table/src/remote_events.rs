@@ -116,7 +116,7 @@ impl TableVersion {
             return Ok(Reply::Events(Vec::new()));
         }
         let unknown =
-            || StoreError::SnapshotExpired("the node that has the partition no longer has this subscription");
+            || StoreError::SnapshotExpired("the partition's node dropped this subscription or lost events");
         let reader = self.readers.0.lock().get(&reader).cloned().ok_or_else(unknown)?;
         let mut subscription = reader.subscription.lock().await;
         if reader.next.fetch_add(1, Ordering::SeqCst) != batch {
@@ -230,7 +230,7 @@ impl Followed {
             .is_some_and(|placer| !matches!(placer.table(table), Err(TableError::NoTable(_))))
     }
 
-    /// Forwards changes until some are lost or the subscriber is dropped.
+    /// Forwards the partition's events to the subscriber until a request fails or the subscriber is dropped.
     async fn read(&self, reader: u64) {
         for batch in 1.. {
             let events = tokio::select! {

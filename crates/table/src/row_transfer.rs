@@ -35,8 +35,9 @@ struct OpenScan {
     number: u64,
     snapshot: Snapshot,
     scan: Scan,
-    /// The number of pages requested so far. `last` holds the most recent one, for retransmission.
+    /// The number of pages requested so far.
     pages: u32,
+    /// The most recent page, kept in case the reader requests it again.
     last: Vec<u8>,
     is_done: bool,
 }
@@ -63,7 +64,7 @@ impl TableVersion {
             return Ok(Reply::Rows(Vec::new()));
         }
         let expired =
-            || StoreError::SnapshotExpired("the node that has the table no longer has this snapshot");
+            || StoreError::SnapshotExpired("the remote node that stores the table has closed the snapshot");
         let place = scans.iter().position(|open| open.number == number).ok_or_else(expired)?;
         let open = &mut scans[place];
         if page == open.pages {

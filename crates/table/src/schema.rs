@@ -149,7 +149,8 @@ impl Schema {
         self.alter().version(self.version()).of_partition(number).placement(placement).build()
     }
 
-    /// Whether the table belongs in the main group, which stores everything on disk.
+    /// Whether the table belongs in the main replication group, which spans all nodes and stores its tables
+    /// on disk.
     pub(crate) fn belongs_to_main_group(&self) -> bool {
         *self.placement() == Placement::All && self.storage() != Storage::Ram
     }

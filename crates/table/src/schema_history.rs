@@ -10,7 +10,8 @@ use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 
-/// The maximum number of schemas kept. Events for records of older schemas have long been delivered.
+/// The maximum number of schemas kept. Older ones are no longer needed, because subscribers have long since
+/// received the events for their records.
 const MAX_SCHEMA_HISTORY: usize = 8;
 
 /// The schemas that records were written with, each with the commit clock after which it applied.
@@ -53,16 +54,17 @@ impl Clone for SchemaHistory {
 
 impl TableVersion {
     /// A counter that changes whenever the table's record layout changes, and is odd while a transformation
-    /// is running. If it is read after a record, it reflects that record's layout or a later one.
+    /// is running. A caller that reads a record and then this counter gets the value for that record's layout
+    /// or a later one.
     #[must_use]
     #[inline]
     pub fn shape(&self) -> u32 {
         self.schema_history.count.load(Ordering::Acquire)
     }
 
-    /// Returns the schema that a row of this version was written with. During a transformation, or for an
-    /// earlier event, it may be older than the current schema. Version 0 denotes a transaction's own
-    /// uncommitted write.
+    /// Returns the schema that a row was written with, given the row's `version` (its commit clock). The
+    /// result may be older than the current schema during a transformation, or for a row from an earlier
+    /// event. Version 0 denotes a transaction's own uncommitted write.
     #[must_use]
     pub fn schema_of(&self, version: u64) -> Arc<Schema> {
         if version == 0 {

@@ -108,7 +108,8 @@ impl Catalog {
 pub(crate) struct MidCommit<'a> {
     before: SnapshotView<'a>,
     overlay: Overlay,
-    /// The table that held these rows before the commit, which differs if the commit swapped tables.
+    /// The table that held these rows before the commit. It differs from the table being read only if the
+    /// commit swapped the rows of two tables.
     origin: TableId,
 }
 
@@ -155,7 +156,7 @@ impl<'a> MidCommit<'a> {
     }
 }
 
-/// Returns the table that originally held the rows which `table` has after the swaps in `changes`.
+/// Returns the table whose rows end up in `table` once the swaps in `changes` are applied.
 fn origin_after<'c>(table: TableId, changes: impl Iterator<Item = &'c Change>) -> TableId {
     let mut overlay = Overlay::default();
     for change in changes {

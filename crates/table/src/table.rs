@@ -15,16 +15,16 @@ use crate::schema::Schema;
 use crate::table_version::TableVersion;
 use crate::transaction::RetryQueues;
 
-/// A table handle, shared through an `Arc`. It stays valid when the rows move to or from disk-only storage or
-/// are transformed there. Once the table is dropped, every call returns `NoTable`. See [`TableVersion`] for
-/// its operations.
+/// A table handle, shared through an `Arc`. It stays valid when the rows move to or from disk-only storage,
+/// and when a disk-only table is transformed. Once the table is dropped, every call returns `NoTable`. See
+/// [`TableVersion`] for its operations.
 pub struct Table {
     current: TableVersion,
-    /// The successor, once the rows have moved.
+    /// The handle that calls are redirected to once the rows have moved.
     next: OnceLock<Arc<Table>>,
 }
 
-/// The catalog state shared with each table.
+/// The subscription feed, retry queues and move tracker, which all tables of a catalog share.
 pub(crate) type Shared = (Arc<Feed>, Arc<RetryQueues>, Arc<Moves>);
 
 /// A reference to the table version that a reader should use.
@@ -73,8 +73,8 @@ impl Table {
         Arc::new_cyclic(|table| Self { current: current(table.clone()), next: OnceLock::new() })
     }
 
-    /// Creates the successor of `before`, with its rows in `copy`. [`Table::redirect_to`] redirects the old
-    /// handle to it.
+    /// Creates the handle that replaces `before` when the table's rows move into `copy`. Call
+    /// [`Table::redirect_to`] to redirect the old handle to the new one.
     pub(crate) fn after(
         before: &Arc<Self>,
         schema: Schema,
@@ -89,7 +89,8 @@ impl Table {
         self.current.id() == id
     }
 
-    /// Converts a store error for an operation that was submitted to this handle's first version.
+    /// Converts a store error for an operation that was submitted to the table version this handle was
+    /// created with, ignoring later moves.
     pub(crate) fn explain_for_first_version(&self, error: StoreError) -> TableError {
         self.current.explain(error)
     }
@@ -98,8 +99,8 @@ impl Table {
     pub(crate) fn redirect_to(&self, next: Arc<Self>) {
         let (store, copy) = (next.current.store(), next.current.shared_copy().clone());
         if copy.id().is_shared() {
-            // Only the group's log may lock or unlock a replica. Otherwise this node would accept or refuse
-            // commits that the other nodes do not.
+            // Do not write-lock a replicated table here. Only an entry in its group's log may lock or unlock
+            // it; otherwise this node would accept or refuse different commits than the other nodes.
             let _ = self.next.set(next.clone());
             return store.begin_schema_epoch(&copy);
         }
@@ -128,7 +129,7 @@ impl Table {
         table.clone()
     }
 
-    /// Frees the rows of this handle's first version.
+    /// Frees the rows of the table version that this handle was created with.
     pub(crate) fn retire(&self) {
         self.current.shared_copy().retire();
     }

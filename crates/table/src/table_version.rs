@@ -27,12 +27,15 @@ use crate::transaction::RetryQueues;
 use mnemon_store::Kind;
 use removal::Removals;
 
-/// Stands for "no time to live" in [`Table::ttl_ms`].
+/// The value of the `ttl_ms` field for a table whose rows do not expire.
 const NO_TTL: u64 = u64::MAX;
 
-/// The version of a table that a [`Table`] handle resolves to. A caller keeps using the version it resolved,
-/// even if the rows move. After a move, reads see the final state before the move and writes fail with
-/// `Transforming`.
+/// A table's schema and rows at one storage location. A [`Table`] handle dereferences to its newest
+/// `TableVersion`. Moving the rows, for example to disk-only storage or to other nodes, creates a new
+/// version.
+///
+/// A caller that still holds the old version after a move reads the rows as they were just before the move,
+/// and its writes fail with `Transforming`.
 pub struct TableVersion {
     copy: Arc<TableReplica>,
     replica: Arc<dyn Replica>,
@@ -40,18 +43,19 @@ pub struct TableVersion {
     table: Weak<Table>,
     schema: ArcSwap<Schema>,
     pub(crate) schema_history: SchemaHistory,
-    /// Cached from the schema for writers, because loading the schema costs as much as writing a row.
+    /// Whether the table is read-only. Cached here, because loading the schema on each write would cost as
+    /// much as the write itself.
     read_only: AtomicBool,
-    /// Cached from the schema.
+    /// The default time to live of a row, or `NO_TTL`. Cached from the schema.
     ttl_ms: AtomicU64,
     dropped: AtomicBool,
     expired: AtomicU64,
     evicted: AtomicU64,
     removals: Removals,
     pub(crate) feed: Arc<Feed>,
-    /// Shared by all versions of the table.
+    /// The running `fetch` loads. Shared by all versions of the table.
     pub(crate) loads: Arc<Loads>,
-    /// Shared by all tables.
+    /// The queues in which conflicting writers wait for rows. Shared by all tables.
     pub(crate) retry_queues: Arc<RetryQueues>,
     /// Whether commits must be durable before they are reported. Shared by all versions of the table.
     pub(crate) synced: Arc<AtomicBool>,
@@ -60,7 +64,7 @@ pub struct TableVersion {
     pub(crate) subscribing: Mutex<bool>,
     /// The ID of the table's first version.
     lasting_id: TableId,
-    /// The previous location of the rows, and the clock of the last commit before they moved here.
+    /// Where the rows were before they moved to this version. `None` if they never moved.
     origin: Option<Origin>,
     /// The location of the rows, if this node has no replica.
     pub(crate) remote: Option<Remote>,
@@ -264,10 +268,11 @@ impl TableVersion {
         &self.replica
     }
 
-    /// The replica that holds the rows, for schema changes.
+    /// Returns the replica that holds the rows, so that a schema change can be submitted to it.
     ///
     /// # Errors
-    /// `NoCopy` for a remote table, whose [`replica`](Self::replica) and ID are those of its placeholder.
+    /// `NoCopy` if the rows are on other nodes. The table's [`replica`](Self::replica) and ID then refer to
+    /// its placeholder, an empty table in the main group.
     pub(crate) fn local_replica(&self) -> Result<&Arc<dyn Replica>, TableError> {
         self.remote.as_ref().map_or(Ok(&self.replica), |remote| Err(remote.no_copy(self.name())))
     }

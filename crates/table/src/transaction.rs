@@ -43,9 +43,9 @@ pub struct Transaction(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// The address of the store that the transaction uses; tables of other stores are rejected. It is the
-    /// local store until the first table is used. An address avoids contention on a shared reference count,
-    /// and the table passed to each call keeps the store alive.
+    /// The address of the transaction's store (the local store until a table is used). Tables of other stores are
+    /// rejected. This is not an `Arc`, to avoid contention on the reference count. The table passed to each call
+    /// keeps the store alive.
     store: AtomicUsize,
     /// Identifies the catalog, so that tables of other catalogs are always rejected. See [`Store::catalog_id`].
     catalog: usize,
@@ -66,7 +66,8 @@ impl Transaction {
         Self(shared)
     }
 
-    /// Whether the table's rows are on this node, in the transaction's group. If not, see [`Self::prepare_row`].
+    /// Whether the table's rows are on this node and in the transaction's replication group. If not, call
+    /// [`Self::prepare_row`] before accessing a row.
     #[inline]
     fn is_local_to_group(&self, table: &TableVersion) -> bool {
         self.0.store.load(Ordering::Relaxed) == address(table.store()) && !table.is_remote()
@@ -123,7 +124,8 @@ impl Transaction {
         Touched { conflicted_on: attempt.conflicted_on.take(), all: attempt.touched() }
     }
 
-    /// Locks the attempt and returns it with the table version that it sees. Fails if the attempt has ended or the table is in another group.
+    /// Locks the attempt, and returns it together with the table version that it reads. Fails if the attempt
+    /// has ended or the table is in another replication group.
     fn enter<'t>(
         &self,
         table: &'t Table,
@@ -149,7 +151,7 @@ impl Transaction {
             None => TableVersionRef::Here(table),
         };
         if let Err(refused) = current.check_exists() {
-            // The table was partitioned after the operation had found its rows here.
+            // If the table was partitioned after this operation looked it up, report a conflict to force a retry.
             return Err(if current.partitions().is_some() {
                 attempt.mark_conflict(current.id(), None)
             } else {

@@ -77,7 +77,8 @@ impl Reshaped {
 /// The state of a running rewrite of a write-locked table.
 struct Rewriting<'r> {
     table: &'r Table,
-    /// The schema version of the write lock, which the rewrite's commits must carry.
+    /// The schema version that was set when the table was write-locked. The locked table accepts only commits
+    /// that check this version.
     sealed: u64,
     job: &'r Arc<SchemaJob>,
     /// The rows overwritten so far.

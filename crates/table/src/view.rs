@@ -64,7 +64,8 @@ pub(crate) struct CurrentView<'a>(pub(crate) &'a Store);
 pub(crate) struct SnapshotView<'a> {
     pub(crate) store: &'a Store,
     pub(crate) snapshot: &'a Snapshot,
-    /// The rows to read instead of the table's own.
+    /// Another table's rows, to read in place of this table's. Set when reading partway through a commit that
+    /// swapped the two tables.
     pub(crate) instead: Option<Arc<TableReplica>>,
 }
 

@@ -63,8 +63,8 @@ fn elements(a: SeqRef<'_>, b: SeqRef<'_>, mode: Mode) -> Ordering {
 /// Compares maps of equal size: the keys first, in map-key order, then the values.
 fn maps(a: MapRef<'_>, b: MapRef<'_>, mode: Mode) -> Ordering {
     if !(a.is_sorted() && b.is_sorted()) {
-        // Key bytes have the same order. Encoding sorts each map's keys only once, however deeply maps are
-        // nested as keys.
+        // Compare the maps' key encodings, which sort in the same order as the maps. Encoding sorts each
+        // map's keys only once, even if those keys are themselves deeply nested maps.
         return key::map(a, mode).cmp(&key::map(b, mode));
     }
     for ((a, _), (b, _)) in a.stored().zip(b.stored()) {
@@ -150,7 +150,7 @@ mod tests {
         let keyed = |keys: [Term; 2]| Term::map(keys.map(|key| (key, Term::nil())));
         let mixed = keyed([Term::from(5), Term::float(1.0).unwrap()]);
         let ints = keyed([Term::from(4), Term::from(9)]);
-        // In map-key order `mixed` is 5, 1.0 and `ints` is 4, 9.
+        // Map-key order puts integers before floats, so this compares the keys [5, 1.0] with [4, 9].
         assert_eq!(Term::compare(&mixed, &ints), Ordering::Greater);
         assert!(mixed > ints);
         let one = Term::map([(Term::from(1), Term::nil())]);

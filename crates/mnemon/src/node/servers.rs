@@ -195,7 +195,7 @@ pub(super) struct Addresses {
 impl Addresses {
     #[cfg_attr(
         not(any(feature = "resp", feature = "line")),
-        allow(unused_variables, reason = "a node without servers has none")
+        allow(unused_variables, reason = "`node` is unused when no server feature is enabled")
     )]
     pub(super) fn of(node: &mnemon_node::Node) -> Self {
         Self {

@@ -243,14 +243,14 @@ mod tests {
     use super::*;
 
     #[derive(Deserialize)]
-    #[allow(dead_code, reason = "the fields are never read, only asked for")]
+    #[allow(dead_code, reason = "the fields are only probed, never read")]
     enum Kind {
         Book,
         Disc { sides: u8 },
     }
 
     #[test]
-    #[allow(dead_code, reason = "the fields are never read, only asked for")]
+    #[allow(dead_code, reason = "the fields are only probed, never read")]
     fn aliases_share_the_place_of_their_field() {
         #[derive(Deserialize)]
         struct User {
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    #[allow(dead_code, reason = "the fields are never read, only asked for")]
+    #[allow(dead_code, reason = "the fields are only probed, never read")]
     fn field_types_are_detected() {
         #[derive(Deserialize)]
         struct Item {

@@ -1,5 +1,5 @@
-//! Sample values that let deserialization proceed, since some properties of a type show only after it has
-//! read a value.
+//! Sample values to feed to a type's `Deserialize` implementation. Some properties of a type, such as the
+//! type of its second field, can be observed only after it has read a value.
 
 use std::cell::{Cell, RefCell};
 
@@ -29,7 +29,7 @@ const TEXTS: [&str; 12] = [
 /// Maximum nesting depth of a sample value.
 const LEVELS_MAX: usize = 8;
 
-/// Tracks which candidate string is supplied for each string request.
+/// Tracks which of the candidate strings in `TEXTS` to supply each time the type asks for a string.
 #[derive(Default)]
 pub(super) struct SampleStrings {
     choices: RefCell<Vec<usize>>,

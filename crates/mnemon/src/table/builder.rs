@@ -55,7 +55,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// edges.write(&(1, 2, 0.5)).await?;
 /// # Ok(()) }
 /// ```
-#[must_use = "a definition does nothing until it is awaited"]
+#[must_use = "a table builder does nothing until it is awaited"]
 pub struct TableBuilder<T> {
     catalog: Arc<Catalog>,
     name: String,
@@ -63,8 +63,9 @@ pub struct TableBuilder<T> {
     named: bool,
     /// Whether to open the table if it already exists.
     opens: bool,
-    /// Explicitly requested settings. An existing table keeps its own value where these are `None`.
+    /// The explicitly requested table kind. If `None`, an existing table keeps its kind.
     kind: Option<Kind>,
+    /// The explicitly requested time to live. If `None`, an existing table keeps its time to live.
     ttl: Option<Duration>,
     records: PhantomData<fn(T) -> T>,
 }

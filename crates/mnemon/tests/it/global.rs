@@ -63,8 +63,8 @@ async fn a_global_server_fails_over_when_its_node_stops_or_is_lost() {
     let second = ask(&nodes[0]).await;
     assert!(began.elapsed() < Duration::from_secs(6), "{:?}", began.elapsed());
 
-    // A node that is cut off stops its server, and the remaining nodes release the name. Only two of three
-    // members are left, so restart the third first.
+    // A node that is cut off stops its server, and the remaining nodes release the server's name. Only two of
+    // the three members are still running, so restart the stopped one before cutting a node off.
     let address = nodes[0].cluster_addr().map(|address| address.to_string());
     let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("global");
     let back = Node::builder().name("n1").data(place.join("n1")).secret("of these tests");

@@ -43,7 +43,8 @@ async fn a_write_in_the_middle_of_the_switch_to_partitions_waits() {
         let first_poll = write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         drop(sender.send((first_poll, write)));
     };
-    // The switch closes subscriptions after it has removed the old rows and before it redirects the handles.
+    // The switch to partitions closes subscriptions after removing the old rows and before redirecting the
+    // handles. A subscription's waker therefore starts the write in exactly that window.
     let waker = Waker::from(Arc::new(OnWake(Mutex::new(Some(Box::new(start_write))))));
     let mut subscription = table.subscribe().unwrap();
     let mut closed = pin!(tokio::task::coop::unconstrained(subscription.recv()));

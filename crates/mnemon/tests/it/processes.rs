@@ -46,7 +46,7 @@ async fn nodes_call_each_other_and_hear_when_one_ends() {
     nodes[1].cluster().register("length", async |bytes: Vec<u8>| bytes.len());
     assert_eq!(one.call_within::<usize>("n2", "length", &large, LIMIT).await, Ok(large.len()));
 
-    // One server stops with its node, and the other keeps running.
+    // Watch a server on n3, then stop n3. The watcher must be notified that the server has exited.
     let mut events = one.events();
     let agent = Agent::begin(|| 1).name("one").start(nodes[2].system()).await.unwrap();
     assert!(agent.is_alive());
@@ -55,7 +55,7 @@ async fn nodes_call_each_other_and_hear_when_one_ends() {
     tokio::select! {
         biased;
         reason = &mut end => panic!("it runs, and has ended with {reason}"),
-        // Requests are ordered, so the server is being monitored once this one returns.
+        // Requests are delivered in order, so the watch is in place once the ping returns.
         answered = one.ping("n3", LIMIT) => drop(answered.unwrap()),
     }
     let last = nodes.pop().unwrap();

@@ -63,7 +63,8 @@ async fn a_ram_table_survives_until_its_last_replica_stops() {
     for id in 0..100 {
         table.write(&(id, "nuts".to_owned())).await.unwrap();
     }
-    // Unreachable nodes may still be running and accepting writes.
+    // A node that is cut off must reject writes, because the unreachable nodes may still be running and
+    // accepting writes.
     nodes[2].cluster().disconnect(&["n1", "n2"]);
     let began = Instant::now();
     let refused = table.write(&(0, "alone".to_owned())).await.unwrap_err();
@@ -74,7 +75,8 @@ async fn a_ram_table_survives_until_its_last_replica_stops() {
     assert!(began.elapsed() < LIMIT, "{:?}", began.elapsed());
     nodes[2].cluster().reconnect();
 
-    // Stopped nodes cannot be accepting writes.
+    // Nodes that were stopped cannot have accepted writes, so the one remaining node's rows are kept when
+    // they restart.
     let left = nodes.pop().unwrap();
     let ended: Vec<String> = nodes.iter().map(|node| node.name().to_owned()).collect();
     tokio::join!(nodes[0].shutdown(), nodes[1].shutdown());

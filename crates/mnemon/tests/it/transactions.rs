@@ -7,7 +7,8 @@ use mnemon::{Error, Kind, Node, Placement, Table, Transaction, TransactionOption
 use crate::cluster::cluster_with;
 use crate::{User, user};
 
-/// Starts a standalone node. When the suite is rerun for replication, the node's tables are replicated.
+/// Starts a standalone node. When the suite is rerun with `MNEMON_TEST_LATE` set, starts a one-node cluster
+/// with replicated tables instead.
 async fn node() -> Node {
     if !mnemon_sim::is_late() {
         return crate::node().await;

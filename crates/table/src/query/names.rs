@@ -9,8 +9,8 @@ use super::{Condition, Test};
 use crate::error::TableError;
 use crate::schema::Schema;
 
-/// The position under which a condition carries an attribute name. No record has an attribute there, so a
-/// negated test of it is always true.
+/// A reserved attribute position, used to embed an attribute's name in a condition. No record has an
+/// attribute at this position, so a negated test of it is always true and does not affect the result.
 const LABEL: u16 = u16::MAX;
 
 /// The attribute name for each position that a condition tests. A position without a name is never remapped.

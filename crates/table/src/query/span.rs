@@ -15,8 +15,9 @@ use crate::query::variants::{replace_twins, twins};
 /// Maximum number of spans to walk. Above it, spans with the same first byte are merged, leaving about one
 /// per type.
 const MAX_SPANS: usize = 16;
-/// An atom equals the string with the same characters, but the two sort far apart. The first `MAX_SPLIT`
-/// atoms or strings in a value get a separate span for each form. For the rest, one span covers both forms.
+/// The maximum number of atoms or strings in one value that get a separate span for each form. An atom equals
+/// the string with the same characters, but the two forms sort far apart. For any further atoms or strings,
+/// one wider span covers both forms.
 const MAX_SPLIT: usize = 3;
 
 /// The half-open range `from..to`. Unbounded above if `to` is `None`.
@@ -75,7 +76,7 @@ impl Spans {
 
     /// The spans of the values equal to a term: one for a number, and two for an atom or string.
     pub(crate) fn equal_to(term: &Term) -> Self {
-        // Numbers that are equal have the same bytes.
+        // Equal integers and floats encode to the same bytes here, so count only the atoms and strings.
         let names = twins(term, Keying::Exact);
         if names == 0 {
             return Self(smallvec![Span::with_prefix(encode(term.view(), Keying::Numeric))]);

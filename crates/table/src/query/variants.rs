@@ -30,7 +30,8 @@ pub(crate) fn variants(term: &Term, numbers: Keying) -> Option<Vec<Term>> {
     is_worth.then(|| (0..count).map(variant).collect())
 }
 
-/// Counts the parts of a term that have a [`twin`]. Returns `usize::MAX` if the term is too deep.
+/// Counts the parts of a term that equal a term of another type, such as 1 and 1.0 (see [`twin`]). Returns
+/// `usize::MAX` if the term is too deep.
 pub(crate) fn twins(term: &Term, numbers: Keying) -> usize {
     fn within(term: &Term, numbers: Keying, depth: usize) -> usize {
         if depth > MAX_DEPTH {
@@ -46,7 +47,8 @@ pub(crate) fn twins(term: &Term, numbers: Keying) -> usize {
     within(term, numbers, 0)
 }
 
-/// Rebuilds the term, replacing each part that has a twin with `choose(part, twin)`.
+/// Rebuilds the term. Each part that equals a term of another type (its [`twin`]) is replaced with
+/// `choose(part, twin)`.
 pub(crate) fn replace_twins(
     term: &Term,
     numbers: Keying,

@@ -75,7 +75,7 @@ impl RemoteError {
             Self::OutcomeUnknown(cause) => StoreError::OutcomeUnknown(cause).into(),
             Self::Other(cause) => TableError::Elsewhere(cause),
             Self::SnapshotExpired => StoreError::SnapshotExpired(
-                "the node that has the table closed the snapshot, or the table has moved",
+                "the remote node that stores the table has closed the snapshot, or the table has moved",
             )
             .into(),
             Self::Conflict => TableError::Conflict,

@@ -24,7 +24,8 @@ pub struct RecordType {
     pub fields: Vec<FieldType>,
     /// The positions of the type's fields in a record, or `None` if they are in declaration order.
     pub order: Option<Arc<FieldOrder>>,
-    /// Decodes a record as the type and encodes it again: [`recode`] instantiated for the type.
+    /// Normalizes a record by decoding it as the Rust type and encoding it again. Points to [`recode`] for
+    /// that type.
     pub recode: fn(RecordRef<'_>, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
 }
 

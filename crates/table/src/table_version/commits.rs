@@ -27,16 +27,18 @@ impl TableVersion {
         }
     }
 
-    /// The epoch to pass to [`TableVersion::submit_prepared`]. Read it before the schema or the access mode.
-    /// The databases have a fixed schema, so operations prepared for them never become stale.
+    /// The schema epoch to pass to [`TableVersion::submit_prepared`], which uses it to reject operations
+    /// prepared for an outdated schema. Read it before reading the schema or the access mode. `db0`…`db15`
+    /// have a fixed schema, so operations prepared for them never become outdated.
     #[must_use]
     #[inline]
     pub fn schema_epoch(&self) -> u64 {
         if self.is_database() { u64::MAX } else { self.store().schema_epoch() }
     }
 
-    /// Submits one operation as a separate commit, and evicts rows if the table exceeds its limits. Yields to
-    /// a transaction that would otherwise starve, in which case the result is deferred.
+    /// Submits one operation as a separate commit, and evicts rows if the table exceeds its limits. If a
+    /// repeatedly conflicting transaction is blocking writers of the row, the operation queues behind it and
+    /// the result is deferred.
     ///
     /// # Errors
     /// `ReadOnly`, `NoTable`. The inner error is the operation's own, and means that it had no effect.
@@ -44,7 +46,7 @@ impl TableVersion {
         self.submit_at(self.store().now_ms(), op)
     }
 
-    /// Like `submit`, but synchronous. It never yields to transactions.
+    /// Like `submit`, but synchronous. It never queues behind transactions.
     ///
     /// # Errors
     /// Same as `submit`; `Unsupported`, without submitting, if the write needs agreement between replicas.
@@ -62,7 +64,8 @@ impl TableVersion {
         result.ready().expect("`answers_at_once` guarantees a ready result")
     }
 
-    /// Like `submit`, but takes a recent reading of the group's time, for pipelined operations.
+    /// Like `submit`, but the caller supplies a recent reading of the table's time in `time_ms`. For
+    /// pipelined operations.
     ///
     /// # Errors
     /// Same as `submit`.
@@ -86,7 +89,7 @@ impl TableVersion {
     }
 
     /// Like `submit_prepared`, for pipelined operations, which are applied in call order. Returns `None`
-    /// without submitting if the operation might have to yield to a transaction.
+    /// without submitting if the operation might have to queue behind a transaction.
     pub fn submit_in_order(
         &self,
         schema_epoch: u64,

@@ -107,7 +107,7 @@ impl TableVersion {
         if !self.replica.deletes_expired() {
             return 0;
         }
-        // Writes that queued behind a transaction do not evict, so do it here.
+        // Evict here too, because a write that had to queue behind a transaction skips its own eviction step.
         self.evict_if_over_limit(None);
         if !self.replica.answers_at_once() {
             return self.propose_expired(limit);
@@ -142,7 +142,7 @@ impl TableVersion {
     /// Proposes enough evictions to bring the table within its limits, allowing for removals already
     /// proposed.
     fn propose_evictions(&self, near: &[u8]) {
-        // If the lock is taken, leave the work to its holder or to the next pass.
+        // If another thread holds the lock, leave the eviction to that thread or to the next pass.
         let Some(mut removals) = self.removals.0.try_lock() else { return };
         self.settle_removals(&mut removals);
         let mut rows = removals.iter().map(|removal| removal.keys.len() as u64).sum();

@@ -46,8 +46,8 @@ pub(super) struct ReadSchema {
     pub(super) version: u64,
     /// The table ID that stays the same across moves.
     pub(super) lasting: TableId,
-    /// Whether the table was write-locked at this version. Only the lock's holder may write with such a
-    /// version.
+    /// Whether the table was write-locked, for example by a transformation, when `version` was read. Only the
+    /// holder of that lock may commit writes with such a version.
     is_write_locked: bool,
 }
 
@@ -64,7 +64,8 @@ pub(crate) struct Attempt {
     pub(crate) phase: Phase,
     pub(super) clock: u64,
     pub(super) overlay: Overlay,
-    /// The operations on bags. For other tables, the final row of each key is sufficient.
+    /// The buffered operations on `bag` tables. Other kinds of table need no such list, because the commit
+    /// just writes the final row of each key.
     bag_ops: Vec<TableOp<'static>>,
     pub(super) scans: Vec<ScanRead>,
     pub(super) scanned: usize,
@@ -86,9 +87,10 @@ impl Attempt {
     /// Starts a new attempt on the present state of a store.
     #[inline]
     pub(crate) fn begin(&mut self, store: &Store, read_only: bool, deadline_ms: u64) {
-        // Use a slightly stale clock, because every commit writes the current one and reading it is
-        // contended. This is safe: reading a newer row makes the attempt advance to the current clock. Any
-        // other row has not changed since the stale clock, so it had the same value when the attempt started.
+        // Start from a slightly stale commit clock, because every commit updates the current clock and
+        // reading it would contend with them. This is safe. If the attempt reads a row newer than its clock,
+        // it advances to the current clock. Any other row is unchanged since the stale clock, so it had the
+        // same value when the attempt started.
         self.clock = store.recent_clock();
         if read_only {
             self.snapshot = Some(store.snapshot(deadline_ms));
@@ -115,7 +117,9 @@ impl Attempt {
                 Err(self.mark_conflict(table.id(), None))
             }
             None => {
-                // Read the lock flag after the schema version: see `Store::set_schema_version`.
+                // Read the write-lock flag after the schema version. `Store::set_schema_version` locks the
+                // table before it sets the version, so this order cannot see the lock's version but miss the
+                // lock.
                 let (is_write_locked, lasting) = (table.copy().is_write_locked(), table.lasting_id());
                 self.schemas.push(ReadSchema { table: table.id(), version, lasting, is_write_locked });
                 if table.is_database() {
@@ -204,7 +208,8 @@ impl Attempt {
     }
 
     fn change_bag(&mut self, table: TableId, op: Op<'_>) {
-        // Time 0 disables expiry. Instead, the attempt conflicts if a row that it read expires.
+        // Passing time 0 disables expiry in this call. Expiry is handled separately: the attempt conflicts if
+        // a row that it read expires.
         if self.overlay.apply(table, Kind::Bag, &op, 0).is_ok() {
             self.bag_ops.push(TableOp { table, op: op.into_owned() });
         }

@@ -57,8 +57,9 @@ impl AttemptView<'_> {
         Err(table.map_or(TableError::Conflict, |table| self.attempt.mark_conflict(table, None)))
     }
 
-    /// Whether the whole read set was valid at `clock`. Fails if it has changed. Returns `false` if a
-    /// concurrent removal means that an absent key may not have been absent at `clock`.
+    /// Checks that the whole read set was valid at `clock`. Returns an error if something in it has changed.
+    /// Returns `false` if the check is inconclusive: a row was removed after `clock`, so a key that is absent
+    /// now may have existed then.
     fn is_read_set_valid_at(&mut self, clock: u64) -> Result<bool, TableError> {
         let mut held = true;
         for entry in self.attempt.overlay.entries() {
@@ -109,8 +110,8 @@ impl AttemptView<'_> {
         Ok(now.iter().eq(seen).then_some(removal))
     }
 
-    /// Fails the attempt if a row that it read has since expired, because later reads would miss other rows
-    /// that expired at the same time.
+    /// Fails the attempt if a row that it read has since expired. Otherwise the attempt could see that row
+    /// but miss other rows that expired at the same moment.
     fn check_no_read_expired(&mut self, table: &TableVersion) -> Result<(), TableError> {
         let expired = self.attempt.first_expiry.is_some_and(|at_ms| at_ms <= self.store.now_ms());
         if expired { Err(self.attempt.mark_conflict(table.id(), None)) } else { Ok(()) }

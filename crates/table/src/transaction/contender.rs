@@ -19,11 +19,10 @@ use crate::table::Table;
 use crate::transaction::retry::ROWS_MAX;
 use crate::transaction::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 
-/// The contender blocks other writers of its rows while its conflict count, modulo [`BLOCKING_CYCLE`], is in this
-/// range.
+/// The conflict counts, modulo [`BLOCKING_CYCLE`], at which a contender blocks other writers of its rows.
 const BLOCKING_CONFLICTS: Range<u32> = 2..8;
-/// The number of conflicts after which the contender tries blocking other writers again. Blocking does not
-/// stop writers on other nodes, so it is suspended for the rest of the cycle if it has not helped.
+/// The length, in conflicts, of the cycle in which a contender first blocks other writers and then stops
+/// blocking them. It stops because blocking may not help: writers on other nodes are unaffected.
 const BLOCKING_CYCLE: u32 = 32;
 /// After this many conflicts on previously uncontested rows, a contender queues for whole tables.
 const MAX_ROW_SET_EXTENSIONS: u32 = 3;

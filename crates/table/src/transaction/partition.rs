@@ -94,8 +94,8 @@ impl Transaction {
 }
 
 impl Transaction {
-    /// The error for a table outside the transaction's replication group. It is `Conflict` if the table moved
-    /// there during this attempt.
+    /// The error for a table outside the transaction's replication group: `CrossGroup`, or `Conflict` if the
+    /// table moved to another group during this attempt.
     #[cold]
     pub(super) fn cross_group_error(&self, table: &Table) -> TableError {
         let refused = TableError::CrossGroup(table.name());

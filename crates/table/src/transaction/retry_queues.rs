@@ -48,20 +48,22 @@ struct RowQueue {
     queue: Arc<Queue<()>>,
     /// The number of waiters, including the holder of the turn.
     count: usize,
-    /// Set while a transaction blocks other writers of the row: how long a non-transactional write waits.
+    /// `Some` while a transaction blocks other writers of the row. The value is the longest that a
+    /// non-transactional write waits.
     blocked_for: Option<Duration>,
 }
 
-/// The head positions in the queues of some rows. Dropping this leaves the queues.
+/// A transaction's turn: it is first in the queue of each of these rows. Dropping the turn removes it from
+/// those queues.
 #[derive(Default)]
 pub(crate) struct RetryTurn(Vec<QueueEntry>);
 
-/// A place in the queue of a row.
+/// One waiter's entry in the queue of a row.
 struct QueueEntry {
     retry_queues: Arc<RetryQueues>,
     row: ContestedRow,
     closes: bool,
-    /// Held while this place is at the head of the queue.
+    /// The queue's lock, held while this entry is first in the queue.
     first: Option<OwnedMutexGuard<()>>,
 }
 
@@ -172,7 +174,8 @@ impl Drop for QueueEntry {
                 rows.remove(&self.row);
             }
         }
-        // Release last, because the next holder may close the row again.
+        // Release the queue's lock last, because the next waiter may start blocking the row's writers as soon
+        // as it gets the lock.
         drop(self.first.take());
     }
 }

@@ -153,8 +153,8 @@ impl Catalog {
             }
             Submitted::Closed(rows) => {
                 retry.queue_for(rows).await;
-                // If the read set changed during the wait, this commit conflicts, but the next attempt is
-                // already at the head of the queues.
+                // If the read set changed during the wait, this commit conflicts. The transaction keeps its
+                // place at the head of the queues for its next attempt.
                 self.submit_commit(&handle.0.attempt.lock().commit(self.store().now_ms()))
             }
         };

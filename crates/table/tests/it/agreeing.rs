@@ -69,12 +69,13 @@ async fn evictions_are_counted_and_the_policy_tracks_remaining_rows() {
     for key in 0..500 {
         table.write(record(key).as_ref()).await.unwrap();
         assert!(table.dirty_read(&Term::Int(key)).unwrap().is_some(), "it made room for itself");
-        // Rows above the limit are about to be evicted.
+        // The table may briefly exceed its limit while evictions are pending.
         assert!(table.size() as u64 <= BOUND + 2, "{} rows", table.size());
     }
     settle_maintenance(&catalog, &late);
     assert_eq!((table.size() as u64, table.info().evicted), (BOUND, 500 - BOUND));
-    // Overwrite all rows before the next victims can be deleted.
+    // Overwrite all rows just before each eviction is applied, so that the rows chosen for eviction have
+    // changed.
     for key in 1_000..1_010 {
         let rewritten = table.clone();
         late.before_next(move || {

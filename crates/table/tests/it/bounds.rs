@@ -151,7 +151,7 @@ fn a_bound_holds_while_many_threads_write_the_same_rows() {
                 });
             }
         });
-        // Final writes perform any evictions that concurrent writers left to each other.
+        // Concurrent writers may have skipped evictions. A few more writes from one thread catch up on them.
         for key in 0..40 {
             table.dirty_write(record(1_000 + key, 0).as_ref()).unwrap();
         }

@@ -96,7 +96,7 @@ async fn a_transformation_reports_progress_and_can_be_cancelled() {
             change.done < ROWS as u64 && change.total == ROWS as u64 && !change.is_cancelled,
             "{change:?}"
         );
-        // A second change queues behind it and is cancelled with it.
+        // A second change queues behind the running one, and both are cancelled together.
         let other = catalog.clone();
         let waiting = tokio::spawn(async move { other.add_table_index("t", "name").await });
         while catalog.changes().len() < 2 {

@@ -50,9 +50,9 @@ pub(crate) enum Inside {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// Run through both the async and the dirty API.
+    /// A read, which runs through both the async and the dirty API.
     Read(usize, Read),
-    /// The flag selects the dirty API.
+    /// A write. It uses the dirty API if the `bool` is true.
     Write(usize, Write, bool),
     WriteWithTtl(usize, Record, u64),
     Clear(usize),

@@ -84,7 +84,7 @@ fn a_scan_sees_all_or_nothing_of_a_commit() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         let (catalog, triple, table) = table(kind, "pairs");
         let write = async |turn: i64| {
-            // The second half of the rows always exists, and indicates whether the first half must exist.
+            // Rows 4 to 7 always exist and hold the turn number. Rows 0 to 3 exist only in odd turns.
             let there = turn % 2 == 1;
             let writes: Vec<_> = (0..4)
                 .map(|key| (key, there.then_some(turn)))
@@ -121,8 +121,8 @@ fn a_scan_sees_all_or_nothing_of_a_commit() {
     }
 }
 
-/// While a third row holds `1`, exactly one of two keys exists. A transaction must never see both as absent
-/// then.
+/// Whenever a witness row holds `1`, exactly one of two other keys exists. A transaction that reads `1` from
+/// the witness must never see both keys as absent.
 #[test]
 fn keys_absent_at_different_times_are_not_both_seen_as_absent() {
     let _alone = CORES.write();
@@ -249,7 +249,8 @@ async fn a_deletion_during_revalidation_of_absent_keys_is_detected() {
 #[tokio::test]
 async fn an_insert_into_an_already_scanned_empty_range_is_detected() {
     let (hook, catalog, table) = tokio::task::spawn_blocking(|| hooked(Kind::Set)).await.unwrap();
-    // In scan order: the position of the first new row, the expired row, and the second new row.
+    // Pick three keys by scan order: one that the scan has passed when the commit lands (`behind`), the
+    // expired row that triggers the commit, and one that the scan has not reached (`ahead`).
     let mut keys: Vec<i64> = (0..1_000).collect();
     keys.sort_by_key(|key| table.place_of(&table.key_bytes(&Term::Int(*key))));
     let (behind, expired, ahead) = (keys[0], keys[500], keys[999]);

@@ -116,14 +116,14 @@ impl<'de> MapAccess<'de> for Pairs<'de> {
     }
 }
 
-/// A variant of an enum: an atom, or a tuple of an atom and the content with its length.
+/// An encoded enum variant: either an atom (its name), or a tuple of its name followed by its values.
 pub(crate) struct Variant<'de> {
     pub(crate) name: TermRef<'de>,
     pub(crate) content: Option<(SeqIter<'de>, usize)>,
 }
 
 impl<'de> Variant<'de> {
-    /// The content, which must be of this length.
+    /// Returns the variant's values, or an error unless there are exactly `expected` of them.
     fn content(self, expected: usize) -> Result<SeqIter<'de>> {
         let found = self.content.as_ref().map_or(0, |(_, len)| *len);
         match self.content {
@@ -135,7 +135,7 @@ impl<'de> Variant<'de> {
         }
     }
 
-    /// The only value of the content.
+    /// Returns the variant's value, or an error unless there is exactly one.
     fn only(self) -> Result<TermDeserializer<'de>> {
         self.content(1)?.next().map(TermDeserializer).ok_or_else(malformed_view_error)
     }

@@ -9,8 +9,9 @@ use crate::error::{Error, Result};
 use crate::term::Term;
 use crate::view::{SeqRef, TermRef};
 
-/// The variant indexes for atoms and tuples.
+/// The enum variant index that marks an atom.
 pub(crate) const ATOM_VARIANT: u32 = 0;
+/// The enum variant index that marks a tuple.
 pub(crate) const TUPLE_VARIANT: u32 = 1;
 
 pub(crate) struct ExactDeserializer<'de>(pub(crate) TermRef<'de>);

@@ -307,7 +307,7 @@ mod tests {
         ] {
             assert!(parse_key(key.as_bytes()).is_err(), "{key}");
         }
-        // Not JSON, although it starts like the first key above.
+        // This is not valid JSON, although it starts like an out-of-range integer, so it is read as a string.
         let word = "9223372036854775808-b";
         assert_eq!(parse_key(word.as_bytes()).unwrap(), Term::from(word));
     }

@@ -31,7 +31,8 @@ pub(crate) fn untag(tag: &str, value: TermWithDepth) -> Result<TermWithDepth> {
         (TAG_MAP, Term::List(pairs)) => {
             let pairs = pairs.into_iter().map(pair).collect::<Option<BTreeMap<_, _>>>();
             let term = Term::Map(pairs.ok_or_else(|| refuse("each element must be an array [key, value]"))?);
-            // The list of pairs and the pairs are two JSON levels, but the map is one term level.
+            // `[[key, value], …]` takes two levels of JSON nesting but only one level of term nesting, so
+            // subtract one.
             TermWithDepth { term, height: height.saturating_sub(1).max(1) }
         }
         (TAG_MAP, _) => return Err(refuse("its value must be an array")),

@@ -10,12 +10,15 @@ use crate::view::TermRef;
 
 /// The tag of zero; negative numbers lie below, positive ones above.
 pub(crate) const ZERO: u8 = 0x48;
-/// The tag's distance from [`ZERO`] for an exponent below 0, equal to 0, and above 63, respectively.
+/// The tag's distance from [`ZERO`] if the exponent is negative.
 pub(crate) const TINY: u8 = 1;
+/// The tag's distance from [`ZERO`] if the exponent is 0.
 const UNIT: u8 = 2;
+/// The tag's distance from [`ZERO`] if the exponent is above 63.
 pub(crate) const HUGE: u8 = 66;
-/// The type suffixes of numbers in exact keys.
+/// The last byte of an integer's key under `Keying::Exact`.
 const INT_SUFFIX: u8 = 1;
+/// The last byte of a float's key under `Keying::Exact`.
 const FLOAT_SUFFIX: u8 = 2;
 /// Added to negative exponents.
 const BIAS: i32 = 32_768;

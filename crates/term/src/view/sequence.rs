@@ -13,7 +13,8 @@ pub struct SeqRef<'a>(Source<'a>);
 
 #[derive(Clone, Copy)]
 enum Source<'a> {
-    /// `count` is at most the length of `body`; `depth` counts the containers around the elements.
+    /// Elements encoded in `body`. `count` is their number, and never exceeds `body.len()`. `depth` is the
+    /// number of containers that enclose them.
     Encoded {
         body: &'a [u8],
         count: usize,

@@ -10,8 +10,9 @@ use crate::wire::{
     read,
 };
 
-/// The size of a short container's header, and the additional size of a long header.
+/// The size of a short container's header, in bytes.
 const SHORT_HEAD: usize = 3;
+/// How many bytes a long container's header adds to the short one.
 const LONG_EXTRA: usize = 6;
 
 /// The kind of container. The value is its short tag.
@@ -141,7 +142,8 @@ impl Encoder {
                 self.out.push(ATOM);
                 self.out.extend_from_slice(&len.to_le_bytes());
             }
-            // 255 characters are at most 1,020 bytes, so `check_name` has already rejected this name.
+            // Unreachable in practice: `check_name` limits a name to 255 characters, which is at most 1,020
+            // bytes.
             Err(_) => {
                 return Err(Error::AtomTooLong { chars: name.chars().count() });
             }
