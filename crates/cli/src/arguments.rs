@@ -56,7 +56,7 @@ enum Command {
     Bench(Bench),
     /// Fetches URLs over HTTP and caches the responses.
     Fetch(Fetch),
-    /// Starts a local test cluster in which you can kill nodes and partition the network.
+    /// Starts a local test cluster in which you can kill nodes and simulate network splits.
     Lab(Lab),
     /// Generates a cluster secret.
     Secret,

@@ -110,7 +110,7 @@ pub(crate) fn run(mut bench: Bench) -> Result<ExitCode, CliError> {
         }
     }
     let removed = if bench.keep { Ok(()) } else { cleanup::run(&bench, &begun) };
-    // If both failed, report the first error.
+    // If both the tests and the cleanup failed, report the error of the tests.
     measured.and(removed)?;
     Ok(stop.status().map_or(ExitCode::SUCCESS, ExitCode::from))
 }

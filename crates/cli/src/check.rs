@@ -153,7 +153,12 @@ fn ready(target: &Target) -> Result<ExitCode, CliError> {
             Ok(ExitCode::SUCCESS)
         }
         503 => {
-            let failures: Vec<&str> = said.text.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
+            // Omit the word "failed", because a check also does not pass during a normal start.
+            let failures: Vec<String> = said
+                .text
+                .lines()
+                .filter_map(|line| Some(line.strip_prefix("[-]")?.replacen(" failed: ", ": ", 1)))
+                .collect();
             let why = if failures.is_empty() {
                 said.text.lines().next().unwrap_or_default().to_owned()
             } else {

@@ -72,7 +72,7 @@ enum CtlCommand {
         #[command(subcommand)]
         action: alarms::Action,
     },
-    /// Lists the network partitions that the node has seen since it started.
+    /// Lists the network splits that the node has seen since it started.
     Splits(Options),
     /// Lists changes made over HTTP with their user and result, newest last.
     Audit(Options),

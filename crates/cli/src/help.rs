@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-/// The last line of the top-level help, which lists only the commands.
+/// The last line of the top-level help. It points to the options and examples, which that help omits.
 const FOOTER: &str =
     "Run 'mnemon <COMMAND> --help' for options and examples; 'mnemon serve --help' lists the settings.";
 

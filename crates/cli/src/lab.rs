@@ -1,4 +1,4 @@
-//! `mnemon lab`: a local test cluster whose nodes can be killed, stopped and partitioned under load.
+//! `mnemon lab`: a local test cluster whose nodes can be killed, stopped and cut off from each other under load.
 
 mod console;
 mod load;
@@ -295,7 +295,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Switches to a partitioned database for the keys.
+    /// Switches the lab's reads and writes to a partitioned database with `copies` replicas per partition.
     fn partition(&mut self, copies: u64) -> Result<(), CliError> {
         if self.copies.is_some() {
             return refuse(
@@ -329,7 +329,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Partitions the network between two groups of nodes.
+    /// Simulates a network split between two groups of nodes.
     fn cut(&mut self, groups: &str) -> Result<(), CliError> {
         let Some((one, other)) = groups.split_once('|') else {
             return refuse("specify two groups of nodes, for example: cut 1 | 2,3");

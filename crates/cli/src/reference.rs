@@ -36,7 +36,7 @@ pub(crate) fn completions(program: Command, shell: Shell) -> String {
 
 /// One page for `man`, with a section for each command.
 pub(crate) fn page(program: Command) -> String {
-    // Flattening makes the synopsis list every command.
+    // `flatten_help` makes the synopsis list every subcommand.
     let mut program = without_help_flag(program).disable_help_flag(false).flatten_help(true);
     program.build();
     let mut text = Vec::new();
@@ -88,7 +88,7 @@ fn write_commands(above: &Command, out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// The command with the usage that `--help` shows, which does not list every flag.
+/// Gives the command the short usage line of `--help`, instead of one that lists every flag.
 fn with_usage(command: &Command) -> Command {
     let usage = command.clone().render_usage().to_string();
     let usage = usage.strip_prefix("Usage:").unwrap_or(&usage).trim().to_owned();

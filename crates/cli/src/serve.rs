@@ -105,7 +105,8 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
     }
 }
 
-/// Reloads the settings and applies those that can change at run time. Certificates are reloaded independently.
+/// Reads the settings again and applies those that can change at run time. Certificates are not reloaded
+/// here, because the listeners detect changed files themselves.
 fn reload(relog: &Reload) {
     let settings = match arguments::parse(std::env::args_os()) {
         Parsed::Serve(settings) => settings,

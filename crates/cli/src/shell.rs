@@ -77,7 +77,7 @@ pub(crate) fn run(mut shell: Shell) -> Result<ExitCode, CliError> {
     } else if io::stdin().is_terminal() {
         talk.interrupt = Some(Interrupt::new()?);
         prompt::run(&mut talk)?;
-        // An interactive user has already seen any errors.
+        // Exit with success even if a command failed, because an interactive user has already seen the errors.
         return Ok(ExitCode::SUCCESS);
     } else {
         talk.run_script(&mut io::stdin().lock())?;

@@ -3,7 +3,7 @@
 //! ```text
 //! http                     one_for_one
 //! ├── clients              dynamic: one process per connection
-//! └── door                 accepts
+//! └── door                 the acceptor: accepts connections
 //! ```
 //!
 //! The state needed for a restart lives in [`AcceptorState`] and outlives the processes. The listeners stay open, so
@@ -29,9 +29,10 @@ use crate::metrics::HttpStats;
 pub(crate) const CLIENTS: &str = "http.clients";
 /// The retry delay when file descriptors are exhausted.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// How long a connection may take to stop after the acceptor's grace period.
+/// How long a connection's process may take to stop, after the acceptor has finished waiting for the
+/// responses in flight.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
-/// The number of restarts of the two children tolerated within [`RESTARTS_WITHIN`].
+/// How often the acceptor and the connection supervisor may be restarted within [`RESTARTS_WITHIN`].
 const RESTARTS: u32 = 20;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
 
@@ -80,7 +81,7 @@ impl AcceptorState {
     fn reject(&self, mut stream: TcpStream, secure: bool) {
         self.stats.rejected.fetch_add(1, Relaxed);
         if !secure {
-            // This small write fits in the send buffer of a new socket.
+            // A non-blocking write is enough, because this short response fits in the send buffer of a new socket.
             drop(stream.try_write(
                 b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
             ));

@@ -142,7 +142,8 @@ pub(crate) async fn admit(
     response
 }
 
-/// The audit description of a request, including the name from its path.
+/// Describes a request for the audit log: the action `audited`, followed by the value of the path's first
+/// parameter, if it has one.
 fn audit_action_text(audited: &str, path: &str, asked: &str) -> String {
     let mut parts = path.split('/').zip(asked.split('/'));
     match parts.find(|(part, _)| part.starts_with('{')) {

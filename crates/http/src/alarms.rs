@@ -141,8 +141,8 @@ impl AlarmLog {
         entries
     }
 
-    /// Returns the latest change number and the records that this node changed after change `since`. If
-    /// `since` is `None`, returns all known records.
+    /// Returns the sequence number of this node's latest change, and the records that this node changed after
+    /// the sequence number `since`. If `since` is `None`, returns all known records.
     #[must_use]
     pub fn changes(&self, since: Option<u64>) -> (u64, Vec<AlarmRecord>) {
         let state = self.state.lock();
@@ -210,7 +210,7 @@ impl AlarmLog {
 }
 
 impl State {
-    /// Stores a version of a record unless the existing version wins. Returns whether it was stored.
+    /// Stores a version of a record, unless the stored version supersedes it. Returns whether it was stored.
     fn take(&mut self, mut record: AlarmRecord) -> bool {
         record.shorten();
         let known = self.records.iter_mut().find(|known| known.record.is_same(&record));
@@ -268,7 +268,7 @@ impl State {
             let seen = self.seen.entry(key).or_insert(ObservedCondition {
                 first_ms: clock_ms,
                 last_ms: clock_ms,
-                // The alarm stayed active across a restart of the node.
+                // Set if the alarm is already active, because it was raised before the node restarted.
                 raised: open,
             });
             seen.last_ms = clock_ms;
@@ -338,7 +338,7 @@ impl State {
         is_up: impl Fn(&str) -> bool,
     ) -> Vec<Alarm> {
         // Hide a condition whose alarm was raised but is no longer active, because an operator cleared it.
-        // Also hide a condition with a long hold time until its alarm is raised.
+        // Also hide a condition that is not raised yet, if it must persist for more than 10 s to be raised.
         conditions.retain(|alarm| {
             let key = Key::of(alarm);
             let is_raised = self.seen.get(&key).is_some_and(|seen| seen.raised.is_some());

@@ -280,7 +280,7 @@ pub struct Split {
     pub nodes: Vec<String>,
     /// When they fell silent, in milliseconds since 1970.
     pub began_ms: u64,
-    /// Its duration so far.
+    /// How long the split lasted, or has lasted so far.
     pub lasted_ms: u64,
     /// Whether the nodes are reachable again.
     pub is_over: bool,
@@ -319,14 +319,13 @@ pub struct Group {
     pub tables: Vec<String>,
     /// The nodes that should hold copies.
     pub nodes: Vec<String>,
-    /// The reachable nodes among them.
+    /// The nodes in `nodes` that are reachable.
     pub up: Vec<String>,
     /// The reachable nodes that have not confirmed a current replica, for example because they are still
     /// receiving the rows. Older versions do not report it.
     #[serde(default)]
     pub catching_up: Vec<String>,
-    /// The number of these nodes that must be up to guarantee that the tables are available. Older versions
-    /// do not report it.
+    /// How many of `nodes` must be up to guarantee that the tables are available. Older versions do not report it.
     #[serde(default)]
     pub needed: usize,
     /// The partitions in `tables` that are waiting to be moved, each with its destination nodes.

@@ -33,8 +33,8 @@ const RETAINED_MAX: usize = 1_000;
 const FILE_MAX: usize = 2 * RETAINED_MAX;
 /// The maximum number of characters in a text field.
 const TEXT_MAX: usize = 256;
-/// The timeout of each wait for a job to end. A wait holds a reference to `Backups`, so this limits how long
-/// that outlives a stopped node.
+/// The timeout of each wait for a backup job to end. The wait holds a reference to `Backups`, so the timeout
+/// limits how long `Backups` stays alive after the node has stopped.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The latest changes made over HTTP, on this node and on the others of its cluster.
@@ -43,9 +43,9 @@ pub struct AuditLog {
     recent: Mutex<VecDeque<AuditEntry>>,
     /// Held while an entry is written, so that the file has them in order.
     file: Mutex<Option<Journal>>,
-    /// The number of writes to `recent` since the start. Modified only under its lock.
+    /// The number of writes to `recent` since the start. Modified only while `recent` is locked.
     written: AtomicUsize,
-    /// How many of those writes each other node has received, by node ID.
+    /// For each other node, by node ID, the value of `written` up to which it has received the entries.
     sent: Mutex<HashMap<String, usize>>,
     copies: Mutex<Copies>,
 }
@@ -104,8 +104,9 @@ impl AuditLog {
         }
     }
 
-    /// Returns the current write count and the entries written after count `since`. If `since` is `None`,
-    /// returns all entries, including copies. `own` is this node's name.
+    /// Returns the number of writes so far, and the entries written after the first `since` writes. If
+    /// `since` is `None`, returns all entries, including those received from other nodes. `own` is this
+    /// node's name.
     fn written_since(&self, own: &str, since: Option<usize>) -> (usize, Vec<AuditEntry>) {
         let mut entries = if since.is_none() { self.copies.lock().entries.clone() } else { Vec::new() };
         let recent = self.recent.lock();
@@ -147,7 +148,7 @@ impl AuditLog {
     }
 }
 
-/// The audit description of a request's change. The handler can refine the description derived from the path.
+/// The text that the audit log records for a request. It is derived from the path, and the handler can replace it.
 #[derive(Clone, Default)]
 pub(crate) struct AuditedAction(Arc<Mutex<(String, Option<u64>)>>);
 

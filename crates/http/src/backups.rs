@@ -29,8 +29,9 @@ use crate::audit::AuditedAction;
 use crate::route::{Shared, json};
 use crate::stream::{BodyChunk, Stream};
 
-/// The chunk size. At most `CHUNKS` chunks are buffered for a slow reader.
+/// The size of one chunk of a streamed export, in bytes.
 const CHUNK: usize = 64 << 10;
+/// The maximum number of chunks buffered for a slow reader.
 const CHUNKS: usize = 16;
 /// How long an export may hold its snapshot. A long limit is safe, because a stalled reader is disconnected
 /// much earlier and the store limits the memory that snapshots retain.
@@ -172,7 +173,8 @@ pub(crate) async fn import_table(
     if let Err(refused) = caller.check_write(&*shared.node, &name) {
         return refused.into_response();
     }
-    // Refresh the schema, which other nodes may have changed. The next call reports any error.
+    // Refresh the schema, which other nodes may have changed. An error is ignored here, because the next
+    // access to the table reports it.
     drop(shared.node.catalog().open_anywhere(&name).await);
     let table = match check_whole(&name).and_then(|()| shared.node.catalog().table_as_whole(&name)) {
         Ok(table) => table,

@@ -41,7 +41,7 @@ pub(crate) async fn cancel(
     }
 }
 
-/// Handles `cancel-change?TABLE`.
+/// Handles the query `cancel-change?TABLE` from this or another node.
 pub(crate) async fn answer_cancel(node: &dyn MonitoredNode, table: &str) -> Result<String, Failure> {
     let cancelled = node.catalog().cancel_change(table).await.map_err(|cause| refused(&cause))?;
     // Serialising two booleans cannot fail.

@@ -36,7 +36,8 @@ fn partition_names(catalog: &Catalog, name: &str) -> Vec<String> {
     show::partitions(catalog, name).map_or_else(|| vec![name.to_owned()], |of| of.names().to_vec())
 }
 
-/// Handles `tables?NAME`: reports this node's copies of that table, or of all tables if the name is empty.
+/// Handles the query `tables?NAME` from this or another node: reports this node's copies of that table, or of
+/// all tables if the name is empty.
 pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
     let catalog = node.catalog();
     let mut tables: BTreeMap<_, _> =

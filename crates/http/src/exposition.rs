@@ -21,14 +21,14 @@ pub(crate) enum Kind {
 pub(crate) struct Exposition(String);
 
 impl Exposition {
-    /// Opens a metric. Its samples must follow before the next one is opened.
+    /// Writes a metric's header. The caller must write all its samples before starting another metric.
     pub(crate) fn metric<'a>(&'a mut self, name: &'a str, kind: Kind, help: &str) -> Metric<'a> {
         let kind = match kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
             Kind::Histogram => "histogram",
         };
-        // Writing to a string cannot fail, here and below.
+        // The result is ignored, because writing to a string cannot fail.
         let _ = write!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
         Metric { text: &mut self.0, name }
     }

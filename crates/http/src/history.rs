@@ -31,7 +31,8 @@ use series::{BYTES, COUNT, NODE_SERIES};
 use tables::{SERIES_PER_TABLE, Slots, TABLES_MAX};
 use tiers::{Row, Tiers};
 
-/// The number of values per row: the node's series, plus the series of each table slot.
+/// The number of values per row: one for each series of the node, plus those of the largest tables and of all
+/// other tables combined.
 const WIDTH: usize = NODE_SERIES + (TABLES_MAX + 1) * SERIES_PER_TABLE;
 
 /// The maximum memory for the values: 1,140 rows of 156 values at 4 bytes each, plus the overhead per row.
@@ -141,9 +142,9 @@ impl History {
         history.answer(node, question)
     }
 
-    /// Returns the JSON reply to `series`, or to `history?` followed by the query of
-    /// `GET /api/v1/metrics/history`. May block: it visits every table if the last sample is at least 5
-    /// seconds old.
+    /// Returns the JSON reply to `question`, which is either `series` (list the series) or `history?`
+    /// followed by the query string of `GET /api/v1/metrics/history`. May block: it visits every table if the
+    /// last sample is at least 5 seconds old.
     ///
     /// # Errors
     /// `BADQUERY`, `NOSERIES`.

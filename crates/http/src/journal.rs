@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::draft;
 
-/// The read limit. A valid file is always smaller, so any excess is ignored.
+/// The maximum number of bytes read from a journal file. A valid file is always smaller, so any excess is ignored.
 const BYTES_MAX: u64 = 16 << 20;
 
 pub(crate) struct Journal {
@@ -21,11 +21,13 @@ pub(crate) struct Journal {
     what: &'static str,
     /// Lines in the file.
     lines: usize,
-    /// The number of lines at which the file is compacted.
+    /// When the file has this many lines, the next write replaces it with only the entries that the caller
+    /// still retains.
     lines_max: usize,
-    /// The file mode, as in `draft`.
+    /// The Unix permission bits with which the file is created, such as `0o600`.
     mode: u32,
-    /// The file lacks entries, or ends with a partial one.
+    /// Whether the next write must rewrite the whole file, because an earlier write failed or the last line
+    /// is incomplete.
     needs_rewrite: bool,
 }
 
@@ -55,7 +57,8 @@ impl Journal {
         Some((Self { path, what, lines: text.lines().count(), lines_max, mode, needs_rewrite }, text))
     }
 
-    /// Appends lines. `all` returns the full contents in case the file is rewritten.
+    /// Appends `lines` to the file. If the file is too long or incomplete, replaces its contents with the
+    /// result of `all` instead, which must include `lines`.
     pub(crate) fn add(&mut self, lines: &[String], all: impl FnOnce() -> Vec<String>) {
         let written = if self.needs_rewrite || self.lines >= self.lines_max {
             self.replace(&all())

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/livez` | 200 while the process works; otherwise it should be restarted |
 //! | `/readyz` | 200 while the node should receive clients |
-//! | `/healthz` | both; all three list their checks with `?verbose` |
+//! | `/healthz` | the same as `/readyz`; all three paths list their checks with `?verbose` |
 //! | `/metrics` | counters and gauges in Prometheus's text format |
 //! | `/api/v1/metrics/history`, `/api/v1/metrics/series` | the metrics history; the available series |
 //! | `/api/v1/cluster`, `cluster/tables`, `cluster/tables/NAME` | the versions, links, jobs and tables of all nodes |

@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 /// A position in the log of one run of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Position {
-    /// Identifies the run. Line numbers restart with each run.
+    /// Identifies the run: the period from one start of the node until it stops. Line numbers restart with
+    /// each run.
     run: u64,
     /// The number of a line.
     line: u64,

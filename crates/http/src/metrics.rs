@@ -122,7 +122,7 @@ fn write_commit_metrics(node: &dyn MonitoredNode, text: &mut Exposition) {
     text.single("mnemon_snapshots_open", Kind::Gauge, "Open snapshots.", open);
 }
 
-/// A per-table metric.
+/// A per-table metric: its name, type, help text and the function that reads its value.
 type PerTable = (&'static str, Kind, &'static str, fn(&TableInfo) -> u64);
 
 const PER_TABLE: [PerTable; 6] = [

@@ -258,7 +258,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Box::pin(async { Err(Failure { error: "UNSUPPORTED".to_owned(), message }) })
     }
 
-    /// The system that its processes run in, or `None` if it does not expose them.
+    /// The OTP system in which the node's processes run, or `None` if the node does not expose them.
     fn system(&self) -> Option<&System> {
         None
     }

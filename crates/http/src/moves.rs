@@ -58,7 +58,8 @@ pub(crate) async fn drain(
     let work = async move {
         loop {
             match peers::ask(node.clone(), &name, "leave?".to_owned()).await {
-                // The node is still moving its tables. It waited before replying, so retry without a delay.
+                // The node is still moving its tables. It has already waited before replying, so retry
+                // without a delay.
                 Err(failure) if failure.error == "MOVING" => {}
                 // The links of a node that has left may close before it answers.
                 Err(failure) if failure.error == "UNREACHABLE" => {
@@ -72,7 +73,8 @@ pub(crate) async fn drain(
     run(shared, via, caller, what, work).await
 }
 
-/// Handles `leave?`. The node continues to leave even if the link to the requesting node closes.
+/// Handles the query `leave?`, which asks this node to leave the cluster. The node continues to leave even if
+/// the link to the requesting node closes.
 pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>) -> Result<String, Failure> {
     tokio::spawn(node.remove_member(None))
         .await

@@ -20,7 +20,7 @@ use crate::route::{Shared, json};
 use crate::show::decoded;
 use crate::{audit, changes, cluster_tables, logs, moves, processes, show};
 
-/// The per-node timeout when several nodes are queried. The result then omits the node and says so.
+/// The per-node timeout when several nodes are queried. A node that exceeds it is reported as not having replied.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Handles a query from another node.

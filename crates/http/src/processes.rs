@@ -208,7 +208,7 @@ fn size(tree: &ProcessTree) -> u64 {
 }
 
 /// Converts a process tree to its API type, with at most `limit` children per process. The recursion depth is
-/// bounded as in [`size`].
+/// bounded by [`mnemon_otp::MAX_TREE_DEPTH`].
 fn to_api_tree(tree: ProcessTree, limit: usize) -> api::Process {
     let hidden = tree.children.len().saturating_sub(limit) as u64;
     let children = tree.children.into_iter().take(limit).map(|child| to_api_tree(child, limit)).collect();

@@ -22,8 +22,9 @@ const TOKEN_BYTES: usize = 32;
 
 struct Session {
     until: Instant,
-    /// The user name and password, which are checked again on every request.
+    /// The user who logged in.
     user: String,
+    /// The password given at login. It is checked on every request, so changing it ends the session.
     password: String,
 }
 

@@ -28,7 +28,7 @@ const BROKEN: Refused = Refused {
 /// Reads the request body into memory. There is no total time limit, but no pause may exceed `within`.
 ///
 /// # Errors
-/// 413 for more than `most` bytes, 408, 400.
+/// 413 if the body exceeds `most` bytes, 408 if a pause is too long, 400 if the body is malformed.
 pub(crate) async fn receive(request: Request, most: usize, within: Duration) -> Result<Request, Refused> {
     let (head, mut body) = request.into_parts();
     let mut bytes = Vec::new();

@@ -36,7 +36,7 @@ struct Current {
     file_version: FileVersion,
     /// When the files were last checked.
     last_checked: Instant,
-    /// The files were unusable at that check, and a warning has been logged.
+    /// Whether the files were unusable at the last check, in which case a warning has been logged.
     has_warned: bool,
 }
 

@@ -21,7 +21,7 @@ impl TlsSettings {
         self.validity_ms().map(|validity| validity.end)
     }
 
-    /// Returns the validity period of the certificate, in the same units as `expires_ms`.
+    /// Returns the validity period of the certificate, in milliseconds since the Unix epoch.
     #[must_use]
     pub fn validity_ms(&self) -> Option<Range<u64>> {
         let certificate = CertificateDer::pem_file_iter(&self.certificate).ok()?.next()?.ok()?;

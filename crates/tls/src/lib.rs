@@ -2,8 +2,8 @@
 //! handshake.
 //!
 //! Invariants: a file error at startup names the file; if a renewed file is unusable, the previous
-//! certificate stays active; an unfinished handshake times out. Listeners and application protocols belong to
-//! the front ends.
+//! certificate stays active; an unfinished handshake times out. The servers that use this crate provide the
+//! listeners and application protocols.
 
 mod acceptor;
 mod error;

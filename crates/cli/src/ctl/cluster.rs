@@ -64,7 +64,7 @@ fn shown<'n>(names: impl Iterator<Item = &'n String>) -> String {
     shown.join(", ")
 }
 
-/// Lists the tables that are stored only on other nodes. `of_node` holds the tables of the connected node.
+/// Lists the tables that the connected node does not store. `of_node` lists the tables that it does store.
 pub(super) fn list_remote(groups: &[Group], of_node: &[TableSummary]) -> String {
     let is_here = |name: &String| of_node.iter().any(|table| table.name == *name);
     let line = |group: &Group| {

@@ -39,7 +39,8 @@ pub(super) struct MnesiaImport {
         groups = ["mnesia", "running"], requires = "cookie_file"
     )]
     node: Option<NodeName>,
-    /// With --mnesia-node: a file with the cookie of the Erlang node, accessible by its owner only, such as ~/.erlang.cookie.
+    /// With --mnesia-node: a file with the cookie of the Erlang node, accessible by its owner only, such as
+    /// ~/.erlang.cookie.
     #[arg(long, env = "MNEMON_COOKIE_FILE", value_name = "FILE")]
     cookie_file: Option<PathBuf>,
     /// With --mnesia-node: the port of EPMD on the node's machine.
@@ -175,7 +176,8 @@ fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, 
     }
 }
 
-/// Creates all tables of the plan. Existing ones are replaced last, so that nothing is dropped if the node refuses the commands.
+/// Creates all tables of the plan. Existing tables are replaced last, so that none is dropped if the node
+/// refuses to create a new table.
 ///
 /// # Errors
 /// `Refused` if a table cannot be created. If that table is a new one, the tables created before it are

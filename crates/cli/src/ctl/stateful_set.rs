@@ -118,7 +118,7 @@ impl StatefulSet {
         } else if *replicas == 0 {
             Some("all nodes are stopping, and their volumes are kept".to_owned())
         } else {
-            is_kept.then(|| format!("its StatefulSet has {replicas} replicas"))
+            is_kept.then(|| format!("its StatefulSet has {replicas} replicas, which include this pod"))
         }
     }
 }

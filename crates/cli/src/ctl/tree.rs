@@ -4,7 +4,7 @@ use mnemon_http::api::{Process, Tree};
 
 use crate::output::{human_bytes, human_seconds, printable, table};
 
-/// The maximum depth drawn. Deeper processes are only counted at their parent.
+/// The maximum depth drawn. Deeper processes are shown only as a count below their parent.
 const MAX_DEPTH: usize = 64;
 
 /// The number of columns per process.

@@ -44,7 +44,7 @@ impl DeferredStore {
     ) -> StoreFuture<'s, T> {
         match self.0.get() {
             Some(store) => ask(store.as_ref()),
-            None => Box::pin(ready(Err(FetchError::Store("it has not been opened yet".to_owned())))),
+            None => Box::pin(ready(Err(FetchError::Store("the store is not open yet".to_owned())))),
         }
     }
 }

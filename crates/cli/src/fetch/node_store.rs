@@ -21,7 +21,7 @@ const RESPONSE_PATTERN: &[u8] = b"http:http*://*";
 /// The key prefix of the entries that record tag invalidations. It cannot collide with a response key, because
 /// every cached URL has a host.
 const TAGS: &str = "http:http://?tag=";
-/// The key prefix of requests in flight.
+/// The prefix of the keys that mark a request as in flight.
 const CLAIMS: &str = "http-request:";
 
 /// The metadata stored before the body.
@@ -108,7 +108,8 @@ impl Connection {
     }
 }
 
-/// The key of a response or of a tag marker.
+/// The database key of a URL's cached response or, for `tag:NAME`, of the entry that records the tag's
+/// invalidation.
 fn key(url: &str) -> Vec<u8> {
     match url.strip_prefix("tag:") {
         Some(tag) => format!("{TAGS}{tag}").into_bytes(),

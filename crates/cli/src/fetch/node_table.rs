@@ -1,5 +1,5 @@
-//! Caches responses in a table of a running node, accessed over RESP. Programs that embed the cache use the
-//! same table for the same store, so they share its responses.
+//! Caches responses in a table of a running node, accessed over RESP. A program that embeds the cache with
+//! the same `StoreKind` uses the same table, so it shares the cached responses.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Handles Ctrl-C while an interactive shell waits for the server. It stops a listening command, and
-//! otherwise exits the shell.
+//! Handles Ctrl-C while an interactive shell waits for the server. Ctrl-C stops a command that is listening
+//! for messages, such as `SUBSCRIBE`. During any other command, it exits the shell.
 //!
 //! At the prompt, the line editor reads the key itself and no signal is raised.
 
@@ -38,7 +38,7 @@ impl Interrupt {
                         Ordering::SeqCst,
                     ) != Err(IDLE);
                 if !asks {
-                    // Behave as if no handler were installed.
+                    // Exit, as the signal would make the process do without a handler.
                     std::process::exit(status);
                 }
             }

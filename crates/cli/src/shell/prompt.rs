@@ -20,7 +20,7 @@ use crate::shell::guide::Guide;
 /// Lines of history that are kept.
 const HISTORY_MAX: usize = 10_000;
 
-/// Adapts the guide to the line editor's traits.
+/// Provides the line editor with completions and hints from a [`Guide`].
 #[derive(Default)]
 struct EditorHelper(Guide);
 

@@ -123,7 +123,7 @@ fn ctl(node: &Running, words: &[&str]) -> (Option<i32>, String) {
 
 #[test]
 fn the_alarms_of_a_node_are_read_while_it_is_down_and_after_all_have_been_restarted() {
-    // Every node exceeds this threshold.
+    // The nodes that join get a threshold of one process, so they always raise `many_processes`.
     let mut cluster = Cluster::found("alarms-copied", &[]);
     cluster.flags = ["--alarm", "many_processes=1:off"].map(str::to_owned).to_vec();
     let other = cluster.join();
@@ -229,7 +229,7 @@ fn refused_clients_and_a_long_log_are_alarms() {
         |name: &str| request(&node, "GET /api/v1/alarms", &[], "").contains(&format!("\"{name}\""));
     assert!(!is_raised("overload") && !is_raised("log_long"));
     let mut client = node.connect();
-    // The log grows by segments of 16 MiB.
+    // Write about 20 MB, because the log grows only in segments of 16 MiB.
     for key in 0..640 {
         client.ask(&format!("SET {key} {}", "x".repeat(32_000)), "+OK\r\n");
     }

@@ -135,8 +135,8 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    /// Each group of each node reserves disk space for its log, which adds up to tens of gigabytes. A failed
-    /// test keeps its files.
+    /// Removes the data directories, unless the test failed. Each group of each node reserves disk space for
+    /// its log, which adds up to tens of gigabytes.
     fn drop(&mut self) {
         self.nodes.clear();
         if !std::thread::panicking() {
@@ -242,7 +242,8 @@ fn replicating_a_database_never_hides_local_rows() {
     events.set_read_timeout(Some(DEADLINE)).unwrap();
     assert_eq!(events.get_message().unwrap().get_payload::<String>().unwrap(), "visits");
 
-    // A node that has local rows under that name gets an error when it joins, and keeps the rows.
+    // A node that has local rows in a database that the cluster replicates gets an error when it joins, and
+    // keeps the rows.
     let data = cluster.place.join("late");
     let alone = Running::start(&mut binary_on(&data));
     ask::<()>(&mut connect(alone.address()).unwrap(), &["SET", "kept", "1"]).unwrap();

@@ -42,7 +42,7 @@ fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
         }
     }
 
-    // Place a database on the same nodes.
+    // Place a database on the same two nodes as the table.
     ask::<()>(&mut first, &["SET", "k", "v"]).unwrap();
     ask::<()>(&mut first, &["T.PLACE", "db0", "COPIES", "n1,n2"]).unwrap();
     assert_eq!(ask::<String>(&mut third, &["GET", "k"]).unwrap(), "v");

@@ -54,7 +54,8 @@ impl End {
     fn roll(round: u64, rng: &mut RandomSource) -> Self {
         let after = 50 + rng.below(1_500);
         match round % 6 {
-            // Long enough for concurrent checkpoints, which are considered once per second.
+            // Run long enough for a checkpoint to start under load. The node checks once per second whether
+            // one is due.
             2 => Self::Kill { after: after * 12 },
             3 => Self::KillInStop { after, wait_ms: rng.below(25) },
             5 => Self::Stop { after },

@@ -17,8 +17,8 @@ fn founding_nodes_check_discovered_addresses_for_a_cluster() {
         let free = || TcpListener::bind("127.0.0.1:0").unwrap();
         let listeners = [free(), free()];
         let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string());
-        // List the nodes under another host name, because service discovery also returns the founding nodes
-        // themselves.
+        // Service discovery also returns the starting nodes themselves, so add them to the file. List them as
+        // `localhost`, which differs from the addresses given to `--join`.
         let known = std::fs::read_to_string(&found).unwrap_or_default();
         let new: String = addresses.iter().map(|at| at.replace("127.0.0.1", "localhost") + "\n").collect();
         std::fs::write(&found, known + &new).unwrap();

@@ -1,4 +1,4 @@
-//! Eventual tables, which every node writes locally, during network partitions, kills and restarts.
+//! Eventual tables, which every node writes locally, during network splits, kills and restarts.
 
 use std::collections::HashMap;
 
@@ -61,7 +61,8 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
     ask::<usize>(&mut clients[0], &["INCR", "count"]).unwrap();
     ask::<()>(&mut clients[1], &["HSET", "all", "f2", "2"]).unwrap();
     ask::<()>(&mut clients[2], &["SET", "twice", "before"]).unwrap();
-    // Each node estimates its clock offset from the others, with an error of a few milliseconds.
+    // Wait 100 ms so that the next write is clearly later: each node's estimate of its clock offset from the
+    // other nodes can be a few milliseconds off.
     let written = time_us(&mut clients[0]);
     wait_until(|| time_us(&mut clients[0]) > written + 100_000);
     ask::<()>(&mut clients[0], &["SET", "twice", "after"]).unwrap();

@@ -1,5 +1,5 @@
-//! Eventual partitions, whose replicas always accept writes, during network partitions, joins, kills,
-//! restarts and leaves.
+//! Eventual partitions, whose replicas always accept writes, during network splits, joins, kills, restarts
+//! and leaves.
 
 use std::collections::{BTreeSet, HashMap};
 

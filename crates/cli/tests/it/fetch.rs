@@ -63,7 +63,7 @@ fn cached_responses_persist_across_runs() {
     let (address, hits) = origin();
     let place = place("fetch");
     let list = place.join("list");
-    // Use the format of a spreadsheet export from another system.
+    // Use CRLF line endings, as a spreadsheet export from another system does.
     let urls: String = (0..100).map(|number| format!("http://{address}/{number}\r\n")).collect();
     std::fs::create_dir_all(&place).expect("it can be made");
     std::fs::write(&list, format!("\u{feff}# all of them\r\n\r\n{urls}")).expect("it can be written");

@@ -12,7 +12,7 @@ use crate::crash::connect;
 use crate::data::place;
 use crate::process::{Running, binary_on, wait_until};
 
-/// Enough for a few log segments.
+/// The size of the file system, which is enough for a few log segments.
 const SIZE_MB: u32 = 80;
 const BALLAST: usize = 24 << 20;
 

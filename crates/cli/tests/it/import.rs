@@ -174,7 +174,7 @@ fn an_import_says_what_it_replaced_and_reads_standard_input() {
     };
     assert_eq!(piped("t", "id,name\n1,a\n1,b\n"), "t: 2 records read, 1 replaced\n");
     assert_eq!(piped("t", "id,name\n1,c\n2,b\n"), "t: 2 records read, 1 replaced\n");
-    // A numbered database that was never used.
+    // An import also works for a numbered database that was never used.
     assert_eq!(piped("db7", "key,value\na,1\nb,2\n"), "db7: 2 records read, 0 replaced\n");
     assert_eq!(records(&node, "db7"), [r#"{"key":"a","value":"1"}"#, r#"{"key":"b","value":"2"}"#]);
 }

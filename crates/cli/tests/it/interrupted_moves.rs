@@ -1,4 +1,4 @@
-//! Moves and drops of replicated tables that are interrupted by a cut or a restart, or replayed later.
+//! Moves and drops of replicated tables that are interrupted by a network split or a restart, or replayed later.
 
 use std::thread::{JoinHandle, spawn};
 
@@ -235,7 +235,7 @@ fn a_drop_or_flush_that_took_effect_does_not_return_noquorum() {
     let mut client = cluster.client(0);
     wait_until(|| ask::<()>(&mut client, &["T.CREATE", "probe", "COPIES", "all"]).is_ok());
     wait_until(|| write(&mut client, "orders", 0).is_err_and(|refused| refused.code() == Some("NOQUORUM")));
-    // This clears the local databases, but not the replicated one.
+    // `FLUSHALL` clears the local databases, but not the replicated one.
     assert!(refusal(&mut client, &["FLUSHALL"]).contains("OUTCOMEUNKNOWN"));
     ask::<()>(&mut client, &["T.DROP", "orders"]).unwrap();
     assert!(refusal(&mut client, &["T.READ", "orders", "0"]).contains("NOTABLE"));

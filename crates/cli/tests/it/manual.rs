@@ -28,7 +28,7 @@ fn every_setting_is_explained() {
     assert_eq!(names_below(&manual(), "Settings"), known);
 }
 
-/// Only the ports are changed, because they may be in use on this machine.
+/// The test changes only the sample's ports, because they may be in use on this machine.
 #[test]
 fn the_sample_configuration_starts_a_node_as_printed() {
     let manual = manual();

@@ -202,7 +202,7 @@ fn a_partition_is_read_by_its_name_and_changed_only_through_its_table() {
         ask::<()>(&mut client, &["MULTI"]).unwrap();
         assert!(refusal(&mut client, &["T.WRITE", "carts~3", record]).contains("it is a partition"));
         assert!(refusal(&mut client, &["EXEC"]).contains("discarded"));
-        // The same applies when the command is pipelined behind a write.
+        // A direct write to a partition is also rejected when it is pipelined behind a write to the table.
         let mut both = redis::pipe();
         for table in ["carts", "carts~3"] {
             both.cmd("T.WRITE").arg(table).arg(r#"{"id": 1, "user": "u1", "seen": 0}"#);

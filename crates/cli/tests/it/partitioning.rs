@@ -30,7 +30,8 @@ fn table(cluster: &Cluster, name: &str, options: &[&str]) {
     }
 }
 
-/// Writes, reads and deletes its own records, and no operation may fail. Returns the number of remaining records.
+/// Writes, reads and deletes records that only this client uses, and checks that no operation fails. Returns
+/// the number of remaining records.
 fn use_table(client: &mut Connection, name: &str, first: usize, end: &AtomicBool) -> usize {
     let (mut left, mut more) = (0, 30);
     for id in first..first + MAX_WRITES {

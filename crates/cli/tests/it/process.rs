@@ -270,7 +270,8 @@ impl Client {
     /// Whether the other side has closed the connection.
     #[cfg(unix)]
     pub(crate) fn is_closed(&mut self) -> bool {
-        // Unlike `read`, this continues if the process is paused. After a reset, a write fails.
+        // Unlike `read`, `read_to_end` retries if a pause of the process interrupts it. If the connection was
+        // reset, the write fails.
         matches!(self.0.read_to_end(&mut Vec::new()), Ok(0)) || self.0.write_all(b"PING\r\n").is_err()
     }
 }

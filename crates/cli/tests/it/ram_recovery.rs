@@ -108,7 +108,7 @@ fn a_ram_table_continues_from_a_learner_that_is_ahead_of_the_last_voter() {
     wait_for_voters(&cluster, 4, "t", &["n1", "n2", "n3", "n4", "n5"]);
     let learner = cluster.join();
     cluster.cut(4, &[0, 1, 2, 3], false);
-    // Until the connection is dropped, a cut only delays messages.
+    // A simulated network split only delays messages until the connection is dropped, so wait for that.
     wait_until(|| get(cluster.node(0), "/api/v1/nodes").contains("\"silent\""));
     write(&cluster, 0, "t", 1);
     assert_eq!(count(&cluster, learner, "t"), 1);

@@ -59,7 +59,7 @@ impl Redis {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // It may have exited already.
+        // The kill fails if the server has already exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }

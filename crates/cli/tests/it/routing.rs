@@ -63,7 +63,8 @@ fn a_write_that_reaches_only_some_partitions_has_an_unknown_outcome() {
         ask::<()>(&mut client, words).err().and_then(|error| error.code().map(str::to_owned))
     };
 
-    // The parts for the stopped node are rejected once its connection is known to be closed.
+    // A command that needs a partition of the stopped node is rejected once the connection to that node is
+    // known to be closed.
     wait_until(|| code(&["DBSIZE"]).as_deref() == Some("NOQUORUM"));
     let with_keys = |command: &[&'static str]| [command, &keys[..]].concat();
     assert_eq!(code(&with_keys(&["EXISTS"])).as_deref(), Some("NOQUORUM"));

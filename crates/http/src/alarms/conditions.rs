@@ -36,8 +36,8 @@ fn failed(check: Check) -> Option<Alarm> {
     Some(Alarm { name: check.name.to_owned(), text: check.failure?, severity, ..Alarm::default() })
 }
 
-/// How long a condition must persist before it is raised. `None` means never, because it is part of an
-/// orderly shutdown.
+/// How long a condition must persist before its alarm is raised. `None` means that the alarm is never raised,
+/// because the condition is part of a graceful shutdown.
 pub(super) fn hold_ms(name: &str) -> Option<u64> {
     match name {
         "stopping" => None,

@@ -71,7 +71,8 @@ impl AlarmLimits {
         known.unwrap_or(AlarmLimit { name: "", warning: None, critical: None })
     }
 
-    /// Whether an operator has changed this alarm's thresholds. If so, they apply without adjustment.
+    /// Whether an operator has changed this alarm's thresholds. Such thresholds are not relaxed for large
+    /// disks or short-lived certificates.
     pub(super) fn is_set(&self, name: &str) -> bool {
         self.of(name) != Self::default().of(name)
     }

@@ -13,8 +13,8 @@ use crate::history::Machine;
 use crate::monitored_node::{Load, MonitoredNode};
 use crate::process;
 
-/// The interval between measurements. They visit every process and file descriptor, so they run less often
-/// than the other checks.
+/// The interval between measurements. A measurement visits every process and file descriptor, so it runs less
+/// often than the other alarm checks.
 const MEASURE_EVERY_MS: u64 = 10_000;
 /// Hysteresis: the fraction of its threshold that a value must fall below to end the alarm.
 const HYSTERESIS_FACTOR: f64 = 0.95;

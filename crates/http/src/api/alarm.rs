@@ -80,19 +80,19 @@ pub struct AlarmHistory {
 pub struct AlarmEntry {
     /// The nodes that raised it. Several nodes can detect the same node as down.
     pub nodes: Vec<String>,
-    /// As in [`Alarm`].
+    /// The kind of alarm: `network_split`, `node_down`, …, or the name of a `/healthz` check.
     pub name: String,
-    /// As in [`Alarm`].
+    /// The affected node, table or process, if there can be several alarms of this kind.
     pub subject: String,
-    /// As in [`Alarm`].
+    /// The severity.
     pub severity: Severity,
-    /// As in [`Alarm`].
+    /// A description of the problem and its effect.
     pub text: String,
-    /// As in [`Alarm`].
+    /// The suggested remedy. Empty if `text` already contains it.
     pub cure: String,
     /// When it was raised, in milliseconds since 1970.
     pub raised_ms: u64,
-    /// When it had ended on all of these nodes, or `None` if it is still active.
+    /// When it ended on the last of the nodes that raised it, or `None` if it is still active.
     pub cleared_ms: Option<u64>,
     /// The user who cleared it. Empty if the node cleared it.
     pub cleared_by: String,

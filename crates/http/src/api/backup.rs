@@ -76,7 +76,7 @@ pub struct Restore {
 pub struct Imported {
     /// Records that were written.
     pub records: u64,
-    /// How many of them replaced an existing record.
+    /// The number of written records that replaced an existing record.
     #[serde(default)]
     pub replaced: u64,
 }

@@ -13,7 +13,7 @@ pub struct RollingRestart {
     pub nodes: Vec<NodeToRestart>,
     /// The node to restart now; absent when all were restarted.
     pub next: Option<String>,
-    /// The reasons why restarting it now is unsafe. Empty if it is safe.
+    /// The reasons why restarting the node `next` now is unsafe. Empty if it is safe.
     pub risks: Vec<String>,
 }
 
@@ -32,9 +32,9 @@ pub struct NodeToRestart {
     pub is_restarted: bool,
     /// The reason why it cannot serve clients, if any.
     pub problem: Option<String>,
-    /// Instructions to follow on its machine.
+    /// Instructions for restarting the node.
     pub how: String,
-    /// The command to run there.
+    /// The command that restarts the node. Empty if it is unknown.
     pub command: String,
 }
 
@@ -42,7 +42,7 @@ pub struct NodeToRestart {
 /// with `NOTSAFE` while the restart is unsafe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartNode {
-    /// Whether to proceed even if it is unsafe.
+    /// Whether to proceed even if the restart is unsafe.
     #[serde(default)]
     pub anyway: bool,
 }

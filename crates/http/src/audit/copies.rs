@@ -84,7 +84,7 @@ async fn send(node: &Arc<dyn MonitoredNode>, to: &str, entries: &[AuditEntry]) -
     answer.is_ok_and(|answer| !answer.is_err_and(|failure| failure.error == "UNREACHABLE"))
 }
 
-/// Handles `audit?ENTRIES` by storing the entries. Writes to disk.
+/// Handles the query `audit?ENTRIES` from another node by storing the entries. Writes to disk.
 pub(crate) fn receive(node: &dyn MonitoredNode, entries: &str) -> Result<String, Failure> {
     let mut entries: Vec<AuditEntry> = peers::parse(entries)?;
     entries.retain(|entry| entry.node != node.name());

@@ -17,8 +17,8 @@ pub(super) struct TableSize {
     pub(super) rows: u64,
 }
 
-/// Rows removed since the start, including rows of dropped tables. A sum over the existing tables would
-/// decrease whenever one is dropped.
+/// Running totals of the rows that have expired or been evicted since the start, including rows of dropped
+/// tables. A sum over the existing tables would decrease whenever a table is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Removed {
     /// Expired and evicted rows of each table that has any.
@@ -77,7 +77,7 @@ impl Sample {
         }
         removed.known = known;
         let (mut counts, mut disc) = (node.counts(), node.disc());
-        // Take the buckets out, so that they are not stored a second time next to the histograms.
+        // Move the latency buckets out of `counts`, because the sample also stores them as histograms.
         let latencies = counts.as_mut().map(|counts| std::mem::take(&mut counts.latencies));
         let syncs = disc.as_mut().map(|disc| (std::mem::take(&mut disc.sync_buckets), disc.syncs));
         let families = latencies.iter().flatten().map(|of| {

@@ -1,4 +1,5 @@
-//! Assigns separate series to the largest tables. All other tables share one more series.
+//! Gives each of the largest tables a slot: its own series in the metrics history. All other tables share one
+//! more slot.
 //!
 //! Invariants: there are [`TABLES_MAX`] slots, regardless of the number of tables. A table keeps its slot
 //! until a clearly larger table needs it, so two tables of similar size do not keep evicting each other's

@@ -110,14 +110,15 @@ impl Tiers {
         has_grown
     }
 
-    /// Erases these values in all rows, because their slot now belongs to another table.
+    /// Erases the values at the indices `at` in all rows. Called when those indices are reassigned to another
+    /// table.
     pub(super) fn clear(&mut self, at: std::ops::Range<usize>) {
         for row in self.0.iter_mut().flat_map(|tier| &mut tier.rows) {
             row.values.get_mut(at.clone()).unwrap_or_default().fill(f32::NAN);
         }
     }
 
-    /// Whether any row has one of these values.
+    /// Whether any row has a value at one of the indices `at`.
     pub(super) fn has_any(&self, at: &std::ops::Range<usize>) -> bool {
         let mut rows = self.0.iter().flat_map(|tier| &tier.rows);
         rows.any(|row| row.values.get(at.clone()).unwrap_or_default().iter().any(|value| !value.is_nan()))

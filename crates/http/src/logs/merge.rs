@@ -9,14 +9,14 @@ use super::filter::{Cursor, Direction, Query};
 use super::{NodeLine, NodeLines, Position};
 use crate::api::{LogLine, Logs};
 
-/// How far a line's timestamp may be off before its age is used instead. This allows for the latency of
-/// replies.
+/// How far a line's timestamp may differ from the time computed from its age. Beyond this, the node's clock
+/// is assumed to be wrong and the computed time is used. The margin allows for the latency of replies.
 const MAX_TIMESTAMP_ERROR_MS: u64 = 5_000;
 
 /// A node's reply.
 pub(super) struct Reply {
     pub(super) node: String,
-    /// This node's clock when the reply arrived.
+    /// The merging node's clock when the reply arrived.
     pub(super) now_ms: u64,
     pub(super) lines: NodeLines,
 }
@@ -32,7 +32,7 @@ struct Source {
 }
 
 impl Source {
-    /// When the next line was logged, by the clock of this node.
+    /// When the next line was logged, by the merging node's clock.
     fn time_ms(&self) -> Option<u64> {
         let line = self.lines.front()?;
         let by_age = self.now_ms.saturating_sub(line.age_ms);

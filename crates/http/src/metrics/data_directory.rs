@@ -3,7 +3,7 @@
 use crate::exposition::{Exposition, Kind};
 use crate::monitored_node::DiscStatistics;
 
-/// A metric without labels.
+/// A metric without labels: its name, type, help text and the function that reads its value.
 type Single = (&'static str, Kind, &'static str, fn(&DiscStatistics) -> f64);
 
 const SINGLES: [Single; 8] = [
@@ -64,7 +64,8 @@ fn write_sync_metrics(facts: &DiscStatistics, text: &mut Exposition) {
         total += bucket.count;
         metric.sample("_bucket", &[("le", &bucket.up_to_seconds.to_string())], total);
     }
-    // The counters are not updated atomically, so a sync that has just finished may be in only one of them.
+    // The sync count and the buckets are not updated atomically, so a sync that has just finished may be
+    // missing from either.
     let syncs = facts.syncs.max(total);
     metric.sample("_bucket", &[("le", "+Inf")], syncs);
     metric.sample("_sum", &[], facts.sync_seconds);

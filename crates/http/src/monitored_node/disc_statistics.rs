@@ -48,8 +48,8 @@ pub struct CheckpointStatistics {
     pub took_seconds: f64,
     /// Tables that were written.
     pub tables: u64,
-    /// Their rows.
+    /// The number of rows written.
     pub rows: u64,
-    /// Bytes of their files.
+    /// The total size of the files written.
     pub bytes: u64,
 }

@@ -190,7 +190,7 @@ fn cluster_routes() -> Vec<Entry> {
             .with_summary("Drains a node: it moves its copies to other nodes, leaves the cluster and stops.")
             .answers::<api::ActionState>(),
         show("/api/v1/cluster", Viewer, cluster::report)
-            .with_summary("The version, links and jobs of each reachable node.")
+            .with_summary("For each reachable node: its version, its table changes and the nodes that it cannot reach.")
             .answers::<api::ClusterReport>(),
         act("/api/v1/leave", Admin, "leave the cluster", cluster::leave)
             .with_summary("Makes this node leave its cluster and stop.")

@@ -31,7 +31,7 @@ pub(super) struct Batch<'a> {
     count: usize,
     /// Keys whose records are all deleted.
     deletions: Vec<String>,
-    /// Individual records to delete. Other records with the same key remain.
+    /// Individual records to delete. Other records with the same key are not deleted.
     objects: Vec<String>,
     deletion_bytes: usize,
     /// The keys of the records in the batch; `None` until the table has its first deletion.

@@ -16,7 +16,7 @@ pub(super) struct Count<'a> {
     pub(super) table: &'a str,
     pub(super) source_count: u64,
     pub(super) target_count: u64,
-    /// The reason for a difference, if one is known.
+    /// Why the two counts differ, if the reason is known.
     pub(super) reason: Option<&'static str>,
 }
 

@@ -52,7 +52,7 @@ fn refused<T>(cause: String) -> Result<T, CliError> {
 }
 
 impl Plan {
-    /// Plans the import of all tables or the `chosen` ones, applying `renamed`.
+    /// Plans the import of the tables in `chosen`, or of all tables by default. `renamed` gives tables new names.
     ///
     /// # Errors
     /// `Refused` if a name is not in the backup or is not a valid table name in Mnemon.
@@ -67,7 +67,7 @@ impl Plan {
             let names: Vec<&str> = definitions.iter().map(|definition| definition.name.as_str()).collect();
             return refused(format!("Mnesia has no table {absent:?}; its tables are {}", names.join(", ")));
         }
-        // A fragment is merged into its base table if that is in the backup.
+        // A fragment of a Mnesia table is merged into its base table, if the backup contains the base table.
         let whole_of = |place: usize, definition: &Definition| {
             definition.base.as_deref().and_then(place_of).unwrap_or(place)
         };

@@ -18,7 +18,7 @@ struct Count {
     source_count: u64,
     /// The count on the Mnemon node; `None` if the node could not provide it.
     target_count: Option<u64>,
-    /// At most this many keys have expired on the node and are still counted at the source.
+    /// An upper bound on the keys that have expired on the Mnemon node but are still counted at the source.
     expired: u64,
     /// An upper bound on the node's keys that did not come from this import.
     foreign: u64,
@@ -29,11 +29,12 @@ impl Count {
         self.target_count.unwrap_or(0) == self.source_count
     }
 
-    /// The reason for the difference, if one is known.
+    /// Why the source's count and the node's count differ, if the reason is known.
     fn reason(&self) -> Option<&'static str> {
         let target_count = self.target_count?;
         if target_count < self.source_count {
-            (self.source_count - target_count <= self.expired).then_some("keys have expired")
+            (self.source_count - target_count <= self.expired)
+                .then_some("some keys have expired on the Mnemon node")
         } else {
             (target_count - self.source_count <= self.foreign)
                 .then_some("the node also has keys from other sources")
@@ -54,7 +55,7 @@ fn count(sink: &mut Sink, source_count: &Sizes, is_shard: bool) -> Result<Vec<(S
         source_count: source_count.get(&database).copied().unwrap_or(0),
         target_count: target_count.get(&database).copied(),
         expired: sink.expired(database),
-        // The other shards may be imported at the same time.
+        // Other shards of the Redis Cluster may be imported concurrently, so any number of extra keys is possible.
         foreign: if is_shard { u64::MAX } else { sink.keys_before(database) },
     };
     let counts = databases.into_iter().map(|database| (format!("db{database}"), count(database)));

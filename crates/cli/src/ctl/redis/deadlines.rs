@@ -1,18 +1,18 @@
 //! The expiry times of the keys that are copied from a running server.
 //!
-//! A key must not expire on the node while a command that extends its TTL is still on its way. So the node gets every expiry time plus a grace
-//! period, and the `DEL` that Redis sends when a key expires removes it on time. This module records the true times, so that the grace period can be
-//! removed at the end.
+//! A key must not expire on the node while a command that extends its TTL is still on its way. So the node
+//! gets every expiry time plus a grace period, and the `DEL` that Redis sends when a key expires removes it
+//! on time. This module records the true times, so that the grace period can be removed at the end.
 //!
-//! An entry may be outdated, because many commands remove a key or its TTL as a side effect. It is valid only if the key's expiry time on the node
-//! equals the entry plus the grace period.
+//! An entry may be outdated, because many commands remove a key or its TTL as a side effect. It is valid only
+//! if the key's expiry time on the node equals the entry plus the grace period.
 
 use std::collections::{BTreeMap, HashMap};
 
 /// The true expiry times of keys, in milliseconds since the epoch, by database.
 pub(super) type Times = BTreeMap<u64, HashMap<Vec<u8>, u64>>;
 
-/// The expiry times at the source, and how much later keys expire on the node.
+/// The expiry times of the source's keys, and the grace period that is added to them on the Mnemon node.
 #[derive(Default)]
 pub(super) struct Deadlines {
     pub(super) grace_ms: u64,
@@ -66,7 +66,8 @@ impl Deadlines {
         self.times.get_mut(&database)?.remove(key)
     }
 
-    /// Records the effect of a replicated command on expiry times. If the command sets one, returns the command to run instead.
+    /// Records the effect of a replicated command on expiry times. If the command sets one, returns the
+    /// command to run instead.
     pub(super) fn translate(&mut self, database: u64, words: &[&[u8]], now_ms: u64) -> Option<Vec<Vec<u8>>> {
         let (name, arguments) = words.split_first()?;
         let name = name.to_ascii_uppercase();

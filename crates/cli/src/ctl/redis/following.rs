@@ -126,15 +126,16 @@ pub(in super::super) fn follow(
     let bar = progress_bar(if let SyncKind::Snapshot(Some(length)) = begun { length } else { 0 });
     let copied = copy(&server, source, &begun, &mut watch, &mut sink, once, &bar);
     bar.finish_and_clear();
-    // Count before removing the grace period, so that the node still has the expired keys that Redis also
-    // counts.
+    // Compare the key counts before removing the grace period. Redis counts expired keys that it has not
+    // deleted yet, and until then the node still has those keys too.
     let compared = copied.and_then(|there| counts::report(&mut sink, &there, one_shard));
     // Restore the true expiry times even if the import failed, because the imported keys stay on the node.
     let corrected = sink.set_grace(0, || ());
     compared.and(corrected).and_then(|()| sink.check_skipped())
 }
 
-/// Applies the snapshot and the changes. Returns the sizes of the source's databases as of the last change that was applied.
+/// Applies the snapshot and the changes. Returns the sizes of the source's databases as of the last change
+/// that was applied.
 fn copy(
     server: &Server,
     mut source: Source,
@@ -156,7 +157,7 @@ fn copy(
         source.end_snapshot(*length).map_err(|cause| lost(&url, &cause))?;
         print_status(bar, &format!("{} keys copied; now following changes", sink.keys()));
     }
-    // Before this point, a signal terminates the process immediately.
+    // Install the signal handlers only now. During the snapshot, a signal terminates the process immediately.
     let stop = Stop::on_signals()?;
     bar.set_style(indicatif::ProgressStyle::default_spinner());
     let mut goal = None;
@@ -245,7 +246,7 @@ fn reconnect(server: &Server, lost: &Source) -> Result<Source, CliError> {
             }
             Err(refused @ CliError::Refused(_)) => return Err(refused),
             Err(cause) if Instant::now() >= until => return Err(cause),
-            // Nothing unparks this thread, so this is a sleep.
+            // Wait before retrying. Nothing unparks this thread, so `park_timeout` acts as a sleep.
             Err(_) => std::thread::park_timeout(RECONNECT_INTERVAL),
         }
     }

@@ -17,8 +17,9 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, printable};
 
-/// Maximum commands and bytes per batch.
+/// Maximum commands per batch.
 const BATCH_COMMANDS: usize = 512;
+/// Maximum bytes per batch.
 const BATCH_BYTES: usize = 256 << 10;
 /// The maximum size of a command argument.
 const VALUE_MAX: usize = 512 << 20;
@@ -79,7 +80,8 @@ impl Sink {
         self.clock.0.saturating_add(u64::try_from(self.clock.1.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Changes the grace period of all keys that have a TTL; 0 gives them the expiry times of the source. Calls `keep_alive` between batches.
+    /// Sets the grace period: how much later than at the source each key with a TTL expires on the node. With
+    /// 0, the expiry times equal the source's. Calls `keep_alive` between batches.
     ///
     /// # Errors
     /// `Lost`, `Refused`.

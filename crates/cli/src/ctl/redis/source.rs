@@ -86,7 +86,7 @@ impl Source {
         Ok((source, begun.map_err(CliError::Refused)?))
     }
 
-    /// Performs the handshake. The inner error is the server's error message.
+    /// Performs the replication handshake. Returns `Ok(Err(message))` if the server refuses to replicate.
     fn handshake(&mut self, server: &Server, goes_on: bool) -> io::Result<Result<SyncKind, String>> {
         if let Some(password) = &server.password {
             let user = (server.user != "default").then_some(server.user.as_str());

@@ -28,8 +28,9 @@ pub(super) struct SizeCheck<'t, W> {
     heading: Vec<u8>,
     /// The table's schema, fetched when the first long CSV row is seen.
     schema: Option<Schema>,
-    /// The current record, and the line where it begins.
+    /// The buffered bytes of the current record.
     record: Vec<u8>,
+    /// The number of the line on which the current record begins.
     line: u64,
     lines_ended: u64,
     is_in_quotes: bool,

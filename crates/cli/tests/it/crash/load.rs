@@ -64,8 +64,8 @@ pub(crate) struct Moves {
 }
 
 impl Load {
-    /// Starts a writer for each of these worlds, one that writes sequential records to a table with delayed
-    /// syncs, and one that moves a table between storage types.
+    /// Starts the writers: one for each expected state, one that writes sequential records to a table with
+    /// delayed syncs, and one that moves a table between storage types.
     pub(crate) fn start(
         address: SocketAddr,
         known: Vec<Known>,

@@ -27,7 +27,7 @@ pub(super) struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Starts it, with a namespace for the tests.
+    /// Starts the control plane and creates a namespace for the tests.
     pub(super) fn start(programs: PathBuf, place: &Path, network: &Network) -> Self {
         std::fs::create_dir_all(place).expect("the tests' directory can be written");
         let address = network.gateway();
@@ -66,7 +66,7 @@ impl ControlPlane {
                 "--token-auth-file=tokens.csv",
                 "--authorization-mode=RBAC",
                 "--service-cluster-ip-range=10.96.0.0/16",
-                // Newer versions enable this by default.
+                // Newer Kubernetes versions enable this feature gate by default.
                 "--feature-gates=PodTopologyLabelsAdmission=true",
             ],
         );

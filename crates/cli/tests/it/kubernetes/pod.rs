@@ -22,7 +22,7 @@ pub(super) struct Pod {
     pub(super) image: Arc<Image>,
     pub(super) container: Container,
     pub(super) host: Host,
-    /// Kubernetes has requested its termination.
+    /// Whether Kubernetes has requested the pod's termination.
     pub(super) is_deleted: AtomicBool,
     /// Kubernetes has removed the pod, so there is no grace period.
     pub(super) is_gone: AtomicBool,

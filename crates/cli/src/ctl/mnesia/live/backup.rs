@@ -18,7 +18,8 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Bytes fetched per request.
 const READ_CHUNK_BYTES: u64 = 4 << 20;
 
-/// Backs up `Tables` to a file called `Name`, which is deleted when `Importer` exits.
+/// The Erlang expression that backs up `Tables` to a file called `Name`. The file is deleted when the process
+/// `Importer` exits.
 const BACKUP: &str = r#"
     Own = mnesia:system_info(directory),
     Directory = case filelib:is_dir(Own) of
@@ -108,7 +109,8 @@ impl<'a> RemoteBackup<'a> {
             Some([label, file]) if label.is_atom("ok") => file.clone(),
             _ => return Err(node.unexpected(&name, &opened)),
         };
-        // Most systems keep an unlinked file readable while it is open. On others it is deleted later.
+        // On most systems, an open file stays readable after it is unlinked. On other systems, the file is
+        // deleted when the import exits.
         node.call("file", "delete", [path])?;
         Ok(Self { node, file, name, length })
     }

@@ -73,7 +73,8 @@ fn merge(before: &mut Vec<Change>, change: Change, is_bag: bool) {
         }
         (Change::DeleteObject(gone), Some(Change::Write(there))) if gone == *there => {
             before.clear();
-            // The write had replaced any earlier record, so delete the whole key.
+            // The pending write would have replaced any record stored under this key. Since the write is
+            // dropped, delete the key.
             match gone.as_ref().key().map(|key| key.to_term()) {
                 Some(Ok(key)) => Change::Delete(key),
                 _ => Change::DeleteObject(gone),

@@ -25,8 +25,9 @@ use crate::stop::Stop;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Changes between updates of the progress bar.
 const PROGRESS_STEP: u64 = 1_024;
-/// Pending changes are sent when they reach this count or size.
+/// Pending changes are sent when there are this many.
 const SEND_COUNT: u64 = 10_000;
+/// Pending changes are sent when they reach this total size.
 const SEND_BYTES: usize = 8 << 20;
 
 /// Counts of the changes to one table.
@@ -110,7 +111,7 @@ impl<'a> ChangeFollower<'a> {
         self.apply_until(self.spool.added())
     }
 
-    /// Applies changes until `goal` have been taken from the spool.
+    /// Applies changes until a total of `goal` messages have been taken from the queue of received changes.
     pub(super) fn apply_until(&mut self, goal: u64) -> Result<(), CliError> {
         while self.spool.taken() < goal {
             self.apply_next(POLL_INTERVAL)?;

@@ -32,7 +32,7 @@ pub(super) fn is_ok(answer: &Encoded) -> bool {
 }
 
 impl ErlangNode {
-    /// Connects; messages to this program's process go to `events`.
+    /// Connects to the Erlang node. Messages that it sends to this program are added to the queue `events`.
     ///
     /// # Errors
     /// `ErlangNode`, `System`; `Refused` when Mnesia is not running.
