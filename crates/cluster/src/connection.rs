@@ -26,10 +26,11 @@ use crate::identity::NodeId;
 use crate::queue::{Entry, Queue};
 use crate::shared_state::SharedState;
 
+/// The heartbeat interval. Connection timeouts are counted in these beats.
 pub(crate) const BEAT: Duration = Duration::from_millis(500);
-/// Silent beats after which the connection is closed: three seconds.
+/// Number of beats without incoming data after which the connection is closed: three seconds.
 pub(crate) const SILENT_BEATS: u32 = 6;
-/// Silent beats after which the peer is suspected to be down.
+/// Number of beats without incoming data after which the peer is suspected to be down.
 pub(crate) const HUSHED_BEATS: u32 = 2;
 
 /// The maximum size of a TLS record, and so of one read.

@@ -10,7 +10,8 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The receiving side of a node.
 ///
-/// A handler that holds the [`Links`](crate::Links) it serves keeps them alive until [`Links::shutdown`](crate::Links::shutdown).
+/// A handler that holds the [`Links`](crate::Links) it serves keeps them alive until
+/// [`Links::shutdown`](crate::Links::shutdown) is called.
 pub trait Handler: Send + Sync + 'static {
     /// Handles a message. Messages of one class from one node arrive in the order they were sent. Must not
     /// block, because that delays all later messages.

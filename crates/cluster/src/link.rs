@@ -25,7 +25,7 @@ use crate::local::Local;
 use crate::queue::{Entry, Queue};
 
 const QUEUE_BYTES: usize = 64 << 20;
-/// Idle beats after which an on-demand connection is closed: ten seconds.
+/// Number of idle heartbeat intervals after which an on-demand connection is closed: ten seconds.
 const IDLE_BEATS: u32 = 20;
 
 /// How long messages are kept for an unreachable node. Keeping them longer would only deliver a burst of

@@ -31,8 +31,9 @@ pub(crate) enum Side {
 pub(crate) struct Binding<'a> {
     /// Keying material exported from the TLS session.
     pub(crate) session: &'a [u8; 32],
-    /// The greetings of both sides, as they were sent.
+    /// The dialler's greeting, as it was sent.
     pub(crate) dialler: &'a [u8],
+    /// The acceptor's greeting, as it was sent.
     pub(crate) acceptor: &'a [u8],
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Creates both with a newly generated certificate.
+    /// Creates the TLS client and server with a newly generated certificate.
     pub(crate) fn new() -> Result<Self, ClusterError> {
         let made = rcgen::generate_simple_self_signed([NAME.to_owned()]);
         let made = made.map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })?;

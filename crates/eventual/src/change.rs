@@ -26,7 +26,8 @@ pub(crate) struct Change<'a> {
     #[serde(borrow)]
     pub(crate) elements: Vec<Element<'a>>,
     pub(crate) shares: Vec<(CounterLocation, Share)>,
-    /// Sent with the shares of a record's attributes.
+    /// The record to increment if the key has none. It is sent with the counter shares of a record's
+    /// attributes.
     pub(crate) initial: Option<Cow<'a, InitialRecord>>,
     /// Whether the elements are set members. On the wire, the `Item` variant encodes this.
     #[serde(skip)]
@@ -166,7 +167,7 @@ impl<'a> Change<'a> {
         written.map(|element| element.timestamp).chain(counted.map(|(_, share)| share.last)).max()
     }
 
-    /// Like `latest_element`, but includes deleted elements.
+    /// When an element was last written, incremented or deleted, or `None` if the change affects no element.
     pub(crate) fn latest_element_or_deletion(&self) -> Option<HybridTimestamp> {
         self.elements.iter().map(|element| element.timestamp).chain(self.latest_element()).max()
     }

@@ -64,8 +64,9 @@ impl EventualReplica {
         }
     }
 
-    /// Refuses local writes until [`begin_time`](Self::begin_time). The hybrid clock never goes back, so after
-    /// one timestamp from a clock that is ahead, the other nodes would reject all later writes too.
+    /// Refuses local writes until [`begin_time`](Self::begin_time) sets the cluster time. The hybrid clock
+    /// never goes back, so if this node's clock were ahead, a single write would make the other nodes reject
+    /// all its later writes too.
     pub fn expect_time(&self) {
         self.awaits_time.store(true, Ordering::SeqCst);
     }

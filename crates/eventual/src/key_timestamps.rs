@@ -68,10 +68,11 @@ pub(crate) enum CounterLocation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Share {
     pub(crate) node: u64,
-    /// The node's start number, which identifies its run, when it last changed the share.
+    /// Identifies the run of the node that last changed the share. It changes with every restart.
     pub(crate) start: u64,
-    /// The timestamp of the share's first change. `last` is that of its latest change.
+    /// The timestamp of the share's first change.
     pub(crate) begun: HybridTimestamp,
+    /// The timestamp of the share's latest change.
     pub(crate) last: HybridTimestamp,
     pub(crate) sum: i64,
 }
@@ -84,7 +85,7 @@ pub(crate) struct InitialRecord {
     pub(crate) body: Box<[u8]>,
     /// The timestamp of the latest increment.
     pub(crate) counted: HybridTimestamp,
-    /// The expiry that this increment would have given a new record.
+    /// The expiry that the latest increment would have given a new record.
     pub(crate) expires_at: Option<u64>,
 }
 
@@ -223,9 +224,9 @@ impl Parts {
         (!is_there || self.is_lost) && !self.has_elements()
     }
 
-    /// Adds an increment to a node's share. A share from before the node's restart is reused only if this
-    /// replica `is_complete`. Otherwise a peer may have a newer sum for that share, which would be
-    /// overwritten.
+    /// Adds an increment to a node's counter share. A share from before the node's restart is reused only if
+    /// `is_complete` reports that this replica is missing no writes. Otherwise a peer may have a newer sum
+    /// for that share, which would be overwritten.
     pub(crate) fn count(&mut self, place: CounterLocation, new: Share, is_complete: impl Fn() -> bool) {
         let shares = self.shares.entry(place).or_default();
         let own = shares.iter().position(|share| share.node == new.node && share.start == new.start);

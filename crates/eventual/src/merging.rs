@@ -42,12 +42,13 @@ struct Merging<'c> {
     needs_expiry: bool,
 }
 
-/// The node that sent a change. `heard` is the time up to which its writes had already been received.
+/// The node that sent a change.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin<'n> {
     pub(crate) name: &'n str,
+    /// The time up to which the sender's writes had already been received.
     pub(crate) heard: HybridTimestamp,
-    /// The time up to which this node's writes have been sent to that node.
+    /// The time up to which this node's writes have been sent to the sender.
     pub(crate) sent: HybridTimestamp,
 }
 
@@ -280,8 +281,9 @@ impl<'c> Merging<'c> {
         deleted
     }
 
-    /// Like `choose_type`, for a key that one node increments while another writes or deletes elements.
-    /// Element tombstones must not merely hide the number, because each node purges them at a different time.
+    /// Resolves a key that one node increments as a number while another writes or deletes elements: the
+    /// later of the two wins, and the earlier is deleted. Element tombstones must not merely hide the number,
+    /// because each node purges them at a different time.
     fn choose_counter_or_elements(&mut self, change: &Change<'_>) -> Option<HybridTimestamp> {
         let (counter, element) = if self.parts.has_elements() {
             (change.latest_counter()?, self.parts.latest_element())

@@ -62,11 +62,13 @@ pub(crate) enum Item<'a> {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// The receiver's start number, the time up to which it has the sender's writes, and whether it is
-    /// waiting for the other nodes' progress.
+    /// The reply to a batch of writes.
     Heard {
+        /// The receiver's start number, which changes when it restarts.
         start: u64,
+        /// The receiver has the sender's writes up to this time.
         heard: HybridTimestamp,
+        /// Whether the receiver is waiting for the other nodes' progress, so that it can purge tombstones.
         waits: bool,
     },
     /// The sender's clock is ahead by `by_ms` milliseconds.

@@ -1,7 +1,7 @@
 //! Refusing local writes while a node starts, leaves or stops. Reads and replication continue.
 //!
-//! Invariant: writers check for a pause while they hold their shard locks. So once a pause has begun, every acknowledged write is queued
-//! for the other copies.
+//! Invariant: writers check for a pause while they hold their shard locks. Once a pause has begun, every
+//! acknowledged write is therefore queued for the other replicas.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use mnemon_store::StoreError;
 use crate::eventual_replica::EventualReplica;
 use crate::table::SHARDS;
 
-/// A replica refuses local writes until this is dropped. Pauses may overlap.
+/// A guard that makes a replica refuse local writes until it is dropped. Pauses may overlap.
 #[must_use]
 pub struct WritePause(Arc<EventualReplica>);
 
@@ -28,14 +28,14 @@ impl EventualReplica {
         self.wait_for_writers();
     }
 
-    /// Waits until the writes in progress are queued for the other copies.
+    /// Waits until the writes in progress are queued for the other replicas.
     pub(crate) fn wait_for_writers(&self) {
         for table in self.tables.load().values() {
             (0..SHARDS).for_each(|shard| drop(table.lock(shard)));
         }
     }
 
-    /// Like [`stop_writes`](Self::stop_writes), until the result is dropped.
+    /// Refuses local writes until the returned guard is dropped. Waits for the writes in progress.
     pub fn pause_writes(self: &Arc<Self>) -> WritePause {
         self.stop_writes();
         WritePause(self.clone())

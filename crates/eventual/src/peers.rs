@@ -42,9 +42,10 @@ struct Peer {
     knows: HybridTimestamp,
     /// Whether some of the peer's writes are missing here.
     has_gap: bool,
-    /// How often anti-entropy with the peer has been scheduled, because it may have other nodes' writes that
-    /// are missing here. `cleared` is how many of those requests have been completed.
+    /// How many times anti-entropy with the peer has been scheduled, because the peer may have other nodes'
+    /// writes that are missing here.
     repairs_scheduled: u64,
+    /// How many of the scheduled repairs have been completed.
     cleared: u64,
     /// Whether the peer extended the TTL of a row that has already expired here.
     has_extended_ttl: bool,
@@ -92,8 +93,8 @@ impl Peer {
         self.has_gap || self.has_extended_ttl || self.repairs_scheduled > self.cleared
     }
 
-    /// Records that all its writes in a range were received. Returns `false` if there is a gap before the
-    /// range.
+    /// Records that all of the peer's writes in a time range were received. Returns `false` if there is a gap
+    /// before the range.
     fn receive_batch(&mut self, (from, until): (HybridTimestamp, HybridTimestamp)) -> bool {
         if self.heard < from {
             self.ahead = match self.ahead {
@@ -212,7 +213,8 @@ impl Peers {
         state.trim();
     }
 
-    /// Makes all peers detect a gap up to the last `limit`, so that they fetch rows that were never queued.
+    /// Makes all peers detect a gap in this node's writes up to `State::limit`, so that they fetch the rows
+    /// that were never queued.
     pub(crate) fn announce_gap(&self) {
         let mut state = self.state.lock();
         (state.gap, state.lost) = (state.limit, state.limit);
@@ -372,15 +374,15 @@ impl Peers {
         self.state.lock().peers.get(&number).is_some_and(|peer| peer.cleared > 0)
     }
 
-    /// The latest time up to which one of these peers has confirmed all local writes. If none of them is
-    /// known, the time up to which all known peers have.
+    /// The latest time up to which any peer in `numbers` has confirmed all local writes. If none of those
+    /// peers is known, returns the time up to which every known peer has confirmed them.
     pub(crate) fn confirmed_by_any(&self, numbers: &[u64]) -> HybridTimestamp {
         let peers = &self.state.lock().peers;
         let of_these = numbers.iter().filter_map(|number| Some(peers.get(number)?.confirmed)).max();
         of_these.or_else(|| peers.values().map(|peer| peer.confirmed).min()).unwrap_or_default()
     }
 
-    /// How often anti-entropy with a peer has been scheduled.
+    /// How many times anti-entropy with a peer has been scheduled.
     pub(crate) fn repairs_scheduled(&self, number: u64) -> u64 {
         self.state.lock().peers.get(&number).map_or(0, |peer| peer.repairs_scheduled)
     }
@@ -391,7 +393,8 @@ impl Peers {
     }
 
     /// Records completed anti-entropy with a peer: this node now has the peer's writes up to `limit`, and
-    /// other nodes' writes up to `heard`. `repairs_scheduled` is the count from before it began.
+    /// other nodes' writes up to `heard`. `repairs_scheduled` is the peer's count of scheduled repairs when
+    /// this one began.
     pub(crate) fn caught_up(
         &self,
         number: u64,

@@ -23,8 +23,9 @@ const BUCKETS: usize = 4096;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Digests {
     start: u64,
-    /// The digests cover the node's own writes up to this time, and other nodes' writes up to `heard`.
+    /// The digests cover the node's own writes up to this time.
     limit: HybridTimestamp,
+    /// For each other node, the time up to which the digests cover its writes.
     heard: Vec<(u64, HybridTimestamp)>,
     buckets: Vec<u64>,
     /// Whether the node has tombstones, which the digests do not cover.
@@ -35,10 +36,12 @@ pub(crate) struct Digests {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     table: u32,
-    /// The scan position in the rows, or `None` once all rows are sent. The tombstones follow, starting in
-    /// `shard` after `hash`.
+    /// The scan position in the rows, or `None` once all rows are sent. The tombstones are sent after the
+    /// rows.
     rows: Option<Bound<Vec<u8>>>,
+    /// The shard whose tombstones are sent next.
     shard: usize,
+    /// The tombstones of that shard resume after this key hash.
     hash: Option<KeyHash>,
 }
 
@@ -249,8 +252,9 @@ impl EventualReplica {
         self.peers.has_compared(peer)
     }
 
-    /// Whether `peer`'s rows are rejected because its clock is too far ahead. That can last for hours, so do
-    /// not wait for them. It is true only after this replica has loaded the rows of some peer.
+    /// Whether `peer`'s rows are rejected because its clock is too far ahead. That can last for hours, so
+    /// callers should not wait for those rows. Always `false` until this replica has loaded the rows of some
+    /// peer.
     #[must_use]
     pub fn rejects_rows_of(&self, peer: u64) -> bool {
         self.peers.is_ahead(peer)
@@ -272,7 +276,7 @@ enum Step {
 /// One anti-entropy session, which fetches missing rows from a peer one request at a time.
 pub struct Repair {
     peer: u64,
-    /// How often anti-entropy with the peer had been scheduled when this repair began.
+    /// How many times anti-entropy with the peer had been scheduled when this repair began.
     repairs_scheduled: u64,
     step: Step,
 }

@@ -160,9 +160,9 @@ fn replaces(op: &Op<'_>) -> bool {
 }
 
 impl EventualReplica {
-    /// Must be called before an operation. Resets an expired key, so that all nodes discard the increments
-    /// made to it in the meantime. `earlier` is the row's length after the preceding operations of the same
-    /// commit.
+    /// Captures a key's state, and must be called before each operation. If the key has expired, resets it,
+    /// so that all nodes discard the increments made to it in the meantime. `earlier` is the row's length
+    /// after the preceding operations of the same commit.
     pub(crate) fn begin(
         &self,
         locked: &mut Locked<'_>,

@@ -64,8 +64,8 @@ async fn look(monitor: Weak<NodeMonitor>) {
     }
 }
 
-/// Sends this node's alarms to the other nodes. Runs separately from `look`, so that a slow peer does not
-/// delay the alarm checks.
+/// Sends this node's alarms to the other nodes. Runs separately from the alarm checks, so that a slow peer
+/// does not delay them.
 async fn share_periodically(monitor: Weak<NodeMonitor>) {
     let mut heard = HashMap::new();
     let mut ticks = tokio::time::interval(CHECK_INTERVAL);

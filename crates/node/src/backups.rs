@@ -123,8 +123,8 @@ impl NodeBackups {
         Ok(Self { backups, schedule: None })
     }
 
-    /// Starts the schedule. Must be called after the cluster has been started: until then the catalog does not expect the cluster's tables,
-    /// and a backup without them would count as complete.
+    /// Starts the backup schedule. Must be called after the cluster has been started: until then the catalog
+    /// does not expect the cluster's tables, and a backup without them would count as complete.
     pub(crate) fn start_schedule(&mut self, settings: &BackupSettings, disc: Option<Arc<Disc>>) {
         let backups = self.backups.clone();
         self.schedule = settings.every.map(|every| {

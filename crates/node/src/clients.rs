@@ -12,7 +12,7 @@ use crate::config::RespSettings;
 use crate::error::NodeError;
 
 pub(crate) struct Clients {
-    /// `None` after shutdown, or if no server is configured.
+    /// The RESP server, or `None` after shutdown or if no server is configured.
     server: Mutex<Option<Server>>,
     /// The server's shared state. It outlives the server, so passwords are enforced throughout shutdown.
     host: Option<Arc<Host>>,

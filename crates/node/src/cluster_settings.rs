@@ -59,12 +59,12 @@ pub(crate) struct ClusterSettings {
     pub(crate) advertise: Option<String>,
     /// Nodes to ask for admission. Without any, the node founds a cluster.
     pub(crate) join: Vec<String>,
-    /// How many nodes start together without a cluster.
+    /// The number of nodes that start together to found a new cluster.
     pub(crate) expect: Option<usize>,
     pub(crate) secret: Option<String>,
     /// The node's failure zone.
     pub(crate) zone: Option<String>,
-    /// Operators may cut the node off from others.
+    /// Whether operators may simulate network splits on this node.
     pub(crate) lab: bool,
     /// Default placement of new tables.
     pub(crate) copies: Placement,

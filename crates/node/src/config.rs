@@ -146,7 +146,8 @@ impl NodeBuilder {
     /// work uses.
     ///
     /// # Errors
-    /// `BadSetting`; `Data` when the data directory is in use or damaged; `Resp` or `Http` when an address cannot be bound.
+    /// `BadSetting`; `Data` when the data directory is in use or damaged; `Resp` or `Http` when an address
+    /// cannot be bound.
     pub async fn start(self) -> Result<Node, NodeError> {
         self.check()?;
         Node::start(self).await

@@ -27,9 +27,9 @@ use statistics::History;
 
 /// How often the log size is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// On a full disk, a checkpoint is attempted after this many checks even if nothing was deleted.
+/// On a full disk, a checkpoint is attempted after this many log size checks, even if no row was deleted.
 const CHECKS_PER_RETRY: u64 = 10;
-/// Disk space reserved so that a checkpoint can run, and free space, when the disk is full.
+/// Disk space that is reserved so that a checkpoint can still run on a full disk and free more space.
 const RESERVE_BYTES: u64 = 4 << 20;
 /// How long startup waits for the log's first segments before it writes to the log.
 const SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -219,7 +219,7 @@ impl Disc {
         &self.catalog
     }
 
-    /// Starts the committer; see [`Workers::take_committer`]. Blocks for at most one batch.
+    /// Starts the committer; see [`Workers::take_committer`]. Blocks during the current batch of writes.
     ///
     /// # Errors
     /// `Closed`, or the error that failed the log.
@@ -227,7 +227,7 @@ impl Disc {
         lock_blocking(&self.workers).as_ref().ok_or(DiscError::Closed)?.take_committer()
     }
 
-    /// Starts the segment preparer; see [`Workers::take_preparer`]. Blocks for at most one file.
+    /// Starts the segment preparer; see [`Workers::take_preparer`]. Blocks during the current file operation.
     ///
     /// # Errors
     /// As [`Disc::take_committer`], or if a thread cannot be spawned.

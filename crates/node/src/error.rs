@@ -55,7 +55,8 @@ impl NodeError {
     /// Converts a store error that occurred while the node was not running.
     pub(crate) fn from_store_error(error: StoreError) -> Self {
         match error {
-            // This variant's own message describes a running node, in which reads continue.
+            // Use only the cause: the message of `StoreError::Disc` describes a running node that still
+            // serves reads.
             StoreError::Disc(cause) => Self::Data(cause),
             other => Self::Data(other.to_string()),
         }

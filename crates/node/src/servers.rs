@@ -98,7 +98,8 @@ impl Servers {
         })
     }
 
-    /// The child that must stop last, and the children that must stop first.
+    /// The servers' child specs for the root supervisor: the HTTP server, which must stop last, and the other
+    /// children, which must stop first.
     pub(crate) fn children(&self) -> (Option<ChildSpec>, Vec<ChildSpec>) {
         let last: [Option<ChildSpec>; _] = [
             #[cfg(feature = "http")]

@@ -30,7 +30,7 @@ pub(crate) fn check(password: Option<&str>, users: &[UserSpec]) -> Result<(), (&
 /// Checks the setting `role`.
 ///
 /// # Errors
-/// Same as `check`.
+/// The name of the invalid setting and the reason.
 #[cfg(feature = "http")]
 pub(crate) fn check_roles(users: &[UserSpec], roles: &[RoleSpec]) -> Result<(), (&'static str, String)> {
     for (place, RoleSpec { user, .. }) in roles.iter().enumerate() {

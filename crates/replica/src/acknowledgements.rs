@@ -11,7 +11,7 @@ use crate::engine::Links;
 
 /// Timeout of one catch-up request, after which it is repeated.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Delay before asking a member again.
+/// Delay before asking a member again whether it has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until `wanted` of these members (`None`: all reachable ones) have applied the entries committed so

@@ -17,7 +17,7 @@ const DELAY_MAX_MS: i64 = 500;
 /// A replica's clock. It advances with the [`LeaseClock`].
 pub struct GroupClock {
     monotonic_clock: Box<dyn MonotonicClock>,
-    /// An arbitrary instant that stands for the reading 0 of `monotonic_clock`.
+    /// An arbitrary `Instant` that corresponds to a reading of 0 on `monotonic_clock`.
     origin: Option<Instant>,
     /// Added to the monotonic milliseconds to obtain the group time.
     offset_ms: AtomicI64,

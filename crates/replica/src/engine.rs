@@ -90,7 +90,7 @@ pub(crate) enum Input {
     Frame(Frame),
     /// There are new proposals or reads, or a disk operation has completed.
     CheckForWork,
-    /// The task of a RAM group has deferred work to the thread.
+    /// A RAM group's async task has left work for the engine's thread.
     Resume,
     Change(MemberChange),
     HandOver(u64),
@@ -163,7 +163,7 @@ pub(crate) struct Engine {
     has_committed: bool,
     announcement: Announcement,
     delayed: Delayed,
-    /// Number of callers that received a reply in the task's current turn.
+    /// Number of callers that received a reply since the async task began its current turn of work.
     answered: usize,
     /// Potentially slow work that must be done before anything else.
     postponed: Option<Work>,
@@ -185,13 +185,16 @@ pub(crate) struct Engine {
     pub(crate) history: Vec<(u64, Vec<u8>)>,
 }
 
-/// The term and leader to which local proposals were sent, and the highest proposal number sent.
+/// Tracks which local proposals have been sent to the current leader.
 #[derive(Default)]
 struct Sent {
+    /// The term and leader to which the proposals were sent.
     to: (u64, u64),
+    /// The highest proposal number sent to that leader.
     number: u64,
-    /// The oldest unanswered proposal, and when it became the oldest or was last resent.
+    /// The number of the oldest unanswered proposal.
     oldest: Option<u64>,
+    /// When that proposal became the oldest unanswered one, or was last resent.
     since_ms: u64,
 }
 
@@ -400,8 +403,7 @@ impl Engine {
                     return Ok(());
                 }
                 self.process_ready(work)?;
-                // A follower's task acknowledges before applying, because the leader waits only for the
-                // acknowledgement.
+                // A follower's async task applies entries later: the leader waits only for the acknowledgement.
                 if runner == Runner::Thread || self.member.is_leader() {
                     self.apply_committed(runner)?;
                     if self.is_interrupted() {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::names::NameChange;
 use crate::placement::GroupChange;
 
-/// One entry.
+/// The payload of one Raft log entry.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
     /// The leader's time. It replaces the proposers' times, so that expiry is identical on every replica. It
@@ -30,7 +30,7 @@ pub(crate) struct Proposal {
     pub(crate) proposer: Proposer,
     /// The proposer's sequence number, from 1. Proposals are applied exactly once, in this order.
     pub(crate) number: u64,
-    /// The proposer's applied index before it read any schema.
+    /// The proposer's applied index before it read any table schema for this proposal.
     pub(crate) made_at: u64,
     /// The encoded [`Body`].
     #[serde(with = "serde_bytes")]
@@ -71,12 +71,13 @@ pub(crate) enum Body<'a> {
     Zone(String),
     /// A conditional schema change.
     Guarded(GuardedChange),
-    /// Releases the proposer's reservation of `name`, if it was made after the entry `as_of`.
+    /// Releases the proposer's reservation of table `name`, if the reservation was made after log index
+    /// `as_of`.
     Withdraw {
         name: String,
         as_of: u64,
     },
-    /// Like `Group`, but cancelled if a table was created after the entry `as_of`.
+    /// Changes the placement of groups, unless a table was created after log index `as_of`.
     GroupAsOf {
         change: GroupChange,
         as_of: u64,

@@ -11,7 +11,7 @@ pub enum GroupError {
     #[error("this node is already a member of a cluster")]
     AlreadyMember,
     /// The directory belongs to no member.
-    #[error("this node is not a member of a cluster yet; found or join one first")]
+    #[error("this node is not a member of a cluster yet; create or join a cluster first")]
     NotMember,
     /// The group's stored state cannot be read.
     #[error(

@@ -235,8 +235,8 @@ impl Journal {
         Ok(last)
     }
 
-    /// Starts the log for an upcoming snapshot with a record of everything that the snapshot will lack.
-    /// Returns `None` if there is no space yet.
+    /// Prepares the log for an upcoming snapshot: appends one record with the hard state and the entries that
+    /// the snapshot will not contain. Returns that record's position, or `None` if the log has no space yet.
     pub(crate) fn carry<'e>(
         &mut self,
         hard: HardStateRecord,

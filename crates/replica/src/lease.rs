@@ -76,7 +76,7 @@ impl LeaseKeeper {
         lease.end();
     }
 
-    /// Extends the lease after a quorum confirmed the request that this term's leader sent at `asked_ms`.
+    /// Extends the lease after a quorum confirmed the ReadIndex request that this leader sent at `asked_ms`.
     pub(crate) fn answered(&self, lease: &Lease, term: u64, asked_ms: u64) {
         if term != self.handed_over && asked_ms >= self.since_ms {
             lease.until_ms.fetch_max(asked_ms + self.length_ms, Ordering::SeqCst);

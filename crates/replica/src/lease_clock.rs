@@ -1,7 +1,7 @@
 //! The clock that leases are measured with: monotonic, and running while the machine is suspended.
 //!
-//! `Instant` stops during a suspend on Linux and macOS. A lease measured with it would still hold after the other nodes have elected a new
-//! leader.
+//! `Instant` stops during a suspend on Linux and macOS. A lease measured with it would still hold after the
+//! other nodes have elected a new leader.
 
 use std::time::Duration;
 

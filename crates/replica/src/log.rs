@@ -97,7 +97,8 @@ impl MemoryLog {
         self.shorten(until, 0);
     }
 
-    /// Like `forget`, but stops once the log has shrunk to `bytes`.
+    /// Drops the oldest entries, up to index `until`, until the log has shrunk to `bytes`. The entries need
+    /// not be covered by a snapshot.
     pub(crate) fn shorten(&mut self, until: u64, bytes: u64) {
         while let Some(first) =
             self.entries.front().filter(|entry| entry.index <= until && self.bytes > bytes)

@@ -185,7 +185,8 @@ impl Member {
         self.voters.learners.iter().copied().filter(has_caught_up).collect()
     }
 
-    /// Whether this leader and the voters ahead of `follower` form a quorum without it.
+    /// Whether a quorum can be formed without `follower`, from this leader and the voters that are ahead of
+    /// `follower`.
     pub(crate) fn is_spare(&self, follower: u64) -> bool {
         let (raft, voters) = (&self.node.raft, &self.voters.voters);
         let rank = |number: u64| (raft.prs().get(number).map(|progress| progress.matched), number);
@@ -214,7 +215,7 @@ impl Member {
         present.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
-    /// Like `min_active_match_index`, for the other members selected by `counts`.
+    /// On the leader, the lowest match index of the other members selected by `counts`. Otherwise `u64::MAX`.
     pub(crate) fn min_match_index(&self, counts: impl Fn(u64) -> bool) -> u64 {
         let raft = &self.node.raft;
         let picked = raft
@@ -253,7 +254,7 @@ impl Member {
         self.node.raft.state == StateRole::Leader
     }
 
-    /// The term and its leader, or 0 if there is no leader.
+    /// The current term and leader. The leader is 0 if there is none.
     pub(crate) fn leader(&self) -> (u64, u64) {
         (self.node.raft.term, self.node.raft.leader_id)
     }

@@ -109,7 +109,7 @@ pub struct Status {
     pub leader: Option<u64>,
     /// The highest member ID ever assigned.
     pub last_member: u64,
-    /// The number of voters at which further members need not vote.
+    /// The target number of voters. Once the group has this many, further members may remain learners.
     pub enough: usize,
     /// The zones of the members that have one, by member ID.
     pub zones: BTreeMap<u64, String>,

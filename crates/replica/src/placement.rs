@@ -28,7 +28,7 @@ pub struct Placed {
     pub is_founded: bool,
     /// The IDs of members excluded from voting; see [`RaftReplica::exclude_member`].
     pub excluded: BTreeSet<u64>,
-    /// Whether its tables are in RAM only. Snapshots store it after the original fields.
+    /// Whether the group's tables are in RAM only. Snapshots append this field at the end of their metadata.
     #[serde(skip)]
     pub in_ram: bool,
     /// The replicas of a RAM group; empty for a group on disk. Snapshots store it after `in_ram`.
@@ -59,7 +59,7 @@ pub(crate) enum GroupChange {
     Exclude { group: u32, member: u64, by: u64 },
     /// Moves the group to other nodes.
     Place { group: u32, nodes: Vec<u128>, copies: Option<u16> },
-    /// Like `Make`, for a RAM group.
+    /// Creates a RAM group on these nodes, or reuses an existing one.
     MakeInRam { nodes: Vec<u128>, copies: Option<u16> },
     /// Occurs only in logs of earlier versions, and has no effect.
     FoundAnew(u32),
@@ -186,8 +186,8 @@ impl Groups {
         self.replace(node, None, &others);
     }
 
-    /// Adds a second node to each group that is only on `node` and is placed by count, so that it can copy
-    /// the rows.
+    /// Adds a second node to each group that is placed by replica count and exists only on `node`, so that
+    /// the second node can copy the rows.
     fn hand_on(&mut self, node: u128, others: &BTreeMap<u64, Member>) {
         let is_last = |placed: &Placed| placed.copies.is_some() && placed.nodes == [node];
         let last: Vec<u32> =
@@ -239,7 +239,7 @@ impl Groups {
         }
     }
 
-    /// The node with the fewest groups among those that do not have `group`.
+    /// The node with the fewest groups among the nodes that have no replica of `group`.
     fn next_for(&self, group: u32, members: &BTreeMap<u64, Member>) -> Option<u128> {
         let has = |placed: &Placed, member: &Member| placed.nodes.contains(&member.node);
         let load = |member: &Member| self.placed.values().filter(|placed| has(placed, member)).count();
@@ -347,7 +347,8 @@ impl RaftReplica {
         self.propose_group_change(GroupChange::Place { group, nodes, copies })
     }
 
-    /// Like [`place_group`](Self::place_group), for a caller that has checked the group's tables at the log index `as_of`.
+    /// Moves a group to other nodes, unless a table was added after log index `as_of`, at which the caller
+    /// checked the group's tables.
     ///
     /// # Errors
     /// As `place_group`; `Cancelled` if any table has been created or reserved since.

@@ -169,12 +169,14 @@ impl RaftReplica {
         self.send_input(Input::ForceSingleVoter);
     }
 
-    /// Stops this replica for a recovery. Once its [status](Self::status) says so, [`Self::last_entry`] is final.
+    /// Stops this replica for a recovery. Once its [status](Self::status) reports `is_fenced`,
+    /// [`Self::last_entry`] no longer changes.
     pub fn fence(&self) {
         self.send_input(Input::Fence);
     }
 
-    /// Continues the group with this fenced replica as its only voter. All other members up to `last_member` must be fenced or gone.
+    /// Continues the group with this fenced replica as its only voter. All other members with IDs up to
+    /// `last_member` must be fenced or gone.
     pub fn start_generation(&self, own: members::Member, last_member: u64) {
         self.send_input(Input::StartGeneration(own, last_member));
     }
@@ -201,7 +203,7 @@ impl RaftReplica {
         self.shared.has_confirmed_members.load(Ordering::Relaxed)
     }
 
-    /// The group's time, and that of this node's monotonic clock.
+    /// The group's time and this node's monotonic time, in milliseconds.
     #[must_use]
     pub fn time_ms(&self) -> (u64, u64) {
         (self.shared.store.now_ms(), self.shared.store.monotonic_ms())
@@ -317,7 +319,8 @@ impl RaftReplica {
 
     fn propose_commit(&self, mut commit: Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         let made_at = self.applied();
-        // Schema epochs are local to each replica, so check them here. In the log, `made_at` replaces them.
+        // Schema epochs are local to each replica, so check them before proposing. The log entry carries the
+        // applied index `made_at` instead.
         for check in &commit.checks {
             if let Check::SchemaEpoch { table, epoch } = check
                 && let Err(refused) = self.shared.store.copy(*table).and_then(|copy| copy.check_epoch(*epoch))

@@ -36,7 +36,8 @@ impl Reads {
         Self { proposer, last: 0, asked: Vec::new(), answered: Vec::new() }
     }
 
-    /// Whether the start number is known. No request can be sent before that.
+    /// Whether the start number, which identifies this run of the member, is known. No request can be sent
+    /// before that.
     pub(crate) fn has_begun(&self) -> bool {
         self.proposer.start > 0
     }
@@ -67,8 +68,8 @@ impl Reads {
         (first..=last).map(|number| self.context(number)).collect()
     }
 
-    /// Records the reply to a request: its readers may proceed once `index` is applied. Returns when it was
-    /// sent.
+    /// Records the reply to a request: its readers may proceed once `index` is applied. Returns the time at
+    /// which the request was sent.
     pub(crate) fn answered(&mut self, context: &[u8], index: u64) -> Option<u64> {
         let place = self.asked.iter().position(|question| self.context(question.number) == context)?;
         let question = self.asked.swap_remove(place);

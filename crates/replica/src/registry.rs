@@ -1,19 +1,25 @@
-//! The main group's record of the replicas of one RAM group, and the recovery of that group after it has lost its quorum.
+//! The main group's record of the replicas of one RAM group, and the recovery of that group after it has lost
+//! its quorum.
 //!
-//! A RAM replica loses its log and its vote when its node restarts, and the surviving replicas may have an outdated list of members. Member IDs
-//! and recovery are therefore decided here, in the log of the main group.
+//! A RAM replica loses its log and its vote when its node restarts, and the surviving replicas may have an
+//! outdated list of members. Member IDs and recovery are therefore decided here, in the log of the main
+//! group.
 //!
 //! Invariants:
-//! 1. A replica is registered before it is opened, under an ID that is never used again. Each ID is opened at most once.
-//! 2. A replica is released only when it no longer runs, holds no rows, or was removed or excluded by its own group. Every replica that can vote or hold an
-//!    acknowledged write is therefore registered, learners included. The exception is a node that the operator removes from the cluster.
-//! 3. A recovery fences every registered replica. A fenced replica takes no part in Raft and has no lease, so the log position that it reports is
-//!    final. No replica is registered during a recovery.
-//! 4. The survivor is chosen only when every replica has reported or was released. It is the one with the most advanced log, and the only
-//!    member of the new generation. The others keep their rows until it has removed them.
+//! 1. A replica is registered before it is opened, under an ID that is never used again. Each ID is opened at
+//!    most once.
+//! 2. A replica is released only when it no longer runs, holds no rows, or was removed or excluded by its own
+//!    group. Every replica that can vote or hold an acknowledged write is therefore registered, learners
+//!    included. The exception is a node that the operator removes from the cluster.
+//! 3. A recovery fences every registered replica. A fenced replica takes no part in Raft and has no lease, so
+//!    the log position that it reports is final. No replica is registered during a recovery.
+//! 4. The survivor is chosen only when every replica has reported or was released. It is the replica with the
+//!    most advanced log, and the only member of the new generation. The other replicas keep their rows until
+//!    the survivor has removed them from the group.
 //! 5. A group starts empty only when no replica is registered.
 //!
-//! A recovery is thus safe whenever it starts. Each step is one entry, which is ignored if it names an earlier generation.
+//! A recovery is thus safe whenever it starts. Each step is one log entry, which is ignored if it names an
+//! earlier generation.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -71,7 +77,8 @@ pub enum RegistryChange {
     Fence {
         /// The generation that the proposer has seen.
         generation: u64,
-        /// The highest member ID in the proposer's replica. It exceeds the registry's only if a forced recovery of the main group lost entries.
+        /// The highest member ID known to the proposer's replica. It exceeds the registry's `last_member`
+        /// only if a forced recovery of the main group lost entries.
         last_member: u64,
     },
     /// Records the log position of a replica that has stopped.
@@ -111,7 +118,7 @@ impl ReplicaRegistry {
         member <= self.last_member && self.phase(member) != Some(ReplicaPhase::Active)
     }
 
-    /// Whether a recovery waits for reports.
+    /// Whether a recovery is waiting for replicas to report their log positions.
     #[must_use]
     pub fn is_recovering(&self) -> bool {
         self.replicas.values().any(|replica| replica.phase == ReplicaPhase::Fencing)

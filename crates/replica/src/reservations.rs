@@ -18,20 +18,21 @@ use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 use crate::shared::Shared;
 
-/// Timeout for the other members' confirmations.
+/// How long a reservation waits for the other members to confirm that they have no local table with its name.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How often the missing confirmations are rechecked.
+/// How often a waiting reservation rechecks which members have yet to confirm and which are unreachable.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member must be unreachable before the leader aborts a table move that the member started.
 const ABORT_AFTER_MS: u64 = 2_000;
 
-/// Withdraws a request for a reservation when dropped. Without the reply, the caller has no table ID and cannot release the name itself.
+/// A guard that withdraws a reservation request if it is dropped before the reply arrives. Without the reply,
+/// the caller has no table ID and cannot release the table name itself.
 struct Withdrawal<'a> {
     shared: &'a Shared,
     inbox: &'a Sender<Input>,
-    /// `None` once the reply has arrived.
+    /// The requested table name, or `None` once the reply has arrived.
     name: Option<String>,
-    /// The applied index before the request.
+    /// This replica's applied index just before it proposed the reservation.
     as_of: u64,
 }
 
@@ -154,7 +155,8 @@ impl Group for RaftReplica {
             (proposals.proposer(), proposals.is_empty())
         };
         if is_idle && locks.iter().any(|lock| lock.by.member == own.member && lock.by.start < own.start) {
-            // The first proposal after a restart releases everything that the member held before.
+            // Propose a no-op: a member's first proposal after a restart releases everything that it held
+            // before.
             drop(self.propose(self.applied(), &Body::Nothing));
         }
         if self.leader() != Some(own.member) {

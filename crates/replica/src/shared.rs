@@ -23,8 +23,9 @@ pub(crate) struct Shared {
     pub(crate) readers: Mutex<Vec<Reader>>,
     /// The store's applied index.
     applied: AtomicU64,
-    /// Whether this member is the leader and its disk is full. `full` holds the cause.
+    /// Whether this member is the leader and its disk is full.
     pub(crate) is_full: AtomicBool,
+    /// The error that the full disk caused, while `is_full` is set.
     pub(crate) full: Mutex<Option<String>>,
     /// Term and index of this member's last log entry.
     pub(crate) last: Mutex<(u64, u64)>,

@@ -24,7 +24,8 @@ pub(crate) struct Staging {
 impl Staging {
     /// `label` must be unique among the directory's unpublished snapshots.
     pub(crate) fn new((disc, node): &(Arc<dyn Disc>, NodeId), label: &str) -> Arc<Self> {
-        // The node ID protects the files of a new directory at the same path from a late drop.
+        // The suffix includes the node ID, so that dropping this value late cannot delete the files of a new
+        // directory at the same path.
         Arc::new(Self { disc: disc.clone(), suffix: format!(".{node}-{label}{SUFFIX}") })
     }
 

@@ -42,17 +42,17 @@ pub(crate) struct StateMachine {
     pub(crate) last_member: u64,
     /// The index of the last membership change.
     pub(crate) changed_at: u64,
-    /// The highest index that the voters certainly know to be committed.
+    /// The highest log index that the voters are guaranteed to know is committed.
     confirmed: u64,
     /// This group's number. The main group is 0.
     pub(crate) group: u32,
     /// Main group only: the placement of the other groups.
     pub(crate) groups: Groups,
-    /// Main group only: the global names. Snapshots store them [after the original
-    /// fields](crate::directory::SnapshotMeta::to_bytes).
+    /// Main group only: the global names. Serde skips this field, because snapshots append it
+    /// [at the end of their metadata](crate::directory::SnapshotMeta::to_bytes).
     #[serde(skip)]
     pub(crate) claims: Claims,
-    /// The members' zones. Stored like `claims`.
+    /// The members' zones. Serde skips this field, because snapshots append it at the end of their metadata.
     #[serde(skip)]
     pub(crate) zones: BTreeMap<u64, String>,
     /// The fences and creation indexes of tables. Snapshots store them after the zones.

@@ -20,9 +20,9 @@ pub(crate) struct Candidate<'z> {
     /// Its failure zone.
     pub(crate) zone: &'z str,
     pub(crate) votes: bool,
-    /// It has nearly all committed entries.
+    /// Whether the member has nearly all committed entries.
     pub(crate) has_caught_up: bool,
-    /// It has been silent for a long time.
+    /// Whether the member has been silent for a long time.
     pub(crate) is_silent: bool,
 }
 

@@ -26,7 +26,8 @@ pub(crate) struct LogEntry<'a> {
 impl<'a> LogEntry<'a> {
     pub(crate) fn of(entry: &'a Entry) -> Self {
         let is_change = entry.get_entry_type() != EntryType::EntryNormal;
-        // For a membership change, the context holds Mnemon's encoding of the library's `data`.
+        // For a membership change, store the entry's `context`, which holds the change in Mnemon's encoding.
+        // The entry's `data` holds it in the library's encoding.
         let data: &[u8] = if is_change { &entry.context } else { &entry.data };
         Self { index: entry.index, term: entry.term, is_change, data: Cow::Borrowed(data) }
     }
@@ -68,7 +69,7 @@ impl From<HardStateRecord> for HardState {
 pub(crate) struct Voters {
     pub(crate) voters: Vec<u64>,
     pub(crate) learners: Vec<u64>,
-    /// Used during a joint configuration.
+    /// The voters of the old configuration, during a joint configuration.
     outgoing: Vec<u64>,
     learners_next: Vec<u64>,
     auto_leave: bool,
@@ -157,7 +158,7 @@ const KINDS: [(Kind, MessageType); 13] = [
     (Kind::ReadIndexResponse, MessageType::MsgReadIndexResp),
 ];
 
-/// A message of the library.
+/// The wire form of a `raft` library message.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RaftMessage<'a> {
     kind: Kind,

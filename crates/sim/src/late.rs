@@ -217,7 +217,8 @@ impl Replica for Late {
             if !lease.holds() {
                 return CommitResult::Ready(Err(StoreError::Conflict { table, key: Some(key.into()) }));
             }
-            // A write from this point on does not revoke the lease, but this check detects it.
+            // A write from this point on does not revoke the lease, so add a version check that detects such
+            // a write.
             checks.push(Check::Key { table, key: key.into(), version: 0 });
         }
         let ops = vec![TableOp { table, op: op.clone() }];

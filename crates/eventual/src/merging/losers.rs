@@ -8,8 +8,9 @@ use crate::conflicts::LostWrite;
 use crate::hybrid_clock::HybridTimestamp;
 
 impl Merging<'_> {
-    /// The parts of a change that lose to later concurrent writes by this node. Parts up to `heard` are
-    /// skipped: this node had them when it wrote, or has already counted them.
+    /// The parts of a change that lose to later concurrent writes by this node. Parts with timestamps up to
+    /// `heard` are skipped: this node had received them before it wrote, or has already recorded their
+    /// conflicts.
     pub(super) fn incoming_losers(
         &self,
         node: u64,
@@ -29,8 +30,8 @@ impl Merging<'_> {
         whole.chain(elements.map(lost)).collect()
     }
 
-    /// The local writes that a change replaces before they were sent to its node, which therefore cannot
-    /// detect the conflict.
+    /// The local writes that a change overwrites before they were sent to the change's sender. The sender
+    /// never saw them, so it cannot detect the conflict.
     pub(super) fn unsent_losers(
         &self,
         node: u64,

@@ -24,7 +24,7 @@ struct History {
 }
 
 impl Cluster {
-    /// Removes this replica from the other replicas' peers.
+    /// Removes the replica at index `place` from the other replicas' peers, and returns their indexes.
     fn remove(&self, place: usize) -> [usize; 2] {
         let [one, other] = [(place + 1) % 3, (place + 2) % 3];
         self.nodes[one].engine.set_peers(vec![(number(other), String::new())]);
@@ -80,7 +80,7 @@ impl History {
         }
     }
 
-    /// Replaces this replica with a new one while writes to it continue.
+    /// Replaces the replica at index `place` with a new one while writes to it continue.
     fn replace(&mut self, place: usize) {
         (1..3).for_each(|step| self.cluster.repair((place + step) % 3, place));
         self.write(place);

@@ -59,7 +59,7 @@ impl NodeBuilder {
             }
         }
         if self.cluster.expect.is_some() && self.cluster.join.is_empty() {
-            let cause = "it requires `join`; set `join` to the addresses of all nodes that start together, \
+            let cause = "`expect` requires `join`; set `join` to the addresses of all nodes that start together, \
                  including this one";
             return bad("expect", cause.to_owned());
         }

@@ -11,7 +11,7 @@ use super::checking::Checked;
 pub(crate) struct LineSettings {
     pub(crate) address: Option<SocketAddr>,
     pub(crate) max_clients: Option<usize>,
-    /// Whether buckets are tables.
+    /// Whether buckets are stored in tables instead of in processes.
     pub(crate) tables: bool,
     pub(crate) copies: Option<Placement>,
     pub(crate) partitions: Option<u32>,
@@ -24,7 +24,8 @@ impl LineSettings {
             return Err(("line_copies", cause.to_owned()));
         }
         if self.partitions.is_some() && !matches!(self.copies, Some(Placement::Count(_))) {
-            let cause = "it requires `line_copies`; set that to the number of copies of each partition";
+            let cause =
+                "partitioning requires a replica count; set `line_copies` to the copies per partition";
             return Err(("line_partitions", cause.to_owned()));
         }
         Ok(())
@@ -40,7 +41,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Keeps the line protocol's buckets in tables `line.NAME`, which outlive its processes. Default: a bucket is a process.
+    /// Stores the line protocol's buckets in tables named `line.NAME`, so that they outlive the server's
+    /// processes. Default: each bucket is held by a process.
     #[must_use]
     pub fn line_tables(mut self, on: bool) -> Self {
         self.servers.lines.tables = on;

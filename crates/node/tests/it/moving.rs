@@ -142,9 +142,9 @@ async fn filled(disc: &FaultyDisc, trees: &MemoryTrees, change: Change) -> Arc<F
 enum Stop {
     /// Never.
     None,
-    /// Before this step of the disk.
+    /// Before the disk operation with this number.
     Disc(u64),
-    /// Before this step of the trees.
+    /// Before the LSM tree operation with this number.
     Trees(u64),
 }
 

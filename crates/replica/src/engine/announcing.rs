@@ -8,7 +8,7 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::Engine;
 
-/// How long to wait for the next entry.
+/// How long the leader waits for another entry before it sends the commit index in a separate message.
 pub(super) const LINGER_MS: u64 = 2;
 
 #[derive(Default)]
@@ -35,7 +35,8 @@ impl Engine {
         self.announcement.due_ms = Some(self.announcement.due_ms.map_or(due_ms, |known| known.min(due_ms)));
     }
 
-    /// Sends the commit index if due. `has_more` means that an entry will carry it now or soon.
+    /// Sends the commit index if due. `has_more` means that another entry is sent now or soon and carries the
+    /// index.
     pub(super) fn announce(&mut self, has_more: bool) {
         let Some(due_ms) = self.announcement.due_ms else { return };
         if has_more {

@@ -9,8 +9,8 @@ use crate::error::GroupError;
 use crate::members::MemberChange;
 
 impl Engine {
-    /// Applies committed entries and replies to their callers. The task stops before a potentially slow
-    /// entry.
+    /// Applies committed entries and replies to their callers. If `runner` is the async task, stops before an
+    /// entry that may be slow to apply.
     pub(super) fn apply_committed(&mut self, runner: Runner) -> Result<(), GroupError> {
         let mut last = None;
         while let Some(entry) = self.unapplied.pop_front() {

@@ -30,7 +30,7 @@ pub(super) struct Wait(Instant);
 
 impl BusyPoll {
     pub(super) fn new(window: Duration) -> Self {
-        // Capped because polling delays the task's linger timer.
+        // Cap the window, because polling delays the timer that sends delayed messages.
         Self { window: window.min(Duration::from_millis(LINGER_MS)), short_waits: 0 }
     }
 

@@ -220,8 +220,8 @@ impl Driver {
         self.queue.lock().is_empty() && *self.receiver.lock() == Some(thread::current().id())
     }
 
-    /// Yields while the callers that just received replies keep submitting proposals. Otherwise they would
-    /// split into two batches, each waiting for the other's entry.
+    /// Yields while the callers that just received replies keep submitting proposals, so that these share one
+    /// log entry. Otherwise the callers would split into two batches, each waiting for the other's entry.
     async fn gather(&self, callers: usize) {
         let mut seen = 0;
         while seen < callers {

@@ -1,18 +1,20 @@
-//! A RAM replica's side of a recovery: it stops, and restarts the group alone if the [registry](crate::ReplicaRegistry) chooses it.
+//! A RAM replica's part in recovering a group that has lost its quorum. The replica stops, and restarts the
+//! group as its only member if the [registry](crate::ReplicaRegistry) chooses it.
 
 use super::Engine;
 use crate::error::GroupError;
 use crate::members::{Member, MemberChange};
 
-/// The boundary between this replica and earlier generations of its group.
+/// Isolates this replica from members of earlier generations. Each recovery of a group starts a new
+/// generation.
 #[derive(Default)]
 pub(super) struct Fence {
     /// The replica is stopped: it neither votes, campaigns nor accepts entries.
     pub(super) is_closed: bool,
     /// The highest member ID of earlier generations.
     last_member: u64,
-    /// Membership changes up to this index were proposed in an earlier generation and are skipped. No other replica applies these entries: new
-    /// members start from a later snapshot.
+    /// Membership changes up to this log index were proposed in an earlier generation and are skipped. No
+    /// other replica applies these entries, because new members start from a later snapshot.
     pub(super) last_index: u64,
 }
 
@@ -33,14 +35,16 @@ impl Engine {
         self.publish_members();
     }
 
-    /// Continues as the only member of the Raft configuration. No lease has to expire first: all other replicas are fenced or gone.
+    /// Continues as the only member of the Raft configuration. No lease has to expire first, because all
+    /// other replicas are fenced or gone.
     pub(super) fn start_generation(&mut self, own: Member, last_member: u64) -> Result<(), GroupError> {
         if !self.fence.is_closed {
             return Ok(());
         }
         self.fence = Fence { is_closed: false, last_member, last_index: self.member.last_index() };
         self.machine.last_member = self.machine.last_member.max(last_member);
-        // The survivor may have applied its own removal. The other members are removed by log entries, which also end their reservations.
+        // Add this member back in case it has applied its own removal. The other members are removed by log
+        // entries, which also release their table reservations.
         self.machine.members.entry(own.number).or_insert(own);
         self.force_single_voter(self.base.own)?;
         for learner in self.member.voters().learners.clone() {

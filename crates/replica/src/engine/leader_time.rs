@@ -15,7 +15,7 @@ const CATCH_UP_MS: u64 = 10_000;
 #[derive(Clone, Copy)]
 pub(super) enum LeaderTime {
     Unknown,
-    /// The time may stem from a delayed message.
+    /// The store's time may lag, because it may have come from a delayed message.
     CatchingUp {
         until_ms: u64,
     },
@@ -44,8 +44,9 @@ impl Engine {
         }
     }
 
-    /// Ends the catching up. A follower calls this on the reply to a read, which arrives after the leader's
-    /// backlog. A new leader may never have received a current time, so it adopts its own if that is later.
+    /// Ends the clock's catch-up phase. A follower calls this on the reply to a read, which arrives after the
+    /// leader's backlog of messages. A new leader may never have received a current time, so it adopts its
+    /// own clock's time if that is later.
     pub(super) fn confirm_time(&mut self) {
         let (LeaderTime::CatchingUp { .. }, Some(clock)) = (self.leader_time, &self.context.clock) else {
             return;

@@ -26,7 +26,8 @@ impl Engine {
 
     pub(super) fn change_members(&mut self, change: MemberChange) -> Result<(), GroupError> {
         let change = match change {
-            // Later changes assume the forced configuration, so a replay of the log must reach it first.
+            // Log the forced recovery first. Later changes assume the forced configuration, so a replay of
+            // the log must apply it before them.
             _ if self.is_recovery_unlogged => MemberChange::Force(self.base.own),
             MemberChange::Add { mut member, replaces } => {
                 if self.machine.members.values().any(|known| known.node == member.node) {
@@ -74,8 +75,9 @@ impl Engine {
         self.publish_status(self.machine.members.values().cloned().collect());
     }
 
-    /// The term and its leader, or 0 if there is none or it has been silent for three election timeouts. A
-    /// learner never campaigns, so it would otherwise report a dead leader indefinitely.
+    /// The current term and leader. The leader is 0 if there is none or it has been silent for three election
+    /// timeouts. Without this limit, a learner would report a dead leader indefinitely, because it never
+    /// campaigns.
     pub(super) fn leader(&self) -> (u64, u64) {
         let (term, leader) = self.member.leader();
         let silent = self.ticks - self.heard;

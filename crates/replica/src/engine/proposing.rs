@@ -5,7 +5,7 @@ use super::{Engine, Sent};
 use crate::entry::{Entry, encode, split_into_batches};
 use crate::wire::encode_proposals;
 
-/// How long the oldest own proposal may stay unanswered before all are resent.
+/// How long this member's oldest proposal may stay unanswered before all its pending proposals are resent.
 const RESEND_AFTER_MS: u64 = 1_000;
 
 impl Engine {
@@ -48,7 +48,7 @@ impl Engine {
     /// which carries the commit index to the followers, is sent now or soon.
     pub(super) fn propose(&mut self) -> bool {
         if !self.member.is_leader() {
-            // Their proposers will resend them.
+            // This member is not the leader, so drop the queued proposals. Their proposers will resend them.
             self.waiting.clear();
         }
         // A new leader first applies every entry that the proposers had applied. When a proposal is applied,

@@ -35,13 +35,15 @@ pub(super) struct Quiescence {
     asleep_since_ms: Option<u64>,
     /// The tick of the last activity.
     last_activity_tick: u64,
-    /// The round number of the leader's last offer to sleep. `offered` is the tick of that offer, and any
-    /// activity resets it.
+    /// The sequence number of this leader's latest offer to sleep. Replies carry it to identify the offer.
     round: u64,
+    /// The tick at which this leader sent its latest offer to sleep. Any activity resets it to `None`.
     offered: Option<u64>,
+    /// The members that have accepted this leader's latest offer to sleep.
     agreed: BTreeSet<u64>,
-    /// The term and round of the last accepted offer, and whether that agreement still holds.
+    /// The term and round of the last offer to sleep that this member accepted.
     promised: (u64, u64),
+    /// Whether this member still agrees to sleep. Any activity withdraws the agreement.
     has_promised: bool,
 }
 

@@ -11,8 +11,8 @@ use crate::directory::{SnapshotMeta, place};
 use crate::error::GroupError;
 use crate::snapshots::{Done, Job, SendSnapshotJob, Writing};
 
-/// A RAM group always retains `snapshot_bytes` divided by this number of log bytes, because the next leader
-/// may need them for a lagging member.
+/// A RAM group always retains `snapshot_bytes / MIN_LOG_DIVISOR` bytes of log, because the next leader may
+/// need them for a lagging member.
 const MIN_LOG_DIVISOR: u64 = 16;
 /// Maximum log bytes that a RAM group retains for a member that is catching up.
 const MAX_LOG_BYTES: u64 = 1 << 30;
@@ -134,9 +134,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Bounds the log of a RAM group, whose members never restart from a snapshot. The log is short while all
-    /// members keep up, and as long as a disk log while one is down. It is longer still while a member
-    /// catches up, which would otherwise need one snapshot after another.
+    /// Limits the log size of a RAM group, whose members never restart from a snapshot. The log is short
+    /// while all members keep up, and grows to `snapshot_bytes` while one is down. It may grow further while
+    /// a member catches up, because that member would otherwise need one snapshot after another.
     fn shorten_log(&mut self, applied: u64) {
         let usual = self.context.timing.snapshot_bytes;
         // A member is silent while it loads a snapshot.

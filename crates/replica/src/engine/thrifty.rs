@@ -15,7 +15,7 @@ use super::announcing::LINGER_MS;
 /// Maximum size of a frame that may be delayed. Larger frames do not benefit from batching.
 const MAX_DELAYED_FRAME_BYTES: usize = 16 << 10;
 
-/// Delayed frames that no commit depends on.
+/// Frames that are held back for batching, because their recipients are not needed for a quorum.
 #[derive(Default)]
 pub(super) struct Delayed {
     /// Each frame with its recipient.

@@ -1,5 +1,5 @@
-//! Schedules that a random storm rarely produces, in which a leader could serve reads after another leader
-//! has committed.
+//! Event sequences in which a leader could serve reads after another leader has committed. The random
+//! simulation rarely produces them.
 //!
 //! [`Storm::work`] is the checker: it fails if a member holds a lease while others have applied more entries.
 
