@@ -132,8 +132,8 @@ pub(crate) async fn open_snapshot(catalog: &Catalog) -> CatalogSnapshot {
     catalog.moment(SNAPSHOT_TTL_MS).await
 }
 
-/// Returns the tables that are missing from the snapshot `moment`, because only other nodes have them or a
-/// partition is unreachable.
+/// Returns the tables that are missing from the snapshot `moment` because only other nodes store them or one
+/// of their partitions is unreachable.
 ///
 /// `remote` lists the remote tables from before the snapshot was opened, because one of them may have moved
 /// here since.

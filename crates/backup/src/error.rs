@@ -65,7 +65,7 @@ pub enum BackupError {
     #[error("{0}")]
     Unsupported(String),
     /// A table that is not in the backup.
-    #[error("{file} does not contain the table {table:?}; verify the backup to list its tables")]
+    #[error("{file} does not contain the table {table:?}; to list the backup's tables, verify the backup")]
     NotInBackup {
         /// The file.
         file: String,

@@ -3,7 +3,7 @@
 /// The name prefix of scheduled backups. Retention removes only these.
 pub const SCHEDULED: &str = "scheduled-";
 
-/// The suffix of a scheduled backup that lacks tables.
+/// The name suffix of a scheduled backup from which some tables are missing.
 pub(crate) const PARTIAL: &str = "-partial";
 
 const DAY_MS: u64 = 86_400_000;
@@ -25,7 +25,7 @@ pub(crate) fn is_scheduled(node: &str, name: &str) -> bool {
     name.strip_suffix(PARTIAL).unwrap_or(name).strip_prefix(&scheduled_prefix(node)).is_some_and(is_time)
 }
 
-/// Whether this is the name of a scheduled backup that lacks tables.
+/// Whether the name marks a scheduled backup from which some tables are missing.
 pub(crate) fn is_partial(name: &str) -> bool {
     name.starts_with(SCHEDULED) && name.ends_with(PARTIAL)
 }

@@ -117,7 +117,8 @@ impl Pending {
     }
 }
 
-/// Records which table is being filled in place, so that the next start can complete it after a crash.
+/// Records in the marker file which existing table is being restored in place, so that the next start can
+/// finish the restore after a crash.
 pub(crate) struct MarkerJournal<'a> {
     pub(crate) pending: &'a Pending,
     pub(crate) catalog: &'a Catalog,

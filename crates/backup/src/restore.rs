@@ -223,7 +223,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
                 || present.schema().is_eventual() =>
         {
             if mode == Mode::Keep && !present.is_remote() {
-                // A damaged table has no rows that could be kept.
+                // Keeping existing rows requires a readable table, so fail if the table is damaged.
                 present.check_open()?;
             }
             let schema = present.schema().as_ref().clone();
@@ -236,7 +236,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
             }
             Ok(Action::InPlace { clear: mode != Mode::Keep, schema: Box::new(schema) })
         }
-        _ if table.database => misfit("there is no such numbered database"),
+        _ if table.database => misfit("this node has no numbered database of that name"),
         present => {
             if !catalog.has_place_for(table.schema.storage()) {
                 return misfit("the table needs disk storage, but this node has no data directory");
@@ -333,7 +333,8 @@ struct Stop {
 /// A restore in progress.
 struct Run<'r, R> {
     catalog: &'r Catalog,
-    /// The schema epoch before the records were checked.
+    /// The schema epoch from before the backup's records were validated. Used to detect schema changes since
+    /// then.
     epoch: u64,
     reader: BackupReader<R>,
     plan: &'r RestorePlan,
@@ -393,7 +394,8 @@ impl<R: Read> Run<'_, R> {
         let has_attributes = |schema: &Schema| bulk_load.table().schema().attributes() == schema.attributes();
         let is_as_checked = matches!(action, Action::InPlace { schema, .. } if has_attributes(schema));
         if !is_as_checked || bulk_load.has_changed_since(self.epoch) {
-            // The table is still untouched, and its schema cannot change from here on.
+            // The schema changed after the backup was validated against it. Nothing has been written yet, and
+            // the bulk load prevents further schema changes, so this one check is enough.
             let cause =
                 "the table was changed while the backup was being verified; retry the restore".to_owned();
             return Err(BackupError::Misfit { table: table.name().to_owned(), cause });

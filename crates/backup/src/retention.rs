@@ -7,12 +7,13 @@ use std::collections::HashSet;
 
 use crate::names::{PARTIAL, is_partial, is_scheduled, scheduled};
 
-/// A backup's name, and the existing tables that it contains.
+/// A backup's name, and those of its tables that still exist.
 pub(crate) type Contents = (String, Vec<String>);
 
 /// The names of the node's scheduled backups that exceed `keep`, oldest first.
 ///
-/// Backups dated in the future were taken with a wrong clock and count as the oldest. Otherwise they would displace every new backup.
+/// Backups dated in the future were taken with a wrong clock and count as the oldest. Otherwise they would
+/// displace every new backup.
 pub(crate) fn backups_to_remove(node: &str, backups: &[Contents], keep: usize, now_ms: u64) -> Vec<String> {
     let now = scheduled(node, now_ms) + PARTIAL;
     let mut own: Vec<&Contents> = backups.iter().filter(|(name, _)| is_scheduled(node, name)).collect();

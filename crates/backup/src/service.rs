@@ -1,7 +1,7 @@
 //! A node's backup service. It runs one operation at a time in the background and keeps statistics.
 //!
-//! Invariants: a file named by a client is inside the backup directory. An operation continues if its caller is dropped. A
-//! stopping node waits for operations that change tables and cancels the rest.
+//! Invariants: a file named by a client is inside the backup directory. An operation continues if its caller is
+//! dropped. A stopping node waits for operations that change tables and cancels the rest.
 
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ pub struct Backups {
     node: String,
     places: BackupPaths,
     backup_directory: Mutex<Option<BackupDirectory>>,
-    /// Held by the running operation.
+    /// The single permit that the running operation holds, so that operations run one at a time.
     turn: Arc<Semaphore>,
     progress: Mutex<Arc<Progress>>,
     recorder: StatisticsRecorder,
@@ -329,7 +329,7 @@ impl Backups {
         .await
     }
 
-    /// Takes a scheduled backup of all tables. If it lacks any, its name ends in `-partial` and it counts as failed.
+    /// Takes a scheduled backup of all tables. An incomplete one is named `…-partial` and counts as failed.
     ///
     /// # Errors
     /// As [`Backups::create`].
@@ -385,7 +385,7 @@ impl Backups {
         let directory = self.places.backups.as_ref().ok_or(BackupError::NoDirectory)?;
         let opened = BackupDirectory::open(directory)?;
         if self.places.data.as_ref().is_some_and(|data| directory.starts_with(data)) {
-            // No other node writes to this directory.
+            // Leftover temporary files are safe to remove, because no other node writes to this directory.
             opened.remove_drafts()?;
         }
         Ok(backup_directory.insert(opened).clone())

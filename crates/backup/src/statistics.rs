@@ -29,7 +29,8 @@ pub struct BackupReport {
     pub left_out: Vec<String>,
 }
 
-/// Why a scheduled backup counts as failed although its file was kept.
+/// The failure message for a scheduled backup that is missing tables. Its file is kept, but it counts as
+/// failed.
 pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) -> String {
     if left_out.is_empty() {
         return format!(

@@ -9,14 +9,14 @@ const POLL: Duration = Duration::from_millis(5);
 /// The current monotonic time, for measuring durations.
 #[expect(
     clippy::disallowed_methods,
-    reason = "a benchmark measures real time; this is its only reading of it"
+    reason = "benchmarks measure real time, and read the monotonic clock only here"
 )]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
 /// The wall-clock time, which determines the freshness of HTTP responses.
-#[expect(clippy::disallowed_methods, reason = "a benchmark serves real time; this is its only reading of it")]
+#[expect(clippy::disallowed_methods, reason = "benchmarks use real time, and read the wall clock only here")]
 pub(crate) fn time_of_day() -> SystemTime {
     SystemTime::now()
 }

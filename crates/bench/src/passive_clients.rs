@@ -81,7 +81,7 @@ async fn listen(port: u16, clients: Vec<TcpStream>, whole: u64) -> Result<(), Er
         let last = last.clone();
         reading.spawn(async move {
             let end = read(&client, whole).await?;
-            // The expected number of bytes has arrived, so the data must end with the end of a message.
+            // All expected bytes have arrived, so the last read must end at a message boundary.
             let tail = end.len().min(last.len());
             if end.ends_with(last.get(last.len() - tail..).unwrap_or_default()) {
                 Ok(())

@@ -60,7 +60,7 @@ impl Plan {
         let requests = match (words.len(), pipeline) {
             (0, 1) => 200_000,
             (0, _) => 1_000_000,
-            // These commands have large or multiple results.
+            // Fewer requests for custom commands, which have large or multiple results.
             _ => 100_000,
         };
         let requests = if self.quick { requests / 10 } else { requests };

@@ -29,9 +29,11 @@ use crate::options::Options;
 use crate::report::{Record, Report};
 
 const SNAPSHOT_TTL_MS: u64 = 600_000;
-/// Arithmetic steps per sample, which take about as long as one page of a scan.
+/// The number of arithmetic steps in a control sample, which measures pauses of the machine. Chosen to take
+/// about as long as reading one page of a scan.
 const STEPS: u64 = 60_000;
-/// The number of inserts between two control samples, chosen to take about as long as one sample.
+/// The number of inserts between two control samples of plain arithmetic. Chosen so that the inserts take
+/// about as long as one sample.
 const INSERTS_PER_SAMPLE: u64 = 128;
 
 /// Runs the benchmark and reports the results.

@@ -18,8 +18,8 @@ use crate::scratch::Scratch;
 /// The timeout for a server to start responding.
 const START_LIMIT: Duration = Duration::from_secs(15);
 
-/// Another process may take the chosen port before the server binds it. The start is then retried with a new
-/// port.
+/// How many times a server is started, each time on a new port. Another process may take the chosen port
+/// before the server binds it.
 const START_ATTEMPTS: u32 = 3;
 
 /// How a server is started. `PORT` in an argument is replaced by the port.
@@ -32,7 +32,8 @@ pub(crate) struct Launch {
 }
 
 impl Launch {
-    /// The command line with `port` substituted. Pass a placeholder word to get a description.
+    /// The command line with `PORT` replaced by `port`, which may be a placeholder if the line is only
+    /// displayed.
     pub(crate) fn command(&self, port: &str) -> CommandLine {
         CommandLine::new(&self.program, self.arguments.iter().map(|argument| argument.replace("PORT", port)))
     }

@@ -16,8 +16,8 @@ pub(crate) fn median(values: &[f64]) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
-/// The pairwise ratios `ours / theirs`. Consecutive runs experience similar machine load. Ratios that are not
-/// finite are omitted.
+/// The ratios `ours / theirs`, run by run. Runs are paired because consecutive runs see similar machine load.
+/// Ratios that are not finite are omitted.
 pub(crate) fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
     ours.iter().zip(theirs).map(|(a, b)| a / b).filter(|ratio| ratio.is_finite()).collect()
 }

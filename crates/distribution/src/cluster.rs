@@ -31,8 +31,9 @@ pub(crate) struct Inner {
     pub(crate) servers: RwLock<BTreeMap<String, Arc<dyn Exposed>>>,
     /// The other nodes.
     pub(crate) others: watch::Sender<Nodes>,
-    /// The cluster-wide table of global names. The `held` field lists the names that this node holds.
+    /// The cluster-wide table of global names.
     pub(crate) names: Arc<dyn GlobalNames>,
+    /// The global names that this node holds.
     pub(crate) held: Mutex<HeldNames>,
     pub(crate) groups: Groups,
 }

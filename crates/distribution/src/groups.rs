@@ -220,7 +220,7 @@ impl Cluster {
     fn broadcast(&self, message: &Message<'_>) {
         for node in self.nodes().iter().filter(|node| !node.is_this && node.down.is_none()) {
             if let Err(error) = self.send_message(&node.name, message) {
-                // The other node detects the missed update from the next sequence number that it receives.
+                // A failed send needs no retry: the other node detects the gap from the next sequence number.
                 tracing::debug!(node = node.name, %error, "cannot send a process group update");
             }
         }

@@ -55,7 +55,7 @@ pub trait GlobalNames: Send + Sync {
     /// Returns all claimed names.
     fn all(&self) -> Vec<(String, Holder)>;
 
-    /// Waits for the next change of any name after this call.
+    /// Returns a future that completes when any global name is next claimed or released.
     fn changed(&self) -> BoxFuture<()>;
 
     /// Checks that this node can reach a quorum and has seen all earlier claims and releases.
@@ -285,7 +285,7 @@ impl Cluster {
         }
     }
 
-    /// Waits for the next renewal, and attempts it once.
+    /// Waits until the next lease renewal is due, then makes one attempt to renew the lease.
     async fn renew_lease(&self) {
         sleep(LEASE_RENEWAL_INTERVAL).await;
         let is_idle = {

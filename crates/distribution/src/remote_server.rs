@@ -142,7 +142,7 @@ impl<S: 'static> RemoteServer<S> {
                 async move {
                     tokio::select! {
                         reason = end => reason,
-                        // The watcher has exited, so no notification is needed.
+                        // The monitoring process has exited, so no notification is needed.
                         _ = proxy.receive() => ExitReason::Normal,
                     }
                 }
@@ -174,8 +174,8 @@ impl<S: 'static> RemoteServer<S> {
                     reason = end => reason,
                     reason = ended => {
                         if let Err(error) = this.exit(&reason) {
-                            // The other node detects the lost connection independently.
-                            tracing::debug!(%error, "an exit signal was not sent");
+                            // No retry is needed: the other node detects the lost connection by itself.
+                            tracing::debug!(%error, "cannot send an exit signal to a linked server on another node");
                         }
                         reason
                     }

@@ -11,7 +11,7 @@ pub(crate) fn start_eagerly<T: Send + 'static>(
     let mut work: BoxFuture<T> = Box::pin(work);
     match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(done) => Box::pin(std::future::ready(done)),
-        // The next poll registers the real waker.
+        // Polling the returned future replaces the no-op waker with the caller's waker.
         Poll::Pending => work,
     }
 }

@@ -56,7 +56,8 @@ pub(crate) enum Message<'a> {
     },
     /// Send an exit signal to a server.
     Exit { server: &'a str, reason: Reason },
-    /// The sender's latest group sequence number, with the change itself if it is new.
+    /// The sequence number of the sender's latest group membership change. The change itself is included when
+    /// it is first announced.
     Group {
         last: ChangeNumber,
         #[serde(borrow)]
@@ -159,7 +160,7 @@ pub(crate) fn decode_envelope<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option
     postcard::from_bytes(bytes).ok()
 }
 
-/// Encodes one of the program's own values.
+/// Encodes an application value, such as a function's argument or result.
 pub(crate) fn encode(value: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, Error> {
     rmp_serde::to_vec_named(value).map_err(|cause| Error::Unserializable(cause.to_string()))
 }

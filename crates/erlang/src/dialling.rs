@@ -14,9 +14,9 @@ use crate::handshake::Identity;
 use crate::node_name::NodeName;
 use crate::{epmd, handshake};
 
-/// The delay between attempts.
+/// The delay between connection attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The timeout of one attempt, the same as in Erlang.
+/// The timeout of one connection attempt, the same as in Erlang.
 pub(crate) const WITHIN: Duration = Duration::from_secs(7);
 
 /// A node to connect to.
@@ -28,7 +28,7 @@ pub(crate) struct Dialer {
     pub(crate) connections: Arc<Connections>,
 }
 
-/// The child specification of the process.
+/// The child specification of the process that maintains the connection to one Erlang node.
 pub(crate) fn child(dialling: Dialer) -> ChildSpec {
     let id = format!("dialling {}", dialling.node);
     let child = ChildSpec::process(id, "erlang::Dialling", move |_| maintain_connection(dialling.clone()));

@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Registers a node.
 const ALIVE_REQUEST: u8 = 120;
-/// The replies of older and newer daemons, respectively.
+/// The reply to a registration from an older EPMD. Newer versions send `ALIVE_LONG_ANSWER`.
 const ALIVE_ANSWER: u8 = 121;
 const ALIVE_LONG_ANSWER: u8 = 118;
 /// Asks for the port of a node.

@@ -74,6 +74,8 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
+    /// Creates an identity with a random creation number.
+    ///
     /// # Errors
     /// `NoRandomness`.
     pub(crate) fn new(name: NodeName, cookie: Cookie) -> Result<Self, ErlangError> {
@@ -113,7 +115,7 @@ where
         send(stream, &dynamic_name_message(&name, random()? | 0x100)).await?;
     }
     let challenge = random()?;
-    // A node that requested a name expects `NAME_ME` to be echoed.
+    // A peer that requested a dynamic name expects the `NAME_ME` flag to be echoed.
     send(stream, &challenge_message(me, flag::OWN | flags & flag::NAME_ME, challenge)).await?;
     let answer = receive(stream).await?;
     let Some((b'r', answer)) = answer.split_first() else {

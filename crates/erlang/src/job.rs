@@ -59,7 +59,7 @@ impl Job {
         self.message.0.len()
     }
 
-    /// Whether the request may run long enough to block others.
+    /// Whether the request may run long enough to delay other requests.
     fn is_long(&self, service: &Service) -> bool {
         let mut reader = Reader::new(self.request(), service.limits);
         let verb = match &self.wanted {
@@ -76,7 +76,8 @@ impl Job {
             })
     }
 
-    /// Executes the request and sends the reply. `own_long` limits the concurrent long requests of this node.
+    /// Executes the request and sends the reply. `own_long` limits how many long requests from the calling
+    /// Erlang node run concurrently.
     pub(crate) async fn run(self, service: Arc<Service>, outbox: Outbox, own_long: Arc<Semaphore>) {
         if !self.is_long(&service) {
             if let Some(frame) = self.perform(&service, &outbox).await {

@@ -18,7 +18,7 @@ pub(crate) struct Monitors(Mutex<HashMap<Box<[u8]>, Monitored>>);
 #[derive(Debug)]
 struct Monitored {
     name: String,
-    /// The name in its original encoding.
+    /// The monitored name, encoded exactly as the Erlang node sent it.
     target: Box<[u8]>,
     by: Box<[u8]>,
 }
@@ -39,8 +39,8 @@ impl Monitors {
         reference: Raw<'_>,
         exists: impl FnOnce(&str) -> bool,
     ) -> Option<Vec<u8>> {
-        // A pid as target is treated as nonexistent. The only processes with pids run one function and exit,
-        // and their caller has monitored them since the spawn.
+        // A monitor on a pid is treated like a monitor on a nonexistent process. On this node, only remote
+        // function calls have pids, and their callers monitor them from the moment they are spawned.
         let name = Reader::new(target, Limits::default()).atom().ok();
         let name = name.as_ref().map(|name| name.as_str()).unwrap_or_default();
         let monitored = Monitored { name: name.to_owned(), target: target.into(), by: by.into() };

@@ -68,7 +68,7 @@ impl Outbox {
         self.send_reserved((frame, None)).await;
     }
 
-    /// Replies to a tick. If the queue is full, the queued frames serve as the keepalive.
+    /// Replies to a tick (Erlang's keepalive). If the queue is full, the queued frames serve as the reply.
     pub(crate) fn tick(&self) {
         drop(self.frames.try_send((TICK.to_vec(), None)));
     }

@@ -72,7 +72,7 @@ where
         ended = peer.listen(frames) => ended,
         ended = outgoing.write(write, connection_limits.idle, connection_limits.write_within) => ended,
         ended = peer.notify_dropped_tables() => ended,
-        _ = replaced => Err(io::Error::other("the node opened a new connection")),
+        _ = replaced => Err(io::Error::other("the Erlang node replaced this connection with a new one")),
         ended = &mut working => return ended.and(Err(io::Error::other("the request queue has closed"))),
     };
     match ended {

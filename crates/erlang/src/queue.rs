@@ -22,10 +22,10 @@ use crate::service::Service;
 
 /// The maximum number of running and queued requests per node.
 const MAX_REQUESTS: usize = 10_000;
-/// The maximum total size of these requests.
+/// The maximum total size of the running and queued requests per node.
 const MAX_BYTES: usize = 256 << 20;
-/// The maximum number of concurrent long requests per node, so that a node that does not read its replies
-/// cannot starve other nodes.
+/// The maximum number of long-running requests, such as `select`, that one Erlang node can have in progress.
+/// It keeps a node that does not read its replies from starving other nodes.
 const LONG_REQUESTS: usize = 8;
 /// How long reading pauses on a full queue before the queue is considered stuck.
 const PROGRESS_WITHIN: Duration = Duration::from_millis(500);

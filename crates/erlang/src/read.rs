@@ -1,5 +1,5 @@
-//! Table reads, which can also run in a transaction, and the token with which a transaction later validates
-//! them.
+//! Table reads, inside or outside a transaction. A read in a transaction also returns a token: a fingerprint
+//! of its result, with which the transaction later checks that the result is unchanged.
 
 use std::sync::Arc;
 

@@ -16,9 +16,9 @@ use tokio::time::timeout;
 
 use crate::epmd;
 
-/// The delay between attempts.
+/// The delay between attempts to register with EPMD.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The timeout of one attempt.
+/// The timeout of one attempt to register with EPMD.
 const WITHIN: Duration = Duration::from_secs(5);
 
 /// The data to register with EPMD.
@@ -30,7 +30,7 @@ pub(crate) struct Registration {
     pub(crate) port: u16,
 }
 
-/// The child specification of the process.
+/// The child specification of the process that keeps this node registered with EPMD.
 pub(crate) fn child(registration: Registration) -> ChildSpec {
     let child = ChildSpec::process("registration", "erlang::Registration", move |_| {
         maintain_registration(registration.clone())

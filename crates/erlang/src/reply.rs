@@ -19,7 +19,7 @@ pub(crate) struct Found {
     pub(crate) read: Read,
     pub(crate) table: Arc<Table>,
     pub(crate) objects: Vec<Object>,
-    /// Set for a read in a transaction.
+    /// For a read in a transaction, the fingerprint of the result, with which the read is validated later.
     pub(crate) token: Option<Vec<u8>>,
     pub(crate) max_bytes: usize,
 }

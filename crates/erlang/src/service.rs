@@ -22,7 +22,8 @@ pub(crate) const MNEMON: &str = "mnemon";
 const NET_KERNEL: &str = "net_kernel";
 const REX: &str = "rex";
 
-/// The maximum number of concurrent long requests. Each uses a thread and may produce a large reply.
+/// The maximum number of concurrent long-running requests, such as `select`, from all nodes. Each uses a
+/// thread and may produce a large reply.
 const LONG_REQUESTS: usize = 32;
 /// The first pid number for spawned processes. Lower numbers are reserved for registered names.
 const FIRST_PROCESS: u32 = 1_000;
@@ -33,7 +34,7 @@ pub(crate) struct Service {
     pub(crate) tables: Tables,
     pub(crate) functions: Functions,
     pub(crate) limits: Limits,
-    /// Limits the threads of long requests.
+    /// Limits the number of threads that execute long-running requests.
     pub(crate) long_requests: Arc<Semaphore>,
     pub(crate) permits: Permits,
     /// The pid that represents the registered names wherever the protocol requires a pid.

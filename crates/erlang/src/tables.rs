@@ -51,8 +51,8 @@ pub(crate) fn is_long(verb: &str) -> bool {
     LONG_REQUEST_NAMES.contains(&verb.strip_prefix("dirty_").unwrap_or(verb))
 }
 
-/// Whether the name of a long request occurs anywhere in these encoded requests. A value that contains such a
-/// name causes a harmless false positive: the requests run on a separate thread.
+/// Whether the name of a long-running request, such as `select`, occurs anywhere in these encoded requests. A
+/// value that contains such a name causes a harmless false positive: the requests run on a separate thread.
 pub(crate) fn mentions_long_request(requests: &[u8]) -> bool {
     LONG_REQUEST_NAMES.iter().any(|verb| requests.windows(verb.len()).any(|part| part == verb.as_bytes()))
 }
@@ -79,6 +79,8 @@ impl Tables {
         if self.has_any_access(&name) { Ok(name) } else { Err(forbidden("use", &name)) }
     }
 
+    /// Opens a table for reading.
+    ///
     /// # Errors
     /// `no_permission`, `no_table`, `loading`.
     pub(crate) fn readable(&self, table: &Term) -> Result<Arc<Table>, ErrorReply> {
@@ -112,6 +114,8 @@ impl Tables {
         Ok(write)
     }
 
+    /// Checks that the node has memory for more records.
+    ///
     /// # Errors
     /// `no_memory`.
     pub(crate) fn check_memory(&self) -> Result<(), ErrorReply> {
@@ -123,6 +127,8 @@ impl Tables {
         Err(ErrorReply::new("no_memory", text))
     }
 
+    /// Returns the table name if the caller may write to the table.
+    ///
     /// # Errors
     /// `no_permission`; `unsupported` for a partition.
     pub(crate) fn writable_name(&self, table: &Term) -> Result<String, ErrorReply> {
@@ -184,8 +190,8 @@ impl Tables {
         match verb {
             "write" | "insert_new" | "delete" | "delete_object" | "update_counter" => {
                 let table = self.writable(name, verb)?;
-                // Get the table version before parsing the write. If the table moves in between, that version
-                // forwards the write to the table's new location.
+                // Get the table version before parsing the write. If the table is moved before the write
+                // runs, that version forwards the write to the table's new location.
                 let version: &TableVersion = &table;
                 if let Some(write) = self.write(&table, verb, args)? {
                     return Ok(Answer::from(write.run(version).await?).into());

@@ -25,14 +25,14 @@ struct Step<'t> {
     table: Arc<Table>,
     verb: &'t str,
     args: &'t [Term],
-    /// For a read, the token of its earlier result.
+    /// For a read, the fingerprint of the result that it returned earlier in the transaction.
     token: &'t [u8],
 }
 
 /// The reason why a `transaction_read` is rolled back.
 enum RollbackReason {
     Failed(ErrorReply),
-    /// The read succeeded, and the preceding writes must be discarded.
+    /// The read succeeded. The rollback discards the writes that were applied temporarily for it.
     Read(Reply),
 }
 

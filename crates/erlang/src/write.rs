@@ -145,7 +145,7 @@ impl Write {
 
 /// Parses a record in Mnesia's form: a tuple of the table name and the attributes.
 fn parse_record(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply> {
-    // Read the epoch before the schema that the record is checked against.
+    // Read the schema epoch first, so that it is never newer than the schema that validates the record.
     let (epoch, schema) = (table.schema_epoch(), table.schema());
     let refused = |cause: String| {
         let attributes = schema.attribute_names().join(", ");

@@ -1,4 +1,4 @@
-//! Writes conditions in the match language, which Mnemon itself only parses.
+//! Serialises conditions to the text form of the match language. Mnemon itself has only a parser for it.
 
 use mnemon_table::query::{Condition, Test};
 use mnemon_table::schema::Schema;

@@ -20,25 +20,25 @@ pub fn external_term(bytes: &[u8]) {
 
 fn check_input(bytes: &[u8]) {
     let Ok((term, rest)) = decode_prefix(bytes, LIMITS) else { return };
-    let record = Record::new([&term]).expect("what was read can be stored");
-    assert_eq!(RecordRef::parse(record.as_bytes()), Ok(record.as_ref()), "record bytes are checked bytes");
+    let record = Record::new([&term]).expect("a decoded term must be storable");
+    assert_eq!(RecordRef::parse(record.as_bytes()), Ok(record.as_ref()), "an encoded record must parse");
 
-    let body = unpack(bytes, LIMITS).expect("it was read").body;
+    let body = unpack(bytes, LIMITS).expect("decoded input must unpack").body;
     let mut reader = Reader::new(&body, LIMITS);
-    let passed = reader.skip().expect("what was read can be passed over");
+    let passed = reader.skip().expect("a decoded term must be skippable");
     let (again, behind) = decode_prefix(&[&[mnemon_etf::VERSION], passed].concat(), LIMITS)
         .map(|(term, rest)| (term, rest.len()))
-        .expect("the bytes of a term are a term");
-    assert_eq!((&again, behind), (&term, 0), "what was passed over is the term");
+        .expect("the skipped bytes must decode");
+    assert_eq!((&again, behind), (&term, 0), "the skipped bytes must be exactly the term");
 
     let length = bytes.len() - rest.len();
-    let cut = bytes.get(..length - 1).expect("a term has bytes");
-    assert!(matches!(decode(cut, LIMITS), Err(Error::Truncated { .. })), "cut by a byte");
+    let cut = bytes.get(..length - 1).expect("an encoded term is not empty");
+    assert!(matches!(decode(cut, LIMITS), Err(Error::Truncated { .. })), "truncation must be detected");
 
     let mut written = Vec::new();
-    encode(&term, &mut written).expect("what was read can be written");
+    encode(&term, &mut written).expect("a decoded term must be encodable");
     // The output may be longer than the input: it is not compressed, and a list segment may have used the
     // string encoding.
     let limits = Limits { bytes: usize::MAX, ..LIMITS };
-    assert_eq!(decode(&written, limits), Ok(term), "what was written");
+    assert_eq!(decode(&written, limits), Ok(term), "a term must round-trip");
 }

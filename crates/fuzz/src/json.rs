@@ -42,27 +42,27 @@ fn check_term(bytes: &[u8]) {
     let Ok(term) = parsed else {
         let form = serde_json::from_slice::<IgnoredAny>(bytes);
         let key = form.is_err().then(|| Term::from(bytes));
-        assert_eq!(json::parse_key(bytes).ok(), key, "what is no JSON is a key as it is");
+        assert_eq!(json::parse_key(bytes).ok(), key, "only non-JSON input is used verbatim as a key");
         return;
     };
-    assert_eq!(json::parse_key(bytes).as_ref(), Ok(&term), "JSON as a key");
+    assert_eq!(json::parse_key(bytes).as_ref(), Ok(&term), "JSON must parse to the same term as a key");
     assert!(levels(&term) <= MAX_DEPTH, "{} levels", levels(&term));
     let text = term.to_string();
     assert_eq!(json::parse(text.as_bytes()).as_ref(), Ok(&term), "{text}");
-    let record = Record::new([&term]).expect("what was read can be stored");
-    let stored = RecordRef::parse(record.as_bytes()).expect("what was stored can be read");
+    let record = Record::new([&term]).expect("a parsed term must be storable");
+    let stored = RecordRef::parse(record.as_bytes()).expect("an encoded record must parse");
     assert_eq!(stored.to_terms(), Ok(vec![term]), "{text}");
-    assert_eq!(stored.key().map(|term| term.to_string()), Some(text), "the same from record bytes");
+    assert_eq!(stored.key().map(|term| term.to_string()), Some(text), "a stored term must print the same");
 }
 
 /// Uses `serde_json` as the oracle for JSON syntax; Mnemon decides only the meaning. `serde_json` stops at
 /// 128 levels, which is less than the depth that a term can have.
 fn agree(bytes: &[u8], parsed: Result<&Term, &Error>) {
     match (serde_json::from_slice::<serde_json::Value>(bytes), parsed) {
-        (Ok(_), Err(Error::Json(error))) => panic!("it is JSON, but refused as if not: {error}"),
+        (Ok(_), Err(Error::Json(error))) => panic!("valid JSON was rejected as a syntax error: {error}"),
         (Err(error), Ok(term)) => {
             let deep = error.to_string().starts_with("recursion limit exceeded");
-            assert!(deep, "it is no JSON ({error}), but read as {term:?}");
+            assert!(deep, "invalid JSON ({error}) was parsed as {term:?}");
         }
         _ => {}
     }
@@ -82,11 +82,11 @@ fn check_record(bytes: &[u8], schema: Schema) {
     let names = schema.attribute_names();
     let Ok(record) = json::record_from_json(bytes, &names) else { return };
     assert_eq!(record.as_ref().arity(), names.len());
-    assert_eq!(RecordRef::parse(record.as_bytes()), Ok(record.as_ref()), "record bytes are checked bytes");
+    assert_eq!(RecordRef::parse(record.as_bytes()), Ok(record.as_ref()), "an encoded record must parse");
     let mut text = Vec::new();
     json::write_record(record.as_ref(), &names, &mut text).expect("a value for each attribute");
     assert_eq!(json::record_from_json(&text, &names).as_ref(), Ok(&record), "{}", text.escape_ascii());
-    let terms = record.as_ref().to_terms().expect("record bytes are checked bytes");
+    let terms = record.as_ref().to_terms().expect("an encoded record must parse");
     let by_place = Term::List(terms.clone()).to_string();
     if terms.iter().all(|term| levels(term) < MAX_DEPTH) {
         assert_eq!(json::record_from_json(by_place.as_bytes(), &names).as_ref(), Ok(&record), "{by_place}");
@@ -108,17 +108,17 @@ fn write(record: &Record, terms: &[Term], schema: Schema) {
     schema.encode_key(key, &mut key_bytes);
     let table = test_table::table(schema);
     match table.dirty_write(record.as_ref()) {
-        Ok(()) => assert!(fits, "{record:?} is taken"),
+        Ok(()) => assert!(fits, "{record:?} was accepted despite a type mismatch"),
         Err(error) => assert!(!fits && matches!(error, TableError::BadRecord { .. }), "{record:?}: {error}"),
     }
     let found = table.dirty_read(key).expect("the table is there");
     let found = found.map(|object| object.to_record().expect("tables hold records"));
-    assert_eq!(found.as_ref(), fits.then_some(record), "what is found under the key");
+    assert_eq!(found.as_ref(), fits.then_some(record), "a read must find the record only if it was accepted");
     if fits {
         let mut bytes = Vec::new();
         table.schema().key_of(record.as_ref(), &mut bytes);
-        assert_eq!(bytes, key_bytes, "the key of the record and of its term");
-        assert_eq!(table.dirty_delete_object(record.as_ref()), Ok(true), "the record that was written");
+        assert_eq!(bytes, key_bytes, "a record and its key term must encode to the same key");
+        assert_eq!(table.dirty_delete_object(record.as_ref()), Ok(true), "the record must be deletable");
         assert_eq!(table.size(), 0);
     }
 }

@@ -26,11 +26,15 @@ pub fn key_order(bytes: &[u8]) {
         }
     }
     if let Ok(record) = RecordRef::parse(bytes) {
-        let again = Record::new(&record.to_terms().expect("what was checked can be read"));
-        assert_eq!(again.expect("what was read can be written").as_bytes(), bytes, "one encoding a record");
+        let again = Record::new(&record.to_terms().expect("a validated record must decode"));
+        assert_eq!(
+            again.expect("decoded terms must encode").as_bytes(),
+            bytes,
+            "the encoding must be unique"
+        );
     }
     let terms = terms(bytes);
-    let record = Record::new(&terms).expect("what was read can be stored");
+    let record = Record::new(&terms).expect("the terms must be storable");
     let stored: Vec<TermRef<'_>> = record.as_ref().iter().collect();
     assert_eq!(stored.len(), terms.len());
     let cases: Vec<Case<'_>> =
@@ -82,7 +86,7 @@ fn compare(keying: Keying, a: TermRef<'_>, b: TermRef<'_>) -> Ordering {
 /// Checks the properties of a single term.
 fn each(case: &Case<'_>) {
     let term = case.term;
-    assert_eq!(case.stored.to_term().as_ref(), Ok(term), "a term that was stored");
+    assert_eq!(case.stored.to_term().as_ref(), Ok(term), "a stored term must round-trip");
     for keying in [Keying::Exact, Keying::Numeric] {
         let key = case.key(keying);
         assert_eq!(
@@ -92,7 +96,11 @@ fn each(case: &Case<'_>) {
         );
         assert_eq!(key::split_first(key, keying), Some((key, &[][..])), "one term, {keying:?}");
         let cut = &key[..key.len() - 1];
-        assert_eq!(key::split_first(cut, keying), None, "the key of {term:?} without its end, {keying:?}");
+        assert_eq!(
+            key::split_first(cut, keying),
+            None,
+            "the truncated key of {term:?} was accepted, {keying:?}"
+        );
     }
 }
 
@@ -106,16 +114,23 @@ fn pair(a: &Case<'_>, b: &Case<'_>) {
         }
         let (left, right) = (a.key(keying), b.key(keying));
         assert_eq!(left.cmp(right), expected, "{one:?} and {other:?}, {keying:?}");
-        assert!(left == right || !right.starts_with(left), "{one:?} begins the key of {other:?}, {keying:?}");
+        assert!(
+            left == right || !right.starts_with(left),
+            "the key of {one:?} is a prefix of the key of {other:?}, {keying:?}"
+        );
         let end = key::successor_of_prefix(left).expect("no key is all FF");
         let inside = left <= right && *right < *end;
-        assert_eq!(inside, expected.is_eq(), "{other:?} from {one:?} up to its successor, {keying:?}");
+        assert_eq!(
+            inside,
+            expected.is_eq(),
+            "the prefix range of {one:?} is wrong for {other:?}, {keying:?}"
+        );
     }
     assert_eq!(one == other, exact.is_eq(), "{one:?} and {other:?}: equality and order");
     if one == other {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         assert_eq!(hasher.hash_one(one), hasher.hash_one(other), "{one:?} and {other:?}: hashes");
-        assert!(numeric.is_eq(), "{one:?} and {other:?} are equal only exactly");
+        assert!(numeric.is_eq(), "{one:?} and {other:?} are exactly equal but not numerically equal");
     }
     composite(a, b);
 }
@@ -126,12 +141,18 @@ fn composite(a: &Case<'_>, b: &Case<'_>) {
         let joined = [&a.numeric, b.key(keying)].concat();
         let split = key::split_first(&joined, Keying::Numeric);
         let expected = (&a.numeric[..], b.key(keying));
-        assert_eq!(split, Some(expected), "{:?} and behind it {:?}", a.term, b.term);
+        assert_eq!(split, Some(expected), "cannot split the joined keys of {:?} and {:?}", a.term, b.term);
         // The joined keys are ordered by their parts.
         let turned = [&b.numeric, a.key(keying)].concat();
         let by_parts =
             Term::compare(a.term, b.term).then_with(|| compare(keying, b.term.view(), a.term.view()));
-        assert_eq!(joined.cmp(&turned), by_parts, "{:?} and {:?} by turns, {keying:?}", a.term, b.term);
+        assert_eq!(
+            joined.cmp(&turned),
+            by_parts,
+            "the joined keys of {:?} and {:?} are misordered, {keying:?}",
+            a.term,
+            b.term
+        );
     }
 }
 

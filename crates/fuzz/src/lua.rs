@@ -69,8 +69,8 @@ impl Calls for NoCommands {
 pub fn lua_libraries(bytes: &[u8]) {
     thread_local! {
         static LUA: RefCell<(Interpreter, Script)> = RefCell::new((
-            Interpreter::new(Limits::default()).expect("there is memory"),
-            Script::new(CHECKS).expect("it has no flags"),
+            Interpreter::new(Limits::default()).expect("the interpreter can be allocated"),
+            Script::new(CHECKS).expect("the script declares no flags"),
         ));
     }
     let words: Vec<&[u8]> = bytes.splitn(2, |byte| *byte == b'\n').chain([&[][..]]).collect();

@@ -138,9 +138,13 @@ fn ask(table: &Arc<Table>, query: &Query) -> Vec<Record> {
 /// Compares the result with all matching records, which are in key order if the table kind is ordered.
 fn check_results(kind: Kind, plan: &Plan, query: &Query, found: &[Record], expected: &[Record]) {
     let count = expected.len().min(query.max_records().unwrap_or(usize::MAX));
-    assert_eq!(found.len(), count, "{query:?} of a {kind:?} by {plan:?} finds {found:?} of {expected:?}");
+    assert_eq!(
+        found.len(),
+        count,
+        "{query:?} on a {kind:?} with {plan:?}: found {found:?}, all matches {expected:?}"
+    );
     for (at, record) in found.iter().enumerate() {
-        assert!(expected.contains(record), "{record:?} does not fulfil {query:?}, by {plan:?}");
+        assert!(expected.contains(record), "{record:?} does not match {query:?}, but {plan:?} returned it");
         assert!(!found[..at].contains(record), "{record:?} is found twice by {plan:?}");
     }
     // The position of the attribute that determines the result order.
@@ -161,5 +165,8 @@ fn check_results(kind: Kind, plan: &Plan, query: &Query, found: &[Record], expec
         .iter()
         .zip(&values)
         .all(|(record, value)| Term::compare(&attribute(record, place), value) == Ordering::Equal);
-    assert!(in_order, "{query:?} of a {kind:?} by {plan:?} gives {found:?} of {expected:?}");
+    assert!(
+        in_order,
+        "{query:?} on a {kind:?} with {plan:?}: wrong order {found:?}, all matches {expected:?}"
+    );
 }

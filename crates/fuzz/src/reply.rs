@@ -85,7 +85,7 @@ fn check(reply: &Reply, len: usize, limits: &DecodeLimits) {
         writer::write(reply, version, &mut text);
         let again = decode(&text, &DecodeLimits::default());
         let Ok(Some((again, all))) = again else { panic!("{} is read as {again:?}", text.escape_ascii()) };
-        assert_eq!(all, text.len(), "{} is one reply", text.escape_ascii());
+        assert_eq!(all, text.len(), "{} must decode as exactly one reply", text.escape_ascii());
         let mut twice = Vec::new();
         writer::write(&again, version, &mut twice);
         assert_eq!(text.escape_ascii().to_string(), twice.escape_ascii().to_string());

@@ -59,7 +59,7 @@ fn parse_stream(stream: &[u8], limits: &Limits, authenticated: bool, mut cuts: C
     parser.set_authenticated(authenticated);
     let mut heard = ParsedStream { commands: Vec::new(), error: None, left: None };
     let (mut begin, mut end) = (0, 0);
-    // The earliest offset at which the current command can end, according to the hints.
+    // The earliest offset at which the current command can end, according to the parser's read size hints.
     let mut soonest = 0;
     loop {
         let unread = &stream[begin..end];
@@ -75,8 +75,12 @@ fn parse_stream(stream: &[u8], limits: &Limits, authenticated: bool, mut cuts: C
                 assert!(consumed <= unread.len(), "{consumed} of {} dropped", unread.len());
                 begin += consumed;
                 let bound = MIN_READ.max(end - begin);
-                assert!((1..=bound).contains(&hint), "a hint of {hint} with {} bytes there", end - begin);
-                assert!(parser.args(unread).is_empty(), "arguments of half a command");
+                assert!(
+                    (1..=bound).contains(&hint),
+                    "read hint {hint} is out of range with {} bytes buffered",
+                    end - begin
+                );
+                assert!(parser.args(unread).is_empty(), "an incomplete command must expose no arguments");
                 if end == stream.len() {
                     heard.left = Some(end - begin);
                     return heard;
@@ -86,8 +90,8 @@ fn parse_stream(stream: &[u8], limits: &Limits, authenticated: bool, mut cuts: C
             }
             Err(error) => {
                 assert_eq!(parser.advance(unread), Err(error), "an error is final");
-                assert_eq!(parser.advance(b"PING\r\n"), Err(error), "an error is final, whatever comes");
-                assert!(parser.args(unread).is_empty(), "arguments after an error");
+                assert_eq!(parser.advance(b"PING\r\n"), Err(error), "an error must persist for new input");
+                assert!(parser.args(unread).is_empty(), "a failed parser must expose no arguments");
                 check_error(error);
                 heard.error = Some(error);
                 return heard;
@@ -107,8 +111,8 @@ fn check(args: Args<'_>, consumed: usize, limits: &Limits) {
     assert!(args.iter().all(|arg| arg.len() <= longest), "an argument longer than {longest}");
     assert!(args.len() <= limits.max_args.max(line), "{} arguments", args.len());
     assert_eq!(args.get(args.len()), None, "an argument past the end");
-    assert!(args.skip(1).iter().eq(args.iter().skip(1)), "the arguments behind the name");
-    assert!(args.to_buf().as_args().iter().eq(args.iter()), "an owned copy");
+    assert!(args.skip(1).iter().eq(args.iter().skip(1)), "`skip(1)` must drop only the command name");
+    assert!(args.to_buf().as_args().iter().eq(args.iter()), "an owned copy must have the same arguments");
 }
 
 /// Checks that the reply to an error is a single line.

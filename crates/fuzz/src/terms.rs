@@ -16,7 +16,7 @@ pub(crate) fn terms(bytes: &[u8]) -> Vec<Term> {
     let mut terms = match (json::parse(bytes), RecordRef::parse(bytes)) {
         (Ok(Term::List(terms)), _) if !terms.is_empty() => terms,
         (Ok(term), _) => vec![term],
-        (_, Ok(record)) => record.to_terms().expect("what was checked can be read"),
+        (_, Ok(record)) => record.to_terms().expect("a validated record must decode"),
         _ => {
             let mut source = Source(bytes);
             let mut drawn = vec![source.term(0)];
@@ -59,7 +59,7 @@ impl Source<'_> {
 
     fn bytes(&mut self) -> Vec<u8> {
         let len = usize::from(self.byte() % 8);
-        // A common prefix that contains the bytes that the key encoding escapes.
+        // Long strings share a prefix, which contains the bytes that the key encoding escapes.
         let mut bytes = if len > 4 { vec![b'a', 0, 1] } else { Vec::new() };
         bytes.extend((0..len).map(|_| self.byte()));
         bytes
@@ -76,7 +76,7 @@ impl Source<'_> {
             0 => Term::from(i64::from(i8::from_le_bytes([self.byte()]))),
             1 => Term::from(self.near_a_power()),
             2 => Term::from(i64::from_le_bytes(self.word().to_le_bytes())),
-            #[expect(clippy::cast_precision_loss, reason = "a neighbour of the integer is as good")]
+            #[expect(clippy::cast_precision_loss, reason = "any float near the integer will do")]
             3 => Self::float(self.near_a_power() as f64),
             4 => Self::float(f64::from_bits(self.word())),
             5 => Self::float(f64::from(i8::from_le_bytes([self.byte()])) / 4.0),

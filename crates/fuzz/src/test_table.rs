@@ -15,13 +15,13 @@ pub(crate) fn table(schema: Schema) -> Arc<Table> {
     config.shards = 2;
     config.hash_seed = [1, 2, 3, 4];
     let catalog = Catalog::with_replica(config, |config| Arc::new(LocalReplica::new(Store::new(config))));
-    at_once(catalog.create(schema)).expect("a schema that was built, and no other table")
+    at_once(catalog.create(schema)).expect("the schema is valid and the catalog is empty")
 }
 
 /// Returns the output of a future that is immediately ready, such as an operation on a local table.
 pub(crate) fn at_once<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,
-        Poll::Pending => panic!("a local table answers at once"),
+        Poll::Pending => panic!("an operation on a local table must complete immediately"),
     }
 }

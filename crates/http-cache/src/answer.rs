@@ -46,7 +46,8 @@ pub struct Answer {
     pub(crate) body: Bytes,
     pub(crate) source: Source,
     pub(crate) age: Duration,
-    /// The invalidation count at the time the request was sent to the origin.
+    /// The cache's invalidation count when the request was sent to the origin. Used to detect invalidations
+    /// that happened while the request was in flight.
     pub(crate) invalidations_at_send: u64,
     pub(crate) failure: Option<Arc<FetchError>>,
 }

@@ -55,7 +55,8 @@ pub(crate) struct NewResponse<'a> {
     pub(crate) body: Bytes,
     pub(crate) fresh_for: Duration,
     pub(crate) now: SystemTime,
-    /// The invalidation count at the time the request was sent.
+    /// The cache's invalidation count when the request was sent. The response is not stored if it has been
+    /// invalidated since then.
     pub(crate) invalidations_at_send: u64,
 }
 
@@ -139,7 +140,7 @@ impl AnswerIndex {
         };
         self.store.write(&kept, kept_for).await?;
         if is_dropped() {
-            // The invalidation may have reached the store before the write did.
+            // An invalidation raced with the write and may have reached the store first, so undo the write.
             self.store.remove(&kept.url).await?;
             return Ok(false);
         }

@@ -118,8 +118,8 @@ impl HttpCache {
                 || parse(url).is_ok_and(|url| self.0.origins.check(&url).is_ok()))
     }
 
-    /// Fetches a URL and follows its redirects. `found` is the result of the fast-path lookup, if there was
-    /// one.
+    /// Fetches a URL and follows its redirects. `found` is the result of the cache lookup, if the caller has
+    /// already made one.
     async fn follow_redirects(
         &self,
         url: &str,

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// The maximum number of names in the log. On overflow, all responses in flight count as invalidated.
+/// The maximum number of URLs and tags in the log. On overflow, all responses in flight count as invalidated.
 const NAMES_MAX: usize = 10_000;
 
 /// Invalidations, numbered in sequence.
@@ -16,7 +16,7 @@ struct Log {
     count: u64,
     /// The sequence number of the last invalidation of the whole cache.
     all: u64,
-    /// The sequence number of the last invalidation of each name.
+    /// The sequence number of the last invalidation of each URL or tag.
     names: HashMap<String, u64>,
 }
 
@@ -42,7 +42,7 @@ impl InvalidationLog {
         }
     }
 
-    /// Whether any of `names` was invalidated after sequence number `count`.
+    /// Whether any of the URLs or tags in `names` was invalidated after sequence number `count`.
     pub(crate) fn invalidated_since<'n>(&self, count: u64, mut names: impl Iterator<Item = &'n str>) -> bool {
         let log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         log.all > count

@@ -61,7 +61,8 @@ pub(crate) struct Grace {
 }
 
 impl Grace {
-    /// Reads the periods from `Cache-Control`, falling back to `default`.
+    /// Reads the `stale-while-revalidate` and `stale-if-error` periods from `Cache-Control`, falling back to
+    /// `default`.
     pub(crate) fn of(headers: &HeaderMap, default: Self) -> Self {
         let mut grace = default;
         let lines = headers.get_all("cache-control").iter().filter_map(|line| line.to_str().ok());

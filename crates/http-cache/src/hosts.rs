@@ -21,7 +21,7 @@ pub(crate) struct Hosts {
 
 /// The error for a name that resolves only to forbidden addresses.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("its address belongs to this machine or a private network")]
+#[error("the host's address belongs to this machine or a private network")]
 pub(crate) struct Private;
 
 /// Normalises a host name or IP address to the form that it has in a parsed URL.

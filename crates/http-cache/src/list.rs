@@ -63,7 +63,8 @@ pub struct Answers {
     /// The deadline for the whole list, if any.
     until: Option<Deadline>,
     waiting: VecDeque<(usize, String)>,
-    /// Polled inline, because each request to an origin already runs in a separate task.
+    /// The requests in flight. They are polled here instead of being spawned, because each request to an
+    /// origin already runs in a separate task.
     asked: FuturesUnordered<PendingFetch>,
     /// Completed results in delivery order. `None` is a pending result that later ones must wait for.
     ready: VecDeque<Option<Fetched>>,
@@ -117,7 +118,8 @@ impl Answers {
             }
             // Buffered results count against the limit, so they cannot pile up behind a slow request.
             while self.count - self.waiting.len() - self.next < self.strategy.max_concurrent() {
-                // Without this, a fully cached list would starve other tasks.
+                // Yield to the scheduler periodically. Otherwise a fully cached list would starve other
+                // tasks.
                 consume_budget().await;
                 let Some((place, url)) = self.waiting.pop_front() else { break };
                 let mut asked = self.ask(place, url);

@@ -16,7 +16,8 @@ use crate::request::{OriginRequest, redacted};
 use crate::store::{CLAIM_TIME, Claim};
 use crate::terms::has_vary_wildcard;
 
-/// The timeout for a claim. A store that takes longer is assumed to have lost its quorum.
+/// The timeout for asking the shared store which cache sends a request. A store that takes longer is assumed
+/// to have lost its quorum.
 const CLAIM_WITHIN: Duration = Duration::from_secs(3);
 /// The initial and the maximum interval for polling whether another cache has stored the response.
 const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(20)];
@@ -72,8 +73,8 @@ impl HttpCache {
         Ok(answered?.0)
     }
 
-    /// Tries to claim the request. Returns `None` if the store fails, in which case every cache fetches
-    /// independently.
+    /// Asks the store whether this cache or another one should send the request. Returns `None` if the store
+    /// fails, in which case every cache fetches independently.
     async fn claim(&self, request: &str) -> Option<Claim> {
         match timeout(CLAIM_WITHIN, self.0.answer_index.store.claim(request, &self.0.name)).await {
             Ok(Ok(claim)) => Some(claim),

@@ -17,21 +17,23 @@ use crate::terms::unique;
 
 /// The number of lock stripes shared by all tags.
 const LOCKS: usize = 32;
-/// The retry interval for a claim that another cache holds.
+/// The retry interval while another cache is creating the mark (invalidation token) of the same tag.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// The period after which new responses get a new mark for a tag. A mark is retained for one further period,
-/// so it remains valid for at least this long after a response is stored.
+/// How often each tag gets a new mark, the token that its responses are validated against. The old mark is
+/// retained for one more period, so a response's mark stays valid for at least this long after the response
+/// is stored.
 const MARK_PERIOD_MS: u64 = 4 * 24 * 3_600 * 1_000;
 
-/// The two keys of a tag's marks. Responses of the current period use one, and responses of the previous
-/// period use the other. A mark is never rewritten to extend its life, because that could resurrect a
-/// concurrently invalidated mark and all its responses.
+/// The two store keys of a tag's marks (invalidation tokens). They alternate: responses of the current
+/// `MARK_PERIOD_MS` period use one, and responses of the previous period use the other. A mark is never
+/// rewritten to extend its life, because that could undo a concurrent invalidation and bring back all its
+/// responses.
 pub(crate) fn mark_keys(tag: &str) -> [String; 2] {
     [format!("tag:0:{tag}"), format!("tag:1:{tag}")]
 }
 
-/// Creates the marks for one cache.
+/// Creates the marks (per-tag invalidation tokens) for one cache.
 #[derive(Default)]
 pub(crate) struct Marks {
     locks: [Mutex<()>; LOCKS],
@@ -51,8 +53,8 @@ impl Marks {
         if let Some(mark) = read(store, &key, now_ms).await? {
             return Ok((key, mark));
         }
-        // Both waits have a timeout. Continuing without the lock or the claim causes a few cache misses at
-        // worst.
+        // Waiting for the local lock and for the store's claim both time out. Continuing without either
+        // causes a few cache misses at worst.
         let lock = &self.locks[(self.hasher.hash_one(tag) % LOCKS as u64) as usize];
         let _locked = timeout(CLAIM_TIME, lock.lock()).await;
         if let Some(mark) = read(store, &key, now_ms).await? {

@@ -110,9 +110,9 @@ impl FromStr for StoreKind {
 /// A stored response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// The store key, normally the URL. Further variants of a URL append a line break and their headers, and
-    /// tag marks start with `tag:`. Credentials are removed from the URL, and `#` and a digest are appended
-    /// instead.
+    /// The store key, normally the URL. For every variant of a URL but the first, a line break and the
+    /// request headers are appended. The keys of tag invalidation tokens start with `tag:`. Credentials are
+    /// removed from the URL, and `#` and a digest are appended instead.
     pub url: String,
     /// Text that describes when, and for which requests, the response may be used.
     #[serde(with = "text")]
@@ -149,24 +149,24 @@ pub trait AnswerStore: Send + Sync + 'static {
         Box::pin(async { Ok(Claim::Alone) })
     }
 
-    /// Releases a claim. If `is_kept` is `true`, the other caches read the response from the store. Otherwise
-    /// they each receive [`Claim::Alone`] for a while.
+    /// Releases the claim on a request. If `is_kept` is `true`, the response was stored and the other caches
+    /// read it from the store. Otherwise `claim` returns [`Claim::Alone`] to each of them for a while.
     fn release<'s>(&'s self, _request: &'s str, _is_kept: bool) -> StoreFuture<'s, ()> {
         Box::pin(async { Ok(()) })
     }
 }
 
-/// How long a claim lasts unless it is renewed.
+/// How long a cache's claim to send a request on behalf of all caches lasts, unless it is renewed.
 pub const CLAIM_TIME: Duration = Duration::from_secs(3);
 
 /// Which cache sends a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// The calling cache sends it, without coordinating with other caches.
+    /// The calling cache sends the request without coordinating with other caches.
     Alone,
-    /// The calling cache sends it on behalf of all caches.
+    /// The calling cache sends the request on behalf of all caches.
     Own,
-    /// Another cache is sending it.
+    /// Another cache is sending the request.
     Other,
 }
 

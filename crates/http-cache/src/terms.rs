@@ -31,8 +31,8 @@ pub(crate) struct EntryMetadata {
     /// the rest.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) family: String,
-    /// For each tag, the key of its mark and the mark's value when the response was stored. After the tag is
-    /// invalidated, the mark is missing or has a different value.
+    /// For each tag, the store key and the value of its mark (a random token) when the response was stored.
+    /// Invalidating the tag removes or changes the mark, which makes this response invalid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tags: Vec<(String, String)>,
 }

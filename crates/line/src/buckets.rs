@@ -153,5 +153,6 @@ pub(crate) fn table_name(name: &[u8]) -> Option<String> {
     std::str::from_utf8(name).ok().map(|name| format!("{TABLE_PREFIX}{name}"))
 }
 
-/// How long the registrar waits for a bucket to start. Shorter than the timeout of the registrar's callers.
+/// How long the registrar (the process that creates buckets) waits for a bucket to start. Shorter than the
+/// timeout of calls to the registrar.
 pub(crate) const START_WITHIN: Duration = CALL_LIMIT.saturating_sub(Duration::from_secs(1));

@@ -29,9 +29,9 @@ enum NextStep {
 
 /// An event that occurs while waiting for the next line.
 enum ConnectionEvent {
-    /// Bytes arrived, or the client closed the connection.
+    /// This many bytes arrived. Zero means that the client closed the connection.
     Read(usize),
-    /// A change of a bucket, or the end of its feed.
+    /// A change in a subscribed bucket, or `None` if the subscription has ended.
     FeedUpdate(Option<Change>),
 }
 

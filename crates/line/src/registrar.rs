@@ -153,7 +153,7 @@ impl Registrar {
     fn announce_table_changes(&self, catalog: &Catalog) {
         let bucket = |table: Arc<Table>| {
             let name = table.name().strip_prefix(TABLE_PREFIX).map(|name| name.as_bytes().into());
-            // Use the ID that stays the same when the table's rows move.
+            // `lasting_id` does not change when a table is moved, so a move is not mistaken for a new bucket.
             name.map(|name: Bytes| (name, table.lasting_id()))
         };
         let now: HashMap<Bytes, TableId> = tables(catalog).filter_map(bucket).collect();

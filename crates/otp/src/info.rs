@@ -53,7 +53,8 @@ pub struct ProcessInfo {
     /// Estimated memory in bytes: its task, table entry and mailbox slots. Excludes heap data owned by its
     /// state and messages.
     pub memory: usize,
-    /// Estimated time spent running on a thread since it started, in microseconds. One poll in 8 is timed.
+    /// Estimated time that the process has spent running, in microseconds. Extrapolated from timing one in
+    /// every 8 polls of its task.
     pub busy_us: u64,
     /// Milliseconds since it started.
     pub uptime_ms: u64,

@@ -202,7 +202,7 @@ impl Kernel {
     }
 }
 
-/// Locks both processes, lower pid first, and returns the guards in that order.
+/// Locks both processes, lower pid first. The guards are also returned in pid order, not in argument order.
 fn lock_both<'a>(a: &'a Process, b: &'a Process) -> (MutexGuard<'a, State>, MutexGuard<'a, State>) {
     let (first, second) = if a.pid < b.pid { (a, b) } else { (b, a) };
     let first = first.lock();

@@ -46,8 +46,8 @@ impl ProcessKind {
 }
 
 impl ProcessKind {
-    /// Whether this crate implements the process's message handling, so that user code cannot handle a
-    /// shutdown signal for it.
+    /// Whether this crate implements the process's message handling. If so, user code has no way to handle a
+    /// shutdown signal sent to the process.
     pub(crate) fn is_builtin(self) -> bool {
         match self {
             Self::Supervisor | Self::DynamicSupervisor | Self::EventManager | Self::ApplicationController => {

@@ -19,10 +19,10 @@ use crate::slot::Guard;
 use crate::small_map::SmallMap;
 use crate::sync::{AtomicBool, AtomicU64, Mutex, MutexGuard, Ordering};
 
-/// A queue of up to this length is read one message at a time. A longer queue is taken in one batch.
+/// A mailbox queue of up to this length is read one message at a time. A longer one is taken in one batch.
 const BATCH_THRESHOLD: usize = 4;
 
-/// An empty buffer with a larger capacity than this is freed.
+/// An empty message buffer is freed if its capacity exceeds this number of messages.
 const MAX_IDLE_CAPACITY: usize = 64;
 
 /// The recipient of a one-time exit notification.
@@ -92,7 +92,7 @@ impl State {
     }
 }
 
-/// The reason that a message was rejected, with the message.
+/// Why a mailbox rejected a message. Each variant hands the message back to the sender.
 #[derive(Debug)]
 pub(crate) enum Refused {
     /// The process has exited.
@@ -128,11 +128,11 @@ pub(crate) struct Process {
     ended: AtomicBool,
     /// Whether a sender is waiting for mailbox space.
     has_waiting_senders: AtomicBool,
-    /// Total user messages received. Only the process itself writes this field and `handled`.
+    /// Total user messages received. Only the process itself writes this counter.
     received: AtomicU64,
-    /// Total messages received, of all kinds.
+    /// Total messages received, of all kinds. Only the process itself writes this counter.
     pub(crate) handled: AtomicU64,
-    /// Total duration of the polls that were timed.
+    /// Total duration of the sampled polls of the process's task. Only some polls are timed.
     pub(crate) timed_ns: AtomicU64,
     state: Mutex<State>,
 }

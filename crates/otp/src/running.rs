@@ -13,7 +13,8 @@ use crate::panics::catch;
 use crate::reason::{ExitReason, IntoExit};
 use crate::sync::Ordering;
 
-/// One poll in this many is timed, because two clock reads cost as much as a short poll.
+/// Only one in this many polls of a process is timed, because the two clock reads cost as much as a short
+/// poll.
 pub(crate) const POLL_SAMPLE_INTERVAL: u8 = 8;
 
 pin_project! {

@@ -12,7 +12,7 @@ pub(crate) enum SmallMap<K, V> {
     Few(Vec<(K, V)>),
     #[expect(
         clippy::box_collection,
-        reason = "most maps are lists: unboxed, the table would double all of them"
+        reason = "most maps use `Few`, and an unboxed `HashMap` would double their size"
     )]
     Many(Box<HashMap<K, V>>),
 }

@@ -34,7 +34,7 @@ impl Table {
     /// A table of at most `limit` processes.
     pub(crate) fn new(limit: u32) -> Self {
         let shards = (0..SHARDS).map(|_| RwLock::new(Shard::default())).collect();
-        // An index is a slot number times the shard count. This limit keeps it within 32 bits.
+        // A pid's index is `slot * SHARDS + shard`. Cap the limit so that the index fits in 32 bits.
         let limit = limit.min(u32::MAX / SHARDS / 2);
         Self { shards, next: AtomicU32::new(0), live: AtomicU32::new(0), limit }
     }

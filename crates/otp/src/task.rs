@@ -146,7 +146,7 @@ impl<T: Send + 'static> Task<T> {
     }
 
     /// Waits up to `limit` for the value, like OTP's `Task.yield`. Returns `None` on timeout, and can then be
-    /// called again. No further result follows a `Some`.
+    /// called again. The result is returned only once.
     pub async fn yield_within(&mut self, limit: Duration) -> Option<Result<T>> {
         tokio::time::timeout(limit, poll_fn(|cx| self.poll_value(cx))).await.ok()
     }
@@ -157,7 +157,7 @@ impl<T: Send + 'static> Task<T> {
         self.unlink();
         self.system.exit(self.pid(), ExitReason::Shutdown);
         if let Some(outcome) = self.yield_within(limit).await {
-            // Exiting because of this shutdown signal is not a result.
+            // An exit caused by the shutdown signal does not count as a result of the task.
             let as_asked = matches!(&outcome, Err(Error::Exit(ExitReason::Shutdown)));
             return (!as_asked).then_some(outcome);
         }

@@ -77,7 +77,7 @@ impl Timers {
         Ok(timer)
     }
 
-    /// Inserts a timer and returns the action that the timer task needs.
+    /// Inserts a timer and returns whether the timer task must be started or woken as a result.
     pub(crate) fn add(
         &self,
         reference: Ref,
@@ -114,7 +114,7 @@ impl Timers {
         runs.then(|| timer.at.saturating_duration_since(Instant::now()))
     }
 
-    /// Delivers one due timer, or returns when the next timer is due.
+    /// Delivers one due timer. If none is due, returns the time at which the next one is due.
     pub(crate) fn next(&self) -> Step {
         let mut state = self.state.lock();
         let Some(entry) = state.due.first_entry() else {
@@ -135,7 +135,7 @@ impl Timers {
     }
 }
 
-/// The action that the timer task needs after a timer is added.
+/// What the caller must do with the timer task after adding a timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimerAction {
     /// The task is not running and must be spawned.

@@ -11,7 +11,7 @@ use mnemon_store::{Collection, Expiry, Op, Row, Value, When};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, RecordRef, Term};
 
-/// The schema of these records.
+/// The schema of a database's text form, with the attributes `key` and `value`.
 pub(super) fn schema(name: &str) -> Schema {
     Schema::builder(name)
         .attribute("key", AttributeType::Binary)

@@ -149,7 +149,7 @@ pub(super) fn is_quoted_text(field: &[u8], takes: AttributeType) -> bool {
         && matches!(takes, AttributeType::String | AttributeType::Binary | AttributeType::Any)
 }
 
-/// Decodes a JSON string, but only if an export would have written it as one.
+/// Decodes `field` as a JSON string, but only if an export would have JSON-encoded that string.
 fn quoted(field: &str, takes: AttributeType) -> Option<Term> {
     if !field.starts_with('"') {
         return None;
@@ -167,8 +167,9 @@ fn needs_quotes(text: &[u8], takes: AttributeType) -> bool {
     }
 }
 
-/// Parses an untyped field. It is a string unless its parsed value would be exported identically: `007`,
-/// `1E5` and `0.10` are strings.
+/// Parses a field of an untyped column as JSON. The field stays a string if its parsed value would be
+/// exported as different text, as with `007`, `1E5` and `0.10`. Arrays and objects are exempt from this
+/// comparison.
 fn any(field: &str) -> Term {
     if field.starts_with('"') {
         return quoted(field, AttributeType::Any).unwrap_or_else(|| field.into());
@@ -265,7 +266,7 @@ mod tests {
             check(Term::from(text), T::Any, text);
         }
         reads("{ \"a\": 1 }", T::Any, Term::map([(Term::from("a"), Term::from(1))]));
-        // Earlier releases exported such strings in quotes.
+        // Earlier releases put quotes around strings that look like numbers.
         reads("\"1E5\"", T::Any, Term::from("1E5"));
     }
 }

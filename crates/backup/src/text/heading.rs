@@ -98,7 +98,8 @@ fn delimiter_in(name: &str, schema: &Schema) -> Option<char> {
     "|,;\t:^~#!/ ".chars().find(|sign| name.contains(*sign) && name.split(*sign).any(is_key))
 }
 
-/// Resolves a column name. Case and surrounding spaces matter only if two attributes differ in nothing else.
+/// Resolves a column name to an attribute, ignoring surrounding spaces. Case is ignored too, unless two
+/// attribute names differ only in case.
 fn column(name: &[u8], schema: &Schema) -> Option<Column> {
     let name = std::str::from_utf8(name).ok()?;
     let of = |place: u16| Column::Attribute(usize::from(place));

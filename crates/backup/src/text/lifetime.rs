@@ -6,7 +6,7 @@
 use mnemon_store::Expiry;
 use mnemon_term::{Record, Term, json};
 
-/// The name of the member or column.
+/// The name of the JSON member or CSV column that holds a record's expiry time.
 pub const EXPIRES_AT: &str = "$expires_at";
 const NEVER: &str = "never";
 

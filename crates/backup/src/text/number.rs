@@ -50,7 +50,7 @@ impl FromStr for DecimalMark {
 /// How the numbers of a file are written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NumberFormat {
-    /// The mark given in the options.
+    /// The decimal mark that the import options specify, if any.
     pub(super) mark: Option<DecimalMark>,
     /// The decimal mark that the file's delimiter suggests, or `None` for a tab-separated file.
     pub(super) default_mark: Option<DecimalMark>,

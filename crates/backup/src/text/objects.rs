@@ -10,8 +10,9 @@ pub(super) struct Objects<R> {
     input: R,
     /// The line of the next byte, from 1.
     line: u64,
-    /// The last value read, and the line where it begins.
+    /// The raw text of the last value read.
     pub(super) text: Vec<u8>,
+    /// The line on which the last value read begins.
     pub(super) begins_at: u64,
     list: List,
 }
@@ -101,9 +102,9 @@ impl<R: BufRead> Objects<R> {
                         self.list = List::Begun;
                         return self.next();
                     }
-                    // An array that starts with an object is a list of records. The exception is a tagged
-                    // term such as {"$tuple":[…]}: the array is then a single record, and the term is its
-                    // key.
+                    // An array whose first element is an object is a list of records, unless that object is a
+                    // tagged term such as {"$tuple":[…]}. In that case the array is one record, with the
+                    // tagged term as its key.
                     Some(b'{') => {
                         self.begins_at = self.line;
                         self.read_value(&mut Nesting::default())?;

@@ -21,8 +21,9 @@ pub(super) struct Row {
     /// The end offset of each field.
     ends: Vec<usize>,
     at: Position,
-    /// The number, from 1, of the first field with ambiguous quotes: they enclose a delimiter or line break,
-    /// and more text follows the closing quote. Such quotes may belong to two different values.
+    /// The position, from 1, of the first field whose quoting is ambiguous: the quotes enclose a delimiter or
+    /// line break, and more text follows the closing quote. The two quotes may then belong to different
+    /// values.
     pub(super) ambiguous_field: Option<usize>,
 }
 
@@ -140,8 +141,9 @@ fn strip_line_ending(line: &[u8]) -> &[u8] {
 pub(super) struct Rows<R> {
     input: R,
     style: Style,
-    /// The last line read, with its terminator, and its number.
+    /// The last line read, including its terminator.
     line: Vec<u8>,
+    /// The number of the last line read.
     number: u64,
     pub(super) row: Row,
 }

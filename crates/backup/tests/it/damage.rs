@@ -41,7 +41,8 @@ async fn every_flipped_bit_is_found_and_a_restore_changes_nothing() {
                 BackupError::Corrupt { file, offset, .. } => {
                     assert!(file == "a.backup" && *offset <= at as u64, "{at}: {found}");
                 }
-                // The format version is checked before the checksum that would reveal the damage.
+                // A damaged version field is reported as an unknown format, because it is checked before the
+                // checksum.
                 BackupError::UnknownFormat { .. } => assert!((8..10).contains(&at), "{at}: {found}"),
                 other => panic!("{at}: {other}"),
             }

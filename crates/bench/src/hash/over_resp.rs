@@ -53,7 +53,7 @@ pub(crate) fn run(
                 small.measure(&server, generator, load(plan, &SMALL, pipeline))?;
                 large.measure(&server, generator, load(plan, &LARGE, pipeline))?;
             }
-            // The slowdown factor: above 1 is worse.
+            // How many times slower the large hash is than the small one.
             let costs = ratios(&small.ops, &large.ops);
             let cpu_costs = ratios(&large.cpu_us, &small.cpu_us);
             report.add(

@@ -16,8 +16,8 @@ pub(super) struct Comparison<'a> {
     pub(super) peer: Option<Peer<'a>>,
     /// The number of runs per server.
     pub(super) runs: u32,
-    /// The result names of each value, for Mnemon and for its peer. The ratio is computed from the first
-    /// value.
+    /// For each measured value, its column name for Mnemon and its column name for the peer. The reported
+    /// ratio compares the first value.
     pub(super) names: &'a [[&'static str; 2]],
 }
 

@@ -39,7 +39,7 @@ impl StandIn {
         self.directory.join("mnemon")
     }
 
-    /// A directory that holds no peer.
+    /// A directory that contains none of the programs that Mnemon is compared with.
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }

@@ -16,11 +16,11 @@ pub(super) struct Shape(Part);
 
 #[derive(Clone, Debug)]
 enum Part {
-    /// `'$_'`
+    /// `'$_'`: the whole record.
     Record,
-    /// `'$$'`
+    /// `'$$'`: the values of all variables.
     Variables,
-    /// `'$1'`
+    /// The value of one variable, such as `'$1'`.
     Variable(u16),
     /// The record's key, selected without a pattern.
     Key,
@@ -43,6 +43,8 @@ impl Shape {
         matches!(self.0, Part::Key)
     }
 
+    /// Parses the result expression of a match specification whose head is `head`.
+    ///
     /// # Errors
     /// Fails on a function call, or on a variable that the head does not bind.
     pub(super) fn of(term: &Term, head: &Pattern) -> Result<Self, ErrorReply> {

@@ -56,7 +56,7 @@ impl<E: Clone + Send + 'static> EventHandler<E> for StreamHandler<E> {
 
 /// Creates a stream and the event handler that feeds it.
 pub(crate) fn pair<E: Clone + Send + 'static>(capacity: usize) -> (impl EventHandler<E>, EventStream<E>) {
-    // The channel panics on a capacity of zero or above this maximum.
+    // tokio's `channel` panics if the capacity is zero or exceeds `MAX_PERMITS`.
     let (sender, events) = channel(capacity.clamp(1, tokio::sync::Semaphore::MAX_PERMITS));
     let missed = Arc::new(AtomicU64::new(0));
     (StreamHandler { events: sender, missed: missed.clone() }, EventStream { events, missed })

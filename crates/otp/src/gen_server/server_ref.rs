@@ -61,7 +61,7 @@ impl Deadline {
         Self { limit, at: deadline_after(limit) }
     }
 
-    /// Retries a refused send, waiting until the deadline for mailbox space.
+    /// Retries a send that the mailbox rejected, waiting until the deadline for mailbox space.
     async fn send(&self, process: &Process, refused: Refused) -> Result<()> {
         let Refused::Full(payload) = refused else { return Err(Error::NoProcess) };
         let left = self.at.saturating_duration_since(Instant::now());
@@ -162,7 +162,7 @@ impl<S: GenServer> ServerRef<S> {
         let deadline = Deadline::after(limit);
         let request = Payload::new(Request::<S>::Call(call, guard));
         if let Err(refused) = self.process.post(request) {
-            // Boxed, here and below, so that rare paths do not enlarge every caller's future.
+            // The futures of the rare paths are boxed so that they do not enlarge every caller's future.
             Box::pin(deadline.send(&self.process, refused)).await?;
         }
         let mut timer = pin!(tokio::time::sleep_until(deadline.at));

@@ -19,7 +19,7 @@ use crate::reason::ExitReason;
 use crate::slot::Guard;
 use crate::sys::{SysRequest, SysState};
 
-/// Calls whose caller has stopped waiting are pruned only once at least this many calls are pending.
+/// The minimum number of pending calls at which the server prunes the calls whose caller has stopped waiting.
 const MIN_PRUNE_THRESHOLD: usize = 16;
 
 /// The loop's next step.
@@ -51,7 +51,7 @@ struct LoopState<R> {
 ///
 /// This is a single async block to save memory in every server: a future stores a captured variable once, but
 /// stores a parameter of an async function twice.
-#[expect(clippy::manual_async_fn, reason = "an async function would keep its parameters twice")]
+#[expect(clippy::manual_async_fn, reason = "an async function would store its parameters twice")]
 pub(crate) fn serve<S: GenServer>(
     mut ctx: Context,
     args: S::Args,
@@ -138,9 +138,9 @@ fn fail_start(
     reason
 }
 
-/// Whether a trapped exit signal stops the server. A signal from the parent always does. If the server has no
-/// parent, a shutdown signal from outside any process stops it only if it is built into this crate. A
-/// user-defined server receives that signal as an ordinary message.
+/// Whether a trapped exit signal stops the server. A signal from the parent always does. A server without a
+/// parent is stopped by a shutdown signal from outside any process, but only if this crate implements the
+/// server (a supervisor, for example). A user-defined server receives that signal as an ordinary message.
 fn is_stop_signal(me: &Me, from: Pid, reason: &ExitReason) -> bool {
     match me.parent() {
         Some(parent) => parent == from,

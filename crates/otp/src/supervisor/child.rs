@@ -169,7 +169,8 @@ impl ChildSpec {
         Arc::new(|_| Box::pin(std::future::ready(Err(Error::Ignored))))
     }
 
-    /// Releases the start function, and everything it captured, of a child that will not be restarted.
+    /// Replaces the start function with the placeholder `never`, which frees everything that the function
+    /// captured. For a child that will not be restarted.
     pub(crate) fn release_start_fn(&mut self, never: &StartChild) {
         self.start = never.clone();
     }
@@ -215,7 +216,7 @@ impl ChildSpec {
         let started = async { (self.start)(me.clone()).await };
         match CatchPanic::new(started).await {
             Ok(Ok(pid)) => {
-                // Most start functions have already linked the child. This covers the rest.
+                // Link the child in case its start function did not. Linking twice has no effect.
                 me.link(pid);
                 Ok(Some(pid))
             }

@@ -40,7 +40,7 @@ pub(crate) async fn stop(ctx: &mut Context, pid: Pid, shutdown: Shutdown) -> Exi
             }
         },
     };
-    // If the child had already exited, the flushed signal has the real reason.
+    // If the child had already exited, the exit signal that was flushed from the mailbox has the real reason.
     earlier.unwrap_or(reason)
 }
 

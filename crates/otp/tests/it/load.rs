@@ -90,7 +90,7 @@ async fn a_crash_runs_through_thousands_of_links_made_at_the_same_time() {
                 Ok::<_, Error>(obey(me).await)
             })
             .unwrap();
-        // Some links have not been created yet at this point.
+        // Crash the root early, while processes are still being spawned and linked.
         assert!(pids.recv().await.is_some());
         let end = system.watch(root);
         system.exit(root, ExitReason::error("crash"));

@@ -131,8 +131,8 @@ fn a_name_given_back_while_its_holder_is_ending_is_given_back_once() {
         names.registry.listen(listener.pid);
         let other = names.ending(&holder);
         let given_back = names.registry.unregister(holder.pid, &1);
-        // Once released by either thread, the name can be registered, and the rest of the exit must not
-        // remove the new holder.
+        // Once `unregister` or the holder's exit has released the name, another process can register it. The
+        // remaining steps of the exit must not remove that new registration.
         let taken = names.registry.register(next.pid, 1, ());
         assert!(taken.is_ok() || !given_back, "{taken:?}");
         other.join().unwrap();
