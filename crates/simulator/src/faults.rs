@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, POLL};
+use crate::kinds::define_kinds;
 use crate::machine::network::Throttle;
 use crate::operations::membership::can_lose_a_node;
 
@@ -66,43 +67,21 @@ pub enum Fault {
 const DROP_EVERY: Duration = Duration::from_millis(700);
 
 impl Fault {
-    /// The names of all kinds of fault.
-    pub const KINDS: &[&str] = &[
-        "kill",
-        "power",
-        "sigterm",
-        "pause",
-        "suspend",
-        "cut",
-        "one-way",
-        "bridge",
-        "reset",
-        "slow-net",
-        "full",
-        "slow-disk",
-        "clock",
-        "wipe",
-    ];
-
-    /// One of [`Fault::KINDS`].
-    #[must_use]
-    pub fn kind(&self) -> &'static str {
-        match self {
-            Self::Kill => "kill",
-            Self::PowerLoss { .. } => "power",
-            Self::Terminate => "sigterm",
-            Self::Pause => "pause",
-            Self::Suspend => "suspend",
-            Self::Cut => "cut",
-            Self::OneWayCut { .. } => "one-way",
-            Self::BridgeCut(_) => "bridge",
-            Self::DropConnections => "reset",
-            Self::SlowLinks { .. } => "slow-net",
-            Self::FullDisk => "full",
-            Self::SlowDisk { .. } => "slow-disk",
-            Self::ClockJump { .. } => "clock",
-            Self::WipedDisk => "wipe",
-        }
+    define_kinds! {
+        Self::Kill => "kill",
+        Self::PowerLoss { .. } => "power",
+        Self::Terminate => "sigterm",
+        Self::Pause => "pause",
+        Self::Suspend => "suspend",
+        Self::Cut => "cut",
+        Self::OneWayCut { .. } => "one-way",
+        Self::BridgeCut(_) => "bridge",
+        Self::DropConnections => "reset",
+        Self::SlowLinks { .. } => "slow-net",
+        Self::FullDisk => "full",
+        Self::SlowDisk { .. } => "slow-disk",
+        Self::ClockJump { .. } => "clock",
+        Self::WipedDisk => "wipe",
     }
 
     /// The fault that the guarantees cover in the cluster's current state.
@@ -114,11 +93,18 @@ impl Fault {
     /// Injects the fault into some machines, and returns when it has ended.
     pub(crate) async fn inject(&self, cluster: &Cluster, nodes: &[usize], duration: Duration) {
         let class = match self {
+            // `Calm::note_exit` accounts for these when the process ends.
             Self::Kill | Self::PowerLoss { .. } | Self::Terminate | Self::WipedDisk => None,
             Self::SlowLinks { .. } | Self::SlowDisk { .. } | Self::ClockJump { .. } => {
                 Some(&cluster.calm.slowdowns)
             }
-            _ => Some(&cluster.calm.outages),
+            Self::Pause
+            | Self::Suspend
+            | Self::Cut
+            | Self::OneWayCut { .. }
+            | Self::BridgeCut(_)
+            | Self::DropConnections
+            | Self::FullDisk => Some(&cluster.calm.outages),
         };
         // A peer notices an absence a few seconds late, and absences add up.
         if cluster.scenario.settings.replace_after_s < 60 {
@@ -135,7 +121,15 @@ impl Fault {
                     sleep(DROP_EVERY.min(duration)).await;
                 }
             }
-            _ => {
+            Self::Pause
+            | Self::Suspend
+            | Self::Cut
+            | Self::OneWayCut { .. }
+            | Self::BridgeCut(_)
+            | Self::SlowLinks { .. }
+            | Self::FullDisk
+            | Self::SlowDisk { .. }
+            | Self::ClockJump { .. } => {
                 self.set(cluster, nodes, true);
                 let blocked = self.blocked_directions(cluster, nodes);
                 blocked.iter().for_each(|(from, to)| cluster.network.cut(*from, *to));
@@ -157,7 +151,8 @@ impl Fault {
             match self {
                 Self::Terminate => cluster.nodes[node].machine.terminate(),
                 Self::WipedDisk => cluster.replace(node),
-                _ => cluster.kill(node),
+                Self::Kill | Self::PowerLoss { .. } => cluster.kill(node),
+                _ => unreachable!("{self:?} does not stop a process"),
             }
             if let Self::PowerLoss { is_torn } = self {
                 let fate = if *is_torn { Fate::Torn(cluster.history.new_value()) } else { Fate::Lost };
@@ -198,7 +193,14 @@ impl Fault {
                     cluster.calm.has_clock_jumped.set(true);
                     machine.clocks.jump(by_ms * i64::from(sign));
                 }
-                _ => {}
+                // `blocked_directions` gives these their effect.
+                Self::Cut | Self::OneWayCut { .. } | Self::BridgeCut(_) => {}
+                // `inject` does not call this function for these.
+                Self::Kill
+                | Self::PowerLoss { .. }
+                | Self::Terminate
+                | Self::WipedDisk
+                | Self::DropConnections => {}
             }
         }
     }
@@ -215,7 +217,15 @@ impl Fault {
                 others.retain(|node| members.is_empty() || *node != members[position % members.len()]);
                 (true, true)
             }
-            _ => (false, false),
+            Self::Kill
+            | Self::Terminate
+            | Self::Pause
+            | Self::DropConnections
+            | Self::SlowLinks { .. }
+            | Self::FullDisk
+            | Self::SlowDisk { .. }
+            | Self::ClockJump { .. }
+            | Self::WipedDisk => (false, false),
         };
         let pairs = nodes.iter().flat_map(|node| others.iter().map(move |other| (*node, *other)));
         let directions = pairs.flat_map(|(node, other)| {

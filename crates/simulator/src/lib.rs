@@ -10,6 +10,7 @@ mod cluster;
 mod faults;
 mod history;
 mod invariants;
+mod kinds;
 pub mod known;
 mod machine;
 mod node;

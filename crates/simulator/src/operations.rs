@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{Client, Failure};
 use crate::cluster::Cluster;
+use crate::kinds::define_kinds;
 use crate::machine;
 use crate::scenario::{Copies, Placement, Storage, TableSpec};
 use crate::timeline::note;
@@ -91,25 +92,13 @@ fn skipped(reason: &str) -> Done {
 
 impl Operation {
     /// The names of all kinds of operation.
-    pub const KINDS: &[&str] = &[
-        "recreate",
-        "place",
-        "partition",
-        "add-copy",
-        "drop-copy",
-        "move-copy",
-        "transform",
-        "storage",
-        "clear",
-        "restore",
-        "join",
-        "leave",
-        "forget",
-        "replace",
-        "recover",
-        "rolling-restart",
-        "stop-if-allowed",
-    ];
+    pub const KINDS: &[&str] = &{
+        let mut all = [""; TableOperation::KINDS.len() + NodeOperation::KINDS.len()];
+        let (on_tables, on_nodes) = all.split_at_mut(TableOperation::KINDS.len());
+        on_tables.copy_from_slice(TableOperation::KINDS);
+        on_nodes.copy_from_slice(NodeOperation::KINDS);
+        all
+    };
 
     /// One of [`Operation::KINDS`].
     #[must_use]
@@ -122,21 +111,36 @@ impl Operation {
 
     /// The size of the smallest cluster in which the operation is possible.
     pub(crate) fn min_nodes(&self) -> usize {
-        use TableOperation::{AddCopy, DropCopy, MoveCopy};
+        use NodeOperation::{Forget, Join, Leave, Recover, Replace, RollingRestart, StopIfAllowed};
+        use TableOperation::{
+            AddCopy, ChangeStorage, Clear, DropCopy, MoveCopy, Partition, Place, Recreate, Restore, Transform,
+        };
         match self {
-            Self::Nodes(NodeOperation::Forget(_) | NodeOperation::Replace(_)) => 3,
-            Self::Nodes(NodeOperation::Leave | NodeOperation::Recover)
-            | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
-            _ => 1,
+            Self::Nodes(Forget(_) | Replace(_)) => 3,
+            Self::Nodes(Leave | Recover) | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
+            Self::Nodes(Join | RollingRestart | StopIfAllowed(_))
+            | Self::Table(_, Recreate(_) | Place(_) | Partition { .. } | Transform)
+            | Self::Table(_, ChangeStorage(_) | Clear | Restore { .. }) => 1,
         }
     }
 
     /// Whether the operation loses a machine, which the guarantees cover only in a calm cluster.
     pub(crate) fn needs_calm(&self) -> bool {
-        matches!(
-            self,
-            Self::Nodes(NodeOperation::Forget(_) | NodeOperation::Replace(_) | NodeOperation::Recover)
-        )
+        use NodeOperation::{Forget, Join, Leave, Recover, Replace, RollingRestart, StopIfAllowed};
+        match self {
+            Self::Nodes(Forget(_) | Replace(_) | Recover) => true,
+            Self::Nodes(Join | Leave | RollingRestart | StopIfAllowed(_)) | Self::Table(..) => false,
+        }
+    }
+
+    /// The number of machines that the operation takes from [`Cluster::spare`]. A run creates them at its start.
+    pub(crate) fn spare_machines(&self) -> usize {
+        use NodeOperation::{Forget, Join, Leave, Recover, Replace, RollingRestart, StopIfAllowed};
+        match self {
+            Self::Nodes(Join) => 1,
+            Self::Nodes(Leave | Forget(_) | Replace(_) | Recover | RollingRestart | StopIfAllowed(_))
+            | Self::Table(..) => 0,
+        }
     }
 
     /// Runs the operation through the node of machine `via`.
@@ -165,19 +169,17 @@ impl Operation {
 }
 
 impl TableOperation {
-    pub(crate) fn kind(&self) -> &'static str {
-        match self {
-            Self::Recreate(_) => "recreate",
-            Self::Place(_) => "place",
-            Self::Partition { .. } => "partition",
-            Self::AddCopy(_) => "add-copy",
-            Self::DropCopy(_) => "drop-copy",
-            Self::MoveCopy(..) => "move-copy",
-            Self::Transform => "transform",
-            Self::ChangeStorage(_) => "storage",
-            Self::Clear => "clear",
-            Self::Restore { .. } => "restore",
-        }
+    define_kinds! {
+        Self::Recreate(_) => "recreate",
+        Self::Place(_) => "place",
+        Self::Partition { .. } => "partition",
+        Self::AddCopy(_) => "add-copy",
+        Self::DropCopy(_) => "drop-copy",
+        Self::MoveCopy(..) => "move-copy",
+        Self::Transform => "transform",
+        Self::ChangeStorage(_) => "storage",
+        Self::Clear => "clear",
+        Self::Restore { .. } => "restore",
     }
 
     /// Whether the product supports the operation on the table as it is created.
@@ -200,16 +202,14 @@ impl TableOperation {
 }
 
 impl NodeOperation {
-    pub(crate) fn kind(&self) -> &'static str {
-        match self {
-            Self::Join => "join",
-            Self::Leave => "leave",
-            Self::Forget(_) => "forget",
-            Self::Replace(_) => "replace",
-            Self::Recover => "recover",
-            Self::RollingRestart => "rolling-restart",
-            Self::StopIfAllowed(_) => "stop-if-allowed",
-        }
+    define_kinds! {
+        Self::Join => "join",
+        Self::Leave => "leave",
+        Self::Forget(_) => "forget",
+        Self::Replace(_) => "replace",
+        Self::Recover => "recover",
+        Self::RollingRestart => "rolling-restart",
+        Self::StopIfAllowed(_) => "stop-if-allowed",
     }
 }
 

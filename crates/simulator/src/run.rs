@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, POLL};
 use crate::invariants::availability::{self, WITHIN_MS};
 use crate::invariants::{self, Invariant, alarms, convergence, durability, events, leftovers, no_crashes};
 use crate::machine::network::Network;
-use crate::operations::{NodeOperation, Operation, tables};
+use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::timeline::{self, NodeLogs, note};
@@ -31,7 +31,7 @@ const AFTERMATH: Duration = Duration::from_secs(1);
 pub fn run(scenario: Scenario, level: Level) -> ! {
     no_crashes::watch();
     tracing::subscriber::set_global_default(NodeLogs(level)).expect("each run has its own process");
-    let (settings, join) = (scenario.settings, Operation::Nodes(NodeOperation::Join));
+    let settings = scenario.settings;
     let tick = Duration::from_millis(settings.tick_ms.max(1));
     let mut sim = turmoil::Builder::new()
         .rng_seed(scenario.seed)
@@ -41,8 +41,8 @@ pub fn run(scenario: Scenario, level: Level) -> ! {
         .max_message_latency(Duration::from_millis(settings.max_latency_ms))
         .enable_random_order()
         .build();
-    let machines =
-        scenario.nodes + scenario.operations.iter().filter(|planned| planned.operation == join).count();
+    let spares: usize = scenario.operations.iter().map(|planned| planned.operation.spare_machines()).sum();
+    let machines = scenario.nodes + spares;
     let cluster = Rc::new(Cluster::new(scenario, Network::new(&mut sim, machines), machines));
     sim.client("clients", phases(cluster.clone()));
     while !sim.step().expect("the hosts return no errors") {
