@@ -7,7 +7,7 @@
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "this is a command-line program")]
 
 use std::hash::{BuildHasher, RandomState};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -165,8 +165,7 @@ fn load(seed_or_file: &str) -> Result<Scenario> {
     if let Ok(seed) = seed_or_file.parse() {
         return Ok(Scenario::from_seed(seed));
     }
-    let json = std::fs::read(seed_or_file).map_err(|cause| format!("cannot read {seed_or_file}: {cause}"))?;
-    Ok(serde_json::from_slice(&json).map_err(|cause| format!("{seed_or_file} is not a scenario: {cause}"))?)
+    Ok(Scenario::load(Path::new(seed_or_file))?)
 }
 
 /// Prints a run, and returns whether it has passed.

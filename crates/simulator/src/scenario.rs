@@ -3,6 +3,7 @@
 //! Operations and faults name nodes by position. A position is taken modulo the number of current members, so
 //! a scenario stays valid when parts of it are removed.
 
+mod file;
 mod generate;
 mod placement;
 mod sweep;

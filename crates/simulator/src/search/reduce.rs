@@ -71,3 +71,17 @@ fn remove_operation(scenario: &mut Scenario, index: usize) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Scenario, smaller};
+
+    #[test]
+    fn drawn_and_reduced_scenarios_are_valid() {
+        for scenario in (1..=300).map(Scenario::from_seed) {
+            for candidate in smaller(&scenario).iter().chain([&scenario]) {
+                assert_eq!(candidate.validate(), Ok(()), "{candidate}");
+            }
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! The stored scenarios of fixed faults and of known failures.
+//! The stored scenarios of fixed bugs and of known failures.
 
 use std::path::Path;
 
@@ -7,11 +7,11 @@ use mnemon_simulator::{Scenario, known};
 use crate::runner;
 
 #[test]
-fn the_scenarios_of_fixed_faults_pass() {
+fn the_scenarios_of_fixed_bugs_pass() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/fixed");
     let load = |entry: std::io::Result<std::fs::DirEntry>| {
         let file = entry.unwrap().path();
-        (serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap(), file)
+        (Scenario::load(&file).unwrap(), file)
     };
     let stored: Vec<(Scenario, _)> = std::fs::read_dir(directory).unwrap().map(load).collect();
     assert!(!stored.is_empty());
@@ -27,7 +27,7 @@ fn the_scenarios_of_fixed_faults_pass() {
 fn the_scenarios_of_known_failures_still_fail() {
     for known in known::ALL {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/known/{}.json", known.name));
-        let scenario: Scenario = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+        let scenario = Scenario::load(&file).unwrap();
         let found = known::explain(&scenario, &runner().run(&scenario));
         assert_eq!(found, Some(known.name), "if it is fixed, move its scenario to `scenarios/fixed`");
     }
