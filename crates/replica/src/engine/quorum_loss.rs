@@ -30,7 +30,13 @@ impl Engine {
             _ => return Ok(()),
         };
         let applied = self.context.shared.applied();
-        let changes_members = |entry: &raft::eraftpb::Entry| entry.get_entry_type() != EntryType::EntryNormal;
+        // As leader, this member may have appended the other's removal just before losing contact. That entry
+        // leads to the same configuration, so it is no reason to wait.
+        let removal = Some(MemberChange::Remove(other));
+        let is_other_change = |entry: &raft::eraftpb::Entry| {
+            entry.get_entry_type() != EntryType::EntryNormal
+                && !MemberChange::from_entry(&entry.context).is_ok_and(|change| change == removal)
+        };
         if !excluded.contains(&other)
             || excluded.contains(&own)
             || voters.is_joint()
@@ -38,11 +44,11 @@ impl Engine {
             || self.member.is_leader()
             || self.has_recent_leader()
             || !self.machine.has_confirmed_members()
-            || self.member.log().after(applied).any(changes_members)
+            || self.member.log().after(applied).any(is_other_change)
         {
             return Ok(());
         }
-        self.member.apply_change(Some(&MemberChange::Remove(other)))?;
+        self.member.apply_change(removal.as_ref())?;
         self.leasing.reset(&self.context.shared.lease, self.now_ms());
         self.member.campaign_if_sole_voter(own);
         let (group, node) = (self.group(), self.node_name(other));
