@@ -71,6 +71,8 @@ pub(crate) struct Journal {
     syncs: VecDeque<Synced>,
     /// Bytes written since the last snapshot started.
     written: u64,
+    /// Whether the current wait for disk space has been logged.
+    pub(crate) has_warned_of_no_space: bool,
 }
 
 /// The position at which the log continues after a snapshot.
@@ -89,6 +91,7 @@ impl Journal {
             unsynced: VecDeque::new(),
             syncs: VecDeque::new(),
             written: 0,
+            has_warned_of_no_space: false,
         }
     }
 
@@ -133,6 +136,7 @@ impl Journal {
             unwritten: VecDeque::from([start]),
             unsynced: VecDeque::new(),
             written: 0,
+            has_warned_of_no_space: false,
         };
         Ok((journal, opened, found))
     }

@@ -1,6 +1,7 @@
-//! Handles a full disk on the leader: it transfers leadership, and fails new proposals until then.
+//! Handles a full disk. The leader transfers leadership, and fails new proposals until then.
 //!
-//! A follower with a full disk does not block the group. It acknowledges nothing until it has space.
+//! A follower with a full disk does not block the group. It acknowledges nothing until it has space. A new
+//! member cannot even record the leader's term, so it does not reply and is not sent a snapshot.
 
 use std::sync::atomic::Ordering;
 
@@ -10,9 +11,15 @@ use super::Engine;
 const HAND_OVER_TICKS: u64 = 200;
 
 impl Engine {
-    /// Checks whether this leader has disk space for its log.
+    /// Checks whether this member has disk space for its log. Warns once each time that it has to wait.
     pub(super) fn check_disc_space(&mut self) {
-        let cause = self.journal.no_space_cause().filter(|_| self.member.is_leader());
+        let cause = self.journal.no_space_cause();
+        let has_warned = std::mem::replace(&mut self.journal.has_warned_of_no_space, cause.is_some());
+        if !has_warned && let Some(cause) = &cause {
+            let group = self.group();
+            tracing::warn!(group, %cause, "cannot write the log of a replica; waiting for disk space");
+        }
+        let cause = cause.filter(|_| self.member.is_leader());
         let shared = &self.context.shared;
         if cause.is_none() && !shared.is_full.load(Ordering::Relaxed) {
             return;
