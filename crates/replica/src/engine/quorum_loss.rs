@@ -62,13 +62,18 @@ impl Engine {
         if self.member.is_leader() || self.has_recent_leader() {
             return Ok(());
         }
+        // The only voter has every committed entry, so it loses nothing.
+        let was_only_voter =
+            self.member.voters().voters == [self.base.own] && !self.member.voters().is_joint();
         self.force_single_voter(self.base.own)?;
         self.is_recovery_unlogged = true;
         self.member.campaign_if_sole_voter(self.base.own);
-        tracing::warn!(
-            group = self.group(),
-            "forced recovery: this node continues alone; writes that only the other nodes had are lost"
-        );
+        if !was_only_voter {
+            tracing::warn!(
+                group = self.group(),
+                "forced recovery: this node continues alone; writes that only the other nodes had are lost"
+            );
+        }
         Ok(())
     }
 
