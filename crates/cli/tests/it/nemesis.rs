@@ -57,7 +57,7 @@ fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
     println!("repeat with MNEMON_SEED={seed}");
     let schedule = &Schedule::new(setting("MNEMON_NEMESIS_ROUNDS").unwrap_or(10));
     let place = place("nemesis");
-    let machines = Machines::new(&place);
+    let machines = Machines::new(&place, schedule.rounds);
     let nodes = &Nodes::new(&place, schedule);
     let clients = &Clients::new(nodes);
     guarded(nodes, || {

@@ -16,8 +16,12 @@ use crate::full::Mounted;
 const LIBRARY: &str = "faults.so";
 /// The node whose disk is small enough to fill.
 pub(super) const SMALL_DISC: usize = 1;
-/// Enough for the preallocated logs of all groups.
-const SMALL_DISC_MB: u32 = 1_000;
+
+/// Enough for the preallocated logs of all groups. Groups are never deleted, and the operations add a disk group
+/// of up to 48 MB to the node about every fourth round. The file system is in RAM, so it is not much larger.
+fn small_disc_mb(rounds: u64) -> u32 {
+    u32::try_from(rounds.saturating_mul(15).max(1_000)).expect("the number of rounds is realistic")
+}
 
 /// The faults of one node's machine. The node reads them from memory shared with the test.
 pub(crate) struct Machine(File);
@@ -63,9 +67,9 @@ impl Machine {
 }
 
 /// Fills the file system that contains `ballast`.
-fn fill_disc(ballast: &Path) {
+fn fill_disc(ballast: &Path, size_mb: u32) {
     let mut file = File::create(ballast).expect("a full disc takes an empty file");
-    let refused = (0..=SMALL_DISC_MB * 16).find_map(|_| file.write_all(&[1; 64 << 10]).err());
+    let refused = (0..=size_mb * 16).find_map(|_| file.write_all(&[1; 64 << 10]).err());
     assert_eq!(refused.map(|cause| cause.kind()), Some(ErrorKind::StorageFull));
 }
 
@@ -109,10 +113,10 @@ pub(super) struct Machines {
 }
 
 impl Machines {
-    pub(super) fn new(place: &Path) -> Self {
+    pub(super) fn new(place: &Path, rounds: u64) -> Self {
         std::fs::create_dir_all(place).expect("the tests' directory can be written");
         build(place);
-        let small_disc = Mounted::at(place.join(name(SMALL_DISC)), SMALL_DISC_MB).ok();
+        let small_disc = Mounted::at(place.join(name(SMALL_DISC)), small_disc_mb(rounds)).ok();
         if small_disc.is_none() {
             println!("no disk will be full, because no file system can be mounted here");
         }
@@ -172,7 +176,7 @@ impl Machines {
             }
             Fault::FullDisc if self.small_disc.is_some() => {
                 let ballast = nodes.data(node).join("ballast");
-                fill_disc(&ballast);
+                fill_disc(&ballast, small_disc_mb(nodes.schedule.rounds));
                 pause();
                 std::fs::remove_file(ballast).expect("it is there");
             }
