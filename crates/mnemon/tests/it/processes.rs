@@ -42,8 +42,10 @@ async fn nodes_call_each_other_and_hear_when_one_ends() {
     assert_eq!(all.replies.into_iter().map(|(_, name)| name).collect::<Vec<_>>(), names(&["n1", "n2", "n3"]));
     assert!(all.failed.is_empty(), "{:?}", all.failed);
     assert!(one.ping("n3", LIMIT).await.is_ok());
-    let large = vec![7_u8; 5 << 20];
-    nodes[1].cluster().register("length", async |bytes: Vec<u8>| bytes.len());
+    // A string is copied whole. Unoptimised code takes seconds to decode as many elements of a `Vec`, during
+    // which it can delay heartbeats until the connection is closed.
+    let large = "7".repeat(5 << 20);
+    nodes[1].cluster().register("length", async |text: String| text.len());
     assert_eq!(one.call_within::<usize>("n2", "length", &large, LIMIT).await, Ok(large.len()));
 
     // Watch a server on n3, then stop n3. The watcher must be notified that the server has exited.
