@@ -8,7 +8,7 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, but with a fresh seed, and what takes too long for it.
-all: _verify-fresh (verify "docs" "benchmarks" "release") (crash "200") (nemesis "200") (sim "600")
+all: _verify-fresh (verify "docs" "package" "benchmarks" "release") (crash "200") (nemesis "200") (sim "600")
 
 _verify-fresh:
     MNEMON_SEED="$(date +%s)" bash .ci/run

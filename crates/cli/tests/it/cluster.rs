@@ -368,6 +368,7 @@ fn the_lab_cuts_kills_and_heals() {
 }
 
 #[test]
+#[ignore = "takes minutes: `just all` runs it"]
 fn the_lab_shows_a_cache_whose_nodes_come_and_go() {
     show_cache(3, 2, 5_000..5_001);
 }

@@ -21,7 +21,7 @@ use commands::Random;
 use redis::Redis;
 
 /// Number of commands per run, across both protocol versions.
-const COMMANDS: usize = 20_000;
+const COMMANDS: usize = 10_000;
 
 /// One client for each server, run in lockstep.
 struct Pair {

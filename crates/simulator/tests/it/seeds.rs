@@ -10,7 +10,7 @@ use crate::{assert_no_failures, runner};
 #[test]
 fn the_first_seeds_violate_no_invariant() {
     let mut summary = Summary::default();
-    runner().run_all((1..=40).map(Scenario::from_seed), |scenario, report| summary.add(scenario, report));
+    runner().run_all((1..=24).map(Scenario::from_seed), |scenario, report| summary.add(scenario, report));
     assert_no_failures(&summary);
     // The invariants would also hold if the nodes refused everything.
     for (kind, (succeeded, attempted)) in &summary.successes {

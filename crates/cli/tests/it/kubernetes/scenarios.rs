@@ -12,6 +12,7 @@ use crate::cluster::ask;
 use crate::process::wait_until;
 
 #[test]
+#[ignore = "takes minutes: `just all` runs it"]
 fn an_update_under_load_loses_no_write_and_empties_no_cache() {
     let Some(kubernetes) = Kubernetes::start("kubernetes_update") else { return };
     kubernetes.apply();
