@@ -12,9 +12,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mnemon_store::{SchemaChange, StoreError, TableId};
+use mnemon_store::{GuardedChange, SchemaChange, StoreError, TableId};
 
 use super::partitions::spread;
+use super::placeholders::table_named;
 use super::placing::aside;
 use super::{Catalog, Partitioned, partition_number};
 use crate::error::TableError;
@@ -163,7 +164,7 @@ impl Catalog {
     pub(super) async fn create_partition(&self, schema: Schema) -> Result<(), TableError> {
         let created = match self.create_placed(schema.clone()).await {
             // Left over from an interrupted create or drop.
-            Err(TableError::TableExists(name)) => match self.drop_name(&name).await {
+            Err(TableError::TableExists(name)) => match self.free_partition_name(&name).await {
                 Ok(()) => self.create_placed(schema).await,
                 Err(cause) => Err(cause),
             },
@@ -175,6 +176,18 @@ impl Catalog {
                 Err(TableError::Transforming(table_of_partition(&name).unwrap_or(&name).to_owned()))
             }
             created => created.map(drop),
+        }
+    }
+
+    /// Drops the leftover partition of this name, or revokes the name's reservation. A node that was killed
+    /// while it created the partition would otherwise hold the name until it restarts.
+    async fn free_partition_name(&self, name: &str) -> Result<(), TableError> {
+        let main = self.main_group(name)?;
+        match (self.drop_name(name).await, table_named(main.store(), name)) {
+            (Err(TableError::NoTable(_)), Some(reserved)) => {
+                Ok(main.change_guarded(GuardedChange::Revoke(reserved)).await?)
+            }
+            (dropped, _) => dropped,
         }
     }
 

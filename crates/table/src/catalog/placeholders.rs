@@ -75,7 +75,7 @@ impl<S: Serialize> Located<S> {
 }
 
 /// Finds an open or reserved table by the name in its definition.
-fn table_named(store: &Store, name: &str) -> Option<TableId> {
+pub(super) fn table_named(store: &Store, name: &str) -> Option<TableId> {
     store.copies().iter().find_map(|copy| {
         let schema = serde_json::from_slice::<Schema>(&copy.definition()).ok()?;
         (schema.name() == name).then(|| copy.id())
