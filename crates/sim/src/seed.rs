@@ -27,10 +27,9 @@ impl Seed {
     /// Returns an independent random stream for one of the test's threads or tasks.
     #[must_use]
     pub fn random(&self, stream: u64) -> Random {
-        let mut random = Random(self.value ^ stream.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        // Advance once, so that streams whose states differ in only a few bits start differently.
-        random.next();
-        random
+        // Hash both numbers. States that differ by a small multiple of the generator's increment would give
+        // the same sequence, only shifted.
+        Random(Random(Random(self.value).next() ^ stream).next())
     }
 }
 
