@@ -104,6 +104,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_streams_of_a_small_seed_do_not_overlap() {
+        let seed = Seed { value: 1, test: "overlap" };
+        let draws = (0..10).flat_map(|stream| {
+            let mut random = seed.random(stream);
+            (0..100).map(move |_| random.next())
+        });
+        assert_eq!(draws.collect::<std::collections::BTreeSet<_>>().len(), 1_000);
+    }
+
+    #[test]
     fn streams_of_one_seed_repeat_and_differ() {
         let seed = Seed { value: 7, test: "streams" };
         let take = |stream| {

@@ -26,8 +26,8 @@ pub(super) async fn deliver(host: Arc<Host>, number: usize) {
             tokio::task::yield_now().await;
         } else {
             thread.wakeup_queue.arrival().await;
-            // The size of the next batch of wakeups grows with the number of commands run. Do not count the
-            // commands that ran while the queue was empty, because they delayed no wakeup.
+            // The size of the next batch of wakeups grows with the number of commands run. Commands that ran
+            // while the queue was empty kept no wakeup waiting, so restart the count.
             seen = commands();
         }
     }

@@ -11,7 +11,7 @@ use super::{Failure, NOT_CONNECTED};
 use crate::cluster::Cluster;
 use crate::node::RESP_PORT;
 
-/// A client of one node. Its futures may be dropped; it then uses a new connection.
+/// A client of one node. Cancelling a request is safe: the next request reconnects.
 pub(crate) struct Client {
     pub(crate) cluster: Rc<Cluster>,
     pub(crate) node: usize,

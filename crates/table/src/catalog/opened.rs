@@ -29,7 +29,7 @@ impl Places {
         opened.placeholder.is_none_or(|id| id == placeholder.id).then_some(opened.id)
     }
 
-    /// The table of this name in this group, if the name now belongs to a different table of the same group.
+    /// The ID of the table that is open under `name` in `group`, if a newer table of that group has taken the name.
     pub(super) fn superseded_table(&self, group: u32, name: &str) -> Option<TableId> {
         let placeholder = self.placeholders.get(name).filter(|placeholder| placeholder.group == group)?;
         let opened = self.opened.get(&(group, name.to_owned()))?;
