@@ -145,7 +145,7 @@ pub(super) enum Reply {
     ClientPort(Option<u16>),
     /// The reply to a probe.
     Replica(ReplicaState),
-    /// The node has no rows of the disk group. The number changes whenever it deletes a replica or restarts.
+    /// The node has no rows of the disk group. Holds a value that changes if the node deletes a replica or restarts.
     Absent(u64),
 }
 
