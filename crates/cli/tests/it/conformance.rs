@@ -41,7 +41,7 @@ struct Feature {
     front_end: FrontEnd,
     /// Its row in the feature matrix.
     name: &'static str,
-    /// Whether it changes the table's definition, so that it needs a table of its own.
+    /// Whether it changes the table's definition, and therefore needs a separate table.
     alters_table: bool,
     check: Check,
 }

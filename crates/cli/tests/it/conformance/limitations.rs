@@ -8,7 +8,7 @@ use super::{Deviation, Feature};
 pub(super) struct Limitation {
     /// Its heading in the manual.
     pub(super) title: &'static str,
-    /// What happens and why, for the manual.
+    /// The explanation that the manual shows.
     pub(super) reason: &'static str,
     placements: &'static [Placement],
     /// Whether it also affects nodes that have a replica.

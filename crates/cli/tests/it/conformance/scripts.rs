@@ -2,7 +2,7 @@
 //!
 //! | Line | Meaning |
 //! |---|---|
-//! | `# NAME` | Starts a feature. With `#!`, the feature gets a table of its own. |
+//! | `# NAME` | Starts a feature. With `#!`, the feature gets a separate table. |
 //! | `a> REQUEST` | Sends a request. Clients `a` and `b` use the node under test, and `z` uses another node. |
 //! | `z* REQUEST` | Repeats a request until the script ends, for notifications that start after a delay. |
 //! | `a< REPLY` | Requires the client's next reply or notification. `…` matches any text. |
