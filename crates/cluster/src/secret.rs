@@ -55,6 +55,14 @@ impl Secret {
         Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
+    /// Derives the seed with which the nodes of a cluster hash keys. It differs from every proof and signature.
+    #[must_use]
+    pub fn hash_seed(&self) -> [u64; 4] {
+        let tag = self.sign(b"hash seed");
+        let words = tag.as_ref().as_chunks::<8>().0;
+        std::array::from_fn(|index| u64::from_le_bytes(words[index]))
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.is_empty
     }
@@ -119,6 +127,13 @@ mod tests {
         for other in others {
             assert!(!secret.is_proved(Side::Dialler, &other, &proof));
         }
+    }
+
+    #[test]
+    fn hash_seed_depends_on_the_secret_alone() {
+        let seed = Secret::new("cobalt").hash_seed();
+        assert_eq!(seed, Secret::new("cobalt\n").hash_seed());
+        assert!(Secret::new("nickel").hash_seed().iter().all(|word| !seed.contains(word)));
     }
 
     #[test]

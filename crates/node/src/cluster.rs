@@ -16,6 +16,7 @@ mod forwarding;
 mod founding;
 mod group_links;
 mod groups;
+mod hash_seed;
 mod joining;
 mod leaving;
 mod local_databases;
@@ -266,6 +267,7 @@ impl Cluster {
             directory: Some(directory),
             join: settings.join,
             expect: settings.expect,
+            has_secret: settings.secret.is_some(),
             copies: settings.copies,
             name: name.to_owned(),
             address: advertised,

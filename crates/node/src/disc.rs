@@ -13,7 +13,7 @@ use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_disc::volume;
 use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig};
 use mnemon_platform::lock_blocking;
-use mnemon_store::{Clock, Loading, SchemaJob, StorageChange, StoreConfig, StoreError, TableId};
+use mnemon_store::{Loading, SchemaJob, StorageChange, StoreConfig, StoreError, TableId};
 use mnemon_table::schema::Storage;
 use mnemon_table::{Catalog, DATABASES, DefaultStorage, StorageController, TableError};
 use parking_lot::Mutex;
@@ -105,7 +105,7 @@ impl Disc {
     /// `Data`: the directory is in use by another node or is damaged, or an I/O error occurred.
     pub(crate) fn open(
         path: &Path,
-        clock: Box<dyn Clock>,
+        config: StoreConfig,
         default: DefaultStorage,
         bytes: DiscBytes,
     ) -> Result<Self, NodeError> {
@@ -117,7 +117,6 @@ impl Disc {
         }
         let trees = volume::current().row_trees(&path.join(ROWS_DIRECTORY), bytes.blocks());
         let mut opened = None;
-        let config = StoreConfig::new(clock);
         let catalog = Catalog::recovered(config, default, |store| {
             store.set_row_trees(trees, bytes.changes());
             let monotonic_clock = Box::new(SystemMonotonicClock::new());

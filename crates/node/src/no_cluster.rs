@@ -53,6 +53,10 @@ impl Cluster {
         Ok(None)
     }
 
+    pub(crate) fn hash_seed(_settings: &ClusterSettings) -> Option<[u64; 4]> {
+        None
+    }
+
     pub(crate) fn address(&self) -> SocketAddr {
         match *self {}
     }

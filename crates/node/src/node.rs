@@ -9,7 +9,7 @@ use std::time::Duration;
 use mnemon_backup::Backups;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
-use mnemon_store::{Clock, Durability};
+use mnemon_store::{Durability, StoreConfig};
 use mnemon_table::{Catalog, StorageController, TableError};
 
 use crate::backups::NodeBackups;
@@ -50,12 +50,12 @@ pub(crate) struct Base {
 /// Opens the node's local tables, from the data directory if there is one.
 async fn open_tables(
     data: Option<PathBuf>,
-    clock: Box<dyn Clock>,
+    config: StoreConfig,
     default: Option<Durability>,
     bytes: DiscBytes,
 ) -> Result<(Arc<Catalog>, Option<Arc<Disc>>), NodeError> {
-    let Some(path) = data else { return Ok((Arc::new(Catalog::local(clock)), None)) };
-    let disc = open(path, clock, default, bytes).await?;
+    let Some(path) = data else { return Ok((Arc::new(Catalog::local(config.clock)), None)) };
+    let disc = open(path, config, default, bytes).await?;
     Ok((disc.catalog().clone(), Some(disc)))
 }
 
@@ -74,7 +74,11 @@ impl Node {
         let (name, data) = (settings.name, settings.data);
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };
-        let (catalog, disc) = open_tables(data.clone(), settings.clock, default, bytes).await?;
+        let mut config = StoreConfig::new(settings.clock);
+        if let Some(seed) = Cluster::hash_seed(&settings.cluster) {
+            config.hash_seed = seed;
+        }
+        let (catalog, disc) = open_tables(data.clone(), config, default, bytes).await?;
         let last_handle = disc.clone();
         let assemble = async move {
             let directory = data.as_deref();
@@ -260,11 +264,11 @@ async fn or_never<T>(future: Option<impl Future<Output = T>>) -> T {
 /// Opens the data directory on a blocking thread.
 async fn open(
     path: PathBuf,
-    clock: Box<dyn Clock>,
+    config: StoreConfig,
     databases: Option<Durability>,
     bytes: DiscBytes,
 ) -> Result<Arc<Disc>, NodeError> {
-    let open = move || Disc::open(&path, clock, databases, bytes);
+    let open = move || Disc::open(&path, config, databases, bytes);
     let opened = mnemon_platform::spawn_blocking(open).await;
     let disc = opened.unwrap_or_else(|stopped| Err(NodeError::Data(stopped.to_string()))).map(Arc::new)?;
     let controller: Weak<dyn StorageController> = Arc::downgrade(&disc) as Weak<dyn StorageController>;

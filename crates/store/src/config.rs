@@ -16,7 +16,8 @@ pub struct StoreConfig {
     /// Shards per `set` or `bag` table, rounded up to a power of two. More shards allow more concurrent
     /// writers and cost about 300 bytes each per table. Default: 32 per core.
     pub shards: usize,
-    /// Keys of the hash function. Unpredictable ones keep clients from choosing keys that collide.
+    /// Keys of the hash function. Unpredictable ones keep clients from choosing keys that collide. Stores with
+    /// the same seed scan a `set` or `bag` in the same order, regardless of their shard counts.
     pub hash_seed: [u64; 4],
     /// Memory limit for the before-images of open snapshots. When it is exceeded, the oldest snapshot is
     /// closed.

@@ -88,6 +88,7 @@ pub struct Catalog {
     /// The engine of this node's local tables.
     pub(crate) replica: Arc<dyn Replica>,
     groups: Groups,
+    group_hash_seed: Mutex<[u64; 4]>,
     /// Whether this node belongs to any replication group.
     has_groups: AtomicBool,
     /// False until this node has caught up with its replication groups after starting.
@@ -218,6 +219,7 @@ impl Catalog {
         let feed = Arc::new(Feed::default());
         config.sink = Some(feed.clone() as Arc<dyn Sink>);
         Self {
+            group_hash_seed: Mutex::new(config.hash_seed),
             replica: engine(config),
             groups: Groups::default(),
             has_groups: AtomicBool::new(false),

@@ -1,8 +1,8 @@
 //! Hash scans: the raw rows of a `set` in hash order, starting from a cursor.
 //!
 //! A cursor (a "place") is a key's hash truncated to 53 bits, so that every client can represent it as a
-//! number. It needs no server state and stays valid as the table grows or shrinks. Rows that exist throughout
-//! a scan are always returned.
+//! number. It needs no server state and stays valid as the table grows or shrinks, and on every store with the
+//! same hash seed. Rows that exist throughout a scan are always returned.
 
 use std::ops::Bound;
 
@@ -140,8 +140,9 @@ impl TableVersion {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::sync::Arc;
 
-    use mnemon_store::{Cause, Expiry, ManualClock, Op, TableOp, When};
+    use mnemon_store::{Cause, Expiry, LocalReplica, ManualClock, Op, Store, StoreConfig, TableOp, When};
 
     use super::*;
     use crate::catalog::Catalog;
@@ -186,6 +187,29 @@ mod tests {
         for count in [1, 2, 10, 200, 201, 1_000] {
             assert!(walk(count) == all, "{count}");
         }
+    }
+
+    #[test]
+    fn a_cursor_is_valid_in_every_group_with_any_shard_count() {
+        let local = catalog();
+        let group = |shards: usize| {
+            let config = StoreConfig { shards, ..local.group_store(Box::new(ManualClock::at(1))) };
+            Catalog::with_replica(config, |config| Arc::new(LocalReplica::new(Store::new(config))))
+        };
+        let (narrow, wide) = (group(1), group(512));
+        let tables = [local.database(0), narrow.database(0), wide.database(0)];
+        for table in &tables {
+            (0..3_000).for_each(|number| drop(table.submit(&put(number)).ready()));
+        }
+        let mut rows = Vec::new();
+        let mut from = Some(0);
+        for table in tables.iter().cycle() {
+            let Some(place) = from else { break };
+            let scanned = table.hash_scan(State::Present, place, 7).unwrap();
+            rows.extend(scanned.rows);
+            from = scanned.next;
+        }
+        assert_eq!((rows.len(), keys(&rows).len()), (3_000, 3_000));
     }
 
     #[test]

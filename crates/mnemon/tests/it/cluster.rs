@@ -86,6 +86,55 @@ async fn all_nodes_open_one_table_and_a_new_type_adds_fields() {
     stop(nodes).await;
 }
 
+/// Writes 50 orders and returns their keys in traversal order.
+async fn fill(table: &Table<Order>) -> Vec<u32> {
+    for id in 0..50 {
+        table.write(&Order { id, what: "nuts".into() }).await.unwrap();
+    }
+    let keys = traverse(std::slice::from_ref(table)).await;
+    assert_eq!(keys.len(), 50);
+    keys
+}
+
+/// Traverses a table with `first` and `next`, using the handles in turn. Stops after 100 keys.
+async fn traverse(handles: &[Table<Order>]) -> Vec<u32> {
+    let mut keys: Vec<u32> = Vec::new();
+    for handle in handles.iter().cycle().take(100) {
+        let next = match keys.last() {
+            Some(last) => handle.next(last).await.unwrap(),
+            None => handle.first::<u32>().await.unwrap(),
+        };
+        let Some(key) = next else { break };
+        keys.push(key);
+    }
+    keys
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_keeps_its_key_order_on_every_replica() {
+    let nodes = cluster("key_order", 2).await;
+    let local = nodes[0].create_table::<Order>("orders").index("what").await.unwrap();
+    let keys = fill(&local).await;
+    nodes[0].place_table("orders", Placement::All).await.unwrap();
+    assert_eq!(traverse(&[local, orders(&nodes[1]).await]).await, keys);
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_have_the_same_key_order_without_a_secret() {
+    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("key_order_without_secret");
+    drop(std::fs::remove_dir_all(&place));
+    let builder =
+        |name: &str| Node::builder().name(name).data(place.join(name)).cluster(([127, 0, 0, 1], 0).into());
+    let one = builder("n1").start().await.unwrap();
+    let table = orders(&one).await;
+    let keys = fill(&table).await;
+    let join = one.cluster_addr().map(|address| address.to_string());
+    let two = builder("n2").join(join).start().await.unwrap();
+    assert_eq!(traverse(&[table, orders(&two).await]).await, keys);
+    stop(vec![one, two]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_from_all_nodes_are_serializable() {
     let nodes = cluster("shared_counters", 3).await;

@@ -22,7 +22,7 @@ use super::groups::GroupController;
 use super::moving::Moving;
 use super::peers::Peers;
 use super::service::{Reply, Request, Service, decode, encode};
-use super::{State, announce, local_databases};
+use super::{State, announce, hash_seed, local_databases};
 use crate::disc::{Disc, random_uuid};
 
 /// Timeout for a join request.
@@ -37,6 +37,7 @@ pub(super) struct Entering {
     pub(super) join: Vec<String>,
     /// How many nodes start together, one of which founds the cluster.
     pub(super) expect: Option<usize>,
+    pub(super) has_secret: bool,
     /// Placement of the databases, used if this node founds the cluster.
     pub(super) copies: Placement,
     pub(super) name: String,
@@ -77,18 +78,25 @@ impl Entering {
             let started_ms = self.catalog.now_ms();
             move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms())
         }));
-        let store = Store::new(self.catalog.group_store(Box::new(clock.clone())));
         let Some(mut directory) = self.directory.take() else { return Ok(()) };
         let has_cluster = directory.membership().is_some();
         // Set before the slow log replay, so that other nodes do not mistake this one for a non-member.
         self.peers.has_cluster.store(has_cluster, Ordering::SeqCst);
         let service = Arc::new(Service::new(&self.peers, &self.controller.copies, &self.catalog));
         self.peers.links().serve(service);
+        let empty_store = || Store::new(self.catalog.group_store(Box::new(clock.clone())));
         match directory.membership() {
             Some(_) => {}
-            None if self.join.is_empty() => self.found(&mut directory, &store).await?,
-            None => self.join(&mut directory, &store).await?,
+            None if self.join.is_empty() => self.found(&mut directory, &empty_store()).await?,
+            None => self.join(&mut directory, &empty_store()).await?,
         }
+        // The seed must be final before the store of any replica is created.
+        if !self.has_secret
+            && let Some(membership) = directory.membership()
+        {
+            self.catalog.set_group_hash_seed(hash_seed::from_cluster_id(membership.cluster));
+        }
+        let store = empty_store();
         self.serve(directory, store, clock).await
     }
 

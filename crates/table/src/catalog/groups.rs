@@ -56,11 +56,18 @@ impl SchemaWatcher for CatalogSchemaWatcher {
 }
 
 impl Catalog {
-    /// Returns the store configuration for a group whose tables belong to this catalog.
+    /// Returns the store configuration for a group whose tables belong to this catalog. All groups hash keys
+    /// with the same seed, so a scan cursor stays valid when its table moves to another group.
     #[must_use]
     pub fn group_store(&self, clock: Box<dyn Clock>) -> StoreConfig {
         let sink = Some(self.feed.clone() as Arc<dyn Sink>);
-        StoreConfig { sink, ..StoreConfig::new(clock) }.beside(self.store())
+        let hash_seed = *self.group_hash_seed.lock();
+        StoreConfig { sink, hash_seed, ..StoreConfig::new(clock) }.beside(self.store())
+    }
+
+    /// Sets the hash seed for later calls of [`Catalog::group_store`]. The default is the local store's seed.
+    pub fn set_group_hash_seed(&self, seed: [u64; 4]) {
+        *self.group_hash_seed.lock() = seed;
     }
 
     /// Returns the watcher through which a group's engine reports table changes to this catalog.
