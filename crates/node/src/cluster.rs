@@ -32,6 +32,7 @@ mod probe;
 mod processes;
 mod questions;
 mod ram_groups;
+mod read_hints;
 mod readiness;
 mod recovering;
 mod service;
@@ -115,6 +116,7 @@ async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Op
             controller.clone().keep(main.clone()),
             controller.clone().replicate_eventual(main.clone()),
             clean_up(controller.catalog.clone()),
+            controller.clone().send_read_hints(),
             controller.clone().track_missing_replicas(main.clone()),
             controller.clone().watch_outages(main.clone()),
             controller.clone().reinstate_after_leave(main.clone()),

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use crate::clock::Clock;
 use crate::event::Sink;
+use crate::read_hints::HintBuffer;
 use crate::store::Store;
 
 /// Store configuration.
@@ -39,6 +40,8 @@ pub struct Counters {
     pub(crate) long_commits: AtomicUsize,
     /// The number of replicas that reject all access because they are loading or damaged.
     pub(crate) closed: Arc<AtomicUsize>,
+    /// The keys read from bounded replicated tables.
+    pub(crate) read_hints: Arc<HintBuffer>,
 }
 
 impl StoreConfig {

@@ -23,6 +23,7 @@ use crate::index::Index;
 use crate::key_waiters::KeyWaiters;
 use crate::kind::Kind;
 use crate::old_versions::Dropped;
+use crate::read_hints::HintBuffer;
 use crate::row::Row;
 use crate::rows::{HashedKey, Position, Rows, leading_hash};
 use crate::shard::Shard;
@@ -90,6 +91,8 @@ pub struct TableReplica {
     entries: AtomicI64,
     /// The total size of the rows, maintained only for tables with size limits.
     bytes: AtomicI64,
+    /// The buffer that reports reads to other replicas. `None` for a local or unbounded table.
+    pub(crate) read_hints: Option<Arc<HintBuffer>>,
     /// Cached totals over all shards.
     pub(crate) totals: CachedTotals,
     /// The table definition, which only the layers above the store interpret.
@@ -140,6 +143,7 @@ impl TableReplica {
             shards: (0..1u64 << shard_bits).map(shard).collect(),
             kept: AtomicDurability::new(spec.disc),
             unlogged: AtomicBool::new(false),
+            read_hints: (id.is_shared() && spec.is_bounded()).then(|| counters.read_hints.clone()),
             spec,
             shard_bits,
             hasher,
@@ -238,16 +242,9 @@ impl TableReplica {
 
     /// Whether rows are evicted to keep the replica within its bounds.
     #[must_use]
+    #[inline]
     pub fn is_bounded(&self) -> bool {
         self.spec.is_bounded()
-    }
-
-    /// Records a read for the eviction policy. Scans skip this, or they would mark every row as hot.
-    #[inline]
-    pub fn record_access(&self, row: &Row) {
-        if self.spec.is_bounded() {
-            row.record_read();
-        }
     }
 
     #[inline]
@@ -317,10 +314,11 @@ impl TableReplica {
         Ok((row, last_removal))
     }
 
-    /// Returns the current row of an in-memory table, even if it has expired and awaits deletion.
+    /// Returns the current row of an in-memory table, even if it has expired. Does not count as a read for eviction.
     #[must_use]
     pub fn get_including_expired(&self, key: &[u8]) -> Option<Row> {
-        self.get(key).ok()?.0
+        let at = self.at(key);
+        self.shard(at).read().get(at).cloned()
     }
 
     /// Whether a commit after `clock` may have written or deleted this key, even if its value is now the same. There

@@ -4,7 +4,7 @@
 //! after releasing the lock, and before-images and events need no copy. A changed row is a new `Row`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 
 use triomphe::ThinArc;
 
@@ -28,6 +28,8 @@ struct Header {
     flags: u8,
     /// The number of recent reads. Only bounded tables maintain it.
     heat: AtomicU8,
+    /// The number of the last batch of read hints that included the row, or 0.
+    hint_batch: AtomicU16,
 }
 
 impl Drop for Header {
@@ -108,6 +110,7 @@ impl Row {
             key_len: u32::try_from(key.len()).expect("front ends limit a key's length far below 4 GiB"),
             flags: if expires_at.is_some() { HAS_EXPIRY } else { 0 },
             heat: AtomicU8::new(0),
+            hint_batch: AtomicU16::new(0),
         };
         let expiry = expires_at.map(u64::to_le_bytes);
         let parts = [expiry.as_ref().map_or(&[][..], |bytes| bytes), key, body];
@@ -270,6 +273,14 @@ impl Row {
         if seen < HEAT_MAX {
             heat.store(seen + 1, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn hint_batch(&self) -> u16 {
+        self.header().hint_batch.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_hint_batch(&self, number: u16) {
+        self.header().hint_batch.store(number, Ordering::Relaxed);
     }
 
     pub(crate) fn heat(&self) -> u8 {

@@ -139,7 +139,10 @@ impl RowSlot for RowGuard<'_, '_> {
         if let Some(row) = in_place
             && row.overwrite(version, body)
         {
-            copy.record_access(row);
+            // Every replica applies the write, so it needs no read hint.
+            if copy.is_bounded() {
+                row.record_read();
+            }
         } else {
             let old = self.put(Row::bytes(version, expires_at, self.at.key, body));
             self.free(old);

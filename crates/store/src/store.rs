@@ -275,7 +275,7 @@ impl Store {
             if copy.is_bounded()
                 && let Some(row) = shard.get(of)
             {
-                row.record_read();
+                copy.record_access(row);
             }
             shard.rows.get_at(of, clock)
         })?;

@@ -22,6 +22,7 @@ mod partitions;
 mod placeholders;
 mod placer;
 mod placing;
+mod read_hints;
 mod relocating;
 mod remote;
 mod reservation;

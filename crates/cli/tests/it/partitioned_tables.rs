@@ -169,6 +169,28 @@ fn partitions_evict_within_their_share_and_two_nodes_get_a_warning() {
     wait_until(|| {
         crate::http::request(cluster.node(0), "GET /api/v1/alarms", &[], "").contains("\"two_nodes\"")
     });
+    let create = "T.CREATE views ATTRS id:int,user,seen MAXENTRIES 40 CONSISTENCY eventual";
+    ask::<()>(&mut client, &create.split(' ').collect::<Vec<_>>()).unwrap();
+    for table in ["pages", "views"] {
+        for at in 0..2 {
+            let mut reader = cluster.client(at);
+            // Read hints are asynchronous, so the record may be evicted before the first one arrives.
+            wait_until(|| reads_prevent_eviction(&mut client, &mut reader, table));
+        }
+    }
+}
+
+/// Whether a new record that only `reader` reads outlasts 200 later writes.
+fn reads_prevent_eviction(writer: &mut Connection, reader: &mut Connection, table: &str) -> bool {
+    ask::<()>(writer, &["T.DELETE", table, "1000"]).expect("it is deleted");
+    write(writer, table, 1000);
+    let mut is_present = false;
+    for id in 0..200 {
+        write(writer, table, id);
+        is_present =
+            ask::<Vec<String>>(reader, &["T.READ", table, "1000"]).is_ok_and(|read| !read.is_empty());
+    }
+    is_present
 }
 
 #[test]

@@ -10,6 +10,7 @@ use mnemon_distribution::{Cluster as Processes, DownReason};
 use mnemon_http::MonitoredNode;
 use mnemon_replica::Member;
 use mnemon_resp::Host;
+use mnemon_table::Catalog;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -22,12 +23,13 @@ use super::departures::Departures;
 use super::discovering::Beacon;
 use super::eventual::EventualReplicas;
 use super::group_links::MemberMap;
+use super::read_hints::{READ_HINTS, receive_read_hints};
 use super::service::{decode, encode};
 use super::sightings::{FailureDetector, GOSSIP_MESSAGE, NodeLiveness};
 use super::stopping::FORWARDED_MAX;
 
 /// The last byte of a message gives its type: a Raft message (preceded by the group number), [`Published`],
-/// or a process message.
+/// a process message, gossip or read hints.
 pub(super) const CONSENSUS: u8 = 1;
 const PUBLISHED: u8 = 2;
 /// The type byte of a message between processes.
@@ -178,7 +180,13 @@ impl Peers {
     }
 
     /// Dispatches a message from a member.
-    pub(super) fn receive(&self, copies: &Copies, from: &Peer, mut message: Vec<u8>) {
+    pub(super) fn receive(
+        &self,
+        copies: &Copies,
+        catalog: &Weak<Catalog>,
+        from: &Peer,
+        mut message: Vec<u8>,
+    ) {
         match message.pop() {
             Some(CONSENSUS) => {
                 let Some((rest, group)) = message.split_last_chunk() else { return };
@@ -202,6 +210,11 @@ impl Peers {
                 }
             }
             Some(GOSSIP_MESSAGE) => self.receive_gossip(from.node, &message),
+            Some(READ_HINTS) => {
+                if let Some(catalog) = catalog.upgrade() {
+                    receive_read_hints(&catalog, &message);
+                }
+            }
             // Ignore message types of newer versions.
             _ => {}
         }

@@ -177,7 +177,7 @@ impl Handler for Service {
         if let Some((peers, copies)) = self.peers.upgrade().zip(self.copies.upgrade())
             && peers.members.number_of(from.node).is_some()
         {
-            peers.receive(&copies, from, message);
+            peers.receive(&copies, &self.catalog, from, message);
         }
     }
 

@@ -22,7 +22,7 @@ struct GossipHandler(Weak<Peers>, Copies);
 impl Handler for GossipHandler {
     fn receive(&self, from: &Peer, message: Vec<u8>) {
         if let Some(peers) = self.0.upgrade() {
-            peers.receive(&self.1, from, message);
+            peers.receive(&self.1, &Weak::new(), from, message);
         }
     }
 
