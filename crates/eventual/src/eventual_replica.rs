@@ -202,9 +202,10 @@ impl EventualReplica {
             shard.gone.clear();
             last = Some(shard);
         }
-        last.into_iter().for_each(|shard| {
-            shard.news.push(LocalWrite { table: table.number(), key: None, timestamp, names: None })
-        });
+        if let Some(shard) = last {
+            let table = table.number();
+            shard.news.push(LocalWrite { table, key: None, timestamp, names: None, is_invalidation: false });
+        }
     }
 
     /// Commits several operations atomically on this node. Other nodes apply them key by key.

@@ -20,6 +20,7 @@ mod conflicts;
 mod eventual_replica;
 mod hand_over;
 mod hybrid_clock;
+mod invalidation;
 mod key_timestamps;
 mod merging;
 mod messages;

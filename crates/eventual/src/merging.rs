@@ -76,11 +76,16 @@ impl EventualReplica {
             }
         }
         merging.clear(table.cleared());
+        let is_newer = change.latest() > merging.parts.latest();
         let is_complete = merging.merge_expiry(change, now_ms);
         let has_ended = merging.discard_expired(change, now_ms);
         let has_changed_type = merging.take(change);
         if merging.parts.expires_at.is_some_and(|at_ms| at_ms <= now_ms) {
             merging.mark_expired(locked.row().as_ref());
+        }
+        if is_newer && merging.ops.is_empty() {
+            // The store invalidates a lease only when it applies an operation.
+            table.copy.end_lease(&change.key);
         }
         self.apply(&mut locked, merging, now_ms, change.latest());
         if let Some(end) = has_changed_type.or(has_ended) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::sync::futures::Notified;
 
-use crate::change::{Change, PartFilter};
+use crate::change::{Bytes, Change, PartFilter};
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::KeyTimestamps;
@@ -58,6 +58,12 @@ pub(crate) enum Item<'a> {
         timestamp: HybridTimestamp,
     },
     SetChange(#[serde(borrow)] Change<'a>),
+    /// A deletion of the key removed nothing on the sender.
+    Invalidated {
+        table: u32,
+        #[serde(borrow, with = "serde_bytes")]
+        key: Bytes<'a>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -166,6 +172,9 @@ impl EventualReplica {
         let Some(key) = &news.key else {
             return append(&Item::Cleared { table: news.table, timestamp: news.timestamp }, to);
         };
+        if news.is_invalidation {
+            return append(&Item::Invalidated { table: news.table, key: Bytes::Borrowed(&key[..]) }, to);
+        }
         self.append_key(&table, key, PartFilter::At(news.timestamp, news.names.as_deref()), to)
     }
 
@@ -269,6 +278,11 @@ impl EventualReplica {
                 Item::Cleared { table, timestamp } => {
                     if let Some(table) = self.table_numbered(table) {
                         self.merge_clearing(&table, timestamp);
+                    }
+                }
+                Item::Invalidated { table, key } => {
+                    if let Some(table) = self.table_numbered(table) {
+                        table.copy.end_lease(&key);
                     }
                 }
             }

@@ -225,6 +225,7 @@ impl EventualReplica {
         if timestamp <= table.cleared() {
             return;
         }
+        table.copy.end_all_leases();
         table.clear_before(timestamp);
         let mut scan = Scan::all();
         while let Ok(Some(page)) = scan.next_page(&self.store, &table.copy, None) {

@@ -3,6 +3,7 @@
 mod clearing;
 mod counters;
 mod last_write;
+mod leases;
 mod leaving;
 
 use std::collections::BTreeMap;

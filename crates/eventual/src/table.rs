@@ -31,6 +31,8 @@ pub(crate) struct LocalWrite {
     pub(crate) key: Option<Arc<[u8]>>,
     pub(crate) timestamp: HybridTimestamp,
     pub(crate) names: Names,
+    /// Whether the write changed nothing, and only invalidates the key's lease on the other nodes.
+    pub(crate) is_invalidation: bool,
 }
 
 /// A deleted key, or a key with deleted elements. Its timestamps are retained until all nodes have the
@@ -221,7 +223,7 @@ impl<'t> Locked<'t> {
 
     /// Queues the local write with this timestamp for replication.
     pub(crate) fn queue_for_replication(&mut self, timestamp: HybridTimestamp, names: Names) {
-        let news = LocalWrite { table: self.table.number(), key: Some(self.key.into()), timestamp, names };
-        self.shard.news.push(news);
+        let (table, key) = (self.table.number(), Some(self.key.into()));
+        self.shard.news.push(LocalWrite { table, key, timestamp, names, is_invalidation: false });
     }
 }

@@ -219,9 +219,12 @@ impl EventualReplica {
     ) {
         let Ok(outcome) = outcome else { return };
         if let Some(at_ms) = before.ended_at {
-            return self.record_expiry(locked, at_ms);
+            self.record_expiry(locked, at_ms);
+            return self.queue_invalidation(locked, op, time_ms);
         }
-        let Some(mut written) = self.written(locked, op, outcome, clock) else { return };
+        let Some(mut written) = self.written(locked, op, outcome, clock) else {
+            return self.queue_invalidation(locked, op, time_ms);
+        };
         if let Op::Put { expiry: Expiry::At(at_ms), .. } = op
             && *at_ms <= time_ms
         {

@@ -55,6 +55,16 @@ impl TableReplica {
         self.shard(self.at(key)).write().leases.0.insert(key.into(), number);
         Lease { copy: self.clone(), key: key.into(), number }
     }
+
+    /// Invalidates the lease of a key that was changed on another replica.
+    pub fn end_lease(&self, key: &[u8]) {
+        self.shard(self.at(key)).write().leases.0.remove(key);
+    }
+
+    /// Invalidates all leases, because the table was cleared on another replica.
+    pub fn end_all_leases(&self) {
+        self.shards.iter().for_each(|shard| shard.write().leases.end_all());
+    }
 }
 
 impl Lease {

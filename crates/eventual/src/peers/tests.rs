@@ -7,7 +7,7 @@ fn at(time_ms: u64) -> HybridTimestamp {
 }
 
 fn news(timestamp: HybridTimestamp) -> LocalWrite {
-    LocalWrite { table: 1, key: Some(b"k"[..].into()), timestamp, names: None }
+    LocalWrite { table: 1, key: Some(b"k"[..].into()), timestamp, names: None, is_invalidation: false }
 }
 
 #[test]
