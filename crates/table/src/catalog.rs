@@ -6,6 +6,7 @@ mod bulk_load;
 mod changes;
 mod cleanup;
 mod commits;
+mod competing_creation;
 mod dropping;
 mod eventual;
 mod eventual_partitions;

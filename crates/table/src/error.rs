@@ -106,8 +106,8 @@ pub enum TableError {
     /// The table has no running change to cancel.
     #[error("table {0:?} has no running change to cancel; the change has finished or was never started")]
     NoChange(String),
-    /// The table's records are being transformed, moved or restored.
-    #[error("table {0:?} is being transformed, moved or restored; retry when that has finished")]
+    /// The table is being created, or its records are being transformed, moved or restored.
+    #[error("table {0:?} is being created, transformed, moved or restored; retry when that has finished")]
     Transforming(String),
     /// The attribute has no index.
     #[error("table {table:?} has no index on {attribute:?}; add one, or use a query or pattern instead")]

@@ -19,7 +19,7 @@ use super::{Table, to_ms};
 use crate::layout::{fits, with_fields};
 use crate::shape::{Shape, field_indexes, shape_of};
 
-/// Pause between attempts to open a table that is being transformed.
+/// Pause between attempts to open a table that is being created or transformed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Defines a table. Await the builder to create it. Returned by
@@ -268,13 +268,9 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                     continue;
                 }
                 match create(&catalog, schema.clone()).await {
-                    // Another caller, here or on another node, created the table first. Open it instead.
-                    Err(Error::TableExists(_)) if opens => {
-                        catalog.wait_for_reserved(&name).await;
-                        if matches!(catalog.table_anywhere(&name), Err(Error::Loading { .. })) {
-                            // This node is still receiving its replica.
-                            tokio::time::sleep(RETRY_INTERVAL).await;
-                        }
+                    // Another caller, here or on another node, has created the table or is still creating it.
+                    Err(Error::TableExists(_) | Error::Transforming(_)) if opens => {
+                        tokio::time::sleep(RETRY_INTERVAL).await;
                     }
                     created => return Table::created(created?),
                 }

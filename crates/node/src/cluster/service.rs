@@ -380,7 +380,7 @@ async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
                 .to_owned(),
         );
     };
-    match catalog.create(schema).await {
+    match catalog.try_create(schema).await {
         Ok(_) => Reply::Taken,
         Err(TableError::TableExists(_)) => Reply::TableExists,
         Err(refused) => failed_change(refused),

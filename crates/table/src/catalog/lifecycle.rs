@@ -39,11 +39,13 @@ impl Drop for UndefinedTableGuard<'_> {
 }
 
 impl Catalog {
-    /// Creates a table.
+    /// Creates a table. If another node is creating a table of this name, waits for the outcome: this returns
+    /// `TableExists` once that table is usable here, and creates the table if the other attempt fails.
     ///
     /// # Errors
     /// `TableExists`, also for database names; `Unsupported` for a disk table without a data directory;
-    /// `DiscFull`, `Store`: the table was not created. `NoCopy`: the table was created, but on other nodes.
+    /// `Transforming` if the other attempt is unfinished after ten seconds; `DiscFull`, `Store`: the table was
+    /// not created. `NoCopy`: the table was created, but on other nodes.
     pub async fn create(&self, schema: Schema) -> Result<Arc<Table>, TableError> {
         let name = schema.name().to_owned();
         match self.create_anywhere(schema).await? {
@@ -52,11 +54,12 @@ impl Catalog {
         }
     }
 
-    /// Like [`create`](Self::create), but returns `None` instead of an error if this node gets no replica.
+    /// Like [`create_anywhere`](Self::create_anywhere), but does not wait for a competing creation. For
+    /// internal use by the cluster.
     ///
     /// # Errors
-    /// Same as `create`, without `NoCopy`.
-    pub fn create_anywhere(&self, schema: Schema) -> Boxed<'_, Option<Arc<Table>>> {
+    /// Same as `create_anywhere`, but `TableExists` also if the name is only reserved.
+    pub fn try_create(&self, schema: Schema) -> Boxed<'_, Option<Arc<Table>>> {
         Box::pin(async move {
             let may_be_partition = *schema.placement() != Placement::Local && !schema.is_eventual();
             if partition_number(schema.name()).is_some() && !may_be_partition {
