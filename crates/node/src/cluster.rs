@@ -40,6 +40,7 @@ mod sightings;
 mod splits;
 mod status;
 mod stopping;
+mod subscribers;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -334,6 +335,7 @@ impl Cluster {
             self.tasks.push(tokio::spawn(client_ports::follow(Arc::downgrade(&self.status.peers))));
         }
         self.status.peers.connect_clients(host);
+        self.tasks.push(tokio::spawn(subscribers::exchange(Arc::downgrade(&self.status.peers))));
         let relay: Weak<dyn Relay> = Arc::downgrade(&self.tables) as Weak<dyn Relay>;
         host.set_relay(relay);
     }

@@ -18,13 +18,18 @@ use crate::protocol::writer;
 
 /// The kind of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// A named channel.
     Channel,
     /// All channels that match a pattern.
     Pattern,
     /// A shard channel, which Redis Cluster would keep on one shard.
     Shard,
+}
+
+impl Kind {
+    /// All kinds, in the order of their discriminants.
+    pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
 }
 
 /// The subscribers of one channel or pattern, by client ID.
@@ -94,7 +99,7 @@ impl Broker {
         now_ms: u64,
     ) -> (usize, Vec<Arc<ClientHandle>>) {
         let (mut receivers, mut asleep) = (0, Vec::new());
-        if self.subscribed_name_count.load(Ordering::SeqCst) == 0 {
+        if self.is_empty() {
             return (receivers, asleep);
         }
         let mut give = |listeners: &Subscribers, message: &Message| {
@@ -118,6 +123,23 @@ impl Broker {
             }
         }
         (receivers, asleep)
+    }
+
+    /// Number of deliveries that [`Broker::publish`] would make. O(patterns).
+    pub(crate) fn receivers(&self, kind: Kind, channel: &[u8]) -> usize {
+        let mut subscriber_maps = self.subscriber_maps.lock();
+        let by_name = subscriber_maps.of(kind).get(channel).map_or(0, BTreeMap::len);
+        if kind != Kind::Channel {
+            return by_name;
+        }
+        let patterns = subscriber_maps.patterns.iter();
+        let matching = patterns.filter(|(pattern, _)| glob::matches_case_sensitive(pattern, channel));
+        by_name + matching.map(|(_, listeners)| listeners.len()).sum::<usize>()
+    }
+
+    /// Whether there are no subscriptions.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.subscribed_name_count.load(Ordering::SeqCst) == 0
     }
 
     /// The channels that match a pattern, sorted by name.

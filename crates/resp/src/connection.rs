@@ -168,6 +168,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let (turn, commands) = self.run_batch();
             self.show();
             self.record_buffer_size();
+            if let Some(reported) = self.session.take_subscriber_report() {
+                reported.await;
+            }
             if !self.wait_until_durable(first).await? {
                 return self.close_gracefully().await;
             }

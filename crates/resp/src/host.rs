@@ -1,6 +1,7 @@
 //! State shared by the sessions of one server: the catalog, settings, clients, channels and counters.
 
 mod clients;
+mod subscribers;
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -23,6 +24,7 @@ use crate::keyspace::{Keyspace, KeyspaceEvents};
 use crate::memory::MemoryWatch;
 use crate::pause::Pause;
 use crate::random_source::RandomSource;
+use crate::remote_subscribers::RemoteSubscribers;
 use crate::script::Scripts;
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
@@ -61,10 +63,16 @@ impl Default for Settings {
     }
 }
 
-/// Sends published messages and forwarded commands to other nodes.
+/// Sends published messages, subscriber counts and forwarded commands to other nodes.
 pub trait Relay: Send + Sync + 'static {
     /// Sends a message to the subscribers on the other nodes. Must not block.
     fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]);
+
+    /// Reports to the other nodes that the number of local subscribers to `name` has changed. Must not block.
+    fn subscribers_changed(&self, kind: Kind, name: &[u8]);
+
+    /// Waits, for a short time at most, until the reachable nodes have received all earlier changes.
+    fn subscribers_reported(&self) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 
     /// Runs a command on a node that has replicas of its tables, and returns the reply.
     fn forward(&self, command: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>>;
@@ -107,6 +115,7 @@ pub struct Host {
     pub(crate) client_registry: ClientRegistry,
     pub(crate) client_memory: ClientMemory,
     pub(crate) broker: Broker,
+    remote_subscribers: RemoteSubscribers,
     pub(crate) keyspace: Keyspace,
     relay: OnceLock<Weak<dyn Relay>>,
     pub(crate) slowlog: SlowLog,
@@ -150,6 +159,7 @@ impl Host {
             client_registry: ClientRegistry::default(),
             client_memory: ClientMemory::default(),
             broker: Broker::default(),
+            remote_subscribers: RemoteSubscribers::default(),
             keyspace: Keyspace::new(settings.keyspace_events),
             relay: OnceLock::new(),
             slowlog: SlowLog::default(),
@@ -347,12 +357,14 @@ impl Host {
         self.relay.get().and_then(Weak::upgrade)
     }
 
-    /// Publishes a message to a channel's subscribers on all nodes. Returns the number of local deliveries.
+    /// Publishes a message to a channel's subscribers on all nodes. Returns the number of deliveries, using
+    /// the counts that the other nodes last reported.
     pub(crate) fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) -> usize {
-        if let Some(relay) = self.relay() {
-            relay.publish(kind == Kind::Shard, channel, text);
-        }
-        self.publish_here(kind, channel, text)
+        let Some(relay) = self.relay() else { return self.publish_here(kind, channel, text) };
+        // Count first, because a subscriber may unsubscribe as soon as it receives the message.
+        let remote = self.remote_subscribers.receivers(kind, channel);
+        relay.publish(kind == Kind::Shard, channel, text);
+        remote + self.publish_here(kind, channel, text)
     }
 
     /// Delivers a message that was published on another node to local subscribers.

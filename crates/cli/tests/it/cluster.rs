@@ -334,7 +334,10 @@ fn clients_of_all_nodes_share_databases_and_messages() {
     let mut channel = listener.as_pubsub();
     channel.subscribe("news").unwrap();
     channel.psubscribe("n*").unwrap();
-    assert_eq!(ask::<i64>(&mut one, &["PUBLISH", "news", "it rains"]).unwrap(), 0, "nobody listens there");
+    // On a loaded machine, a confirmation may be sent before all nodes have the count.
+    wait_until(|| ask::<i64>(&mut one, &["PUBSUB", "NUMPAT"]).unwrap() == 1);
+    assert_eq!(ask::<(String, i64)>(&mut one, &["PUBSUB", "NUMSUB", "news"]).unwrap().1, 1);
+    assert_eq!(ask::<i64>(&mut one, &["PUBLISH", "news", "it rains"]).unwrap(), 2);
     let heard = [channel.get_message().unwrap(), channel.get_message().unwrap()];
     assert!(heard.iter().all(|message| message.get_payload::<String>().unwrap() == "it rains"));
 
@@ -347,6 +350,9 @@ fn clients_of_all_nodes_share_databases_and_messages() {
     assert!(refused.contains("TOOLARGE"), "{refused}");
     ask::<()>(&mut one, &["T.DELETE", "own", "k"]).unwrap();
     ask::<()>(&mut one, &["T.PLACE", "own", "COPIES", "all"]).unwrap();
+
+    cluster.kill(2);
+    wait_until(|| ask::<i64>(&mut one, &["PUBLISH", "news", "it snows"]).unwrap() == 0);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use mnemon_cluster::{MAX_BODY_BYTES, NodeId};
-use mnemon_resp::{Answer, ClusterMap, Forwarded, ForwardedReply, Relay};
+use mnemon_resp::{Answer, ClusterMap, Forwarded, ForwardedReply, Relay, SubscriptionKind};
 use mnemon_store::StoreError;
 use tokio::time::{Instant, sleep};
 
@@ -18,6 +18,14 @@ impl Relay for ClusterTables {
 
     fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
         self.controller.peers.publish(is_shard, channel, text);
+    }
+
+    fn subscribers_changed(&self, kind: SubscriptionKind, name: &[u8]) {
+        self.controller.peers.subscribers.changed(kind, name);
+    }
+
+    fn subscribers_reported(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        self.controller.peers.subscribers.reported()
     }
 
     fn forward(&self, command: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>> {

@@ -27,6 +27,7 @@ use super::read_hints::{READ_HINTS, receive_read_hints};
 use super::service::{decode, encode};
 use super::sightings::{FailureDetector, GOSSIP_MESSAGE, NodeLiveness};
 use super::stopping::FORWARDED_MAX;
+use super::subscribers::Subscribers;
 
 /// The last byte of a message gives its type: a Raft message (preceded by the group number), [`Published`],
 /// a process message, gossip or read hints.
@@ -100,6 +101,7 @@ pub(crate) struct Peers {
     pub(super) forwarded: Semaphore,
     pub(super) stopping: Departures,
     pub(super) client_ports: ClientPorts,
+    pub(super) subscribers: Subscribers,
     /// Gossiped states of the nodes to which this node has no connection.
     pub(super) sightings: FailureDetector,
     /// Set when this node is a member.
@@ -130,6 +132,7 @@ impl Peers {
             forwarded: Semaphore::new(FORWARDED_MAX as usize),
             stopping: Departures::default(),
             client_ports: ClientPorts::default(),
+            subscribers: Subscribers::default(),
             sightings: FailureDetector::default(),
             eventual: OnceLock::new(),
             monitored: OnceLock::new(),

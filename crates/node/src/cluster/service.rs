@@ -19,6 +19,7 @@ use super::membership::{admit, admit_to_group, remove};
 use super::peers::Peers;
 use super::probe::ReplicaState;
 use super::questions::answer_question;
+use super::subscribers::{self, Report};
 
 /// How long a retiring replica waits for its in-flight writes.
 pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
@@ -90,6 +91,8 @@ pub(super) enum Request {
     Stopping,
     /// Report whether the receiver stores a replica of a disk group, open or not.
     HasReplica { group: u32 },
+    /// Record the sender's pub/sub subscriber counts.
+    Subscribers(Report),
 }
 
 impl Request {
@@ -225,6 +228,7 @@ impl Handler for Service {
                     copies.absence(group).map_or(Reply::Member, Reply::Absent)
                 }
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
+                Some(Request::Subscribers(report)) => subscribers::receive(&peers, from.node, &report),
                 Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
                 Some(Request::Partition(request)) => request.answer(&peers).await,
                 Some(Request::Question(question)) => answer_question(&peers, question).await,

@@ -139,7 +139,17 @@ pub(super) fn spublish(host: &Host, args: Args<'_>) -> Answer {
 }
 
 /// `PUBSUB CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB|HELP`
-pub(super) fn pubsub(host: &Host, args: Args<'_>) -> Answer {
+pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
+    let host = session.host();
+    // Redis Cluster clients ask every node and add up the replies.
+    let remote = (!session.speaks_cluster()).then_some(host.remote_subscribers());
+    let names = |kind: Kind, pattern: Option<&[u8]>| {
+        let mut names = host.broker.channels(kind, pattern);
+        names.extend(remote.into_iter().flat_map(|remote| remote.names(kind, pattern)));
+        names.sort_unstable();
+        names.dedup();
+        names
+    };
     let subcommand = arg(args, 1);
     let (channels, shard_channels) = (is("CHANNELS", subcommand), is("SHARDCHANNELS", subcommand));
     if channels || shard_channels {
@@ -148,17 +158,20 @@ pub(super) fn pubsub(host: &Host, args: Args<'_>) -> Answer {
             return error_reply::with_quoted_input(before, subcommand, "'. Try PUBSUB HELP.");
         }
         let kind = if channels { Kind::Channel } else { Kind::Shard };
-        let found = host.broker.channels(kind, args.get(2));
+        let found = names(kind, args.get(2));
         return Reply::Array(found.into_iter().map(Reply::Bulk).collect()).into();
     }
     if is("NUMPAT", subcommand) {
-        return Answer::Int(count(host.broker.count(Kind::Pattern)));
+        return Answer::Int(count(names(Kind::Pattern, None).len()));
     }
     if is("HELP", subcommand) {
         return help(HELP);
     }
     let kind = if is("NUMSUB", subcommand) { Kind::Channel } else { Kind::Shard };
-    let number = |channel: &[u8]| Reply::Int(count(host.broker.listeners(kind, channel)));
+    let number = |channel: &[u8]| {
+        let elsewhere = remote.map_or(0, |remote| remote.listeners(kind, channel));
+        Reply::Int(count(host.broker.listeners(kind, channel) + elsewhere))
+    };
     let pairs = args.skip(2).iter().flat_map(|channel| [Reply::bulk(channel), number(channel)]);
     Reply::Array(pairs.collect()).into()
 }

@@ -133,7 +133,9 @@ impl<'h> Workspace<'h> {
                 let plan = plan(&context(self.host, &self.database), args);
                 self.executor().run_plan(plan, args)
             }
-            Run::Session(run) if matches!(command.name, "ping" | "echo" | "select" | "info" | "command") => {
+            Run::Session(run)
+                if matches!(command.name, "ping" | "echo" | "select" | "info" | "command" | "pubsub") =>
+            {
                 let answer = run(self.session(), args);
                 if command.name == "select" {
                     self.follow_selection();
@@ -143,9 +145,9 @@ impl<'h> Workspace<'h> {
             Run::Host(_) if matches!(command.name, "publish" | "spublish") => {
                 let kind = if command.name == "publish" { Kind::Channel } else { Kind::Shard };
                 self.messages.push((kind, arg(args, 1).to_vec(), arg(args, 2).to_vec()));
-                Answer::Int(i64::try_from(self.host.broker.listeners(kind, arg(args, 1))).unwrap_or(i64::MAX))
+                Answer::Int(i64::try_from(self.host.receivers(kind, arg(args, 1))).unwrap_or(i64::MAX))
             }
-            Run::Host(run) if !self.is_script || matches!(command.name, "time" | "lolwut" | "pubsub") => {
+            Run::Host(run) if !self.is_script || matches!(command.name, "time" | "lolwut") => {
                 run(self.host, args)
             }
             Run::Stepwise(run) => run(self, args),

@@ -1,6 +1,7 @@
 //! A client's channel and pattern subscriptions.
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -20,6 +21,8 @@ pub(super) struct Listening {
     channels: Names,
     patterns: Names,
     shards: Names,
+    /// Whether the next replies must wait until other nodes count a changed subscription.
+    has_unreported_changes: bool,
 }
 
 impl Listening {
@@ -64,6 +67,7 @@ impl Session {
     pub(crate) fn listen(&mut self, kind: Kind, name: &[u8]) -> usize {
         if self.listening.of(kind).insert(name.into()) {
             self.host.broker.subscribe(kind, name, &self.client_handle);
+            self.report_change(kind, name);
             self.refresh_state();
         }
         self.listening.count(kind)
@@ -73,12 +77,30 @@ impl Session {
     pub(crate) fn ignore(&mut self, kind: Kind, name: &[u8]) -> usize {
         if self.listening.of(kind).remove(name) {
             self.host.broker.unsubscribe(kind, name, self.client_handle.id);
+            self.report_change(kind, name);
             if kind == Kind::Channel {
                 self.unfollow_channel(name);
             }
             self.refresh_state();
         }
         self.listening.count(kind)
+    }
+
+    fn report_change(&mut self, kind: Kind, name: &[u8]) {
+        if let Some(relay) = self.host.relay() {
+            relay.subscribers_changed(kind, name);
+            self.listening.has_unreported_changes = true;
+        }
+    }
+
+    /// The report to await before sending replies, if subscriptions have changed since the last call. Other
+    /// nodes then count a subscription by the time the client receives its confirmation.
+    #[inline]
+    pub(crate) fn take_subscriber_report(&mut self) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>> {
+        if !std::mem::take(&mut self.listening.has_unreported_changes) {
+            return None;
+        }
+        Some(self.host.relay()?.subscribers_reported())
     }
 
     /// The client's subscriptions of one kind, sorted by name.
@@ -91,6 +113,7 @@ impl Session {
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in std::mem::take(self.listening.of(kind)) {
                 self.host.broker.unsubscribe(kind, &name, self.client_handle.id);
+                self.report_change(kind, &name);
             }
         }
         while self.client_handle.take_message().is_some() {}

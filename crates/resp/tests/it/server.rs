@@ -11,6 +11,7 @@ mod secure;
 mod stopping;
 mod stream;
 mod stream_readers;
+mod subscriber_counts;
 mod waiting;
 
 #[test]

@@ -1,0 +1,280 @@
+//! Replicates each node's pub/sub subscriber counts to the other nodes, so that `PUBLISH` and `PUBSUB` can
+//! report totals without a request.
+//!
+//! One task per receiving node sends numbered reports, one at a time. Report 0 replaces all counts of the
+//! sender, and each later one holds the counts that have changed. A receiver rejects a report that does not
+//! follow the last one it has. After a rejection or any other failure, the sender starts again at 0.
+//!
+//! A node with subscribers reports at least every [`REFRESH_INTERVAL`]. Its counts are removed when it is found
+//! to have stopped, or after [`EXPIRE_AFTER`] without a report. A node without subscribers sends nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use mnemon_cluster::{BoxFuture, NodeId, Reachability};
+use mnemon_resp::{Host, SubscriptionKind};
+use parking_lot::{Mutex, RwLock};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::CHECK_INTERVAL;
+use super::peers::Peers;
+use super::service::{Reply, Request, decode, encode};
+
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+const EXPIRE_AFTER: Duration = Duration::from_secs(3);
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// How long a client's confirmation waits for a node that is connected but does not reply.
+const CONFIRM_WITHIN: Duration = Duration::from_millis(250);
+
+/// Longer names are not reported. With [`REPORT_NAMES`], this keeps a report below the size limit of links.
+const MAX_NAME_BYTES: usize = 64 << 10;
+/// Maximum number of names in one report.
+const REPORT_NAMES: usize = 512;
+
+/// A channel or pattern.
+type Topic = (SubscriptionKind, Arc<[u8]>);
+
+/// Subscriber counts of the sending node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Report {
+    number: u64,
+    /// The index in [`SubscriptionKind::ALL`], the name, and the number of subscribers.
+    counts: Vec<(u8, ByteBuf, usize)>,
+}
+
+/// Work for the task that reports to one node.
+enum Job {
+    Report(Topic),
+    /// Drop this sender once the earlier jobs have succeeded or failed.
+    Confirm(oneshot::Sender<()>),
+}
+
+/// The state of the exchange with each other node.
+#[derive(Default)]
+pub(super) struct Subscribers {
+    reporters: RwLock<BTreeMap<NodeId, mpsc::UnboundedSender<Job>>>,
+    /// The number and arrival time of each node's last report. Locked while the host's remote counts change.
+    received: Mutex<BTreeMap<NodeId, (u64, Instant)>>,
+}
+
+impl Subscribers {
+    /// Schedules a report of the current number of subscribers to `name`.
+    pub(super) fn changed(&self, kind: SubscriptionKind, name: &[u8]) {
+        let name: Arc<[u8]> = name.into();
+        for reporter in self.reporters.read().values() {
+            // Fails only while the node is stopping.
+            let _ = reporter.send(Job::Report((kind, name.clone())));
+        }
+    }
+
+    /// Waits until the reachable nodes have all earlier changes, for at most [`CONFIRM_WITHIN`].
+    pub(super) fn reported(&self) -> BoxFuture<'static, ()> {
+        let mut confirmations = Vec::new();
+        for reporter in self.reporters.read().values() {
+            let (sender, confirmation) = oneshot::channel();
+            let _ = reporter.send(Job::Confirm(sender));
+            confirmations.push(confirmation);
+        }
+        Box::pin(async move {
+            let all = async {
+                for confirmation in confirmations {
+                    let _ = confirmation.await;
+                }
+            };
+            let _ = timeout(CONFIRM_WITHIN, all).await;
+        })
+    }
+
+    /// Applies a report. Returns `false` if an earlier report is missing.
+    fn accept(&self, host: &Host, from: NodeId, report: &Report) -> bool {
+        let mut received = self.received.lock();
+        if report.number.checked_sub(1).is_some_and(|n| received.get(&from).is_none_or(|last| last.0 != n)) {
+            return false;
+        }
+        received.insert(from, (report.number, Instant::now()));
+        let counts = report.counts.iter().filter_map(|(kind, name, count)| {
+            Some((*SubscriptionKind::ALL.get(usize::from(*kind))?, name.as_slice(), *count))
+        });
+        host.remote_subscribers().update(from.0, report.number == 0, counts);
+        true
+    }
+
+    /// Removes the counts of nodes that have stopped or no longer report.
+    fn expire(&self, host: &Host, is_stopped: impl Fn(NodeId) -> bool) {
+        self.received.lock().retain(|node, (_, arrived)| {
+            let is_current = arrived.elapsed() < EXPIRE_AFTER && !is_stopped(*node);
+            if !is_current {
+                host.remote_subscribers().forget(node.0);
+            }
+            is_current
+        });
+    }
+}
+
+/// Handles a report from another node.
+pub(super) fn receive(peers: &Peers, from: NodeId, report: &Report) -> Reply {
+    match peers.clients().filter(|_| peers.members.number_of(from).is_some()) {
+        Some(host) if peers.subscribers.accept(&host, from, report) => Reply::Taken,
+        Some(_) => Reply::Refused("an earlier report of subscriber counts is missing".to_owned()),
+        None => Reply::Later("the node is still starting, or the sender is not a member".to_owned()),
+    }
+}
+
+/// Runs one reporting task per member, and expires received counts, until the node stops.
+pub(super) async fn exchange(weak: Weak<Peers>) {
+    let mut tasks = JoinSet::new();
+    while let Some(peers) = weak.upgrade() {
+        let members: BTreeSet<NodeId> = peers.members.all().into_values().collect();
+        {
+            let mut reporters = peers.subscribers.reporters.write();
+            reporters.retain(|node, _| members.contains(node));
+            for node in members {
+                reporters.entry(node).or_insert_with(|| {
+                    let (sender, jobs) = mpsc::unbounded_channel();
+                    tasks.spawn(report_to(weak.clone(), node, jobs));
+                    sender
+                });
+            }
+        }
+        while tasks.try_join_next().is_some() {}
+        if let Some(host) = peers.clients() {
+            let is_stopped = |node| peers.links().reachability_of(node) == Some(Reachability::Stopped);
+            peers.subscribers.expire(&host, is_stopped);
+        }
+        drop(peers);
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Reports to one node until it leaves the cluster.
+async fn report_to(weak: Weak<Peers>, node: NodeId, mut jobs: mpsc::UnboundedReceiver<Job>) {
+    let (mut number, mut batch) = (0, Vec::new());
+    loop {
+        let Some(peers) = weak.upgrade() else { return };
+        let Some(host) = peers.clients() else { return };
+        let (mut changed, mut confirmations) = (BTreeSet::new(), Vec::new());
+        for job in std::mem::take(&mut batch) {
+            match job {
+                Job::Report(topic) => {
+                    changed.insert(topic);
+                }
+                Job::Confirm(sender) => confirmations.push(sender),
+            }
+        }
+        let has_subscribers = host.has_local_subscribers();
+        if has_subscribers || !changed.is_empty() {
+            let receiver = Receiver { peers: &peers, host: &host, node };
+            number = receiver.update(number, changed).await;
+        }
+        drop((confirmations, host, peers));
+        let next = jobs.recv_many(&mut batch, usize::MAX);
+        let count =
+            if has_subscribers { timeout(REFRESH_INTERVAL, next).await.ok() } else { Some(next.await) };
+        if count == Some(0) {
+            return;
+        }
+    }
+}
+
+/// A node that receives this node's counts.
+struct Receiver<'p> {
+    peers: &'p Peers,
+    host: &'p Host,
+    node: NodeId,
+}
+
+impl Receiver<'_> {
+    /// Brings the node up to date, starting with report `number`. Returns the number of the next report.
+    async fn update(&self, number: u64, changed: BTreeSet<Topic>) -> u64 {
+        if !self.peers.can_reach(self.node) {
+            return 0;
+        }
+        if number > 0
+            && let Some(next) = self.send(number, changed.into_iter().collect()).await
+        {
+            return next;
+        }
+        let mut all: Vec<Topic> = Vec::new();
+        for kind in SubscriptionKind::ALL {
+            all.extend(self.host.local_subscriptions(kind).into_iter().map(|name| (kind, Arc::from(name))));
+        }
+        self.send(0, all).await.unwrap_or(0)
+    }
+
+    /// Sends the current counts of `topics` in one or more reports. Returns the number of the next report, or
+    /// `None` after a failure.
+    async fn send(&self, mut number: u64, mut topics: Vec<Topic>) -> Option<u64> {
+        topics.retain(|(_, name)| name.len() <= MAX_NAME_BYTES);
+        loop {
+            let mut counts = Vec::new();
+            for (kind, name) in topics.split_off(topics.len().saturating_sub(REPORT_NAMES)) {
+                let count = self.host.local_subscribers(kind, &name);
+                counts.push((kind as u8, ByteBuf::from(name.to_vec()), count));
+            }
+            let request = encode(&Request::Subscribers(Report { number, counts }));
+            let reply = self.peers.links().call(self.node, request, ANSWER_WITHIN).await.ok()?;
+            if !matches!(decode(&reply), Some(Reply::Taken)) {
+                return None;
+            }
+            number += 1;
+            if topics.is_empty() {
+                return Some(number);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_resp::Settings;
+    use mnemon_store::ManualClock;
+
+    use super::*;
+
+    const NODE: NodeId = NodeId(2);
+
+    #[tokio::test(start_paused = true)]
+    async fn counts_follow_consecutive_reports_and_expire() {
+        let host =
+            Host::new(mnemon_sim::catalog(Box::new(Arc::new(ManualClock::at(0)))), Settings::default());
+        let subscribers = Subscribers::default();
+        let accept = |number, name: &str| {
+            let counts = vec![(SubscriptionKind::Channel as u8, ByteBuf::from(name.as_bytes().to_vec()), 1)];
+            subscribers.accept(&host, NODE, &Report { number, counts })
+        };
+        let count =
+            |name: &str| host.remote_subscribers().listeners(SubscriptionKind::Channel, name.as_bytes());
+
+        assert!(!accept(1, "a"), "this node has restarted");
+        assert!(accept(0, "a") && accept(1, "b") && !accept(3, "c"));
+        assert_eq!(["a", "b", "c"].map(count), [1, 1, 0]);
+        assert!(accept(0, "c"), "the sender has restarted");
+        subscribers.expire(&host, |_| false);
+        assert_eq!(["a", "b", "c"].map(count), [0, 0, 1]);
+
+        tokio::time::advance(EXPIRE_AFTER).await;
+        subscribers.expire(&host, |_| false);
+        assert_eq!(count("c"), 0);
+        assert!(!accept(1, "c") && accept(0, "c"));
+        subscribers.expire(&host, |node| node == NODE);
+        assert_eq!(count("c"), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_confirmation_waits_a_limited_time_for_a_silent_node() {
+        let (subscribers, began) = (Subscribers::default(), Instant::now());
+        let (sender, mut jobs) = mpsc::unbounded_channel();
+        subscribers.reporters.write().insert(NODE, sender);
+        let reported = subscribers.reported();
+        drop(jobs.recv().await);
+        reported.await;
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        subscribers.reported().await;
+        assert!((CONFIRM_WITHIN..REFRESH_INTERVAL).contains(&began.elapsed()));
+    }
+}
