@@ -90,14 +90,16 @@ fn admit(local: &Arc<Local>, stream: TlsStream<Socket>, met: HandshakeResult, pu
     let place = match purpose {
         Purpose::Consensus => 0,
         Purpose::Bulk => 1,
+        Purpose::Urgent => 2,
         Purpose::Call => {
             let last = incoming.range((node, 0)..=(node, u64::MAX)).next_back();
-            last.map_or(2, |((_, place), _)| place + 1).max(2)
+            last.map_or(3, |((_, place), _)| place + 1).max(3)
         }
     };
     if purpose != Purpose::Call {
         local.link_log.met(node);
         if let Some(known) = local.known.read().get(&node) {
+            known.urgent.skip_reconnect_delay();
             known.consensus.skip_reconnect_delay();
         }
     }

@@ -3,9 +3,12 @@
 //!
 //! One task runs the connection. Queued frames are written in batches: small frames are copied into one
 //! buffer, and large frames are written without copying. Time is counted in beats. Each side sends one
-//! heartbeat per beat, and closes the connection if it receives nothing, or its writes make no progress, for
-//! [`SILENT_BEATS`]. A paused process counts no beats, so it does not consider its peers dead when it
-//! resumes.
+//! heartbeat per beat, and closes the connection if it receives no bytes for [`SILENT_BEATS`]. A paused
+//! process counts no beats, so it does not consider its peers dead when it resumes.
+//!
+//! Writes have no timeout. The kernel wakes a blocked writer only after much of the socket buffer has
+//! drained, which can take many beats on a slow link. If the data does not arrive, the peer closes the
+//! connection and stops its heartbeats.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -50,10 +53,7 @@ pub(crate) struct Connection<'a> {
     shared_state: &'a SharedState,
     /// Whether anything was received since the last beat.
     heard: AtomicBool,
-    wrote: AtomicBool,
     has_sent: AtomicBool,
-    /// A write is waiting for the peer to read.
-    is_writing: AtomicBool,
     needs_heartbeat: AtomicBool,
     is_finishing: AtomicBool,
     /// The write side was shut down.
@@ -72,9 +72,7 @@ impl<'a> Connection<'a> {
             queue,
             shared_state,
             heard: no(),
-            wrote: no(),
             has_sent: no(),
-            is_writing: no(),
             needs_heartbeat: no(),
             is_finishing: no(),
             has_finished: no(),
@@ -139,8 +137,8 @@ impl<'a> Connection<'a> {
             if self.needs_heartbeat.swap(false, Relaxed) {
                 self.shared_state.wait_until_sendable(self.node).await;
                 self.fill_heartbeat(&mut batch);
-                self.put(&mut to, &batch).await?;
-                self.flush(&mut to).await?;
+                to.write_all(&batch).await?;
+                to.flush().await?;
             } else if !self.queue.is_empty() {
                 self.shared_state.wait_until_sendable(self.node).await;
                 let mut waiting = self.queue.take().filter(|entry| endpoint.is_wanted(entry));
@@ -149,12 +147,12 @@ impl<'a> Connection<'a> {
                     if batch.is_empty() {
                         break;
                     }
-                    self.put(&mut to, &batch).await?;
+                    to.write_all(&batch).await?;
                     if let Some(body) = large {
-                        self.put(&mut to, &body).await?;
+                        to.write_all(&body).await?;
                     }
                 }
-                self.flush(&mut to).await?;
+                to.flush().await?;
             } else if self.is_finishing.load(Relaxed) || self.queue.is_closed() {
                 to.shutdown().await?;
                 self.has_finished.store(true, Relaxed);
@@ -200,46 +198,20 @@ impl<'a> Connection<'a> {
         None
     }
 
-    async fn put(&self, to: &mut (impl AsyncWrite + Unpin), mut bytes: &[u8]) -> io::Result<()> {
-        self.is_writing.store(true, Relaxed);
-        while !bytes.is_empty() {
-            let taken = to.write(bytes).await?;
-            if taken == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
-            }
-            self.wrote.store(true, Relaxed);
-            bytes = &bytes[taken..];
-        }
-        self.is_writing.store(false, Relaxed);
-        Ok(())
-    }
-
-    async fn flush(&self, to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
-        self.is_writing.store(true, Relaxed);
-        to.flush().await?;
-        self.is_writing.store(false, Relaxed);
-        Ok(())
-    }
-
     async fn watch(&self, endpoint: &impl Endpoint) -> End {
         let mut beats = interval_at(Instant::now() + BEAT, BEAT);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut silent, mut stuck, mut idle) = (0, 0, 0);
+        let (mut silent, mut idle) = (0, 0);
         loop {
             beats.tick().await;
             let count = |beats: u32, is_over: bool| if is_over { 0 } else { beats + 1 };
-            let wrote = self.wrote.swap(false, Relaxed);
             silent = count(silent, self.heard.swap(false, Relaxed));
-            stuck = count(stuck, wrote || !self.is_writing.load(Relaxed));
             idle = count(idle, self.has_sent.swap(false, Relaxed));
             if silent == HUSHED_BEATS {
                 endpoint.on_silence();
             }
             if silent >= SILENT_BEATS {
                 return End::Silent;
-            }
-            if stuck >= SILENT_BEATS {
-                return End::Stuck;
             }
             let (ours, theirs) = (self.shared_state.cluster(), *self.cluster.lock());
             if let Err(reason) = check_same_cluster(ours, theirs, &self.address.to_string()) {
@@ -307,24 +279,37 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_never_reads_is_disconnected_despite_heartbeats() {
-        let (queue, shared_state) = (Queue::new(10_000), SharedState::default());
+        let (queues, states) = ([Queue::new(100), Queue::new(100)], [(); 2].map(|()| SharedState::default()));
+        queues[0].push(Kind::Message, vec![1; 5_000]);
+        states[1].cut_off(&[NodeId(1)], true);
+        let one = Connection::new(&met(2), &queues[0], &states[0]);
+        let two = Connection::new(&met(1), &queues[1], &states[1]);
+        let (here, there) = duplex(1_000);
+        let began = Instant::now();
+        let ends = tokio::join!(one.run(here, &NEVER), two.run(there, &NEVER));
+        assert!(matches!(ends.1, End::Silent) && one.may_have_lost(&ends.0), "{ends:?}");
+        assert_eq!(began.elapsed(), Duration::from_secs(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_blocked_write_does_not_close_the_connection_while_a_large_frame_arrives() {
+        let (queue, shared_state) = (Queue::new(100), SharedState::default());
         queue.push(Kind::Message, vec![1; 5_000]);
-        queue.push(Kind::Message, vec![2; 10]);
         let connection = Connection::new(&met(1), &queue, &shared_state);
         let (here, mut there) = duplex(1_000);
-        let mut heartbeat = Vec::new();
-        encode_head(Kind::Heartbeat, 0, &mut heartbeat);
+        let mut head = Vec::new();
+        encode_head(Kind::Message, 1 << 20, &mut head);
+        there.write_all(&head).await.unwrap();
         let mut beats = tokio::time::interval(BEAT);
-        let speak = async {
-            loop {
+        let trickle = async {
+            for _ in 0..3 * SILENT_BEATS {
                 beats.tick().await;
-                there.write_all(&heartbeat).await.unwrap();
+                there.write_all(&[0]).await.unwrap();
             }
         };
-        let end = tokio::select! {
-            end = connection.run(here, &NEVER) => end,
-            () = speak => unreachable!("it speaks until the end"),
-        };
-        assert!(matches!(end, End::Stuck), "{end:?}");
+        tokio::select! {
+            end = connection.run(here, &NEVER) => panic!("the connection was closed: {end}"),
+            () = trickle => {}
+        }
     }
 }

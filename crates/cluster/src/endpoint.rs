@@ -17,8 +17,6 @@ pub(crate) enum End {
     Gone,
     #[error("nothing was received for {:?}", BEAT * SILENT_BEATS)]
     Silent,
-    #[error("the other node has not read any data for {:?}", BEAT * SILENT_BEATS)]
-    Stuck,
     #[error("{0}")]
     Broken(#[from] io::Error),
     #[error("{0}")]

@@ -25,17 +25,20 @@ pub trait Handler: Send + Sync + 'static {
     /// closed, or messages queued while the node was unreachable for ten seconds. Must not block.
     fn lost(&self, node: NodeId);
 
-    /// Reports that the connection to the node closed, or that it has been silent for `silence` (one second).
-    /// Called on every close, even if nothing was lost. Must not block.
+    /// Reports that a connection to the node closed, or that it has been silent for `silence` (one second).
+    /// Called on every close except of [`Class::Bulk`], even if nothing was lost. Must not block.
     fn parted(&self, _node: NodeId, _silence: Duration) {}
 }
 
-/// The traffic class of a message. Each class has a separate connection, so that a snapshot does not delay a
-/// vote. Messages within a class keep their order.
+/// The traffic class of a message. Each class has a separate connection, so that a large value does not delay
+/// a vote, even if it is already in a socket buffer. Messages keep their order only within a class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// Small, urgent messages. The connection stays open while the node is known and
-    /// [kept](crate::Links::keep).
+    /// Small messages with a deadline, such as heartbeats and votes. Never send a message of unbounded size in
+    /// this class. The connection stays open while the node is known and [kept](crate::Links::keep).
+    Urgent,
+    /// Log entries and small requests. The connection stays open like that of `Urgent`, and determines the
+    /// node's [`Reachability`](crate::Reachability).
     Consensus,
     /// Large messages. The connection is opened on demand and closed after ten idle seconds.
     Bulk,

@@ -46,6 +46,7 @@ pub(crate) enum Purpose {
     Bulk,
     /// A single request to a node that is known only by its address.
     Call,
+    Urgent,
 }
 
 /// A node's identity and its proof of the secret.

@@ -3,16 +3,16 @@
 //! # How it works
 //!
 //! Each node dials the nodes that it sends to. A connection carries messages and requests from the dialler,
-//! and replies in the other direction. Two nodes therefore have one connection in each direction and need not
-//! agree on which of them dials. Large messages use a second connection, opened on demand, so that they do
-//! not delay small messages.
+//! and replies in the other direction. Each node has its own connections, so two nodes need not agree on which
+//! of them dials. Each [`Class`] of messages has a separate connection, so that large messages do not delay
+//! urgent ones.
 //!
 //! Connections use TLS 1.3 with a certificate that is generated at startup and not verified. Instead, both
 //! sides prove in each session that they have the cluster secret. Before that, they reveal only their node ID
 //! and protocol versions. After authentication, a node of another cluster is rejected.
 //!
-//! Connections for small messages stay open while idle. In a large cluster, this can be limited to [some
-//! nodes](Links::keep).
+//! Connections stay open while idle, except for [`Class::Bulk`]. In a large cluster, this can be limited to
+//! [some nodes](Links::keep).
 //!
 //! [`Links::send`] adds a message to a bounded queue and returns. The connection's task writes all queued
 //! messages in one batch. Without a connection, the queue is kept for ten seconds and the node is redialled
@@ -24,7 +24,7 @@
 //! - Every queue is bounded, and a sender never waits for a slow node: [`Links::send`] returns `false`
 //!   instead.
 //! - A peer that is silent for three seconds is considered down. Heartbeats keep a healthy connection from
-//!   being silent.
+//!   being silent, and so does any part of a large frame.
 //! - Links carry opaque bytes and do not depend on tables or consensus.
 //!
 //! # Example

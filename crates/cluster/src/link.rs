@@ -119,6 +119,11 @@ impl Link {
         self.is_kept.load(Ordering::Relaxed)
     }
 
+    /// Whether this is the one link to the node whose changes are logged at the default level.
+    fn is_monitored(&self) -> bool {
+        self.class == Class::Consensus && self.is_kept()
+    }
+
     /// Sets whether the connection stays open while idle.
     pub(crate) fn set_persistent(&self, is_kept: bool) {
         if self.is_kept.swap(is_kept, Ordering::Relaxed) != is_kept {
@@ -167,6 +172,7 @@ impl Link {
     /// Maintains the connection, persistently or on demand, until the task is aborted or the queue is closed.
     pub(crate) async fn keep(self: Arc<Self>, local: Arc<Local>) {
         let purpose = match self.class {
+            Class::Urgent => Purpose::Urgent,
             Class::Consensus => Purpose::Consensus,
             Class::Bulk => Purpose::Bulk,
         };
@@ -181,23 +187,23 @@ impl Link {
                     let began = Instant::now();
                     self.is_up.store(true, Ordering::Relaxed);
                     self.is_awaited.store(false, Ordering::Relaxed);
-                    local.link_log.reached(self.node, self.is_kept(), &met.peer.name, &address);
+                    local.link_log.reached(self.node, self.is_monitored(), &met.peer.name, &address);
                     let connection = Connection::new(&met, &self.queue, &local.shared_state);
                     let endpoint = Outgoing { link: &self, address: &address, local: &local };
                     let end = connection.run(stream, &endpoint).await;
                     *self.while_down.lock() = match end {
-                        End::Silent | End::Stuck => Reachability::Silent,
+                        End::Silent => Reachability::Silent,
                         _ => Reachability::Connecting,
                     };
                     self.is_up.store(false, Ordering::Relaxed);
                     self.fail_sent(&address);
-                    if self.class == Class::Consensus {
+                    if self.class != Class::Bulk {
                         local.notify_disconnected(self.node, Duration::ZERO);
                     }
                     if connection.may_have_lost(&end) {
                         local.notify_lost(self.node);
                     }
-                    local.link_log.ended(self.node, self.is_kept(), &address, &end);
+                    local.link_log.ended(self.node, self.is_monitored(), &address, &end);
                     if began.elapsed() > MAX_RECONNECT_DELAY {
                         delay = FIRST_DELAY;
                     }
@@ -274,7 +280,7 @@ impl Endpoint for Outgoing<'_> {
     }
 
     fn on_silence(&self) {
-        if self.link.class == Class::Consensus {
+        if self.link.class != Class::Bulk {
             self.local.notify_disconnected(self.link.node, BEAT * HUSHED_BEATS);
         }
     }

@@ -31,12 +31,12 @@ impl LinkLog {
         self.0.lock().len()
     }
 
-    pub(crate) fn reached(&self, node: NodeId, is_kept: bool, name: &str, address: &str) {
+    pub(crate) fn reached(&self, node: NodeId, is_monitored: bool, name: &str, address: &str) {
         self.met(node);
-        if is_kept {
+        if is_monitored {
             tracing::info!(%node, name, address, "connected to a node");
         } else {
-            tracing::debug!(%node, name, address, "opened a temporary connection to a node");
+            tracing::debug!(%node, name, address, "opened an auxiliary connection to a node");
         }
     }
 
@@ -45,11 +45,11 @@ impl LinkLog {
         self.0.lock().retain(|(other, _)| *other != node);
     }
 
-    pub(crate) fn ended(&self, node: NodeId, is_kept: bool, address: &str, cause: &End) {
-        if is_kept {
+    pub(crate) fn ended(&self, node: NodeId, is_monitored: bool, address: &str, cause: &End) {
+        if is_monitored {
             tracing::info!(%node, address, %cause, "the connection to a node has closed");
         } else {
-            tracing::debug!(%node, address, %cause, "a temporary connection to a node has closed");
+            tracing::debug!(%node, address, %cause, "an auxiliary connection to a node has closed");
         }
     }
 }

@@ -128,14 +128,15 @@ impl Links {
         let is_kept = local.kept.read().as_ref().is_none_or(|kept| kept.contains(&node));
         match known.entry(node) {
             btree_map::Entry::Occupied(known) => {
-                known.get().consensus.move_to(address);
-                known.get().bulk.move_to(address);
+                known.get().links().into_iter().for_each(|link| link.move_to(address));
             }
             btree_map::Entry::Vacant(place) => {
                 let link = |class, is_kept| Arc::new(Link::new(node, class, address, is_kept));
-                let (consensus, bulk) = (link(Class::Consensus, is_kept), link(Class::Bulk, false));
-                let tasks = [&consensus, &bulk].map(|link| local.spawn(link.clone().keep(local.clone())));
-                place.insert(Known { consensus, bulk, tasks });
+                let (urgent, consensus) = (link(Class::Urgent, is_kept), link(Class::Consensus, is_kept));
+                let bulk = link(Class::Bulk, false);
+                let tasks =
+                    [&urgent, &consensus, &bulk].map(|link| local.spawn(link.clone().keep(local.clone())));
+                place.insert(Known { urgent, consensus, bulk, tasks });
             }
         }
     }
@@ -149,7 +150,9 @@ impl Links {
         }
         let known = local.known.write();
         for (node, known) in known.iter() {
-            known.consensus.set_persistent(nodes.as_ref().is_none_or(|nodes| nodes.contains(node)));
+            let is_kept = nodes.as_ref().is_none_or(|nodes| nodes.contains(node));
+            known.urgent.set_persistent(is_kept);
+            known.consensus.set_persistent(is_kept);
         }
         *local.kept.write() = nodes;
     }
@@ -229,11 +232,10 @@ impl Links {
         let local = &self.0.local;
         drop(self.0.listener.lock().take());
         let mut known = std::mem::take(&mut *local.known.write());
-        let links = || known.values().flat_map(|known| [&known.consensus, &known.bulk]);
-        links().for_each(|link| link.queue.close());
+        known.values().flat_map(Known::links).for_each(|link| link.queue.close());
         let until = Instant::now() + SHUTDOWN_FLUSH_TIMEOUT;
         for known in known.values_mut() {
-            for (link, task) in [&known.consensus, &known.bulk].into_iter().zip(&mut known.tasks) {
+            for (link, task) in known.links().map(Arc::clone).into_iter().zip(&mut known.tasks) {
                 if link.is_up() {
                     // If this times out, the task is stopped below.
                     let _ = timeout_at(until, task.ended()).await;

@@ -45,22 +45,29 @@ pub(crate) struct Local {
 
 /// A node that can be dialled.
 pub(crate) struct Known {
+    pub(crate) urgent: Arc<Link>,
     pub(crate) consensus: Arc<Link>,
     pub(crate) bulk: Arc<Link>,
-    pub(crate) tasks: [Task; 2],
+    /// The task of each link, in the order of [`Known::links`].
+    pub(crate) tasks: [Task; 3],
 }
 
 impl Known {
     pub(crate) fn link(&self, class: Class) -> &Arc<Link> {
         match class {
+            Class::Urgent => &self.urgent,
             Class::Consensus => &self.consensus,
             Class::Bulk => &self.bulk,
         }
     }
 
+    pub(crate) fn links(&self) -> [&Arc<Link>; 3] {
+        [&self.urgent, &self.consensus, &self.bulk]
+    }
+
     /// Fails the node's pending calls and closes its queues.
-    pub(crate) fn hang_up(self) -> [Task; 2] {
-        for link in [self.consensus, self.bulk] {
+    pub(crate) fn hang_up(self) -> [Task; 3] {
+        for link in self.links() {
             link.hang_up();
         }
         self.tasks

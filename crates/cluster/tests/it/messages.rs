@@ -19,7 +19,7 @@ async fn messages_of_a_class_arrive_in_order() {
             [&number.to_be_bytes()[..], &vec![7; length]].concat()
         })
         .collect();
-    for class in [Class::Consensus, Class::Bulk] {
+    for class in [Class::Urgent, Class::Consensus, Class::Bulk] {
         two.notes.messages.lock().clear();
         for message in &sent {
             assert!(one.links.send(NodeId(2), class, message.clone()));
@@ -79,6 +79,19 @@ async fn messages_for_an_unreachable_node_are_dropped_and_reported_lost() {
     while one.links.send(NodeId(2), Class::Consensus, vec![0; 1 << 20]) {}
     one.until("the loss", |notes| *notes.lost.lock() == [NodeId(2)]).await;
     assert!(one.links.send(NodeId(2), Class::Consensus, vec![0; 1 << 20]), "there is room again");
+}
+
+#[tokio::test]
+async fn an_urgent_message_overtakes_a_large_one() {
+    let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
+    one.links.know(NodeId(2), &two.address());
+    for class in [Class::Urgent, Class::Consensus] {
+        one.links.call_on(NodeId(2), class, Vec::new(), TEST_TIMEOUT).await.unwrap();
+    }
+    assert!(one.links.send(NodeId(2), Class::Consensus, vec![0; 32 << 20]));
+    assert!(one.links.send(NodeId(2), Class::Urgent, vec![1]));
+    two.until("a message", |notes| !notes.messages.lock().is_empty()).await;
+    assert_eq!(two.notes.messages.lock()[0].1.len(), 1);
 }
 
 #[tokio::test]
