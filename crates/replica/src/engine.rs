@@ -8,23 +8,23 @@ mod driver;
 mod fencing;
 mod full_disc;
 mod installing;
+mod large_appends;
 mod leader_time;
+mod links;
 mod membership;
 mod peer_activity;
 mod proposing;
 mod quiescence;
 mod quorum_loss;
+mod resending;
 mod snapshots;
 mod thrifty;
 mod timeouts;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
-use std::time::Duration;
 
 use mnemon_disc::log::Committer;
 use mnemon_platform::channel::Sender;
@@ -51,39 +51,18 @@ pub(crate) use driver::Driver;
 use driver::{Runner, fits_in_task};
 use fencing::Fence;
 use installing::Installing;
+use large_appends::LargeAppends;
 use leader_time::LeaderTime;
+pub use links::Links;
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
+use resending::{Accepted, Sent};
 use thrifty::Delayed;
 
 /// Ticks between attempts to write the log on a full disk.
 const FULL_DISC_TICKS: u64 = 4;
 /// Ticks between checks for a voter change.
 const PROMOTION_TICKS: u64 = 4;
-
-/// The transport between members. Frames may be lost, delayed, duplicated or reordered.
-pub trait Links: Send + Sync + 'static {
-    /// The number of the group, for log messages.
-    fn group(&self) -> u32;
-
-    /// Sends a frame to member `to`. Must not block.
-    fn send(&self, to: u64, frame: Vec<u8>);
-
-    /// Sends one part of a snapshot and blocks until the member has received it.
-    ///
-    /// # Errors
-    /// The reason for the failure. The whole snapshot is then sent again.
-    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String>;
-
-    /// Whether the member applies all entries committed before this call within the timeout.
-    fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>>;
-
-    /// How long the member has been unreachable, or `None` if it is reachable.
-    fn unreachable_ms(&self, member: u64) -> Option<u64>;
-
-    /// Reports the current members and their addresses.
-    fn members_changed(&self, members: &[members::Member]);
-}
 
 /// An event that wakes the engine.
 pub(crate) enum Input {
@@ -143,6 +122,8 @@ pub(crate) struct Engine {
     sent: Sent,
     /// Proposals queued for the next entry while this member is the leader.
     waiting: Vec<Proposal>,
+    accepted: Accepted,
+    large_appends: LargeAppends,
     reads: Reads,
     leasing: LeaseKeeper,
     leader_time: LeaderTime,
@@ -185,19 +166,6 @@ pub(crate) struct Engine {
     pub(crate) history: Vec<(u64, Vec<u8>)>,
 }
 
-/// Tracks which local proposals have been sent to the current leader.
-#[derive(Default)]
-struct Sent {
-    /// The term and leader to which the proposals were sent.
-    to: (u64, u64),
-    /// The highest proposal number sent to that leader.
-    number: u64,
-    /// The number of the oldest unanswered proposal.
-    oldest: Option<u64>,
-    /// When that proposal became the oldest unanswered one, or was last resent.
-    since_ms: u64,
-}
-
 /// Progress of writing a local snapshot.
 enum SnapshotState {
     None,
@@ -220,6 +188,8 @@ impl Engine {
             base,
             sent: Sent::default(),
             waiting: Vec::new(),
+            accepted: Accepted::default(),
+            large_appends: LargeAppends::default(),
             reads: Reads::new(proposer),
             leasing: LeaseKeeper::new(election_ms),
             leader_time: LeaderTime::Unknown,
@@ -286,8 +256,10 @@ impl Engine {
         match frame {
             Frame::Proposals(proposals) => {
                 self.record_activity();
-                self.waiting.extend(proposals);
+                self.accept(proposals);
             }
+            Frame::Inquiry(inquiry) => self.handle_inquiry(inquiry),
+            Frame::Resend(round) => self.handle_resend(round),
             // Addressed to the member ID that this node had before it restarted.
             Frame::Raft { message, .. } if message.to != self.base.own => {}
             Frame::Raft { message, .. } if self.fence.blocks(message.from) => {}
@@ -301,6 +273,7 @@ impl Engine {
             Frame::Raft { time_ms, message } => {
                 let (from, is_word) = (message.from, is_leader_message(&message));
                 self.peer_activity.heard(from, self.ticks);
+                self.large_appends.record_response(&message);
                 self.member.step(*message);
                 if is_word && from == self.member.leader().1 {
                     self.heard = self.ticks;
@@ -474,7 +447,8 @@ impl Engine {
 
     fn send(&mut self, messages: Vec<Message>) {
         let time_ms = self.context.clock.as_ref().map_or(0, |clock| clock.now_ms());
-        for message in messages {
+        for mut message in messages {
+            self.large_appends.strip_repeated(&mut message);
             if is_snapshot(&message) {
                 self.send_snapshot(message);
             } else if let Some(frame) = encode_message(time_ms, &message) {

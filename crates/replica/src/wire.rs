@@ -10,7 +10,7 @@ use mnemon_store::StoreError;
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot};
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{Proposal, decode, encode};
+use crate::entry::{Proposal, Proposer, decode, encode};
 
 /// An entry of the log.
 #[derive(Debug, Serialize, Deserialize)]
@@ -260,6 +260,17 @@ enum Sent<'a> {
     Proposals(Vec<Proposal>),
     /// The recipient, the sender's term, and a quiescence message.
     Quiesce(u64, u64, Quiesce),
+    Inquiry(Inquiry),
+    /// The leader lacks a proposal. The number is the inquiry's round.
+    Resend(u64),
+}
+
+/// Asks the leader whether it has all of a proposer's proposals up to `number`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Inquiry {
+    pub(crate) proposer: Proposer,
+    pub(crate) number: u64,
+    pub(crate) round: u64,
 }
 
 /// Quiescence messages. The number identifies the offer's round.
@@ -278,6 +289,8 @@ pub(crate) enum Frame {
     Raft { time_ms: u64, message: Box<Message> },
     Proposals(Vec<Proposal>),
     Quiesce { from: u64, to: u64, term: u64, word: Quiesce },
+    Inquiry(Inquiry),
+    Resend(u64),
 }
 
 /// Encodes a message. Returns `None` for message types that members do not send.
@@ -293,6 +306,14 @@ pub(crate) fn encode_quiesce(to: u64, term: u64, word: Quiesce) -> Result<Vec<u8
     encode(&Sent::Quiesce(to, term, word))
 }
 
+pub(crate) fn encode_inquiry(inquiry: Inquiry) -> Result<Vec<u8>, StoreError> {
+    encode(&Sent::Inquiry(inquiry))
+}
+
+pub(crate) fn encode_resend(round: u64) -> Result<Vec<u8>, StoreError> {
+    encode(&Sent::Resend(round))
+}
+
 /// Decodes a frame from member `from`.
 ///
 /// # Errors
@@ -301,6 +322,8 @@ pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError>
     match decode(bytes)? {
         Sent::Proposals(proposals) => Ok(Frame::Proposals(proposals)),
         Sent::Quiesce(to, term, word) => Ok(Frame::Quiesce { from, to, term, word }),
+        Sent::Inquiry(inquiry) => Ok(Frame::Inquiry(inquiry)),
+        Sent::Resend(round) => Ok(Frame::Resend(round)),
         Sent::Raft(time_ms, message) => {
             let message = message.into_message().filter(|message| message.from == from);
             let message = message.ok_or_else(|| StoreError::Encoding("invalid Raft message".to_owned()))?;

@@ -93,6 +93,16 @@ impl GroupLinks {
     pub(super) fn is_connected(&self, number: u64) -> bool {
         self.numbers.node_of(number).is_some_and(|node| self.peers.can_reach(node))
     }
+
+    fn send_on(&self, class: Class, to: u64, mut frame: Vec<u8>) {
+        if let Some(node) = self.numbers.node_of(to) {
+            frame.extend_from_slice(&self.own.load(Ordering::Relaxed).to_le_bytes());
+            frame.extend_from_slice(&self.group.to_le_bytes());
+            frame.push(CONSENSUS);
+            // Raft retransmits lost messages.
+            self.peers.links().send(node, class, frame);
+        }
+    }
 }
 
 impl mnemon_replica::Links for GroupLinks {
@@ -100,14 +110,12 @@ impl mnemon_replica::Links for GroupLinks {
         self.group
     }
 
-    fn send(&self, to: u64, mut frame: Vec<u8>) {
-        if let Some(node) = self.numbers.node_of(to) {
-            frame.extend_from_slice(&self.own.load(Ordering::Relaxed).to_le_bytes());
-            frame.extend_from_slice(&self.group.to_le_bytes());
-            frame.push(CONSENSUS);
-            // Raft retransmits lost messages.
-            self.peers.links().send(node, Class::Consensus, frame);
-        }
+    fn send(&self, to: u64, frame: Vec<u8>) {
+        self.send_on(Class::Consensus, to, frame);
+    }
+
+    fn send_urgent(&self, to: u64, frame: Vec<u8>) {
+        self.send_on(Class::Urgent, to, frame);
     }
 
     fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>> {

@@ -115,7 +115,7 @@ impl Peers {
         message.push(GOSSIP_MESSAGE);
         for node in to {
             // A node that misses this message receives the full state when it reconnects.
-            let _ = self.links().send(node, Class::Consensus, message.clone());
+            let _ = self.links().send(node, Class::Urgent, message.clone());
         }
     }
 

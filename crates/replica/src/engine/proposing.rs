@@ -1,17 +1,12 @@
 //! Sends proposals and read requests to the leader, and batches proposals into log entries.
 
+use super::Engine;
 use super::leader_time::LeaderTime;
-use super::{Engine, Sent};
 use crate::entry::{Entry, encode, split_into_batches};
 use crate::wire::encode_proposals;
 
-/// How long this member's oldest proposal may stay unanswered before all its pending proposals are resent.
-const RESEND_AFTER_MS: u64 = 1_000;
-
 impl Engine {
-    /// Sends new proposals to the leader. Resends all unanswered proposals when the leader changes or the
-    /// oldest one is overdue. Commits of other members' proposals do not reset the timeout, because they
-    /// continue even if this member's proposal was lost.
+    /// Sends new proposals to the leader, and all unanswered ones if a resend is due.
     pub(super) fn send_proposals(&mut self) {
         let leader = self.leader();
         if self.context.shared.leader() != leader.1 {
@@ -20,21 +15,18 @@ impl Engine {
         if leader.1 == 0 || !self.reads.has_begun() {
             return;
         }
-        let now_ms = self.now_ms();
-        let mut proposals = self.context.shared.proposals.lock();
-        let oldest = proposals.oldest();
-        if oldest != self.sent.oldest {
-            (self.sent.oldest, self.sent.since_ms) = (oldest, now_ms);
-        }
-        if leader != self.sent.to || self.sent.since_ms + RESEND_AFTER_MS < now_ms {
-            self.sent = Sent { to: leader, number: 0, oldest, since_ms: now_ms };
-        }
-        let unsent = proposals.send_after(self.sent.number);
+        let proposals = self.context.shared.proposals.lock();
+        let (proposer, oldest) = (proposals.proposer(), proposals.oldest());
         drop(proposals);
+        self.check_sent(leader, proposer, oldest);
+        if oldest.is_none() {
+            return;
+        }
+        let unsent = self.context.shared.proposals.lock().send_after(self.sent.number);
         let Some(last) = unsent.last() else { return };
         self.sent.number = last.number;
         if self.member.is_leader() {
-            self.waiting.extend(unsent);
+            self.accept(unsent);
             return;
         }
         for part in split_into_batches(unsent) {
@@ -50,6 +42,7 @@ impl Engine {
         if !self.member.is_leader() {
             // This member is not the leader, so drop the queued proposals. Their proposers will resend them.
             self.waiting.clear();
+            self.accepted.clear();
         }
         // A new leader first applies every entry that the proposers had applied. When a proposal is applied,
         // a quorum has therefore recorded the membership that its proposer saw.
@@ -79,11 +72,15 @@ impl Engine {
             .iter()
             .any(|proposal| proposal.proposer.member != self.base.own || !proposal.is_commit());
         for proposals in split_into_batches(std::mem::take(&mut self.waiting)) {
-            match encode(&Entry { time_ms, proposals }) {
-                Ok(data) => drop(self.member.propose(data)),
+            let is_appended = match encode(&Entry { time_ms, proposals }) {
+                Ok(data) => self.member.propose(data),
                 Err(cause) => {
-                    tracing::error!(%cause, "cannot encode a Raft log entry; dropping its proposals")
+                    tracing::error!(%cause, "cannot encode a Raft log entry; dropping its proposals");
+                    false
                 }
+            };
+            if !is_appended {
+                self.accepted.clear();
             }
         }
         if do_others_wait {

@@ -197,7 +197,8 @@ impl Engine {
 
     fn send_quiesce(&self, to: u64, word: Quiesce) {
         if let Ok(frame) = encode_quiesce(to, self.member.leader().0, word) {
-            self.context.links.send(to, frame);
+            // Stay in order with the heartbeats: a late one would wake the recipient again.
+            self.context.links.send_urgent(to, frame);
         }
     }
 

@@ -5,7 +5,7 @@
 //! wake-up instead of dozens. The most advanced followers are served immediately, so a stalled one is
 //! replaced as soon as another has caught up.
 //!
-//! Invariant: frames to one follower stay in order.
+//! Invariant: frames to one follower stay in order, except that urgent frames may overtake the others.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -40,7 +40,24 @@ impl Engine {
         for (to, earlier) in self.delayed.frames.extract_if(.., |(to, _)| *to == message.to) {
             self.context.links.send(to, earlier);
         }
-        self.context.links.send(message.to, frame);
+        if self.is_urgent(message) {
+            self.context.links.send_urgent(message.to, frame);
+        } else {
+            self.context.links.send(message.to, frame);
+        }
+    }
+
+    /// Whether a message may overtake log entries. A heartbeat may, because its commit index is capped at
+    /// what the follower has acknowledged.
+    fn is_urgent(&self, message: &Message) -> bool {
+        match message.get_msg_type() {
+            MessageType::MsgAppend | MessageType::MsgAppendResponse => false,
+            // The reply also commits its index on the follower, but only if the entry has arrived.
+            MessageType::MsgReadIndexResp => {
+                message.index <= self.member.min_match_index(|member| member == message.to)
+            }
+            _ => true,
+        }
     }
 
     /// Sends the frames that have waited long enough.

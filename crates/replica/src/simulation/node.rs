@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(super) struct TestLinks {
     pub(super) from: u64,
     pub(super) frames: Frames,
     pub(super) present: Present,
+    /// Whether urgent frames are delivered immediately instead of being queued with the others.
+    pub(super) has_urgent_link: AtomicBool,
 }
 
 impl Links for TestLinks {
@@ -41,6 +44,14 @@ impl Links for TestLinks {
 
     fn send(&self, to: u64, frame: Vec<u8>) {
         self.frames.lock().push((self.from, to, frame));
+    }
+
+    fn send_urgent(&self, to: u64, frame: Vec<u8>) {
+        if !self.has_urgent_link.load(Ordering::Relaxed) {
+            self.send(to, frame);
+        } else if let Some(receiver) = self.present.lock().get(&to) {
+            receiver.receive(self.from, &frame);
+        }
     }
 
     fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String> {
@@ -151,8 +162,12 @@ impl Node {
                 directory.join(Membership { cluster: 1, member: self.number }, &[], &store).unwrap();
             }
         }
-        let exit =
-            Arc::new(TestLinks { from: self.number, frames: frames.clone(), present: present.clone() });
+        let exit = Arc::new(TestLinks {
+            from: self.number,
+            frames: frames.clone(),
+            present: present.clone(),
+            has_urgent_link: AtomicBool::new(false),
+        });
         let timing = Timing {
             tick: Duration::from_millis(TICK_MS),
             election_ticks: ELECTION_TICKS,

@@ -1,0 +1,37 @@
+//! The transport that a group member needs from its node.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::time::Duration;
+
+use crate::members::Member;
+
+/// The transport between members. Frames may be lost, delayed, duplicated or reordered.
+pub trait Links: Send + Sync + 'static {
+    /// The number of the group, for log messages.
+    fn group(&self) -> u32;
+
+    /// Sends a frame to member `to`. Must not block.
+    fn send(&self, to: u64, frame: Vec<u8>);
+
+    /// Sends a small frame that must not wait behind the frames of [`send`](Self::send), such as a heartbeat.
+    /// Must not block. The default suits a transport in which frames do not delay each other.
+    fn send_urgent(&self, to: u64, frame: Vec<u8>) {
+        self.send(to, frame);
+    }
+
+    /// Sends one part of a snapshot and blocks until the member has received it.
+    ///
+    /// # Errors
+    /// The reason for the failure. The whole snapshot is then sent again.
+    fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String>;
+
+    /// Whether the member applies all entries committed before this call within the timeout.
+    fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>>;
+
+    /// How long the member has been unreachable, or `None` if it is reachable.
+    fn unreachable_ms(&self, member: u64) -> Option<u64>;
+
+    /// Reports the current members and their addresses.
+    fn members_changed(&self, members: &[Member]);
+}
