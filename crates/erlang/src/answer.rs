@@ -7,6 +7,9 @@ use mnemon_term::{Term, TermRef};
 
 use crate::encoding;
 
+/// The error reason for a transaction whose reads have changed.
+pub(crate) const CONFLICT: &str = "conflict";
+
 /// The reply to a request, as an encoded term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer(Vec<u8>);
@@ -170,7 +173,7 @@ fn reason(error: &TableError) -> &'static str {
         TableError::NoIndex { .. } => "no_index",
         TableError::Unsupported { .. } => "unsupported",
         TableError::TooLarge(_) | TableError::Store(StoreError::TooLarge { .. }) => "too_large",
-        TableError::Conflict | TableError::Aborted(_) => "conflict",
+        TableError::Conflict | TableError::Aborted(_) => CONFLICT,
         TableError::SnapshotExpired(_) => "snapshot_expired",
         TableError::DiscFull(_) => "disc_full",
         TableError::OutcomeUnknown(_) => "outcome_unknown",

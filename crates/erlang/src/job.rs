@@ -59,18 +59,27 @@ impl Job {
         self.message.0.len()
     }
 
+    /// The name of the request or function, or `None` if the request is malformed.
+    fn verb(&self, service: &Service) -> Option<Name> {
+        let mut reader = Reader::new(self.request(), service.limits);
+        match &self.wanted {
+            RequestKind::Call(call) => Some(call.function.clone()),
+            RequestKind::Answer(..) => {
+                reader.clone().atom().or_else(|_| reader.tuple().and_then(|_| reader.atom())).ok()
+            }
+        }
+    }
+
+    /// Whether the request only frees state that also expires by itself.
+    pub(crate) fn is_optional(&self, service: &Service) -> bool {
+        self.verb(service).is_some_and(|verb| verb.as_str() == "transaction_close")
+    }
+
     /// Whether the request may run long enough to delay other requests.
     fn is_long(&self, service: &Service) -> bool {
-        let mut reader = Reader::new(self.request(), service.limits);
-        let verb = match &self.wanted {
-            RequestKind::Call(call) => Ok(call.function.clone()),
-            RequestKind::Answer(..) => {
-                reader.clone().atom().or_else(|_| reader.tuple().and_then(|_| reader.atom()))
-            }
-        };
         // A transaction is also long if it contains a long read, such as `select`.
         self.bytes() > LARGE_REQUEST_BYTES
-            || verb.is_ok_and(|verb| {
+            || self.verb(service).is_some_and(|verb| {
                 is_long(verb.as_str())
                     || verb.as_str().starts_with("transaction") && mentions_long_request(self.request())
             })

@@ -29,6 +29,7 @@
 //! ├── erlang.peers          dynamic: one temporary process per connected node
 //! ├── erlang.door           accepts nodes
 //! ├── registration          keeps the node registered with EPMD
+//! ├── sweeper               drops the transaction attempts of idle clients
 //! └── dialling NODE         maintains a connection to a configured node
 //! ```
 //!

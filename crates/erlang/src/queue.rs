@@ -3,8 +3,8 @@
 //!
 //! Invariants: no process waits for another process's request, and the queue is bounded in count and in
 //! bytes. When it is full, reading continues only as capacity is freed. If it makes no progress, for example
-//! because the cluster has no quorum, calls are rejected immediately. Casts are never dropped, and block the
-//! requests behind them instead.
+//! because the cluster has no quorum, calls are rejected immediately. Casts block the requests behind them
+//! instead. Only a cast of `transaction_close` is dropped, because an open attempt also expires.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -93,6 +93,9 @@ impl Queue {
             let text = "too many requests from your node are queued, so this one was not run; retry later";
             if let Some(frame) = job.refuse(&self.service, ErrorReply::new("overloaded", text)) {
                 self.outbox.send(frame).await;
+                return Ok(());
+            }
+            if job.is_optional(&self.service) {
                 return Ok(());
             }
             let ended = self.running.join_next().await;

@@ -101,6 +101,15 @@ pub(crate) fn token(objects: &[Object]) -> Vec<u8> {
     [&(objects.len() as u64).to_be_bytes()[..], &sum.to_be_bytes()].concat()
 }
 
+/// Like [`token`], but covers whole records. It also suits results that include the transaction's own writes,
+/// which no commit identifies yet.
+pub(crate) fn content_token(objects: &[Object]) -> Vec<u8> {
+    let hashes =
+        objects.iter().map(|object| xxh3_128_with_seed(object.record().as_bytes(), object.version()));
+    let sum = hashes.fold(0_u128, u128::wrapping_add);
+    [&(objects.len() as u64).to_be_bytes()[..], &sum.to_be_bytes()].concat()
+}
+
 /// Converts an atom or a binary to a name. `what` says in the error message what the name is for.
 pub(crate) fn parse_name(term: &Term, what: &str) -> Result<String, ErrorReply> {
     match term {

@@ -22,6 +22,7 @@ use crate::registration::{self, Registration};
 use crate::rights::Rights;
 use crate::service::Service;
 use crate::tables::Tables;
+use crate::transaction::open::OpenAttempts;
 
 /// The number of restarts tolerated within [`RESTARTS_WITHIN`]. No child depends on another child's state.
 const RESTARTS: u32 = 20;
@@ -83,6 +84,7 @@ pub struct ErlangServer {
     registration: Registration,
     dialling: Vec<Dialer>,
     acceptor: Arc<Acceptor>,
+    attempts: Arc<OpenAttempts>,
 }
 
 impl ErlangServer {
@@ -101,7 +103,9 @@ impl ErlangServer {
         let addr = listener.local_addr().map_err(refused)?;
         let registration =
             Registration { epmd: config.epmd, name: config.name.short().into(), port: addr.port() };
-        let tables = Tables { catalog, rights, max_answer_bytes: config.max_answer_bytes };
+        let attempts = Arc::new(OpenAttempts::default());
+        let tables =
+            Tables { catalog, rights, max_answer_bytes: config.max_answer_bytes, attempts: attempts.clone() };
         let limits = Limits { bytes: config.max_message_bytes, ..Limits::default() };
         let identity = Identity::new(config.name, config.cookie)?;
         let service = Arc::new(Service::new(identity, tables, config.functions, limits));
@@ -115,7 +119,7 @@ impl ErlangServer {
         let dial = |node| Dialer { node, epmd_port: config.epmd.port(), connections: connections.clone() };
         let dialling = config.connect.into_iter().map(dial).collect();
         let acceptor = Arc::new(Acceptor { listener, connections, admitted: AtomicU64::new(0) });
-        Ok(Self { addr, max_nodes: config.max_nodes, registration, dialling, acceptor })
+        Ok(Self { addr, max_nodes: config.max_nodes, registration, dialling, acceptor, attempts })
     }
 
     /// The listen address.
@@ -145,7 +149,8 @@ impl ErlangServer {
             .intensity(RESTARTS, RESTARTS_WITHIN)
             .child(ChildSpec::dynamic("peers", peers))
             .child(acceptor::child(self.acceptor.clone()))
-            .child(registration::child(self.registration.clone()));
+            .child(registration::child(self.registration.clone()))
+            .child(self.attempts.clone().sweeper());
         self.dialling.iter().cloned().map(dialling::child).fold(tree, SupervisorSpec::child)
     }
 }

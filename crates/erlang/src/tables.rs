@@ -11,6 +11,8 @@ use crate::answer::{Answer, ErrorReply};
 use crate::read::{Read, parse_name};
 use crate::reply::{Found, Reply};
 use crate::rights::Rights;
+use crate::transaction::incremental;
+use crate::transaction::open::OpenAttempts;
 use crate::write::Write;
 use crate::{schema, transaction};
 
@@ -18,7 +20,8 @@ use crate::{schema, transaction};
 const TABLE_REQUESTS: &str = "read, write, insert_new, delete, delete_object, match_object, select, index_read, update_counter, first, last, next, prev, \
                           all_keys, clear_table, table_info";
 /// The names of the requests that are not sent to a table, for error messages.
-const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read";
+const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read, \
+                               transaction_open, transaction_next, transaction_close, transaction_commit";
 
 /// Requests that examine many records.
 const LONG_REQUEST_NAMES: [&str; 5] = ["match_object", "select", "index_read", "all_keys", "clear_table"];
@@ -28,6 +31,7 @@ pub(crate) struct Tables {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) rights: Arc<dyn Rights>,
     pub(crate) max_answer_bytes: usize,
+    pub(crate) attempts: Arc<OpenAttempts>,
 }
 
 /// Splits a request such as `{read, Key}`, or a bare atom, into its name and arguments.
@@ -161,6 +165,10 @@ impl Tables {
             ("transaction_read", [reads, writes, wanted]) => {
                 transaction::read(self, reads, writes, wanted).await
             }
+            ("transaction_open", [id, steps, wanted]) => incremental::open(self, id, steps, wanted).await,
+            ("transaction_next", [id, steps, wanted]) => incremental::next(self, id, steps, wanted).await,
+            ("transaction_close", [id]) => incremental::close(self, id),
+            ("transaction_commit", [steps]) => incremental::commit(self, steps).await,
             _ => {
                 if let Some(answer) = schema::request(self, verb, args).await? {
                     return Ok(answer.into());

@@ -5,13 +5,19 @@
 //! earlier reads and writes. The server validates those reads, applies the writes temporarily, performs the
 //! new read and rolls back. Finally, `transaction` validates the reads once more and commits the writes. The
 //! server holds no locks or state between requests, and each read is consistent with the earlier ones.
+//!
+//! The total cost of these two requests is quadratic in the number of reads. The Elixir client uses the
+//! requests of [`incremental`] instead.
+
+pub(crate) mod incremental;
+pub(crate) mod open;
 
 use std::sync::Arc;
 
 use mnemon_table::{Table, TableError, Transaction};
 use mnemon_term::Term;
 
-use crate::answer::{Answer, ErrorReply};
+use crate::answer::{Answer, CONFLICT, ErrorReply};
 use crate::read::{Read, token};
 use crate::reply::{Found, Reply};
 use crate::tables::{Tables, split_request};
@@ -29,7 +35,7 @@ struct Step<'t> {
     token: &'t [u8],
 }
 
-/// The reason why a `transaction_read` is rolled back.
+/// The reason why the transaction of a read request is rolled back.
 enum RollbackReason {
     Failed(ErrorReply),
     /// The read succeeded. The rollback discards the writes that were applied temporarily for it.
@@ -97,7 +103,11 @@ pub(crate) async fn read(
             Err::<Reply, _>(RollbackReason::Read(Found { read, table, objects, token, max_bytes }.into()))
         }
     };
-    match tables.catalog.transaction(body).await {
+    reply_after_rollback(tables.catalog.transaction(body).await)
+}
+
+fn reply_after_rollback(outcome: Result<Reply, RollbackReason>) -> Result<Reply, ErrorReply> {
+    match outcome {
         Ok(reply) | Err(RollbackReason::Read(reply)) => Ok(reply),
         Err(RollbackReason::Failed(refusal)) => Err(refusal),
     }
@@ -126,11 +136,7 @@ async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), Erro
     for step in reads {
         let found = step.read()?.run_in_transaction(transaction, &step.table).await?;
         if token(&found) != step.token {
-            let text = format!(
-                "the data read from table {:?} has changed; retry the transaction",
-                step.table.name()
-            );
-            return Err(ErrorReply::new("conflict", text));
+            return Err(conflict(&step.table));
         }
     }
     Ok(())
@@ -168,8 +174,7 @@ fn each<'t>(
 ) -> Result<Vec<Step<'t>>, ErrorReply> {
     let Term::List(steps) = steps else { return Err(malformed()) };
     if steps.len() > MAX_STEPS {
-        let text = format!("a transaction is limited to {MAX_STEPS} reads and as many writes; split it");
-        return Err(ErrorReply::new("too_large", text));
+        return Err(too_many_steps());
     }
     let read = |step: &'t Term| if let Term::Tuple(parts) = step { read(parts) } else { Err(malformed()) };
     steps.iter().map(read).collect()
@@ -178,6 +183,16 @@ fn each<'t>(
 fn step<'t>(table: Arc<Table>, request: &'t Term, token: &'t [u8]) -> Result<Step<'t>, ErrorReply> {
     let (verb, args) = split_request(request)?;
     Ok(Step { table, verb, args, token })
+}
+
+fn conflict(table: &Table) -> ErrorReply {
+    let text = format!("the data read from table {:?} has changed; retry the transaction", table.name());
+    ErrorReply::new(CONFLICT, text)
+}
+
+fn too_many_steps() -> ErrorReply {
+    let text = format!("a transaction is limited to {MAX_STEPS} reads and as many writes; split it");
+    ErrorReply::new("too_large", text)
 }
 
 fn malformed() -> ErrorReply {
