@@ -26,6 +26,7 @@ defmodule Mnemon do
   @type where :: node() | [node()] | transaction()
   @type failure :: {:error, {reason :: atom(), text :: binary()}}
   @type table :: atom() | binary()
+  @typep read_reply :: {:ok, list(), token :: binary()} | failure()
 
   @doc "The names of all tables that may be used."
   @spec tables(node() | [node()]) :: {:ok, [atom()]} | failure()
@@ -133,15 +134,19 @@ defmodule Mnemon do
 
   defp run(nodes, function, deadline_ms, pause_ms) do
     id = make_ref()
-    :erlang.put(id, {[], []})
+    # The steps so far, newest first, and the attempt that a node keeps open for them: `nil`, or
+    # `{node, attempt ID, writes not yet sent}`.
+    :erlang.put(id, {[], nil})
 
     outcome =
       try do
         result = function.({__MODULE__, nodes, id})
-        commit(nodes, :erlang.get(id), result)
+        {steps, _attempt} = :erlang.get(id)
+        commit(nodes, steps, result)
       catch
         :throw, {^id, reason} -> {:error, reason}
       after
+        close(id)
         :erlang.erase(id)
       end
 
@@ -160,32 +165,81 @@ defmodule Mnemon do
     end
   end
 
-  # Each read has looked at those before it, so reads alone are of one state already.
-  defp commit(_nodes, {_reads, []}, result), do: {:ok, result}
-
-  defp commit(nodes, {reads, writes}, result) do
-    request = {:transaction, :lists.reverse(reads), :lists.reverse(writes)}
-
-    case ask(nodes, request, :write) do
-      {:ok, _results} -> {:ok, result}
+  # All reads saw one state, so a transaction without writes needs no validation.
+  defp commit(nodes, steps, result) do
+    with true <- :lists.any(&(tuple_size(&1) == 2), steps),
+         {:ok, _results} <- ask(nodes, {:transaction_commit, :lists.reverse(steps)}, :write) do
+      {:ok, result}
+    else
+      false -> {:ok, result}
       failure -> failure
     end
   end
 
-  defp find({__MODULE__, nodes, id}, table, request) do
-    {reads, writes} = :erlang.get(id)
-    before = {:lists.reverse(reads), :lists.reverse(writes)}
-    wanted = {:transaction_read, elem(before, 0), elem(before, 1), {table, request}}
+  # Sends only the new writes if a node has an open attempt, and otherwise all steps.
+  @spec read_next([node()], reference(), {table(), term()}) :: read_reply()
+  defp read_next(nodes, id, wanted) do
+    case :erlang.get(id) do
+      {_steps, nil} ->
+        open(nodes, id, wanted)
 
-    case ask(nodes, wanted, :read) do
+      {_steps, {node, attempt_id, unsent}} ->
+        case ask_node(
+               node,
+               {:transaction_next, attempt_id, :lists.reverse(unsent), wanted},
+               :read
+             ) do
+          {:error, {:not_open, _text}} -> open([node | :lists.delete(node, nodes)], id, wanted)
+          {:elsewhere, failure} when nodes == [node] -> failure
+          {:elsewhere, _failure} -> open(:lists.delete(node, nodes), id, wanted)
+          answer -> answer
+        end
+    end
+  end
+
+  # Replays all steps in a new attempt, on the first node that can answer.
+  @spec open([node(), ...], reference(), {table(), term()}) :: read_reply()
+  defp open([node | others], id, wanted) do
+    steps = close(id)
+    attempt_id = :erlang.term_to_binary(make_ref())
+    :erlang.put(id, {steps, {node, attempt_id, []}})
+
+    case ask_node(node, {:transaction_open, attempt_id, :lists.reverse(steps), wanted}, :read) do
+      {:elsewhere, _failure} when others != [] -> open(others, id, wanted)
+      {:elsewhere, failure} -> failure
+      answer -> answer
+    end
+  end
+
+  # Releases the open attempt, if any, and returns the steps. If the cast is lost, the attempt expires.
+  @spec close(reference()) :: [tuple()]
+  defp close(id) do
+    case :erlang.get(id) do
+      {steps, {node, attempt_id, _unsent}} ->
+        # Unlike `:gen_server.cast/2`, this never waits for a congested connection or opens a new one.
+        cast = {:"$gen_cast", {:transaction_close, attempt_id}}
+        :erlang.send({:mnemon, node}, cast, [:noconnect, :nosuspend])
+        :erlang.put(id, {steps, nil})
+        steps
+
+      {steps, nil} ->
+        steps
+    end
+  end
+
+  defp find({__MODULE__, nodes, id}, table, request) do
+    case read_next(nodes, id, {table, request}) do
       {:ok, found, token} ->
-        :erlang.put(id, {[{table, request, token} | reads], writes})
+        {steps, {node, attempt_id, _sent}} = :erlang.get(id)
+        :erlang.put(id, {[{table, request, token} | steps], {node, attempt_id, []}})
         {:ok, found}
 
       {:error, {:conflict, _text} = conflict} ->
         throw({id, conflict})
 
       failure ->
+        # The attempt may contain a read that is not among the steps, or lack some writes.
+        close(id)
         failure
     end
   end
@@ -193,8 +247,16 @@ defmodule Mnemon do
   defp find(where, table, request), do: ask(where, with_table(table, request), :read)
 
   defp change({__MODULE__, _nodes, id}, table, request) do
-    {reads, writes} = :erlang.get(id)
-    :erlang.put(id, {reads, [{table, request} | writes]})
+    step = {table, request}
+
+    case :erlang.get(id) do
+      {steps, nil} ->
+        :erlang.put(id, {[step | steps], nil})
+
+      {steps, {node, attempt_id, unsent}} ->
+        :erlang.put(id, {[step | steps], {node, attempt_id, [step | unsent]}})
+    end
+
     :ok
   end
 
@@ -211,17 +273,19 @@ defmodule Mnemon do
   defp ask(where, request, kind), do: ask_first(nodes_of(where), request, kind)
 
   defp ask_first([node | others], request, kind) do
-    answer =
-      if :net_kernel.connect_node(node) == true do
-        call(node, request, kind)
-      else
-        {:elsewhere, {:error, {:nodedown, "the node cannot be reached; is it running?"}}}
-      end
-
-    case answer do
+    case ask_node(node, request, kind) do
       {:elsewhere, _failure} when others != [] -> ask_first(others, request, kind)
       {:elsewhere, failure} -> failure
       answer -> answer
+    end
+  end
+
+  @spec ask_node(node(), term(), :read | :write) :: term()
+  defp ask_node(node, request, kind) do
+    if :net_kernel.connect_node(node) == true do
+      call(node, request, kind)
+    else
+      {:elsewhere, {:error, {:nodedown, "the node cannot be reached; is it running?"}}}
     end
   end
 

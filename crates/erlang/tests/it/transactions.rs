@@ -70,6 +70,19 @@ async fn transfers_of_many_processes_lose_nothing() {
         400 = Sum(Node),
         {error, {aborted, enough}} = M:transaction(Node, fun(Tx) -> ok = M:write(Tx, {accounts, 1, 0}), M:abort(Tx, enough) end),
         {error, {no_table, _}} = M:transaction(Node, fun(Tx) -> M:write(Tx, {absent, 1, 0}) end),
-        400 = Sum(Node)";
+        400 = Sum(Node),
+        %% Four times the steps send about four times the bytes, also after failover and a failed read.
+        Sent = fun() -> {_, {output, Bytes}} = erlang:statistics(io), Bytes end,
+        Cost = fun(Count) ->
+            Before = Sent(),
+            {ok, _} = M:transaction(['absent@127.0.0.1', Node], fun(Tx) ->
+                ok = M:write(Tx, {accounts, 0, Count}),
+                {error, {no_table, _}} = M:read(Tx, absent, 1),
+                [begin {ok, [{accounts, 0, Count}]} = M:read(Tx, accounts, 0), ok = M:write(Tx, {accounts, -K, 0}) end
+                 || K <- lists:seq(1, Count)]
+            end),
+            Sent() - Before
+        end,
+        true = Cost(200) < 6 * Cost(50)";
     server.run(&script.replace("CLIENT", &client)).await;
 }
