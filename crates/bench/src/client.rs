@@ -55,20 +55,20 @@ impl Client {
     ///
     /// # Errors
     /// Fails at the first reply that is not `OK`.
-    pub(crate) fn fill(&mut self, keys: std::ops::Range<u64>) -> Result<(), Error> {
+    pub(crate) fn fill(&mut self, keys: impl IntoIterator<Item = u64>) -> Result<(), Error> {
+        let mut keys = keys.into_iter().peekable();
         let mut requests = Vec::new();
-        let mut next = keys.start;
-        while next < keys.end {
-            let end = keys.end.min(next + BATCH);
+        while keys.peek().is_some() {
             requests.clear();
-            for key in next..end {
+            let mut count = 0;
+            for key in keys.by_ref().take(BATCH as usize) {
                 push_set(&mut requests, key);
+                count += 1;
             }
             self.send(&requests)?;
-            for _ in next..end {
+            for _ in 0..count {
                 self.expect("SET", "+OK")?;
             }
-            next = end;
         }
         Ok(())
     }

@@ -2,6 +2,9 @@
 
 mod etcd;
 mod failover;
+pub(crate) mod partitioned;
+mod redis_cluster;
+mod slots;
 mod tasks;
 mod trio;
 mod writers;

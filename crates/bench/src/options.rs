@@ -68,6 +68,8 @@ pub(crate) enum Bench {
     Cluster,
     /// Commits to a RAM table replicated on three nodes, compared with Mnesia's `ram_copies`
     ClusterRam,
+    /// SET and GET on a database partitioned over three nodes, compared with Redis Cluster
+    Partitioned,
     /// Cached fetches from a slow HTTP service, compared with moka
     Fetch,
     /// Worst-case latency on ten million rows, and write latency during a scan

@@ -16,6 +16,20 @@ pub(super) struct Trio {
     nodes: Vec<Server>,
 }
 
+/// Polls the server at `port` with a command until the first line of its reply is `expected`.
+pub(super) fn wait_for_reply(port: u16, words: &[&str], expected: &str) -> Result<(), Error> {
+    let mut reply = Vec::new();
+    let answered = Deadline::after(JOIN_TIMEOUT).wait_for(|| {
+        reply = Client::connect(port)?.ask(words, 1)?;
+        Ok::<_, Error>((reply == [expected]).then_some(()))
+    })?;
+    answered.ok_or_else(|| {
+        Error::Embedded(format!(
+            "timed out waiting for {words:?} to return {expected}; the last reply was {reply:?}"
+        ))
+    })
+}
+
 pub(super) fn with(launch: &Launch, more: &[&str]) -> Launch {
     let mut arguments: Vec<String> =
         launch.arguments.iter().filter(|argument| *argument != "--ram").cloned().collect();
@@ -26,6 +40,39 @@ pub(super) fn with(launch: &Launch, more: &[&str]) -> Launch {
 impl Trio {
     /// A Mnemon cluster with `db0` on all nodes. The first node is the leader.
     pub(super) fn mnemon(launch: &Launch) -> Result<Self, Error> {
+        let trio = Self::form(launch, || Ok(Vec::new()))?;
+        wait_for_reply(trio.port(0), &["T.PLACE", "db0", "COPIES", "all"], "+OK")?;
+        wait_for_reply(trio.port(0), &["WAIT", "2", "1000"], ":2")?;
+        Ok(trio)
+    }
+
+    /// A Mnemon cluster with `db0` in 64 partitions, each in RAM on two nodes. Also returns the ports for
+    /// cluster-aware clients.
+    pub(super) fn partitioned(launch: &Launch, consistency: &str) -> Result<(Self, Vec<u16>), Error> {
+        let mut ports = Vec::new();
+        let trio = Self::form(launch, || {
+            let port = free_port()?;
+            ports.push(port);
+            Ok(vec!["--resp-cluster".to_owned(), format!("127.0.0.1:{port}")])
+        })?;
+        let place = [
+            "T.PLACE",
+            "db0",
+            "PARTITIONS",
+            "64",
+            "COPIES",
+            "2",
+            "STORAGE",
+            "ram",
+            "CONSISTENCY",
+            consistency,
+        ];
+        wait_for_reply(trio.port(0), &place, "+OK")?;
+        Ok((trio, ports))
+    }
+
+    /// Starts three Mnemon nodes as one cluster. `flags` is called once per node for additional arguments.
+    fn form(launch: &Launch, mut flags: impl FnMut() -> Result<Vec<String>, Error>) -> Result<Self, Error> {
         let founder = format!("127.0.0.1:{}", free_port()?);
         let mut ports = Vec::new();
         let mut node = |name: &str, more: &[&str]| {
@@ -33,13 +80,14 @@ impl Trio {
             ports.push(http);
             let http = format!("127.0.0.1:{http}");
             let common = ["--data", "data", "--http", &http, "--log", "warn", "--name", name];
-            Server::start(&with(launch, &[&common, more].concat()))
+            let mut launch = with(launch, &[&common, more].concat());
+            launch.arguments.extend(flags()?);
+            Server::start(&launch)
         };
         let mut nodes = vec![node("n1", &["--cluster", &founder])?];
         for name in ["n2", "n3"] {
             nodes.push(node(name, &["--cluster", "127.0.0.1:0", "--join", &founder])?);
         }
-        let trio = Self { nodes };
         // Wait until every node is ready, which implies that it has become a voter.
         for port in ports {
             let target = format!("http://127.0.0.1:{port}");
@@ -48,9 +96,7 @@ impl Trio {
                 .wait_for(|| Ok::<_, Error>(check.run(JOIN_TIMEOUT).ok().map(drop)))?;
             ready.ok_or_else(|| Error::Embedded(format!("the node at {target} was not ready in time")))?;
         }
-        trio.wait_for_reply(0, &["T.PLACE", "db0", "COPIES", "all"], "+OK")?;
-        trio.wait_for_reply(0, &["WAIT", "2", "1000"], ":2")?;
-        Ok(trio)
+        Ok(Self { nodes })
     }
 
     /// A Redis primary with two replicas. All three sync every write to disk.
@@ -64,8 +110,8 @@ impl Trio {
             nodes.push(Server::start(&with(launch, &replica))?);
         }
         let trio = Self { nodes };
-        trio.wait_for_reply(0, &["SET", "key", "value"], "+OK")?;
-        trio.wait_for_reply(0, &["WAIT", "2", "1000"], ":2")?;
+        wait_for_reply(trio.port(0), &["SET", "key", "value"], "+OK")?;
+        wait_for_reply(trio.port(0), &["WAIT", "2", "1000"], ":2")?;
         Ok(trio)
     }
 
@@ -76,14 +122,5 @@ impl Trio {
     /// Kills a node.
     pub(super) fn kill(&mut self, node: usize) {
         drop(self.nodes.remove(node));
-    }
-
-    fn wait_for_reply(&self, node: usize, words: &[&str], expected: &str) -> Result<(), Error> {
-        let answered = Deadline::after(JOIN_TIMEOUT).wait_for(|| {
-            let answer = Client::connect(self.port(node))?.ask(words, 1)?;
-            Ok::<_, Error>(answer.first().filter(|answer| *answer == expected).map(drop))
-        })?;
-        answered
-            .ok_or_else(|| Error::Embedded(format!("timed out waiting for {words:?} to return {expected}")))
     }
 }
