@@ -3,7 +3,7 @@
 use mnemon_store::{Applied, Before, Cause, Change, Check, Commit, CommitResult, Expiry, Op, TableOp, When};
 use mnemon_term::{Record, RecordRef};
 
-use crate::catalog::{Catalog, is_database};
+use crate::catalog::{Catalog, is_numbered};
 use crate::error::TableError;
 use crate::schema::Kind;
 use crate::table_version::TableVersion;
@@ -56,13 +56,16 @@ impl Catalog {
     }
 }
 
-/// Returns one schema epoch check for each user table that `ops` write. The numbered databases need no check,
-/// because their schema never changes.
+/// Returns one schema epoch check for each table that `ops` write. The numbered databases need no check,
+/// because their schema never changes. An `epoch` of `u64::MAX` means that no schema was read.
 #[must_use]
 pub fn epoch_checks<'a>(epoch: u64, ops: &[TableOp<'_>]) -> Vec<Check<'a>> {
     let mut checks: Vec<Check<'a>> = Vec::new();
+    if epoch == u64::MAX {
+        return checks;
+    }
     for TableOp { table, op } in ops {
-        if !op.is_read() && !is_database(*table) && checks.iter().all(|check| check.table() != *table) {
+        if !op.is_read() && !is_numbered(*table) && checks.iter().all(|check| check.table() != *table) {
             checks.push(Check::SchemaEpoch { table: *table, epoch });
         }
     }

@@ -50,7 +50,6 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use imbl::HashMap;
-use mnemon_store::group::FIRST_AUTO_TABLE_NUMBER;
 use mnemon_store::{
     Clock, CommitResult, Durability, Group, LocalReplica, Recovered, Replica, SchemaChange, Sink, Store,
     StoreConfig, TableId, TableReplica,
@@ -441,7 +440,7 @@ impl Catalog {
         check_whole(name)?;
         // Check the name first, because a partitioned database is not a table of this node.
         let table = if database_number(name).is_some() { None } else { Some(self.table(name)?) };
-        table.filter(|table| !is_database(table.id())).ok_or_else(|| {
+        table.filter(|table| !table.is_database()).ok_or_else(|| {
             let cause = "the schema of the databases db0…db15 is fixed; create a separate table instead";
             TableError::Unsupported { table: name.to_owned(), cause }
         })
@@ -458,9 +457,9 @@ fn database_index(table: TableId) -> usize {
     table.number() as usize
 }
 
-/// Whether this is a numbered database or a partition of one. These have raw keys and a fixed schema.
-pub(crate) fn is_database(table: TableId) -> bool {
-    database_index(table) < DATABASES || table.is_shared() && table.number() < FIRST_AUTO_TABLE_NUMBER
+/// Whether this is the ID of one of `db0`…`db15`, as opposed to a partition or a user table.
+pub(crate) fn is_numbered(table: TableId) -> bool {
+    database_index(table) < DATABASES
 }
 
 /// Parses the number from `db0`…`db15`. These names are reserved.
@@ -477,15 +476,9 @@ impl TableVersion {
         self.copy().schema_version().max(self.schema().version()) + 1
     }
 
-    /// Whether this is one of `db0`…`db15`, or a partition of one: their keys are raw bytes.
-    #[must_use]
-    pub fn is_database(&self) -> bool {
-        is_database(self.id())
-    }
-
     /// Whether this is one of `db0`…`db15` itself, as opposed to a partition or a user table.
     pub(crate) fn is_numbered(&self) -> bool {
-        database_index(self.id()) < DATABASES
+        is_numbered(self.id())
     }
 }
 

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::TableError;
 use definition::Definition;
-pub(crate) use definition::{PARTITION, partition_of};
+pub(crate) use definition::{MAX_PARTITIONS, PARTITION, partition_of};
 
 /// The schema of one table.
 ///

@@ -13,6 +13,7 @@ use mnemon_term::key::{self, KeyBytes};
 use mnemon_term::{RecordRef, Term};
 use parking_lot::Mutex;
 
+use crate::catalog::is_numbered;
 use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
@@ -48,6 +49,8 @@ pub struct TableVersion {
     read_only: AtomicBool,
     /// The default time to live of a row, or `NO_TTL`. Cached from the schema.
     ttl_ms: AtomicU64,
+    /// Whether this is a database or a partition of one. Cached, because every command checks it.
+    is_database: bool,
     dropped: AtomicBool,
     expired: AtomicU64,
     evicted: AtomicU64,
@@ -109,6 +112,7 @@ impl TableVersion {
     ) -> Self {
         let current = Self {
             lasting_id: copy.id(),
+            is_database: is_numbered(copy.id()) || schema.is_database_partition(),
             copy,
             replica,
             table,
@@ -205,6 +209,13 @@ impl TableVersion {
     #[must_use]
     pub fn id(&self) -> TableId {
         self.copy.id()
+    }
+
+    /// Whether this is one of `db0`…`db15`, or a partition of one: their keys are raw bytes.
+    #[must_use]
+    #[inline]
+    pub fn is_database(&self) -> bool {
+        self.is_database
     }
 
     /// The table's name.

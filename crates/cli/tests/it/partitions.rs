@@ -328,13 +328,25 @@ fn concurrently_partitioned_databases_stay_separate() {
     let mut cluster = Cluster::found("divided_together", &[]);
     cluster.join();
     std::thread::scope(|scope| {
-        for (at, database) in ["db1", "db2"].into_iter().enumerate() {
+        let requests = [(0, "db1", "4"), (1, "db1", "6"), (1, "db2", "4")].map(|(at, database, count)| {
             let mut client = cluster.client(at);
-            let place = ["T.PLACE", database, "PARTITIONS", "4", "COPIES", "2", "STORAGE", "ram"];
-            scope.spawn(move || ask::<()>(&mut client, &place).unwrap());
-        }
+            let place = ["T.PLACE", database, "PARTITIONS", count, "COPIES", "2", "STORAGE", "ram"];
+            scope.spawn(move || ask::<()>(&mut client, &place))
+        });
+        let [first, second, other] = requests.map(|request| request.join().unwrap());
+        assert_ne!(
+            first.is_ok(),
+            second.is_ok(),
+            "exactly one request partitions db1: {first:?}, {second:?}"
+        );
+        other.unwrap();
     });
     let mut client = cluster.client(0);
+    assert!(
+        refusal(&mut client, &["T.PLACE", "db3", "PARTITIONS", "1025", "COPIES", "1"]).contains("1 to 1024")
+    );
+    assert!(refusal(&mut client, &["T.PLACE", "db3", "PARTITIONS", "2", "COPIES", "0"]).contains("1 copy"));
+    assert!(refusal(&mut client, &["T.CREATE", "db3", "PARTITIONS", "2", "COPIES", "1"]).contains("db3"));
     for database in ["1", "2"] {
         ask::<()>(&mut client, &["SELECT", database]).unwrap();
         (0..20).for_each(|key| ask::<()>(&mut client, &["SET", &format!("k{key}"), database]).unwrap());

@@ -251,7 +251,7 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
 fn place_partitioned(context: &Context<'_>, name: String, options: Args<'_>) -> Result<SchemaFuture, Answer> {
     const USAGE: Answer = Answer::error(
         "ERR invalid or missing option; usage: T.PLACE name PARTITIONS n COPIES n [STORAGE ram|disc] \
-         [CONSISTENCY strong|eventual]. All databases together can have at most 240 partitions",
+         [CONSISTENCY strong|eventual]. A table or database can have at most 1024 partitions",
     );
     let (mut count, mut copies, mut storage) = (None, None, None);
     let mut consistency = Consistency::Strong;

@@ -61,8 +61,10 @@ impl Catalog {
     /// Same as `create_anywhere`, but `TableExists` also if the name is only reserved.
     pub fn try_create(&self, schema: Schema) -> Boxed<'_, Option<Arc<Table>>> {
         Box::pin(async move {
-            let may_be_partition = *schema.placement() != Placement::Local && !schema.is_eventual();
-            if partition_number(schema.name()).is_some() && !may_be_partition {
+            // Other nodes send the strong partitions of a database here to have them created.
+            let is_partition = schema.is_database_partition() && !schema.is_eventual();
+            let is_database = database_number(schema.name()).is_some() && schema.partitions().is_some();
+            if is_database || partition_number(schema.name()).is_some() && !is_partition {
                 return Err(TableError::TableExists(schema.name().to_owned()));
             }
             if schema.partitions().is_some() {

@@ -1,4 +1,4 @@
-//! Creating and dropping partitioned tables.
+//! Creating and dropping partitioned tables. Databases (`partitions.rs`) use the same code for their partitions.
 //!
 //! The main group has a placeholder for the table, whose schema describes the partitioning. Each partition is
 //! an ordinary replicated table, named after its parent. Requests for the whole table go through
@@ -17,7 +17,7 @@ use mnemon_store::{GuardedChange, SchemaChange, StoreError, TableId};
 use super::partitions::spread;
 use super::placeholders::table_named;
 use super::placing::aside;
-use super::{Catalog, Partitioned, partition_number};
+use super::{Catalog, Partitioned, database_number, partition_number};
 use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, partition_of};
 
@@ -128,12 +128,17 @@ impl Catalog {
     /// Chooses the initial nodes of each partition.
     ///
     /// # Errors
-    /// `BadSchema` for more copies than nodes.
+    /// `BadSchema` for no copies, or more copies than nodes.
     pub(super) fn placements_of_partitions(&self, schema: &Schema) -> Result<Vec<Placement>, TableError> {
         let (name, count) = (schema.name(), schema.partitions().unwrap_or(1));
         let placer = self.placer(name)?;
         let nodes = placer.all_nodes();
         let copies = if let Placement::Count(copies) = schema.placement() { *copies } else { 1 };
+        if copies == 0 {
+            return Err(TableError::BadSchema(format!(
+                "table {name:?}: each partition needs at least 1 copy"
+            )));
+        }
         if usize::from(copies) > nodes.len() {
             let (has, nodes) = (nodes.len(), nodes.join(", "));
             let cause = format!(
@@ -147,21 +152,32 @@ impl Catalog {
         Ok(spread(count, copies, &nodes))
     }
 
-    /// Creates all partitions of a table whose name is reserved. Existing partitions are leftovers and are
-    /// dropped first.
+    /// Creates all partitions of a table whose name is reserved.
     pub(super) async fn create_partitions(
         &self,
         schema: &Schema,
         placements: Vec<Placement>,
     ) -> Result<(), TableError> {
-        self.drop_partitions(schema.name()).await;
-        for (number, placement) in (0..).zip(placements) {
-            self.create_partition(schema.partition(number, placement)?).await?;
+        let partitions = (0..).zip(placements).map(|(number, placement)| schema.partition(number, placement));
+        let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
+        self.replace_partitions(schema.name(), partitions).await
+    }
+
+    /// Creates the partitions of a table or database that the caller has reserved. Existing partitions are
+    /// leftovers and are dropped first.
+    pub(super) async fn replace_partitions(
+        &self,
+        whole: &str,
+        partitions: Vec<Schema>,
+    ) -> Result<(), TableError> {
+        self.drop_partitions(whole).await;
+        for partition in partitions {
+            self.create_partition(partition).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn create_partition(&self, schema: Schema) -> Result<(), TableError> {
+    async fn create_partition(&self, schema: Schema) -> Result<(), TableError> {
         let created = match self.create_placed(schema.clone()).await {
             // Left over from an interrupted create or drop.
             Err(TableError::TableExists(name)) => match self.free_partition_name(&name).await {
@@ -199,15 +215,33 @@ impl Catalog {
         Ok(())
     }
 
-    /// Drops the partitions of a table that is not partitioned. The caller must know that no other node is
-    /// creating them, usually because it holds the reservation.
+    /// Drops the partitions of a table or database that is not partitioned. The caller must know that no other
+    /// node is creating them, usually because it holds the reservation.
     pub(super) async fn drop_partitions(&self, table: &str) {
         // List the partitions before checking the table. If a partitioned table appears between the two
         // steps, its partitions are then kept.
-        let partitions = self.partition_placeholders(table);
-        if self.partitioned_table(table).is_none() {
+        let (partitions, partitioned) = match database_number(table) {
+            Some(number) => (self.database_partition_placeholders(number), self.partitioned(number)),
+            None => (self.partition_placeholders(table), self.partitioned_table(table)),
+        };
+        if partitioned.is_none() {
             self.drop_placeholders(table, partitions).await;
         }
+    }
+
+    /// The placeholders of a database's partitions, without those of user tables that have similar names.
+    fn database_partition_placeholders(&self, database: usize) -> Vec<TableId> {
+        let Ok(main) = self.main_group("") else { return Vec::new() };
+        let mut placeholders: Vec<TableId> = {
+            let places = self.places.lock();
+            let is_of_database = |name: &str| partition_number(name).is_some_and(|(of, _)| of == database);
+            places.placeholders.iter().filter(|(name, _)| is_of_database(name)).map(|(_, of)| of.id).collect()
+        };
+        placeholders.retain(|id| {
+            let definition = main.store().copy(*id).map(|copy| copy.definition()).unwrap_or_default();
+            serde_json::from_slice(&definition).is_ok_and(|schema: Schema| schema.is_database_partition())
+        });
+        placeholders
     }
 
     /// The placeholders of a table's partitions.

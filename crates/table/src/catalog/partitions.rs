@@ -4,25 +4,25 @@
 //! each key maps to a hash *slot*, and each partition owns a contiguous range of slots. Any node can
 //! therefore locate a key without a request, and partitions move independently.
 //!
+//! Partitions are created like those of a table (`partitioned_tables.rs`), and are named `dbN:M`.
+//!
 //! Invariant: all partitions exist before the database becomes partitioned, and the database is empty at that
-//! point.
+//! point. Only the node that has reserved the database's successor creates its initial partitions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use mnemon_store::Kind;
-use mnemon_store::group::FIRST_AUTO_TABLE_NUMBER;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
 
-use super::placeholders::{Located, PARTITIONS};
-use super::placing::aside;
-use super::reservation::ReservedName;
-use super::{Catalog, DATABASES, database_number};
+use super::placeholders::PARTITIONS;
+use super::{Catalog, database_number};
 use crate::error::TableError;
-use crate::schema::{AttributeType, Consistency, PARTITION, Placement, Schema, SchemaBuilder, Storage};
+use crate::schema::{
+    Attribute, AttributeType, Consistency, MAX_PARTITIONS, PARTITION, Placement, Schema, SchemaBuilder,
+    Storage,
+};
 use crate::table::Table;
 
 /// The error cause for operations that partitioned tables do not support.
@@ -32,14 +32,11 @@ pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does
 
 /// The number of hash slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
-/// The maximum number of partitions across all databases. It is limited because each partition takes a table
-/// number from the range below those of user tables.
-pub const PARTITIONS_MAX: u32 = FIRST_AUTO_TABLE_NUMBER - DATABASES as u32;
+/// The maximum number of partitions of one database or table.
+pub const PARTITIONS_MAX: u32 = MAX_PARTITIONS;
 
-/// How long to wait while another database is being partitioned.
-const TURN_WITHIN: Duration = Duration::from_secs(30);
-/// Polling interval for that wait.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The number in the name of a database's first partition. Names with lower numbers belong to user tables.
+const FIRST_NUMBER: u32 = 16;
 
 /// The first byte of an encoded text key. The last byte is zero.
 const TEXT_KEY: u8 = 0xD8;
@@ -47,7 +44,7 @@ const TEXT_KEY: u8 = 0xD8;
 /// The partitioning of a database or table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionLayout {
-    /// The number of the first partition's table.
+    /// The number in the first partition's name. Stored layouts of databases may exceed [`FIRST_NUMBER`].
     first: u32,
     /// How many partitions there are.
     pub count: u32,
@@ -61,10 +58,28 @@ pub struct PartitionLayout {
 }
 
 impl PartitionLayout {
-    /// The schema of a partition of a database.
-    fn schema(self, name: &str, placement: Placement) -> Result<Schema, TableError> {
+    /// The schema of a database with this layout, or of one of its partitions.
+    fn schema(self, name: &str, placement: Placement) -> SchemaBuilder {
         let storage = if self.in_ram { Storage::Ram } else { Storage::Disc };
-        keys_and_values(name).placement(placement).storage(storage).consistency(self.consistency).build()
+        keys_and_values(name).placement(placement).storage(storage).consistency(self.consistency)
+    }
+}
+
+impl Schema {
+    /// Whether this is the schema of a partition of a database. The name alone does not decide, because
+    /// existing user tables may have names of the same form.
+    pub(crate) fn is_database_partition(&self) -> bool {
+        let is_untyped = |attribute: &Attribute| attribute.attribute_type() == AttributeType::Any;
+        let is_placed = match self.placement() {
+            Placement::Nodes(_) => true,
+            Placement::Count(_) => self.is_eventual() && self.partitions().is_none(),
+            _ => false,
+        };
+        is_placed
+            && partition_number(self.name()).is_some()
+            && self.kind() == Kind::Set
+            && self.attribute_names() == ["key", "value"]
+            && self.attributes().iter().all(is_untyped)
     }
 }
 
@@ -144,13 +159,14 @@ fn partition_name(database: usize, number: u32) -> String {
     format!("db{database}:{number}")
 }
 
-/// Parses a partition name into its database number and table number.
+/// Parses the name `dbN:M` of a database's partition into `N` and `M`. `M` is unique only within the
+/// database.
 #[must_use]
 pub fn partition_number(name: &str) -> Option<(usize, u32)> {
     let (database, number) = name.split_once(':')?;
     let database = database_number(database)?;
     let number: u32 = number.parse().ok()?;
-    let is_one = (DATABASES as u32..FIRST_AUTO_TABLE_NUMBER).contains(&number);
+    let is_one = (FIRST_NUMBER..FIRST_NUMBER + PARTITIONS_MAX).contains(&number);
     (is_one && partition_name(database, number) == name).then_some((database, number))
 }
 
@@ -252,22 +268,12 @@ impl Catalog {
         (!self.is_any_leaving() || self.remote_group(name).is_none()).then_some(table)
     }
 
-    /// Returns the name and table of the partition with this table number, if this node has a replica.
-    #[must_use]
-    pub fn partition_of_number(&self, number: usize) -> Option<(String, Arc<Table>)> {
-        let all = self.partitioned.load();
-        let found = all.values().find_map(|of| {
-            let place = u32::try_from(number).ok()?.checked_sub(of.partition_layout.first)?;
-            of.names.get(place as usize)
-        })?;
-        Some((found.clone(), self.partition_here(found)?))
-    }
-
     /// Partitions a numbered database across the cluster. It must be empty on every node.
     ///
     /// # Errors
     /// `BadSchema` for an invalid `count` or `copies`; `Occupied`; `Unsupported` if the database is already
-    /// replicated; `NoQuorum`.
+    /// replicated; `TableExists` if it is already partitioned, or a user table has the name of a partition;
+    /// `Transforming` if another request is placing it; `NoQuorum`.
     pub async fn divide_database(
         self: &Arc<Self>,
         name: &str,
@@ -284,59 +290,61 @@ impl Catalog {
                     .to_owned(),
             ));
         };
-        let placer = self.placer(name)?;
-        let _lock = self.lock_numbers(name).await?;
+        let layout = PartitionLayout { first: FIRST_NUMBER, count, copies, in_ram, consistency };
+        let whole = layout.schema(name, Placement::Count(copies)).partitioned(count).build()?;
+        let placements = self.placements_of_partitions(&whole)?;
+        let names = Partitioned::new(database, layout).names;
+        let schemas = names.iter().zip(placements).map(|(name, nodes)| layout.schema(name, nodes).build());
+        let schemas = schemas.collect::<Result<Vec<_>, _>>()?;
+        // The successor is never opened. Reserving the database's own name instead would block its clients
+        // while the partitions are created, and until this node restarts if it is killed.
+        let successor = keys_and_values(name).placement(Placement::All).build()?;
+        let lock = self.reserve_successor(&successor, PARTITIONS).await?;
+        self.check_divisible(database, name)?;
+        self.check_partition_names(name, &names)?;
+        let done = match self.replace_partitions(name, schemas).await {
+            Ok(()) => self.open_database(database, PARTITIONS, Some(layout)).await,
+            refused => refused,
+        };
+        let is_refused = done.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_)));
+        if is_refused && lock.is_held() {
+            self.drop_partitions(name).await;
+        }
+        done
+    }
+
+    /// Checks that a database is local, and empty on this node.
+    fn check_divisible(&self, database: usize, name: &str) -> Result<(), TableError> {
+        // Check the reservation first. A request that succeeds publishes its layout before the reservation ends.
+        if self.reserved.lock().contains(name) {
+            return Err(TableError::Transforming(name.to_owned()));
+        }
         if self.partitioned(database).is_some() {
             return Err(TableError::TableExists(name.to_owned()));
         }
-        let nodes = placer.all_nodes();
-        if copies == 0 || usize::from(copies) > nodes.len() {
-            let (has, nodes) = (nodes.len(), nodes.join(", "));
-            return Err(bad(format!(
-                "the number of copies must be between 1 and the number of nodes; the cluster has {has} nodes: {nodes}"
-            )));
-        }
-        let first = self.free_numbers(database, count).ok_or_else(|| {
-            let used: usize = self.partitioned.load().values().map(|of| of.names.len()).sum();
-            bad(format!(
-                "invalid number of partitions: a database needs at least 1, and all databases together can have at most {PARTITIONS_MAX}, of which {used} are in use"
-            ))
-        })?;
-        let own = self.database(database).clone();
+        let own = self.database(database);
         if own.is_shared() {
             let cause = "the database is already replicated, explicitly or by the default_copies setting; partition a different database";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         if own.size() > 0 {
-            let (node, keys) = (placer.own_name(), Some(own.size() as u64));
+            let (node, keys) = (self.placer(name)?.own_name(), Some(own.size() as u64));
             return Err(TableError::Occupied { table: name.to_owned(), node, keys });
         }
-        let partition_layout = PartitionLayout { first, count, copies, in_ram, consistency };
-        let parts = Partitioned::new(database, partition_layout);
-        for (part, placement) in parts.names().iter().zip(spread(count, copies, &nodes)) {
-            let schema = partition_layout.schema(part, placement)?;
-            self.create_partition(schema).await?;
-        }
-        self.open_database(database, PARTITIONS, Some(partition_layout)).await
+        Ok(())
     }
 
-    /// Takes the cluster-wide lock for assigning partition numbers. The lock is a reserved table name that
-    /// never becomes a table.
-    async fn lock_numbers(&self, database: &str) -> Result<ReservedName, TableError> {
-        let schema = keys_and_values(database).placement(Placement::All).build()?;
-        let located = Located::new(&schema, PARTITIONS);
-        let until = Instant::now() + TURN_WITHIN;
-        loop {
-            match self.reserve_place(&aside("-partitions"), &located, false).await {
-                Err(TableError::TableExists(_)) if Instant::now() < until => sleep(LOOK_EVERY).await,
-                Err(TableError::TableExists(_)) => {
-                    let (table, cause) =
-                        (database.to_owned(), "another database is being partitioned; retry later");
-                    return Err(TableError::Unsupported { table, cause });
-                }
-                answer => return answer,
+    /// Fails if a replicated user table has one of these names, because it would be dropped as a leftover.
+    fn check_partition_names(&self, database: &str, names: &[String]) -> Result<(), TableError> {
+        for copy in self.main_group(database)?.store().copies() {
+            if let Ok(schema) = serde_json::from_slice::<Schema>(&copy.definition())
+                && !schema.is_database_partition()
+                && names.iter().any(|name| name == schema.name())
+            {
+                return Err(TableError::TableExists(schema.name().to_owned()));
             }
         }
+        Ok(())
     }
 
     /// Recreates a partition, empty, on the given nodes after all its replicas have lost their rows.
@@ -346,7 +354,7 @@ impl Catalog {
     pub async fn renew_partition(&self, name: &str, placement: Placement) -> Result<(), TableError> {
         let of_database = partition_number(name).and_then(|(database, _)| self.partitioned(database));
         let schema = match of_database {
-            Some(of) => of.partition_layout.schema(name, placement)?,
+            Some(of) => of.partition_layout.schema(name, placement).build()?,
             None => self.schema_of_partition(name, placement)?,
         };
         if !self.abort_moves(name).await? {
@@ -358,19 +366,6 @@ impl Catalog {
             Err(cause) => return Err(cause),
         }
         self.create_placed(schema).await.map(drop)
-    }
-
-    /// Returns the start of the first run of `count` free table numbers. Numbers left by an unfinished
-    /// partitioning can be reused only by the same database.
-    fn free_numbers(&self, database: usize, count: u32) -> Option<u32> {
-        let all = self.partitioned.load();
-        let mut taken: BTreeSet<u32> =
-            all.values().flat_map(|of| (of.partition_layout.first..).take(of.names.len())).collect();
-        let places = self.places.lock();
-        let begun = places.placeholders.keys().filter_map(|name| partition_number(name));
-        taken.extend(begun.filter(|(of, _)| *of != database).map(|(_, number)| number));
-        let last = FIRST_AUTO_TABLE_NUMBER.checked_sub(count).filter(|_| count > 0)?;
-        (DATABASES as u32..=last).find(|first| taken.range(*first..first + count).next().is_none())
     }
 
     /// Returns the error for using a partitioned table or database as a single table.
@@ -388,6 +383,7 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalog::placing::new_table;
 
     #[test]
     fn keys_have_the_slots_that_redis_cluster_gives_them() {
@@ -438,9 +434,31 @@ mod tests {
     #[test]
     fn partition_names_are_distinguished_from_other_names() {
         assert_eq!(partition_number("db1:16"), Some((1, 16)));
-        assert_eq!(partition_number("db15:255"), Some((15, 255)));
-        for other in ["db1", "db1:15", "db1:256", "db16:20", "db1:016", "db1:+16", "users:16", "db1:16:1"] {
+        assert_eq!(partition_number("db15:1039"), Some((15, 1_039)));
+        for other in ["db1", "db1:15", "db1:1040", "db16:20", "db1:016", "db1:+16", "users:16", "db1:16:1"] {
             assert_eq!(partition_number(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_database_partition_is_recognized_by_its_schema_and_has_no_fixed_table_number() {
+        let nodes = || Placement::Nodes(vec!["n1".to_owned()]);
+        for name in ["db1:16", "db1:1039"] {
+            let partition = keys_and_values(name).placement(nodes()).build().unwrap();
+            assert!(partition.is_database_partition(), "{name}");
+            assert_eq!(new_table(name, &partition).unwrap().number, None, "{name}");
+        }
+        let eventual = keys_and_values("db1:300").consistency(Consistency::Eventual);
+        assert!(eventual.placement(Placement::Count(2)).build().unwrap().is_database_partition());
+        for user_table in [
+            keys_and_values("db1:300"),
+            keys_and_values("db1:300").placement(Placement::All),
+            keys_and_values("db1:300").placement(Placement::Count(2)),
+            keys_and_values("db1:3").placement(nodes()),
+            Schema::builder("db1:300").placement(nodes()),
+        ] {
+            let schema = user_table.build().unwrap();
+            assert!(!schema.is_database_partition(), "{schema:?}");
         }
     }
 

@@ -16,7 +16,7 @@ use super::changes::ChangeGuard;
 use super::moving::{RowMapping, copy_rows};
 use super::placeholders::{Located, MAIN};
 use super::reservation::ReservedName;
-use super::{BulkLoad, Catalog, GroupPlace, database_number, definition, partition_number};
+use super::{BulkLoad, Catalog, GroupPlace, database_number, definition};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
@@ -30,17 +30,11 @@ pub(super) fn aside(name: &str) -> String {
     format!("{name}{ASIDE}")
 }
 
-/// The fixed table number that a database or database partition has in every group.
-fn number_of(name: &str) -> Option<u32> {
-    let of_partition = || partition_number(name).map(|(_, number)| number);
-    database_number(name).map(|number| number as u32).or_else(of_partition)
-}
-
-/// Describes a table for a group to create under `name`.
+/// Describes a table for a group to create under `name`. A database has the same table number in every group.
 pub(super) fn new_table(name: &str, schema: &Schema) -> Result<NewTable, TableError> {
     Ok(NewTable {
         name: name.to_owned(),
-        number: number_of(schema.name()),
+        number: database_number(schema.name()).map(|number| number as u32),
         version: schema.version(),
         spec: schema.copy_spec(),
         indexes: schema.indexes().to_vec(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mnemon_store::{Group, Replica, TableReplica};
 
 use super::placeholders::{PARTITIONS, Placeholder};
-use super::{Catalog, database_number, is_partition};
+use super::{Catalog, database_number, table_of_partition};
 use crate::error::TableError;
 use crate::remote::{Remote, Request};
 use crate::schema::Schema;
@@ -41,7 +41,10 @@ impl Catalog {
     /// name.
     pub(super) fn tables_as_wholes(&self) -> Vec<Arc<Table>> {
         let mut tables = self.tables_here();
-        tables.retain(|table| !table.is_shared() || !is_partition(&table.name()));
+        tables.retain(|table| {
+            !table.is_shared()
+                || table_of_partition(&table.name()).is_none() && !table.schema().is_database_partition()
+        });
         let partitioned = self.everything_partitioned();
         tables.extend(partitioned.iter().filter_map(|(name, _)| self.table_as_whole(name).ok()));
         tables.sort_by_cached_key(|table| {
