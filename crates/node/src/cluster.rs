@@ -53,6 +53,7 @@ use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
 use mnemon_replica::{GroupDirectory, RaftReplica, Timing};
 use mnemon_resp::{Host, Relay};
+use mnemon_table::router::Transport;
 use mnemon_table::{Catalog, Placer};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -263,7 +264,7 @@ impl Cluster {
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
         let placer: Weak<dyn Placer> = Arc::downgrade(&tables) as Weak<dyn Placer>;
-        catalog.set_placer(placer);
+        catalog.router().connect(placer, Arc::downgrade(&tables) as Weak<dyn Transport>);
         let group = settings.join.iter().find_map(|word| multicast_group(word)?.ok());
         let answering = beacon.zip(group).map(|(beacon, group)| beacon.answer(group, advertised.clone()));
         let entering = Entering {

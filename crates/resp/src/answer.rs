@@ -9,9 +9,10 @@ use std::sync::Arc;
 use mnemon_store::collection::Hash;
 use mnemon_store::{Collection, Row, Value};
 use mnemon_table::TableError;
+use mnemon_table::router::Outcome;
 
 use crate::error_reply;
-use crate::failure::{Failure, Rejection};
+use crate::failure::Failure;
 use crate::protocol::{Reply, Version, writer};
 
 /// Maximum length of an error message in bytes.
@@ -122,14 +123,22 @@ impl Answer {
         Self::Failed(failure, truncated(text.into()).into())
     }
 
-    /// Why the server rejected the command without applying it; `None` for any other answer.
-    pub(crate) fn rejection(&self) -> Option<Rejection> {
-        if let Self::Failed(Failure::Rejected(rejection), _) = self { Some(*rejection) } else { None }
+    /// Whether the command was completed, rejected, or has an unknown outcome.
+    pub(crate) fn outcome(&self) -> Outcome {
+        match self {
+            Self::Failed(Failure::Rejected(rejected), _) => Outcome::Rejected(*rejected),
+            Self::Failed(Failure::Unknown, _) => Outcome::Unknown,
+            _ => Outcome::Done,
+        }
     }
 
-    /// Whether the command failed but may have been applied.
-    pub(crate) fn is_outcome_unknown(&self) -> bool {
-        matches!(self, Self::Failed(Failure::Unknown, _))
+    /// Whether this is a null value or a null array.
+    pub(crate) fn is_null(&self) -> bool {
+        match self {
+            Self::Reply(Reply::Null | Reply::NullArray) => true,
+            Self::Encoded(bytes) => matches!(&**bytes, b"_\r\n" | b"$-1\r\n" | b"*-1\r\n"),
+            _ => false,
+        }
     }
 
     /// The error reply for a failed table operation.

@@ -19,7 +19,6 @@ use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::broker::{Broker, Kind};
 use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, CloseReason};
-use crate::forwarding::Forwarded;
 use crate::keyspace::{Keyspace, KeyspaceEvents};
 use crate::memory::MemoryWatch;
 use crate::pause::Pause;
@@ -73,9 +72,6 @@ pub trait Relay: Send + Sync + 'static {
 
     /// Waits, for a short time at most, until the reachable nodes have received all earlier changes.
     fn subscribers_reported(&self) -> Pin<Box<dyn Future<Output = ()> + Send>>;
-
-    /// Runs a command on a node that has replicas of its tables, and returns the reply.
-    fn forward(&self, command: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>>;
 
     /// The nodes that Redis Cluster clients can be redirected to, and which of them hold each of these
     /// tables.

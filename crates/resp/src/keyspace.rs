@@ -1,9 +1,9 @@
 //! Keyspace events: notifications of key changes, published on the same channels as in Redis.
 //!
-//! A node subscribes to the databases that it has replicas of, and to all partitioned ones, and notifies its
-//! own subscribers of each commit's changes. An event therefore arrives once on each of these nodes,
-//! regardless of which node received the command. Events are named after the change, not the command: every
-//! new string value is `set`.
+//! A node subscribes to all databases, wherever they are stored, and notifies its own subscribers of each commit's
+//! changes. An event therefore arrives once on each node, regardless of which node received the command. Events are
+//! named after the change, not the command: every new string value is `set`. Where events may be missing, for
+//! example after a move, an empty message is published on `__keyevent@N__:lagged`.
 
 mod classes;
 mod naming;
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_table::{Detail, Event, Subscription, Table};
+use mnemon_table::{Detail, Event, Subscription, SubscriptionStart};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -25,7 +25,7 @@ use crate::host::Host;
 
 /// Maximum number of commits queued for notification per database. Beyond this, events are dropped.
 const QUEUE: usize = 16_384;
-/// Interval between checks for databases whose replicas have moved to this node.
+/// Interval between attempts to subscribe to a database that is loading or was replaced.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The enabled keyspace events, and the database subscriptions that produce them.
@@ -41,17 +41,17 @@ struct Following {
     events: KeyspaceEvents,
     /// Incremented whenever events are switched on or off. Subscriber tasks from an earlier epoch exit.
     epoch: u64,
-    tables: BTreeSet<String>,
+    databases: BTreeSet<usize>,
     new: Vec<Follower>,
 }
 
-/// A subscription to a database or to one of its partitions.
+/// A subscription to a database.
 #[derive(Debug)]
 struct Follower {
     database: usize,
-    table: String,
     epoch: u64,
     subscription: Subscription,
+    start: Option<SubscriptionStart>,
 }
 
 impl Keyspace {
@@ -65,29 +65,13 @@ impl Keyspace {
     }
 }
 
-impl Following {
-    fn follow(&mut self, database: usize, table: &Table) {
-        // Track a partitioned database under another name, so that it gets a new subscription. One made
-        // before the partitioning receives no further events.
-        let name = table.name() + if table.partitions().is_some() { " in partitions" } else { "" };
-        if self.tables.contains(&name) {
-            return;
-        }
-        // If subscribing fails, for example while the table moves, it is retried later.
-        if let Ok(subscription) = table.subscribe(Detail::Detailed, Some(QUEUE)) {
-            self.tables.insert(name.clone());
-            self.new.push(Follower { database, table: name, epoch: self.epoch, subscription });
-        }
-    }
-}
-
 impl Host {
     /// Sets the enabled events. Applies to every write that starts after this call.
     pub(crate) fn set_keyspace_events(&self, events: KeyspaceEvents) {
         let mut following = self.keyspace.following.lock();
         if events.is_any() != following.events.is_any() {
             following.epoch += 1;
-            following.tables.clear();
+            following.databases.clear();
             following.new.clear();
         }
         following.events = events;
@@ -96,29 +80,30 @@ impl Host {
         self.keyspace.changed.notify_one();
     }
 
-    /// Subscribes to the databases with replicas on this node, if any events are enabled.
+    /// Subscribes to all databases, if any events are enabled.
     fn follow_databases(&self) {
         let mut following = self.keyspace.following.lock();
-        if !following.events.is_any() {
-            return;
-        }
+        let epoch = following.epoch;
         for database in 0..mnemon_table::DATABASES {
-            if self.catalog.partitioned(database).is_some() {
-                // Subscribe to all partitions, including those on other nodes.
-                if let Ok(whole) = self.catalog.table_as_whole(&format!("db{database}")) {
-                    following.follow(database, &whole);
-                }
+            if !following.events.is_any() || following.databases.contains(&database) {
                 continue;
             }
-            let table = self.catalog.database(database);
-            if self.catalog.remote_group(&table.name()).is_none() {
-                following.follow(database, table);
+            let table = self.catalog.table_as_whole(&format!("db{database}"));
+            // If subscribing fails, it is retried later.
+            if let Ok((subscription, start)) =
+                table.and_then(|table| table.subscribe_with_start(Detail::Detailed, Some(QUEUE)))
+            {
+                following.databases.insert(database);
+                following.new.push(Follower { database, epoch, subscription, start });
             }
         }
     }
 
     /// Publishes the keyspace notifications for one database event.
     fn publish_keyspace_event(&self, events: KeyspaceEvents, database: usize, event: &Event) {
+        if matches!(event, Event::Lagged) {
+            self.publish_here(Kind::Channel, format!("__keyevent@{database}__:lagged").as_bytes(), b"");
+        }
         naming::each(event, |class, name, key| {
             if !events.has(class) {
                 return;
@@ -142,7 +127,7 @@ pub(crate) async fn run_publisher(host: Arc<Host>) {
     // If this process was restarted, its earlier subscriptions have ended, so clear the record of them.
     let mut epoch = {
         let mut following = host.keyspace.following.lock();
-        following.tables.clear();
+        following.databases.clear();
         following.new.clear();
         following.epoch
     };
@@ -170,6 +155,10 @@ pub(crate) async fn run_publisher(host: Arc<Host>) {
 impl Follower {
     /// Publishes a database's events until its table is removed or events are disabled.
     async fn run(mut self, host: Arc<Host>) {
+        if let Some(start) = self.start.take() {
+            // Waiting for the start keeps it from being reported as a gap.
+            drop(start.await);
+        }
         while let Some(event) = self.subscription.recv().await {
             // Yield regularly: `recv` does not yield while events are queued, and this thread also serves
             // clients.
@@ -185,7 +174,7 @@ impl Follower {
         }
         let mut following = host.keyspace.following.lock();
         if following.epoch == self.epoch {
-            following.tables.remove(&self.table);
+            following.databases.remove(&self.database);
         }
     }
 }

@@ -13,18 +13,14 @@ mod guard;
 mod listening;
 mod lookahead;
 mod lookups;
-mod moves;
 mod partition_pipeline;
-mod partition_transactions;
-mod partition_watches;
-mod partitioned_tables;
-mod partitions;
 mod rejected_commands;
 mod replicated_tables;
 mod reply_mode;
+mod routed_exec;
+mod routing;
 mod scripts;
 mod settling;
-mod split;
 mod state;
 mod unavailable_tables;
 mod waiting;
@@ -38,19 +34,20 @@ use std::sync::atomic::AtomicBool;
 use std::task::Waker;
 
 use mnemon_store::{CommitResult, Op, Outcome};
-use mnemon_table::{Table, epoch_checks};
+use mnemon_table::{SubscriptionStart, Table, epoch_checks};
 
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
 use crate::command::{self, Command, Context, Found, Plan, Run, Target, flag};
 use crate::error_reply;
-use crate::failure::Rejection;
+use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, Version};
 use crate::script::run::Work;
 use crate::users::User;
 pub(crate) use aside::Request;
 use aside::{LARGE_WRITE_BYTES, RequestSender};
+pub(crate) use authorization::tables_of;
 use cached_clock::CachedClock;
 use exec::Queue;
 use following::TableSubscription;
@@ -66,7 +63,6 @@ use replicated_tables::Freshness;
 pub(crate) use reply_mode::ReplyMode;
 pub(crate) use scripts::ScriptContext;
 use settling::{settle_many, settle_one};
-pub(crate) use split::{ReplyMerge, join_writes};
 pub(crate) use waiting::blocking_timeout;
 use watching::Watches;
 
@@ -131,11 +127,11 @@ pub struct Session {
     administers: bool,
     number: usize,
     database: Arc<Table>,
-    /// The partition selected in place of the database, for a command that was sent to that partition.
-    partition: Option<Arc<str>>,
     in_flight: InFlight,
-    /// Whether the commands come from another node, in which case they may address table partitions.
+    /// Whether the commands come from a router. They then run on this node, and may address table partitions.
     serves_node: bool,
+    /// The user whose permissions apply to scripts, if it is not `user`. A router has checked all other commands.
+    script_user: Option<Arc<User>>,
     /// Whether the client is using the Redis Cluster protocol.
     speaks_cluster: bool,
     version: Version,
@@ -148,6 +144,8 @@ pub struct Session {
     return_to: Option<(usize, Arc<[u8]>, Arc<AtomicBool>)>,
     watches: Watches,
     follows: Vec<TableSubscription>,
+    /// The subscriptions that must start before `SUBSCRIBE` replies. `None` unless that command is running.
+    starting: Option<Vec<SubscriptionStart>>,
     listening: Listening,
     reply_mode: ReplyMode,
     /// The index of the last command in the command table, and the index of its subcommand.
@@ -202,14 +200,15 @@ impl Session {
             authenticated,
             needs_extra_checks: !authenticated,
             database,
-            partition: None,
             in_flight: InFlight::default(),
             serves_node: false,
+            script_user: None,
             speaks_cluster: false,
             queue: None,
             return_to: None,
             watches: Watches::default(),
             follows: Vec::new(),
+            starting: None,
             listening: Listening::default(),
             reply_mode: ReplyMode::default(),
             last: (usize::MAX, None),
@@ -295,29 +294,11 @@ impl Session {
         self.run_anywhere(command, args)
     }
 
-    /// Runs a command on the node that has its rows, allowing for tables that are moving.
+    /// Runs a command on the node that has its rows.
     #[inline]
     fn run_anywhere(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
-        if self.host.catalog.has_groups() && self.is_on_moving_table(command, args) {
-            return Execution::Later(self.run_on_moving_table(args));
-        }
-        self.run_where_it_is(command, args)
-    }
-
-    /// Runs a command at the current location of its rows.
-    #[inline]
-    fn run_where_it_is(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
-        if self.host.catalog.has_remote_tables()
-            && matches!(command.run, Run::Script(_))
-            && let Some(execution) = self.run_script_elsewhere(command, args)
-        {
-            return execution;
-        }
-        if self.host.catalog.has_remote_tables()
-            && let Some(execution) = self
-                .run_divided(command, args)
-                .or_else(|| self.run_partitioned(command, args))
-                .or_else(|| self.forward(command, args))
+        if self.may_route()
+            && let Some(execution) = self.route(command, args)
         {
             return execution;
         }
@@ -333,9 +314,7 @@ impl Session {
                 let (plan, epoch) = (plan(&context, args), context.schema_epoch.get());
                 let touched = self.touched;
                 let execution = self.run(plan, args, epoch);
-                if let Execution::Done(answer) = &execution
-                    && answer.rejection() == Some(Rejection::DiscFull)
-                {
+                if matches!(execution, Execution::Done(Answer::Failed(Failure::DiscFull, _))) {
                     // A disk-full error reveals no data, so send it without waiting for a sync. Waiting could
                     // deadlock: the sync of earlier commits may need disk space that the client frees only
                     // after it has seen this error.
@@ -379,13 +358,8 @@ impl Session {
         }
         if self.queue.is_some()
             && self.host.catalog.has_remote_tables()
-            && let Some(answer) = self.enqueue_partitioned(command, args)
-        {
-            return Some(if answer.is_error() { self.refuse_answer(command, answer) } else { answer });
-        }
-        if self.queue.is_some()
-            && self.host.catalog.has_remote_tables()
-            && let Some(Execution::Done(refusal)) = self.forward(command, args)
+            && !command.has(flag::NO_MULTI)
+            && let Err(refusal) = self.check_partition(command, args)
         {
             return Some(self.refuse_answer(command, refusal));
         }

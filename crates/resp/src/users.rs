@@ -35,6 +35,11 @@ impl User {
         Self { name: DEFAULT.into(), secret, grants: None }
     }
 
+    /// A restricted user that another node has authenticated.
+    pub(crate) fn of_other_node(grants: Vec<Grant>) -> Self {
+        Self { name: "another node".into(), secret: None, grants: Some(grants) }
+    }
+
     pub(crate) fn name(&self) -> &Arc<str> {
         &self.name
     }

@@ -102,6 +102,11 @@ impl TableReplica {
     pub fn expect(&self, keys: Vec<Box<[u8]>>) -> KeyWaiter {
         self.arrivals.expect(keys)
     }
+
+    /// Notifies all waiting clients, for example because the rows have moved.
+    pub fn wake_waiters(&self) {
+        self.arrivals.notify_all_keys();
+    }
 }
 
 /// A place in the queue of waiters. It is notified of elements that arrive after it was created.

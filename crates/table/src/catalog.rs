@@ -37,8 +37,9 @@ pub use changes::TableChange;
 pub use eventual_partitions::{EventualPartition, PartitionReplica};
 pub(crate) use moving::RowMapping;
 pub use partitioned_tables::{check_whole, is_partition, table_of_partition};
-pub(crate) use partitions::NOT_IN_PARTITIONS;
+pub(crate) use partitions::{NOT_IN_PARTITIONS, TEXT_KEY};
 pub use partitions::{PARTITIONS_MAX, PartitionLayout, Partitioned, SLOTS, partition_number, slot};
+pub(crate) use placeholders::PARTITIONS;
 pub use placer::{GroupPlace, Placer, Placing};
 pub use relocating::CopyChange;
 pub use snapshot::{CatalogSnapshot, Pages, TableSnapshot};
@@ -62,7 +63,7 @@ use crate::backup_handler::BackupHandlerCell;
 use crate::error::{TableError, describe_stored_table};
 use crate::feed::Feed;
 use crate::loading::Loads;
-use crate::moves::Moves;
+use crate::router::Router;
 use crate::schema::{AttributeType, Placement, Schema, SchemaBuilder, Storage};
 use crate::table::{Shared, Table};
 use crate::table_version::TableVersion;
@@ -101,7 +102,6 @@ pub struct Catalog {
     has_partitions: AtomicBool,
     partitioned: ArcSwap<BTreeMap<usize, Arc<Partitioned>>>,
     partitioned_tables: ArcSwap<BTreeMap<String, Arc<Partitioned>>>,
-    placer: OnceLock<Weak<dyn Placer>>,
     /// This node's replica of the eventual tables.
     eventual: OnceLock<Arc<dyn Group>>,
     /// Names reserved for replicated tables that are being created.
@@ -124,7 +124,7 @@ pub struct Catalog {
     /// Tables whose rows have moved. The old rows are kept for open snapshots.
     moved: Mutex<Vec<Moved>>,
     pub(crate) retry_queues: Arc<RetryQueues>,
-    pub(crate) moves: Arc<Moves>,
+    pub(crate) router: Arc<Router>,
     default_storage: DefaultStorage,
     default_placement: OnceLock<Placement>,
     controller: OnceLock<Weak<dyn StorageController>>,
@@ -230,7 +230,6 @@ impl Catalog {
             has_partitions: AtomicBool::new(false),
             partitioned: ArcSwap::default(),
             partitioned_tables: ArcSwap::default(),
-            placer: OnceLock::new(),
             eventual: OnceLock::new(),
             reserved: Mutex::default(),
             feed,
@@ -247,7 +246,7 @@ impl Catalog {
             next_removal: NextRemoval::default(),
             moved: Mutex::default(),
             retry_queues: Arc::default(),
-            moves: Arc::default(),
+            router: Arc::default(),
             default_storage: None,
             default_placement: OnceLock::new(),
             controller: OnceLock::new(),
@@ -257,9 +256,9 @@ impl Catalog {
         }
     }
 
-    /// Returns handles to the subscription feed, retry queues and move tracker, which all tables share.
+    /// Returns handles to the subscription feed, retry queues and router, which all tables share.
     fn shared(&self) -> Shared {
-        (self.feed.clone(), self.retry_queues.clone(), self.moves.clone())
+        (self.feed.clone(), self.retry_queues.clone(), self.router.clone())
     }
 
     /// The store that holds the rows.

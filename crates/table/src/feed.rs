@@ -13,6 +13,8 @@ use mnemon_store::{Batch, Cause, Change, Replica, Row, Sink, Synced, TableId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
+use crate::remote_events::Follower;
+
 /// The default capacity of a subscriber's queue.
 pub const DEFAULT_QUEUE: usize = 4_096;
 
@@ -55,8 +57,8 @@ pub enum Event {
         /// The clock of the commit.
         clock: u64,
     },
-    /// Events were dropped because the subscriber was too slow, or the table's rows were swapped with another
-    /// table's. Read a snapshot and continue from its clock.
+    /// Events were dropped because the subscriber was too slow, the rows moved or were unreachable, or they were
+    /// swapped with another table's. Read a snapshot and continue from its clock.
     Lagged,
 }
 
@@ -86,6 +88,8 @@ pub struct Subscription {
     gate: Option<DurabilityGate>,
     /// Events that are waiting for a sync.
     held: Option<(Vec<Event>, Synced)>,
+    /// Continues the subscription on other nodes if this node's replica is removed.
+    follower: Option<Follower>,
 }
 
 /// Holds back events until their commits are durable. Field 0 is the table's replica. Field 1 is true if the
@@ -110,10 +114,24 @@ impl std::fmt::Debug for DurabilityGate {
 }
 
 impl Subscription {
-    /// Creates a subscription for events from other nodes.
-    pub(crate) fn from_remote_events(events: mpsc::Receiver<Vec<Event>>) -> Self {
+    /// Creates a subscription that delivers the events of a queue.
+    pub(crate) fn from_queue(events: mpsc::Receiver<Vec<Event>>) -> Self {
         let (ready, lagged) = (Vec::new().into_iter(), Arc::default());
-        Self { events, ready, clock: 0, lagged, gate: None, held: None }
+        Self { events, ready, clock: 0, lagged, gate: None, held: None, follower: None }
+    }
+
+    /// Makes a subscription to a local replica outlive that replica.
+    pub(crate) fn with_follower(mut self, follower: Follower) -> Self {
+        self.follower = Some(follower);
+        self
+    }
+
+    /// Continues on other nodes after the local replica has ended the subscription. The next event is `Lagged`.
+    /// Returns `None` if the table was dropped.
+    fn follow_elsewhere(&mut self) -> Option<()> {
+        (self.events, _) = self.follower.take()?.spawn().ok()?;
+        self.gate = None;
+        Some(())
     }
 
     /// Delays events until their commits are durable, whenever `synced` is set.
@@ -152,8 +170,10 @@ impl Subscription {
                 return Some(event);
             }
             if self.held.is_none() {
-                let events = self.events.recv().await?;
-                self.take(events);
+                match self.events.recv().await {
+                    Some(events) => self.take(events),
+                    None => self.follow_elsewhere()?,
+                }
             }
         }
     }
@@ -175,6 +195,9 @@ impl Subscription {
             }
             match self.events.try_recv() {
                 Ok(events) => self.take(events),
+                Err(mpsc::error::TryRecvError::Disconnected) if self.follower.is_some() => {
+                    self.follow_elsewhere();
+                }
                 // The queue is empty, so every event from before the gap has been delivered. Report the gap
                 // now, if there is one.
                 Err(_) => return self.lagged.swap(false, Ordering::SeqCst).then_some(Event::Lagged),
@@ -203,7 +226,7 @@ impl Feed {
         let after = clock();
         let subscriber = Subscriber { queue: sender, after, detail, lagged: lagged.clone() };
         subscribers.entry(table).or_default().push(subscriber);
-        Subscription { events, ready: Vec::new().into_iter(), clock: after, lagged, gate: None, held: None }
+        Subscription { clock: after, lagged, ..Subscription::from_queue(events) }
     }
 
     /// Ends all subscriptions of a table.

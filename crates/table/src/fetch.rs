@@ -1,22 +1,24 @@
-//! `fetch`: reads a record, loading it on a miss. Concurrent callers share one load.
+//! `fetch`: reads a record, loading it on a miss. Concurrent callers on one node share one load.
 //!
 //! Invariants: a load may return data as old as its start, so its result is cached only if the key has not
 //! been written, deleted or cleared since. A caller that arrives after such a change does not wait for a load
 //! that began before it.
 
+mod lease;
+
 use std::collections::HashMap;
 use std::future::Future;
 use std::sync::Arc;
 
-use mnemon_store::Lease;
 use mnemon_term::{Record, Term};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::error::TableError;
-use crate::object::{Object, first_object};
+use crate::object::Object;
 use crate::prepared::Prepared;
 use crate::table::Table;
+use lease::KeyLease;
 
 /// A loaded record, and whether to cache it.
 #[derive(Clone, Debug)]
@@ -52,25 +54,67 @@ impl Fetched {
     }
 }
 
-type Answer = Option<Result<Record, TableError>>;
-
 /// A table's running loads, by encoded key.
 #[derive(Default)]
-pub(crate) struct Loads(Mutex<HashMap<Vec<u8>, RunningLoad>>);
+pub(crate) struct Loads(Mutex<HashMap<Vec<u8>, watch::Receiver<Progress>>>);
 
-/// A load that callers can wait for.
-struct RunningLoad {
-    answer: watch::Receiver<Answer>,
-    /// A lease on the key. The result may be cached only if the key has not changed since the lease was
-    /// taken.
-    lease: Arc<Lease>,
+/// The state of a load, for the callers that wait for it.
+#[derive(Default)]
+struct Progress {
+    /// The lease of the key. The result may be cached only if the key has not changed since it was taken.
+    lease: Option<Arc<KeyLease>>,
+    answer: Option<Result<Record, TableError>>,
 }
 
-impl RunningLoad {
-    /// Whether the key is unchanged since the load began, so that a new caller can share its result.
-    fn is_current(&self, table: &Table) -> bool {
-        Arc::ptr_eq(self.lease.copy(), table.shared_copy()) && self.lease.holds()
+/// The right to load a key. Dropping it unregisters the load.
+struct Claim {
+    loads: Arc<Loads>,
+    key: Vec<u8>,
+    progress: watch::Sender<Progress>,
+}
+
+impl Loads {
+    /// Registers a load of the key, or returns the one that is already running.
+    fn claim(self: &Arc<Self>, key: &[u8]) -> Result<Claim, watch::Receiver<Progress>> {
+        let mut loads = self.0.lock();
+        if let Some(running) = loads.get(key) {
+            return Err(running.clone());
+        }
+        let (progress, running) = watch::channel(Progress::default());
+        loads.insert(key.to_vec(), running);
+        Ok(Claim { loads: self.clone(), key: key.to_vec(), progress })
     }
+
+    /// Unregisters a load, unless a newer one has replaced it.
+    fn remove(&self, key: &[u8], load: &watch::Receiver<Progress>) {
+        let mut loads = self.0.lock();
+        if loads.get(key).is_some_and(|running| running.same_channel(load)) {
+            loads.remove(key);
+        }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.loads.remove(&self.key, &self.progress.subscribe());
+    }
+}
+
+/// Waits for a running load. Returns `None` if the key has changed since it began, or it was abandoned before then.
+async fn join(table: &Table, load: &mut watch::Receiver<Progress>) -> Option<Result<Record, TableError>> {
+    let lease = load.wait_for(|progress| progress.lease.is_some()).await.ok()?.lease.clone()?;
+    if !lease.holds(table).await {
+        return None;
+    }
+    drop(lease);
+    Some(answer_of(load).await)
+}
+
+async fn answer_of(load: &mut watch::Receiver<Progress>) -> Result<Record, TableError> {
+    let finished = load.wait_for(|progress| progress.answer.is_some()).await;
+    finished.ok().and_then(|progress| progress.answer.clone()).unwrap_or_else(|| {
+        Err(TableError::LoadFailed("the tokio runtime shut down before the loader finished".to_owned()))
+    })
 }
 
 impl Table {
@@ -90,47 +134,38 @@ impl Table {
         L: Future<Output = Result<Load, E>> + Send + 'static,
         E: std::fmt::Display + Send + 'static,
     {
-        self.caught_up().await?;
-        if let Some(found) = self.dirty_read(key)? {
+        if let Some(found) = self.read(key).await? {
             return Ok(Fetched::Found(found));
         }
         let bytes = self.key_bytes(key);
-        let mut answer = {
-            let mut loads = self.loads.0.lock();
-            match loads.get(&bytes).filter(|load| load.is_current(self)) {
-                Some(in_progress) => in_progress.answer.clone(),
-                None => {
-                    let lease = Arc::new(self.shared_copy().lease(&bytes));
-                    // Another load may have finished between the first read and taking the lock.
-                    if let Some(found) = self.dirty_read(key)? {
-                        return Ok(Fetched::Found(found));
-                    }
-                    let (sender, answer) = watch::channel(None);
-                    let in_progress = RunningLoad { answer: answer.clone(), lease: lease.clone() };
-                    loads.insert(bytes.clone(), in_progress);
-                    let load = tokio::spawn(loader(key.clone()));
-                    tokio::spawn(finish(self.clone(), (bytes, lease), load, sender));
-                    answer
-                }
+        let claim = loop {
+            match self.loads.claim(&bytes) {
+                Ok(claim) => break claim,
+                Err(mut running) => match join(self, &mut running).await {
+                    Some(answer) => return answer.map(Fetched::Loaded),
+                    None => self.loads.remove(&bytes, &running),
+                },
             }
         };
-        let loaded = answer.wait_for(Option::is_some).await;
-        match loaded.as_deref() {
-            Ok(Some(Ok(record))) => Ok(Fetched::Loaded(record.clone())),
-            Ok(Some(Err(error))) => Err(error.clone()),
-            Ok(None) | Err(_) => Err(TableError::LoadFailed(
-                "the tokio runtime shut down before the loader finished".to_owned(),
-            )),
-        }
+        // Another load may have finished since the first read.
+        let lease = match KeyLease::take(self, key).await? {
+            Ok(lease) => Arc::new(lease),
+            Err(found) => return Ok(Fetched::Found(found)),
+        };
+        claim.progress.send_modify(|progress| progress.lease = Some(lease.clone()));
+        let mut running = claim.progress.subscribe();
+        let load = tokio::spawn(loader(key.clone()));
+        tokio::spawn(finish(self.clone(), (key.clone(), lease), load, claim));
+        answer_of(&mut running).await.map(Fetched::Loaded)
     }
 }
 
 /// Awaits a load, caches its record if requested, and notifies the waiting callers.
 async fn finish<E: std::fmt::Display>(
     table: Arc<Table>,
-    (key, lease): (Vec<u8>, Arc<Lease>),
+    (key, lease): (Term, Arc<KeyLease>),
     load: tokio::task::JoinHandle<Result<Load, E>>,
-    sender: watch::Sender<Answer>,
+    claim: Claim,
 ) {
     let answer = match load.await {
         Ok(Ok(loaded)) => keep(&table, &key, loaded, &lease).await,
@@ -140,35 +175,28 @@ async fn finish<E: std::fmt::Display>(
         }
         Err(_) => Err(TableError::LoadFailed("the loader was cancelled".to_owned())),
     };
-    // Remove the load only after storing its record, so that no caller loads it again in between.
-    let mut loads = table.loads.0.lock();
-    // A newer load, started after a change, may have replaced this entry.
-    if loads.get(&key).is_some_and(|load| Arc::ptr_eq(&load.lease, &lease)) {
-        loads.remove(&key);
-    }
-    drop(loads);
-    sender.send_replace(Some(answer));
+    // Unregister the load after storing its record, so that no caller loads it again in between, and before
+    // answering, so that no later caller receives its error.
+    let progress = claim.progress.clone();
+    drop(claim);
+    progress.send_modify(|progress| progress.answer = Some(answer));
 }
 
-async fn keep(table: &Table, key: &[u8], load: Load, lease: &Lease) -> Result<Record, TableError> {
-    let (record, expiry) = match load {
-        Load::Commit(record) => (record, Some(table.default_expiry())),
-        Load::CommitFor(record, ttl_ms) => (record, Some(table.expiry_in(ttl_ms))),
-        Load::Ignore(record) => (record, None),
+async fn keep(table: &Table, key: &Term, load: Load, lease: &KeyLease) -> Result<Record, TableError> {
+    let (record, ttl_ms, is_cached) = match load {
+        Load::Commit(record) => (record, None, true),
+        Load::CommitFor(record, ttl_ms) => (record, Some(ttl_ms), true),
+        Load::Ignore(record) => (record, None, false),
     };
-    if *table.record_key(record.value.as_ref())? != *key {
+    if *table.record_key(record.value.as_ref())? != *table.key(key) {
         return Err(TableError::LoadFailed(
             "the loader returned a record whose key differs from the requested key".to_owned(),
         ));
     }
-    let Some(expiry) = expiry else { return Ok(record.value) };
-    match table.fill(lease, record.as_ref(), expiry).await {
-        Ok(()) => Ok(record.value),
-        Err(TableError::Conflict) => {
-            table.row(key)?.and_then(first_object).map_or(Ok(record.value), |newer| newer.to_record())
-        }
-        Err(refused) => Err(refused),
+    if !is_cached || lease.fill(table, &record, ttl_ms).await? {
+        return Ok(record.value);
     }
+    table.read(key).await?.map_or(Ok(record.value), |newer| newer.to_record())
 }
 
 fn panic_text(panic: Box<dyn std::any::Any + Send>) -> String {

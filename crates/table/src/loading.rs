@@ -11,11 +11,19 @@ use std::time::Duration;
 
 use mnemon_store::{LoadProgress, Loading, TableId};
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::table::Table;
 use crate::table_version::TableVersion;
+
+/// The limit on a timeout, which keeps the deadline representable.
+const LONGEST_WAIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
+/// The time that other nodes get to answer, even if the timeout is shorter.
+const SHORTEST_REMOTE_WAIT: Duration = Duration::from_secs(1);
+/// The pause between checks of a remote table.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The number of tables still to load, and the failure that stopped loading, if any.
 pub(crate) struct Loads {
@@ -142,7 +150,8 @@ impl Catalog {
         text
     }
 
-    /// Waits until these tables can be used, Mnesia's `wait_for_tables`.
+    /// Waits until these tables can be used, Mnesia's `wait_for_tables`. A remote or partitioned table counts
+    /// as loading until all its partitions answer.
     ///
     /// # Errors
     /// `Loading` for the first table that is still loading after `timeout`; `Damaged` or `NotLoaded` if a
@@ -152,9 +161,14 @@ impl Catalog {
         names: &[impl AsRef<str>],
         timeout: Duration,
     ) -> Result<(), TableError> {
+        let until = Instant::now() + timeout.min(LONGEST_WAIT);
         let tables: Vec<Arc<Table>> =
-            names.iter().map(|name| self.table(name.as_ref())).collect::<Result<_, _>>()?;
-        let waited = tokio::time::timeout(timeout, self.loaded(&tables)).await;
+            names.iter().map(|name| self.table_as_whole(name.as_ref())).collect::<Result<_, _>>()?;
+        let (remote, tables): (Vec<_>, Vec<_>) = tables.into_iter().partition(|table| table.is_remote());
+        for table in remote {
+            table.wait_until_served(until).await?;
+        }
+        let waited = timeout_at(until, self.loaded(&tables)).await;
         waited.unwrap_or_else(|_late| {
             tables
                 .iter()
@@ -182,6 +196,21 @@ impl Catalog {
 }
 
 impl TableVersion {
+    /// Waits until every partition of a remote table answers a read.
+    async fn wait_until_served(&self, until: Instant) -> Result<(), TableError> {
+        let until = until.max(Instant::now() + SHORTEST_REMOTE_WAIT);
+        loop {
+            match timeout_at(until, self.count_rows()).await {
+                Ok(Err(cause)) if cause.is_retryable() && Instant::now() < until => {
+                    sleep(CHECK_INTERVAL).await
+                }
+                Ok(Err(cause)) if !cause.is_retryable() => return Err(cause),
+                Ok(Ok(_)) => return Ok(()),
+                _ => return Err(TableError::Loading { table: self.name(), percent: 0 }),
+            }
+        }
+    }
+
     /// Checks that the records are accessible.
     ///
     /// # Errors

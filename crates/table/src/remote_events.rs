@@ -1,40 +1,36 @@
-//! Subscriptions to partitioned tables. Each partition's changes are read from a node that has it.
+//! Subscriptions to remote and partitioned tables. Each partition's changes are read from a node that has it.
 //!
-//! The reader long-polls for the next batch. Invariants: a partition's changes are delivered in order and at
-//! most once, and the reader receives `Lagged` wherever changes may be missing because the partition has
-//! moved.
+//! The subscriber's node long-polls for the next batch. Invariants: a partition's changes are delivered in order
+//! and at most once. The subscriber receives `Lagged` wherever changes may be missing, for example after a move
+//! or an outage. A subscription ends only when the table is dropped or this node stops.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use mnemon_store::{Cause, Row, StoreError, row_image};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::catalog::{Partitioned, Placer};
 use crate::error::TableError;
 use crate::feed::{DEFAULT_QUEUE, Detail, Event, Subscription};
-use crate::partitioned::asking;
-use crate::remote::{Reply, Request};
-use crate::row_transfer::random_number;
-use crate::schema::partition_of;
+use crate::remote::{RemoteSession, Reply, Request};
+use crate::router::Destination;
+use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// How long a node waits for changes before it returns an empty batch.
+/// How long a replica waits for changes before it returns an empty batch.
 const WAIT: Duration = Duration::from_secs(5);
-/// A reader is considered gone after this long without a request.
-const GONE_AFTER_MS: u64 = 60_000;
+/// A subscriber is considered gone after this long without a request.
+const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum number of events per batch.
 const BATCH_EVENTS: usize = 256;
 /// How long to wait for all partitions to be subscribed.
-const BEGIN_WITHIN: Duration = Duration::from_secs(10);
-/// Pause between attempts to subscribe to a partition.
-const TRY_EVERY: Duration = Duration::from_millis(200);
+const START_WITHIN: Duration = Duration::from_secs(10);
+/// Pause before subscribing to a partition again.
+const RESUBSCRIBE_AFTER: Duration = Duration::from_millis(200);
 
 /// The wire form of an event.
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,184 +77,134 @@ impl EventImage {
     }
 }
 
-/// Readers on other nodes, keyed by the IDs that they chose.
-#[derive(Default)]
-pub(crate) struct Readers(Mutex<HashMap<u64, Arc<Reader>>>);
-
+/// The session of a subscriber.
 struct Reader {
-    subscription: tokio::sync::Mutex<Subscription>,
-    /// The number of the next expected batch.
-    next: AtomicU64,
-    asked_ms: AtomicU64,
+    subscription: Subscription,
+    /// The number of the next batch.
+    batch: u64,
 }
 
 impl TableVersion {
-    /// Returns the next changes for a reader on another node. Batch 0 starts the subscription and is empty.
-    ///
-    /// # Errors
-    /// `SnapshotExpired` if the reader is unknown or a batch was lost.
-    pub(crate) async fn events_for(
-        &self,
-        reader: u64,
-        batch: u64,
-        is_detailed: bool,
-    ) -> Result<Reply, TableError> {
-        let now_ms = self.store().monotonic_ms();
-        self.forget_readers();
-        if batch == 0 {
-            let detail = if is_detailed { Detail::Detailed } else { Detail::Simple };
-            self.caught_up().await?;
-            let moved = || TableError::Transforming(self.name());
-            let subscription = self.subscribe_here(detail, Some(DEFAULT_QUEUE))?.ok_or_else(moved)?;
-            let subscription = tokio::sync::Mutex::new(subscription);
-            let (next, asked_ms) = (AtomicU64::new(1), AtomicU64::new(now_ms));
-            self.readers.0.lock().insert(reader, Arc::new(Reader { subscription, next, asked_ms }));
-            return Ok(Reply::Events(Vec::new()));
+    /// Subscribes to this replica on behalf of a subscriber's task.
+    pub(crate) async fn open_subscription(&self, is_detailed: bool) -> Result<Reply, TableError> {
+        self.read_barrier().await?;
+        let detail = if is_detailed { Detail::Detailed } else { Detail::Simple };
+        let moved = || TableError::Transforming(self.name());
+        let subscription = self.subscribe_here(detail, Some(DEFAULT_QUEUE))?.ok_or_else(moved)?;
+        self.open_session(Mutex::new(Reader { subscription, batch: 0 }), IDLE_LIMIT).map(Reply::opened)
+    }
+
+    /// Waits for the next changes of a subscription. Replies `NoSession` if a batch was lost.
+    pub(crate) async fn next_events(&self, session: u64, batch: u64) -> Result<Reply, TableError> {
+        let Some(reader) = self.session::<Mutex<Reader>>(session) else { return Ok(Reply::NoSession) };
+        let mut reader = reader.lock().await;
+        if reader.batch != batch {
+            return Ok(Reply::NoSession);
         }
-        let unknown =
-            || StoreError::SnapshotExpired("the partition's node dropped this subscription or lost events");
-        let reader = self.readers.0.lock().get(&reader).cloned().ok_or_else(unknown)?;
-        let mut subscription = reader.subscription.lock().await;
-        if reader.next.fetch_add(1, Ordering::SeqCst) != batch {
-            return Err(unknown().into());
-        }
-        reader.asked_ms.store(now_ms, Ordering::SeqCst);
-        let mut events = Vec::new();
-        match timeout(WAIT, subscription.recv()).await {
-            Ok(Some(event)) => events.push(EventImage::of(event)?),
-            Ok(None) => return Err(TableError::NoTable(self.name())),
-            Err(_) => return Ok(Reply::Events(events)),
-        }
+        reader.batch += 1;
+        let mut events = match timeout(WAIT, reader.subscription.recv()).await {
+            Ok(Some(event)) => vec![EventImage::of(event)?],
+            Ok(None) => return Ok(Reply::NoSession),
+            Err(_) => return Ok(Reply::Events(Vec::new())),
+        };
         while events.len() < BATCH_EVENTS
-            && let Some(event) = subscription.try_recv()
+            && let Some(event) = reader.subscription.try_recv()
         {
             events.push(EventImage::of(event)?);
         }
         Ok(Reply::Events(events))
     }
+}
 
-    /// Removes the subscriptions of readers that have timed out.
-    pub(crate) fn forget_readers(&self) {
-        let now_ms = self.store().monotonic_ms();
-        let is_there =
-            |reader: &Reader| now_ms.saturating_sub(reader.asked_ms.load(Ordering::SeqCst)) < GONE_AFTER_MS;
-        self.readers.0.lock().retain(|_, reader| is_there(reader));
-    }
+/// Completes when a subscription to a remote or partitioned table has started, so that all later writes are
+/// reported. If this is dropped before then, the subscriber receives `Lagged` at that point instead.
+pub type SubscriptionStart = oneshot::Receiver<()>;
 
-    /// Subscribes to all partitions. The returned watch becomes true once the subscription has started, and
-    /// all later writes are reported. If `reports_start` is set, the subscriber also receives `Lagged` at
-    /// that point, for callers that do not wait on the watch.
+/// What is needed to subscribe to a table through the router.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    pub(crate) table: Arc<Table>,
+    pub(crate) detail: Detail,
+    pub(crate) queue: usize,
+}
+
+impl Follower {
+    /// Starts a task that forwards the table's events until the receiver is dropped.
     ///
     /// # Errors
     /// `NoTable`; `Aborted` outside of a tokio runtime.
-    pub fn subscribe_to_partitions(
-        &self,
-        detail: Detail,
-        queue: Option<usize>,
-        reports_start: bool,
-    ) -> Result<(Subscription, watch::Receiver<bool>), TableError> {
-        let remote = self.remote.as_ref().filter(|_| !self.is_dropped());
-        let partitions = remote.and_then(|remote| Some((remote.placer.clone(), remote.partitions.clone()?)));
-        let (placer, of) = partitions.ok_or_else(|| TableError::NoTable(self.name()))?;
+    pub(crate) fn spawn(self) -> Result<(mpsc::Receiver<Vec<Event>>, SubscriptionStart), TableError> {
+        if self.destinations().is_none() {
+            return Err(TableError::NoTable(self.table.name()));
+        }
         let runtime = tokio::runtime::Handle::try_current();
         let runtime = runtime.map_err(|none| TableError::Aborted(none.to_string()))?;
-        let (send, events) = mpsc::channel(queue.unwrap_or(DEFAULT_QUEUE).max(1));
-        let (begun, has_begun) = watch::channel(false);
-        let first = reports_start.then(|| send.clone());
+        let (send, events) = mpsc::channel(self.queue.max(1));
+        let (started, start) = oneshot::channel();
         runtime.spawn(async move {
-            follow_all(placer, &of, detail, send).await;
-            begun.send_replace(true);
-            if let Some(first) = first {
-                // Ignore the error if the subscriber was dropped.
-                drop(first.send(vec![Event::Lagged]).await);
+            tokio::select! {
+                biased;
+                () = send.closed() => {}
+                () = self.follow_layouts(&send, started) => {}
             }
         });
-        Ok((Subscription::from_remote_events(events), has_begun))
+        Ok((events, start))
     }
-}
 
-/// Starts subscribing to all partitions, and returns when all have started or the timeout expires. Partitions
-/// that start late send `Lagged`.
-async fn follow_all(
-    placer: Weak<dyn Placer>,
-    of: &Partitioned,
-    detail: Detail,
-    send: mpsc::Sender<Vec<Event>>,
-) {
-    let until = Instant::now() + BEGIN_WITHIN;
-    // Each partition drops its sender once it is subscribed, so the channel closes after the last one.
-    let (following, mut all_follow) = mpsc::channel::<()>(1);
-    for name in of.names() {
-        let (placer, name, send) = (placer.clone(), name.clone(), send.clone());
-        tokio::spawn(Followed { placer, name, detail, send, until }.follow(following.clone()));
+    /// The table's current partitions, or `None` if it was dropped or this node has stopped.
+    fn destinations(&self) -> Option<Vec<Destination>> {
+        let (table, catalog) = (self.table.current(), self.table.router.catalog()?);
+        let is_gone = matches!(catalog.table_anywhere(&table.name()), Err(TableError::NoTable(_)));
+        let is_dropped = (table.is_dropped() || is_gone) && !catalog.is_moving(&table.name());
+        (!is_dropped).then(|| table.destinations())
     }
-    drop((following, send));
-    drop(timeout_at(until, all_follow.recv()).await);
-}
 
-/// The task that forwards one partition's changes to a subscriber.
-struct Followed {
-    placer: Weak<dyn Placer>,
-    name: String,
-    detail: Detail,
-    send: mpsc::Sender<Vec<Event>>,
-    /// The startup deadline. A partition that starts later must send `Lagged`.
-    until: Instant,
-}
-
-impl Followed {
-    async fn follow(self, following: mpsc::Sender<()>) {
-        let mut following = Some(following);
-        while !self.send.is_closed() && self.is_there() {
-            let reader = random_number();
-            if self.ask(reader, 0).await.is_ok() {
-                let is_late = following.take().is_none() || Instant::now() >= self.until;
-                if is_late && self.send.send(vec![Event::Lagged]).await.is_err() {
-                    return;
-                }
-                self.read(reader).await;
+    /// Follows the table's partitions, and starts again whenever they are replaced.
+    async fn follow_layouts(&self, send: &mpsc::Sender<Vec<Event>>, started: oneshot::Sender<()>) {
+        let mut started = Some(started);
+        while let Some(layout) = self.destinations() {
+            let until = Instant::now() + START_WITHIN;
+            // Each partition drops its sender once it is subscribed, so the channel closes after the last one.
+            let (starting, mut all_started) = mpsc::channel::<()>(1);
+            let mut partitions = Vec::new();
+            for to in layout {
+                partitions.push(self.follow_partition(to, send, starting.clone(), until));
             }
-            sleep(TRY_EVERY).await;
-        }
-    }
-
-    /// Whether the table still exists.
-    fn is_there(&self) -> bool {
-        let table = partition_of(&self.name).map_or(&*self.name, |(table, _)| table);
-        self.placer
-            .upgrade()
-            .is_some_and(|placer| !matches!(placer.table(table), Err(TableError::NoTable(_))))
-    }
-
-    /// Forwards the partition's events to the subscriber until a request fails or the subscriber is dropped.
-    async fn read(&self, reader: u64) {
-        for batch in 1.. {
-            let events = tokio::select! {
-                () = self.send.closed() => return,
-                events = self.ask(reader, batch) => events,
+            drop(starting);
+            let report_start = async {
+                drop(timeout_at(until, all_started.recv()).await);
+                let is_awaited = started.take().is_some_and(|started| started.send(()).is_ok());
+                if !is_awaited && self.destinations().is_some() {
+                    drop(send.send(vec![Event::Lagged]).await);
+                }
             };
-            match events {
-                Ok(events) if events.is_empty() => {}
-                Ok(events) => {
-                    if self.send.send(events).await.is_err() {
-                        return;
-                    }
-                }
-                Err(_) => return,
-            }
+            tokio::join!(biased; join_all(partitions), report_start);
         }
     }
 
-    async fn ask(&self, reader: u64, batch: u64) -> Result<Vec<Event>, TableError> {
-        let request = Request::Events { reader, batch, is_detailed: self.detail == Detail::Detailed };
-        asking(self.placer.clone(), self.name.clone(), request).await?.events()
+    /// Forwards a partition's events for as long as it exists. If it starts after `until`, it reports a gap.
+    async fn follow_partition(
+        &self,
+        to: Destination,
+        send: &mpsc::Sender<Vec<Event>>,
+        starting: mpsc::Sender<()>,
+        until: Instant,
+    ) {
+        let mut starting = Some(starting);
+        while self.destinations().is_some_and(|layout| layout.contains(&to)) {
+            let request = Request::Subscribe { is_detailed: self.detail == Detail::Detailed };
+            if let Ok((session, _)) = RemoteSession::open(&self.table, to.clone(), request).await {
+                if starting.take().is_none() || Instant::now() >= until {
+                    drop(send.send(vec![Event::Lagged]).await);
+                }
+                for batch in 0.. {
+                    let reply = session.ask(Request::Events { session: session.id, batch }).await;
+                    let Ok(Reply::Events(images)) = reply else { break };
+                    let Ok(events) = images.into_iter().map(EventImage::into_event).collect() else { break };
+                    drop(send.send(events).await);
+                }
+            }
+            sleep(RESUBSCRIBE_AFTER).await;
+        }
     }
-}
-
-/// Decodes the events of a reply.
-///
-/// # Errors
-/// `Encoding`.
-pub(crate) fn events_of(images: Vec<EventImage>) -> Result<Vec<Event>, TableError> {
-    Ok(images.into_iter().map(EventImage::into_event).collect::<Result<_, _>>()?)
 }

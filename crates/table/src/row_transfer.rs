@@ -1,22 +1,23 @@
 //! Row transfer between nodes: paged scans of a consistent snapshot, and commits prepared on another node.
 //!
-//! Invariants: a lost page can be requested again, and no row is skipped or duplicated. An abandoned snapshot
-//! is closed when its time to live expires, at the latest.
+//! Invariant: a lost page can be requested again, and no row is skipped or duplicated.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use mnemon_platform::channel;
-use mnemon_store::{Check, Commit, Op, Outcome, Row, Scan, Snapshot, StoreError, TableOp, row_image};
+use mnemon_store::{Commit, Op, Row, Scan, Snapshot, StoreError, TableOp, row_image};
 use parking_lot::Mutex;
-use serde_bytes::ByteBuf;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 
-use crate::catalog::{Partitioned, Placer};
+use crate::catalog::NOT_IN_PARTITIONS;
 use crate::error::TableError;
-use crate::partitioned::{asking, commit_in_partitions};
-use crate::remote::{Reply, Request};
+use crate::remote::{RemoteSession, Reply, Request};
+use crate::router::Destination;
+use crate::table::Table;
 use crate::table_version::TableVersion;
 
 /// The size in bytes at which a page is full. Rows are never split.
@@ -26,13 +27,8 @@ const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
 /// Number of pages fetched ahead of the reader.
 const PAGES_AHEAD: usize = 4;
 
-/// The scans of a table that other nodes read page by page.
-#[derive(Default)]
-pub(crate) struct Scans(Mutex<Vec<OpenScan>>);
-
+/// The session of a scan.
 struct OpenScan {
-    /// The ID of the scan, chosen at random by the reading node.
-    number: u64,
     snapshot: Snapshot,
     scan: Scan,
     /// The number of pages requested so far.
@@ -43,38 +39,27 @@ struct OpenScan {
 }
 
 impl TableVersion {
-    /// Returns a page of scan `number`. Page 0 opens the scan and is empty; any later empty page marks the
-    /// end.
-    ///
-    /// # Errors
-    /// `SnapshotExpired` if the scan is no longer open on this node; `NoQuorum`.
-    pub(crate) async fn page_of_scan(&self, number: u64, page: u32) -> Result<Reply, TableError> {
-        if page == 0 {
-            self.caught_up().await?;
-        }
-        self.check_exists()?;
-        let mut scans = self.scans.0.lock();
-        scans.retain(|open| open.snapshot.check().is_ok());
-        if page == 0 {
-            if scans.iter().all(|open| open.number != number) {
-                let snapshot = self.store().snapshot(SNAPSHOT_TTL_MS);
-                let (scan, last) = (Scan::all(), Vec::new());
-                scans.push(OpenScan { number, snapshot, scan, pages: 1, last, is_done: false });
-            }
-            return Ok(Reply::Rows(Vec::new()));
-        }
-        let expired =
-            || StoreError::SnapshotExpired("the remote node that stores the table has closed the snapshot");
-        let place = scans.iter().position(|open| open.number == number).ok_or_else(expired)?;
-        let open = &mut scans[place];
+    /// Opens a scan of this replica, and replies with the clock of its snapshot.
+    pub(crate) async fn open_scan(&self) -> Result<Reply, TableError> {
+        self.read_barrier().await?;
+        let snapshot = self.store().snapshot(SNAPSHOT_TTL_MS);
+        let reply = Box::new(Reply::of_count(snapshot.clock()));
+        let scan = OpenScan { snapshot, scan: Scan::all(), pages: 0, last: Vec::new(), is_done: false };
+        let id = self.open_session(Mutex::new(scan), Duration::from_millis(SNAPSHOT_TTL_MS))?;
+        Ok(Reply::Session { id, reply })
+    }
+
+    /// Returns a page of a scan. An empty page marks the end.
+    pub(crate) fn page_of_scan(&self, session: u64, page: u32) -> Result<Reply, TableError> {
+        let Some(open) = self.session::<Mutex<OpenScan>>(session) else { return Ok(Reply::NoSession) };
+        let mut open = open.lock();
         if page == open.pages {
-            open.last = self.next_page_of(open)?;
+            open.last = self.next_page_of(&mut open)?;
             open.pages += 1;
-        } else if page + 1 != open.pages {
-            return Err(expired().into());
+        } else if page.checked_add(1) != Some(open.pages) {
+            return Ok(Reply::NoSession);
         }
-        let rows = open.last.clone();
-        Ok(Reply::Rows(rows))
+        Ok(Reply::Rows(open.last.clone()))
     }
 
     fn next_page_of(&self, open: &mut OpenScan) -> Result<Vec<u8>, TableError> {
@@ -93,59 +78,23 @@ impl TableVersion {
         Ok(bytes)
     }
 
-    /// Reads the rows under these keys atomically.
-    ///
-    /// # Errors
-    /// `NoQuorum`, `NoTable`.
-    pub(crate) async fn rows_under(&self, keys: &[ByteBuf]) -> Result<Reply, TableError> {
-        self.caught_up().await?;
-        self.check_exists()?;
-        let get = |key: &ByteBuf| TableOp { table: self.id(), op: Op::Get { key: key.to_vec().into() } };
-        let ops = keys.iter().map(get).collect();
-        let read = Commit { time_ms: self.store().now_ms(), ops, ..Commit::default() };
-        let read = self.store().commit(&read).map_err(|refused| self.explain(refused))?;
-        let mut bytes = Vec::new();
-        for outcome in read.outcomes {
-            if let Ok(Outcome::Row(Some(row))) = outcome {
-                bytes = with_row(bytes, &row)?;
-            }
-        }
-        Ok(Reply::Rows(bytes))
-    }
-
-    /// Closes a scan before its end.
-    pub(crate) fn close_scan(&self, number: u64) {
-        self.scans.0.lock().retain(|open| open.number != number);
-    }
-
-    /// Applies a commit that another node prepared for this table, replacing its table IDs with the local
+    /// Applies operations that another node prepared for this table, replacing their table IDs with the local
     /// one.
     ///
     /// # Errors
-    /// `Conflict` if one of its checks fails; `Refused` for the first operation that is invalid for its row;
-    /// the errors of a write.
+    /// `Refused` for the first operation that is invalid for its row; the errors of a write.
     pub(crate) async fn apply_commit(&self, bytes: &[u8]) -> Result<Reply, TableError> {
         self.check_exists()?;
-        let mut commit = Commit::decode(bytes)?;
-        let id = self.id();
-        for check in &mut commit.checks {
-            match check {
-                Check::Key { table, .. }
-                | Check::Scan { table, .. }
-                | Check::Schema { table, .. }
-                | Check::Swapped { table, .. }
-                | Check::SchemaEpoch { table, .. } => *table = id,
-            }
-        }
-        for op in &mut commit.ops {
+        let Commit { mut ops, with_before, .. } = Commit::decode(bytes)?;
+        for op in &mut ops {
             if matches!(op.op, Op::Swap { .. }) {
                 let cause = "the table's rows cannot be swapped with those of a table on another node";
                 return Err(TableError::Unsupported { table: self.name(), cause });
             }
-            op.table = id;
+            op.table = self.id();
         }
-        commit.time_ms = self.now_ms();
-        let keys: Vec<Vec<u8>> = commit.ops.iter().filter_map(|op| op.op.key().map(<[u8]>::to_vec)).collect();
+        let keys: Vec<Vec<u8>> = ops.iter().filter_map(|op| op.op.key().map(<[u8]>::to_vec)).collect();
+        let commit = Commit { time_ms: self.now_ms(), checks: Vec::new(), ops, with_before };
         let committed = self.replica().commit(&commit);
         let applied = committed.await.map_err(|refused| self.explain(refused))?;
         let replaced = self.count_replaced(applied.before);
@@ -153,44 +102,95 @@ impl TableVersion {
             outcome.map_err(|cause| TableError::Refused { table: self.name(), cause })?;
         }
         keys.iter().for_each(|key| self.evict_if_over_limit(Some(key)));
-        Ok(Reply::Count(i64::try_from(replaced).unwrap_or(i64::MAX)))
+        Ok(Reply::of_count(replaced))
     }
 
     /// Applies operations to a remote table. Returns the number of rows replaced.
     ///
     /// # Errors
-    /// The errors of a write. In a partitioned table, some operations may have been applied despite an error.
+    /// The errors of a write; `OutcomeUnknown` if only some partitions applied their operations.
     pub(crate) async fn commit_elsewhere(&self, ops: Vec<TableOp<'_>>) -> Result<u64, TableError> {
-        let Some(remote) = &self.remote else { return Err(TableError::NoTable(self.name())) };
-        if let Some(of) = &remote.partitions {
-            return commit_in_partitions(&remote.placer, of, ops, true).await;
-        }
         let commit = Commit { ops, with_before: true, ..Commit::default() }.encode()?;
-        self.ask(Request::Commit(commit)).await?.count().map(|count| u64::try_from(count).unwrap_or(0))
+        self.ask(Request::Commit(commit)).await?.size()
     }
 }
 
-/// A blocking iterator over the rows of all partitions, one partition at a time.
-pub(crate) struct PartitionPages {
+impl Table {
+    /// Visits all rows of a snapshot in pages, wherever they are stored. Returns the snapshot's commit clock.
+    ///
+    /// # Errors
+    /// `Unsupported` if the table has several partitions; `SnapshotExpired`, `NoQuorum`.
+    pub async fn visit_snapshot(&self, mut visit: impl FnMut(&[Row])) -> Result<u64, TableError> {
+        if !self.is_remote() {
+            let snapshot = self.snapshot()?;
+            for page in self.pages(&snapshot) {
+                visit(&page?);
+            }
+            return Ok(snapshot.clock());
+        }
+        let Ok([only]) = <[Destination; 1]>::try_from(self.destinations()) else {
+            return Err(TableError::Unsupported { table: self.name(), cause: NOT_IN_PARTITIONS });
+        };
+        let mut scan = RemoteScan::open(self, only).await?;
+        while let Some(rows) = scan.next_page().await? {
+            visit(&rows);
+        }
+        Ok(scan.clock)
+    }
+}
+
+/// A scan of one partition's snapshot, on any node that has the partition.
+pub(crate) struct RemoteScan {
+    session: RemoteSession,
+    clock: u64,
+    page: u32,
+}
+
+impl RemoteScan {
+    pub(crate) async fn open(table: &TableVersion, to: Destination) -> Result<Self, TableError> {
+        let (session, clock) = RemoteSession::open(table, to, Request::OpenScan).await?;
+        Ok(Self { session, clock: clock.size()?, page: 0 })
+    }
+
+    /// The next rows, or `None` at the end.
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<Row>>, TableError> {
+        let rows =
+            self.session.ask(Request::Page { session: self.session.id, page: self.page }).await?.rows()?;
+        self.page += 1;
+        Ok(Some(rows).filter(|rows| !rows.is_empty()))
+    }
+}
+
+type PageSender = channel::Sender<Result<Vec<Row>, TableError>>;
+
+/// A blocking iterator over the rows of a remote table, one partition at a time.
+pub(crate) struct RemotePages {
     pages: channel::Receiver<Result<Vec<Row>, TableError>>,
     /// How many pages may be fetched ahead.
     ahead: Arc<Semaphore>,
 }
 
-impl PartitionPages {
+impl RemotePages {
     /// Opens a consistent snapshot of each partition and starts reading them.
-    pub(crate) fn read(placer: Weak<dyn Placer>, of: Arc<Partitioned>) -> Self {
+    pub(crate) fn read(table: Arc<Table>) -> Self {
         let (send, pages) = channel::channel();
         let ahead = Arc::new(Semaphore::new(PAGES_AHEAD));
         match Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn(send_pages(placer, of, send, ahead.clone()))),
+            Ok(runtime) => {
+                let ahead = ahead.clone();
+                runtime.spawn(async move {
+                    if let Err(cause) = send_pages(&table, &send, &ahead).await {
+                        drop(send.send(Err(cause)));
+                    }
+                });
+            }
             Err(none) => drop(send.send(Err(TableError::Aborted(none.to_string())))),
         }
         Self { pages, ahead }
     }
 }
 
-impl Iterator for PartitionPages {
+impl Iterator for RemotePages {
     type Item = Result<Vec<Row>, TableError>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -200,49 +200,27 @@ impl Iterator for PartitionPages {
     }
 }
 
-async fn send_pages(
-    placer: Weak<dyn Placer>,
-    of: Arc<Partitioned>,
-    send: channel::Sender<Result<Vec<Row>, TableError>>,
-    ahead: Arc<Semaphore>,
-) {
-    let scan = random_number();
-    let ask = |name: &String, request| asking(placer.clone(), name.clone(), request);
-    let open = |name| tokio::spawn(ask(name, Request::Page { scan, page: 0 }));
-    let opening: Vec<_> = of.names().iter().map(open).collect();
-    let mut failed = None;
-    for opened in opening {
-        let opened = opened.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())));
-        failed = failed.or(opened.err());
-    }
-    let mut left = of.names().iter();
-    while failed.is_none()
-        && let Some(name) = left.next()
-    {
-        for page in 1.. {
-            let rows = ask(name, Request::Page { scan, page }).await.and_then(Reply::rows);
-            let is_last = rows.as_ref().is_ok_and(Vec::is_empty);
-            if is_last {
-                drop(ask(name, Request::CloseScan(scan)).await);
-                break;
-            }
-            let permit = ahead.acquire().await.map(SemaphorePermit::forget);
-            let goes_on = rows.is_ok() && permit.is_ok();
-            if send.send(rows).is_err() || !goes_on {
-                // The error was already sent, or the reader was dropped.
-                for name in of.names() {
-                    drop(ask(name, Request::CloseScan(scan)).await);
-                }
-                return;
-            }
-        }
-    }
-    if let Some(cause) = failed {
-        drop(send.send(Err(cause)));
+impl Drop for RemotePages {
+    fn drop(&mut self) {
+        self.ahead.close();
     }
 }
 
-/// A random ID that identifies a requester to another node. It has 63 bits, because requests encode numbers
+/// Sends the pages of all partitions, until the reader is dropped.
+async fn send_pages(table: &TableVersion, send: &PageSender, ahead: &Semaphore) -> Result<(), TableError> {
+    let opening: Vec<_> = table.destinations().into_iter().map(|to| RemoteScan::open(table, to)).collect();
+    let scans: Vec<RemoteScan> = join_all(opening).await.into_iter().collect::<Result<_, _>>()?;
+    for mut scan in scans {
+        while let Some(rows) = scan.next_page().await? {
+            let Ok(permit) = ahead.acquire().await else { return Ok(()) };
+            permit.forget();
+            drop(send.send(Ok(rows)));
+        }
+    }
+    Ok(())
+}
+
+/// A random ID for use between nodes. It has 63 bits, because requests encode numbers
 /// as `i64`.
 pub(crate) fn random_number() -> u64 {
     RandomState::new().hash_one(0) >> 1

@@ -9,8 +9,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use mnemon_store::{Replica, Row, Scan, Snapshot, StoreError, TableId, TableReplica};
 
 use crate::error::TableError;
-use crate::feed::{Detail, Feed, Subscription};
-use crate::moves::Moves;
+use crate::feed::{DEFAULT_QUEUE, Detail, Feed, Subscription};
+use crate::remote_events::{Follower, SubscriptionStart};
+use crate::router::Router;
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 use crate::transaction::RetryQueues;
@@ -24,8 +25,8 @@ pub struct Table {
     next: OnceLock<Arc<Table>>,
 }
 
-/// The subscription feed, retry queues and move tracker, which all tables of a catalog share.
-pub(crate) type Shared = (Arc<Feed>, Arc<RetryQueues>, Arc<Moves>);
+/// The subscription feed, retry queues and router, which all tables of a catalog share.
+pub(crate) type Shared = (Arc<Feed>, Arc<RetryQueues>, Arc<Router>);
 
 /// A reference to the table version that a reader should use.
 pub(crate) enum TableVersionRef<'t> {
@@ -101,23 +102,23 @@ impl Table {
         if copy.id().is_shared() {
             // Do not write-lock a replicated table here. Only an entry in its group's log may lock or unlock
             // it; otherwise this node would accept or refuse different commits than the other nodes.
-            let _ = self.next.set(next.clone());
+            self.redirect_without_locking(next.clone());
             return store.begin_schema_epoch(&copy);
         }
         let version = copy.schema_version();
         // Block ordinary writes until the old version is unreachable, so that operations prepared for the old
         // schema cannot land in the new table.
         store.set_schema_version(&copy, version, true);
-        // Each version moves only once. A later move starts from its successor.
-        let _ = self.next.set(next.clone());
+        self.redirect_without_locking(next.clone());
         store.set_schema_version(&copy, version, false);
     }
 
     /// Like `redirect_to`, but for a table whose replica is added to or removed from this node. The old version
     /// already rejects writes.
     pub(crate) fn redirect_without_locking(&self, next: Arc<Self>) {
-        // A handle is redirected only once.
+        // Each version moves only once. A later move starts from its successor.
         let _ = self.next.set(next);
+        self.current.end_sessions();
     }
 
     /// The last handle in the chain of redirections.
@@ -196,19 +197,35 @@ impl Table {
     }
 
     /// Subscribes to the table's future changes, including across moves. `queue` is the number of commits
-    /// buffered before events are dropped. For a partitioned table, each partition's events come from its
-    /// nodes, in that partition's order and with its own clock. The first event is then `Lagged`, sent once
-    /// all partitions are subscribed.
+    /// buffered before events are dropped. The events of a remote or partitioned table come from its nodes, in
+    /// each partition's order and with its own clock. The first event is then `Lagged`, sent once all partitions
+    /// are subscribed.
     ///
     /// # Errors
-    /// `NoTable`.
+    /// `NoTable`; `Aborted` for a remote table outside of a tokio runtime.
     pub fn subscribe(&self, detail: Detail, queue: Option<usize>) -> Result<Subscription, TableError> {
-        if self.partitions().is_some() {
-            return self.subscribe_to_partitions(detail, queue, true).map(|(subscription, _)| subscription);
-        }
+        self.subscribe_with_start(detail, queue).map(|(subscription, _)| subscription)
+    }
+
+    /// Like `subscribe`, for callers that wait for the start instead of receiving `Lagged`. A subscription to a
+    /// local replica starts at once.
+    ///
+    /// # Errors
+    /// Same as `subscribe`.
+    pub fn subscribe_with_start(
+        &self,
+        detail: Detail,
+        queue: Option<usize>,
+    ) -> Result<(Subscription, Option<SubscriptionStart>), TableError> {
+        let follower = Follower { table: self.owner(), detail, queue: queue.unwrap_or(DEFAULT_QUEUE) };
         loop {
-            if let Some(subscription) = self.subscribe_here(detail, queue)? {
-                return Ok(subscription);
+            let version: &TableVersion = self;
+            if version.is_remote() {
+                let (events, start) = follower.spawn()?;
+                return Ok((Subscription::from_queue(events), Some(start)));
+            }
+            if let Some(subscription) = version.subscribe_here(detail, queue)? {
+                return Ok((subscription.with_follower(follower), None));
             }
         }
     }

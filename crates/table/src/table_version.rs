@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-use mnemon_store::{Durability, Expiry, KeyWaiter, Replica, Snapshot, Store, TableId, TableReplica};
+use mnemon_store::{Durability, Expiry, Replica, Snapshot, Store, TableId, TableReplica};
 use mnemon_term::key::{self, KeyBytes};
 use mnemon_term::{RecordRef, Term};
 use parking_lot::Mutex;
@@ -17,10 +17,8 @@ use crate::catalog::is_numbered;
 use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
-use crate::moves::Moves;
 use crate::remote::Remote;
-use crate::remote_events::Readers;
-use crate::row_transfer::Scans;
+use crate::router::Router;
 use crate::schema::{AccessMode, Schema};
 use crate::schema_history::SchemaHistory;
 use crate::table::{Shared, Table, TableVersionRef};
@@ -71,10 +69,7 @@ pub struct TableVersion {
     origin: Option<Origin>,
     /// The location of the rows, if this node has no replica.
     pub(crate) remote: Option<Remote>,
-    /// The tables that are currently moving.
-    pub(crate) moves: Arc<Moves>,
-    pub(crate) scans: Scans,
-    pub(crate) readers: Readers,
+    pub(crate) router: Arc<Router>,
 }
 
 /// The previous location of a table's rows.
@@ -107,7 +102,7 @@ impl TableVersion {
         schema: Schema,
         copy: Arc<TableReplica>,
         replica: Arc<dyn Replica>,
-        (feed, retry_queues, moves): Shared,
+        (feed, retry_queues, router): Shared,
         table: Weak<Table>,
     ) -> Self {
         let current = Self {
@@ -131,18 +126,10 @@ impl TableVersion {
             subscribing: Mutex::new(false),
             origin: None,
             remote: None,
-            moves,
-            scans: Scans::default(),
-            readers: Readers::default(),
+            router,
         };
         current.set_schema(schema);
         current
-    }
-
-    /// Registers a waiter for elements of the lists or sorted sets under these keys.
-    #[must_use]
-    pub fn expect(&self, keys: Vec<Box<[u8]>>) -> KeyWaiter {
-        self.copy.expect(keys)
     }
 
     /// Creates the version that succeeds `before`, with its rows to be loaded into `copy`.
@@ -153,7 +140,7 @@ impl TableVersion {
         replica: Arc<dyn Replica>,
         table: Weak<Table>,
     ) -> Self {
-        let shared = (before.feed.clone(), before.retry_queues.clone(), before.moves.clone());
+        let shared = (before.feed.clone(), before.retry_queues.clone(), before.router.clone());
         let schema_history = if std::ptr::eq(before.store(), replica.store()) && !before.is_remote() {
             before.schema_history.clone()
         } else {
@@ -285,7 +272,9 @@ impl TableVersion {
     /// `NoCopy` if the rows are on other nodes. The table's [`replica`](Self::replica) and ID then refer to
     /// its placeholder, an empty table in the main group.
     pub(crate) fn local_replica(&self) -> Result<&Arc<dyn Replica>, TableError> {
-        self.remote.as_ref().map_or(Ok(&self.replica), |remote| Err(remote.no_copy(self.name())))
+        self.remote
+            .as_ref()
+            .map_or(Ok(&self.replica), |remote| Err(remote.no_copy(&self.router, self.name())))
     }
 
     /// Whether a submitted operation completes before the call returns. True unless replicas must agree
@@ -297,14 +286,12 @@ impl TableVersion {
 
     /// An owned reference to this version, for a reply that may outlive its caller.
     pub(crate) fn kept(&self) -> TableVersionRef<'static> {
-        TableVersionRef::Kept(
-            self.table.upgrade().expect("a version is only reachable through its table handle"),
-        )
+        TableVersionRef::Kept(self.owner())
     }
 
-    /// The handle that owns this version, if it is still alive.
-    pub(crate) fn handle(&self) -> Option<Arc<Table>> {
-        self.table.upgrade()
+    /// The handle that owns this version.
+    pub(crate) fn owner(&self) -> Arc<Table> {
+        self.table.upgrade().expect("a version is only reachable through its table handle")
     }
 
     /// Returns sizes and counts. O(shards) after a write, otherwise O(1). During a commit of thousands of
@@ -338,6 +325,13 @@ impl TableVersion {
         self.dropped.store(true, Ordering::SeqCst);
         // A write that passed its checks earlier must not succeed on the dropped table.
         self.store().begin_schema_epoch(&self.copy);
+        self.end_sessions();
+    }
+
+    /// Sends the clients that use or wait for these rows to the table's new location, if it has one.
+    pub(crate) fn end_sessions(&self) {
+        self.router.sessions.close_all_on(&self.copy);
+        self.copy.wake_waiters();
     }
 
     pub(crate) fn is_dropped(&self) -> bool {
@@ -354,7 +348,7 @@ impl TableVersion {
             return Err(TableError::NoTable(self.name()));
         }
         if let Some(remote) = &self.remote {
-            return Err(remote.no_copy(self.name()));
+            return Err(remote.no_copy(&self.router, self.name()));
         }
         self.check_open()
     }

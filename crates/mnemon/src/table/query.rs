@@ -196,15 +196,15 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// The errors common to all multi-record reads.
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
         budget::consume().await;
-        let snapshot = self.table.snapshot()?;
         let (mut records, mut readable) = (Vec::new(), DecodeErrors::default());
-        for page in self.table.pages(&snapshot) {
-            for row in &page? {
+        let visited = self.table.visit_snapshot(|page| {
+            for row in page {
                 let value = |body| self.value(row.version(), RecordRef::trusted(body));
                 records.extend(codec::bodies(row).filter_map(|body| readable.take(value(body))));
             }
-        }
+        });
+        let clock = visited.await?;
         readable.end(&self.table)?;
-        Ok(Snapshot { clock: snapshot.clock(), records })
+        Ok(Snapshot { clock, records })
     }
 }

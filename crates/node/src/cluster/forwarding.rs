@@ -1,15 +1,21 @@
-//! Forwards client and library requests to a node that has the table.
+//! The cluster as the router and the RESP server see it.
 
 use std::pin::Pin;
+use std::time::Duration;
 
 use mnemon_cluster::{MAX_BODY_BYTES, NodeId};
-use mnemon_resp::{Answer, ClusterMap, Forwarded, ForwardedReply, Relay, SubscriptionKind};
+use mnemon_resp::{ClusterMap, Relay, SubscriptionKind};
 use mnemon_store::StoreError;
-use tokio::time::{Instant, sleep};
+use mnemon_table::router::{Protocol, Transport};
+use mnemon_table::{Catalog, Placing};
 
-use super::groups::GroupController;
-use super::placer::{ClusterTables, POLL_INTERVAL, RUN_WITHIN};
-use super::service::{Reply, Request, decode, encode, run_forwarded};
+use super::group_links::MAIN;
+use super::peers::Peers;
+use super::placer::{ClusterTables, RUN_WITHIN};
+use super::service::{Reply, Request, decode, encode};
+
+/// Maximum size of a forwarded request's reply, leaving space for the envelope.
+const MAX_REPLY_BYTES: usize = MAX_BODY_BYTES - 64;
 
 impl Relay for ClusterTables {
     fn map(&self, tables: &[String]) -> ClusterMap {
@@ -27,99 +33,81 @@ impl Relay for ClusterTables {
     fn subscribers_reported(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         self.controller.peers.subscribers.reported()
     }
-
-    fn forward(&self, command: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
-        let ran = self.run_on(command.group, command.table.clone(), Request::Run(command.encode()));
-        Box::pin(async move {
-            match ran.await {
-                Ok(reply) => ForwardedReply::decode(reply).into(),
-                Err(refused) => Answer::refused(&refused.into()),
-            }
-        })
-    }
 }
 
 impl ClusterTables {
-    /// Runs a request at most once on a node that has the group, and returns the reply. Retries stop when
-    /// `table`, the target of the request, moves to another group.
-    ///
-    /// # Errors
-    /// `NoQuorum`, `OutcomeUnknown`, `TooLarge`.
-    pub(super) fn run_on(
-        &self,
-        group: u32,
-        table: Option<String>,
-        request: Request,
-    ) -> impl Future<Output = Result<Vec<u8>, StoreError>> + Send + use<> {
-        let this = Self { controller: self.controller.clone() };
-        async move {
-            let GroupController { peers, catalog, timing, .. } = &this.controller;
-            let (bytes, began) = (encode(&request), Instant::now());
-            if bytes.len() > MAX_BODY_BYTES {
-                return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_BODY_BYTES });
-            }
-            let mut unable = None;
-            loop {
-                let holders = this.reachable(group);
-                if let Some(answer) = this.ask_in_turn(&holders, &bytes, &mut unable).await? {
-                    return Ok(answer);
-                }
-                // This node may have received a replica in the meantime.
-                if table.as_ref().is_some_and(|table| catalog.placed_here(table) == Some(group))
-                    && let Reply::Ran(answer) = Box::pin(run_forwarded(peers, catalog, &request)).await
-                {
-                    return Ok(answer);
-                }
-                // While a table is moving, its current holders may differ from its placement.
-                let mut others: Vec<NodeId> = peers.members.all().into_values().collect();
-                others.retain(|node| !holders.contains(node) && peers.can_reach(*node));
-                if let Some(answer) = this.ask_in_turn(&others, &bytes, &mut unable).await? {
-                    return Ok(answer);
-                }
-                let has_moved = table.as_ref().is_some_and(|table| catalog.group_of(table) != Some(group));
-                if began.elapsed() >= timing.request_timeout || has_moved || this.are_all_away(group) {
-                    return unable.ok_or_else(|| StoreError::NoQuorum(this.refusal(group)));
-                }
-                sleep(POLL_INTERVAL).await;
-            }
-        }
+    /// The nodes that are assigned a replica of a group. The main group is on all nodes.
+    fn assigned(&self, group: u32) -> Vec<u128> {
+        if group == MAIN { self.all_node_ids() } else { self.controller.nodes_of(group).unwrap_or_default() }
     }
 
-    /// Tries `nodes` in order and returns the reply of the first that runs the request. `unable` receives the
-    /// last refusal from a node that has a replica.
-    async fn ask_in_turn(
-        &self,
-        nodes: &[NodeId],
-        request: &[u8],
-        unable: &mut Option<Vec<u8>>,
-    ) -> Result<Option<Vec<u8>>, StoreError> {
-        for node in nodes {
-            match self.controller.peers.links().call(*node, request.to_vec(), RUN_WITHIN).await {
-                Ok(reply) => match decode(&reply) {
-                    Some(Reply::Ran(answer)) => return Ok(Some(answer)),
-                    Some(Reply::Unable(answer)) => *unable = Some(answer),
-                    // The node did not run the request.
-                    Some(_) => {}
-                    None => {
-                        let cause = "the node that has the table sent a malformed reply";
-                        return Err(StoreError::OutcomeUnknown(cause.to_owned()));
-                    }
-                },
-                Err(cause) if cause.is_outcome_unknown() => {
-                    return Err(StoreError::OutcomeUnknown(cause.to_string()));
-                }
-                Err(_) => {}
-            }
-        }
-        Ok(None)
+    fn all_node_ids(&self) -> Vec<u128> {
+        self.controller.peers.members.all().into_values().map(|node| node.0).collect()
+    }
+}
+
+impl Transport for ClusterTables {
+    fn own_node(&self) -> u128 {
+        self.controller.peers.own().0
     }
 
-    /// Whether all nodes of a group have been absent for longer than the request timeout.
-    fn are_all_away(&self, group: u32) -> bool {
+    fn replicas(&self, group: u32) -> Vec<u128> {
+        let (peers, mut nodes) = (&self.controller.peers, self.assigned(group));
+        nodes.retain(|node| peers.can_reach(NodeId(*node)));
+        // Try stopping nodes last: if the connection closes during a request, its outcome is unknown.
+        nodes.sort_by_key(|node| peers.stopping.has(NodeId(*node)));
+        nodes
+    }
+
+    fn other_nodes(&self, group: u32) -> Vec<u128> {
+        let (assigned, mut nodes) = (self.assigned(group), self.all_node_ids());
+        nodes.retain(|node| !assigned.contains(node) && self.controller.peers.can_reach(NodeId(*node)));
+        nodes
+    }
+
+    fn send(&self, node: u128, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+        let (links, request) =
+            (self.controller.peers.links().clone(), encode(&Request::Forwarded(protocol, request)));
+        Box::pin(async move {
+            if request.len() > MAX_BODY_BYTES {
+                return Err(StoreError::TooLarge { bytes: request.len(), limit: MAX_BODY_BYTES }.into());
+            }
+            let unknown =
+                match links.call(NodeId(node), request, RUN_WITHIN).await.map(|reply| decode(&reply)) {
+                    Ok(Some(Reply::Ran(reply))) => return Ok(Some(reply)),
+                    Ok(None) => "the node that has the table sent a malformed reply".to_owned(),
+                    Err(cause) if cause.is_outcome_unknown() => cause.to_string(),
+                    Ok(Some(_)) | Err(_) => return Ok(None),
+                };
+            Err(StoreError::OutcomeUnknown(unknown).into())
+        })
+    }
+
+    fn quorum_wait(&self) -> Duration {
+        self.controller.timing.request_timeout
+    }
+
+    fn is_down(&self, group: u32) -> bool {
         let is_away = |node: &u128| {
             let absence = self.controller.peers.absence(NodeId(*node));
-            absence.is_some_and(|absence| absence.since.elapsed() >= self.controller.timing.request_timeout)
+            absence.is_some_and(|absence| absence.since.elapsed() >= self.quorum_wait())
         };
         self.controller.nodes_of(group).is_some_and(|nodes| !nodes.is_empty() && nodes.iter().all(is_away))
     }
+
+    fn describe_outage(&self, group: u32) -> String {
+        self.refusal(group)
+    }
+}
+
+/// Runs a request that another node's router has forwarded.
+pub(super) async fn serve(peers: &Peers, catalog: &Catalog, protocol: Protocol, request: &[u8]) -> Reply {
+    // There are no permits once this node is stopping.
+    let Ok(_running) = peers.forwarded.try_acquire() else { return Reply::NoCopy };
+    let reply = match (protocol, peers.clients()) {
+        (Protocol::Operation, _) => catalog.serve(request, MAX_REPLY_BYTES).await,
+        (Protocol::Commands, Some(host)) => host.serve_commands(request, MAX_REPLY_BYTES).await,
+        (Protocol::Commands, None) => None,
+    };
+    reply.map_or(Reply::NoCopy, Reply::Ran)
 }

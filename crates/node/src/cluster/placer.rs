@@ -7,8 +7,9 @@ use std::time::Duration;
 use mnemon_cluster::{NodeId, Reachability};
 use mnemon_replica::{Member, Placed};
 use mnemon_store::{Group as _, Replica as _, StoreError};
+use mnemon_table::router::Transport as _;
 use mnemon_table::schema::{Placement, Schema};
-use mnemon_table::{GroupPlace, Placer, Placing, Table, TableError};
+use mnemon_table::{Catalog, GroupPlace, Placer, Placing, TableError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::group_links::{GroupCopy, MAIN};
@@ -24,7 +25,7 @@ pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
 /// Maximum number of attempts to move a group; creating a table cancels an attempt. After that, the table's
 /// rows are copied to another group instead.
 const MOVE_ATTEMPTS: usize = 5;
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// This node's view of the groups that are placed on specific nodes.
 pub(super) struct ClusterTables {
@@ -51,12 +52,7 @@ impl ClusterTables {
 
     /// The reachable nodes of a group, excluding this node.
     pub(super) fn reachable(&self, group: u32) -> Vec<NodeId> {
-        let nodes = self.controller.nodes_of(group).unwrap_or_default();
-        let others = nodes.into_iter().map(NodeId).filter(|node| *node != self.controller.peers.own());
-        let mut nodes: Vec<NodeId> = others.filter(|node| self.controller.peers.can_reach(*node)).collect();
-        // Try stopping nodes last: if the connection closes during a request, its outcome is unknown.
-        nodes.sort_by_key(|node| self.controller.peers.stopping.has(*node));
-        nodes
+        self.replicas(group).into_iter().filter(|node| *node != self.own_node()).map(NodeId).collect()
     }
 
     pub(super) fn refusal(&self, group: u32) -> String {
@@ -301,13 +297,8 @@ impl Placer for ClusterTables {
         })
     }
 
-    fn ask(&self, group: u32, table: &str, question: Vec<u8>) -> Placing<Vec<u8>> {
-        let answered = self.run_on(group, Some(table.to_owned()), Request::AskTable(question));
-        Box::pin(async move { Ok(answered.await?) })
-    }
-
-    fn table(&self, name: &str) -> Result<Arc<Table>, TableError> {
-        self.controller.catalog.table_anywhere(name)
+    fn catalog(&self) -> Arc<Catalog> {
+        self.controller.catalog.clone()
     }
 
     fn all_nodes(&self) -> Vec<String> {

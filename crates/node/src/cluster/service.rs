@@ -4,16 +4,17 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{BoxFuture, Handler, MAX_BODY_BYTES, NodeId, Peer};
+use mnemon_cluster::{BoxFuture, Handler, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica};
-use mnemon_resp::{Forwarded, ForwardedReply};
 use mnemon_store::{Replica as _, StoreError};
+use mnemon_table::router::Protocol;
 use mnemon_table::{Catalog, TableError};
 use serde::{Deserialize, Serialize};
 
 use super::alarms::receive_alarms;
 use super::copies::Copies;
 use super::eventual::{self, PartitionRequest};
+use super::forwarding;
 use super::group_links::{GroupCopy, MAIN};
 use super::membership::{admit, admit_to_group, remove};
 use super::peers::Peers;
@@ -23,9 +24,6 @@ use super::subscribers::{self, Report};
 
 /// How long a retiring replica waits for its in-flight writes.
 pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
-
-/// Maximum size of a forwarded request's reply, leaving space for the envelope.
-const MAX_REPLY_BYTES: usize = MAX_BODY_BYTES - 64;
 
 /// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,12 +59,8 @@ pub(super) enum Request {
     CreateTable(Vec<u8>),
     /// Move a table, of which the receiver has a replica, to this placement.
     PlaceTable { table: String, placement: String },
-    /// Run a client command.
-    #[serde(with = "serde_bytes")]
-    Run(Vec<u8>),
-    /// Run a table operation of the library API.
-    #[serde(with = "serde_bytes")]
-    AskTable(Vec<u8>),
+    /// Run a request of the sender's router.
+    Forwarded(Protocol, #[serde(with = "serde_bytes")] Vec<u8>),
     /// Run a process's call to a function or server.
     #[serde(with = "serde_bytes")]
     Process(Vec<u8>),
@@ -136,9 +130,6 @@ pub(super) enum Reply {
     TableExists,
     /// Term and index of the last entry.
     LastEntry { term: u64, number: u64 },
-    /// The request was not executed. Holds the error to return if no other node can execute it.
-    #[serde(with = "serde_bytes")]
-    Unable(Vec<u8>),
     /// The reply for the client or program.
     #[serde(with = "serde_bytes")]
     Ran(Vec<u8>),
@@ -241,12 +232,8 @@ impl Handler for Service {
                 Some(Request::PlaceTable { table, placement }) => {
                     place_table(&catalog, &table, &placement).await
                 }
-                Some(request @ (Request::Run(_) | Request::AskTable(_))) => {
-                    match peers.forwarded.try_acquire() {
-                        Ok(_running) => run_forwarded(&peers, &catalog, &request).await,
-                        // This node is stopping.
-                        Err(_) => Reply::NoCopy,
-                    }
+                Some(Request::Forwarded(protocol, request)) => {
+                    forwarding::serve(&peers, &catalog, protocol, &request).await
                 }
                 Some(request) => match request.group().map(|group| copies.get(group)) {
                     Some(Some(copy)) => handle_group_request(&catalog, copy, request, &from).await,
@@ -312,25 +299,6 @@ async fn handle_group_request(catalog: &Catalog, copy: GroupCopy, request: Reque
     }
 }
 
-/// Runs a forwarded command or table operation, if this node has a replica.
-pub(super) async fn run_forwarded(peers: &Peers, catalog: &Catalog, request: &Request) -> Reply {
-    match request {
-        Request::Run(command) => run(peers, command).await,
-        Request::AskTable(question) => ran(catalog.answer_program(question).await, Catalog::refuse_program),
-        _ => unknown(),
-    }
-}
-
-/// Runs a command from another node's client.
-async fn run(peers: &Peers, command: &[u8]) -> Reply {
-    let Some((host, command)) = peers.clients().zip(Forwarded::decode(command)) else { return Reply::NoCopy };
-    let answer = host.run_forwarded(command).await.map(|reply| {
-        let is_final = !reply.allows_failover();
-        (reply.encode(), is_final)
-    });
-    ran(answer, |cause| ForwardedReply::Done(format!("-TOOLARGE {cause}\r\n").into_bytes()).encode())
-}
-
 /// Starts a process request immediately, so that a process's requests and messages stay in order.
 fn answer_process(peers: Option<&Peers>, from: &Peer, request: &[u8]) -> BoxFuture<'static, Vec<u8>> {
     let member = peers.filter(|peers| peers.members.number_of(from.node).is_some());
@@ -341,20 +309,6 @@ fn answer_process(peers: Option<&Peers>, from: &Peer, request: &[u8]) -> BoxFutu
             None => Reply::Later("the node is still starting, or is in another cluster".to_owned()),
         })
     })
-}
-
-/// Builds the reply, or an error if it is too large. `None` means no local replica, so nothing was executed.
-fn ran(answer: Option<(Vec<u8>, bool)>, refuse: impl FnOnce(String) -> Vec<u8>) -> Reply {
-    match answer {
-        Some((answer, false)) => Reply::Unable(answer),
-        Some((answer, _)) if answer.len() > MAX_REPLY_BYTES => Reply::Ran(refuse(format!(
-            "the reply has {} bytes, but the limit between nodes is {MAX_REPLY_BYTES}; request less \
-             data, or connect to a node that has the table",
-            answer.len()
-        ))),
-        Some((answer, _)) => Reply::Ran(answer),
-        None => Reply::NoCopy,
-    }
 }
 
 async fn receive_snapshot_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> Reply {

@@ -36,18 +36,18 @@ pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
     let followed = session.subscribable_table(arg(args, 1)).and_then(|table| {
         session.follow(table, detail).map_err(|error| error_reply::from_table_error(&error))
     });
-    let NewSubscription { name, clock, begun } = match followed {
+    let NewSubscription { name, clock, start } = match followed {
         Ok(followed) => followed,
         Err(refusal) => return Execution::Done(refusal),
     };
     let count = Reply::Int(i64::try_from(session.subscriptions()).unwrap_or(i64::MAX));
     let clock = Reply::Int(i64::try_from(clock).unwrap_or(i64::MAX));
     let answer = Reply::Array(vec![Reply::StaticBulk("t.subscribe"), Reply::bulk(name), count, clock]);
-    match begun {
+    match start {
         None => Execution::Done(answer.into()),
-        Some(mut begun) => Execution::Later(Box::pin(async move {
+        Some(start) => Execution::Later(Box::pin(async move {
             // The wait also ends if the table is dropped.
-            drop(begun.wait_for(|begun| *begun).await);
+            drop(start.await);
             answer.into()
         })),
     }

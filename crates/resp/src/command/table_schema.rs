@@ -325,6 +325,15 @@ pub(crate) fn describe_partitioned(
     let of_one_copy =
         ["loaded", "damage", "placement", "size", "memory_bytes", "disc_bytes", "expiring", "subscribers"];
     let mut facts = describe(table);
+    if let Some(of) = table.partitions().filter(|_| table.is_database()) {
+        // The handle of a partitioned database has the schema of the local one.
+        let layout = of.partition_layout;
+        facts = vec![
+            (Reply::StaticBulk("name"), Reply::bulk(table.name())),
+            (Reply::StaticBulk("storage"), Reply::StaticBulk(if layout.in_ram { "ram" } else { "disc" })),
+            (Reply::StaticBulk("consistency"), Reply::bulk(layout.consistency.to_string())),
+        ];
+    }
     facts.retain(|(name, _)| !of_one_copy.into_iter().any(|own| *name == Reply::StaticBulk(own)));
     let partition_layout = table.partitions().map(|of| of.partition_layout);
     let own = [

@@ -42,12 +42,15 @@ pub(super) fn watch(session: &mut Session, args: Args<'_>) -> Execution {
     if let Some(refusal) = refuse_watch(session, args) {
         return Execution::Done(refusal);
     }
+    if let Some(routed) = session.watch_routed(args) {
+        return routed;
+    }
     args.skip(1).iter().for_each(|key| session.watch(key));
     Execution::Done(Answer::OK)
 }
 
 /// The error for a `WATCH` that exceeds the limit or targets an eventually consistent database.
-pub(crate) fn refuse_watch(session: &Session, args: Args<'_>) -> Option<Answer> {
+fn refuse_watch(session: &Session, args: Args<'_>) -> Option<Answer> {
     if session.database().schema().is_eventual() {
         return Some(error_reply::from_table_error(&TableError::eventual(&session.database().name())));
     }

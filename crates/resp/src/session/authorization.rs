@@ -111,41 +111,7 @@ impl Session {
 
     /// The tables that a command accesses.
     pub(crate) fn touched(&self, command: &Command, args: Args<'_>) -> Vec<Vec<u8>> {
-        let database = |number: usize| format!("db{number}").into_bytes();
-        let numbered = |text: &[u8]| integer(text).and_then(|number| usize::try_from(number).ok());
-        if command.family == Family::Table {
-            let named = !matches!(command.name, "t.list" | "t.changes" | "t.unsubscribe");
-            let place = if command.name == "t.copy" { 2 } else { 1 };
-            return if named { vec![arg(args, place).to_vec()] } else { Vec::new() };
-        }
-        if let Some(partition) = &self.partition {
-            return vec![partition.as_bytes().to_vec()];
-        }
-        let selected = self.planned_database();
-        match command.name {
-            "subscribe" => args.iter().skip(1).filter_map(table_of_channel).map(<[u8]>::to_vec).collect(),
-            "flushall" => (0..DATABASES).map(database).collect(),
-            "swapdb" => args.iter().skip(1).filter_map(numbered).map(database).collect(),
-            "move" => [Some(selected), numbered(arg(args, 2))].into_iter().flatten().map(database).collect(),
-            "copy" => {
-                // Check every `DB` option, because it may be repeated. Start after the keys, which may also
-                // be named `DB`.
-                let places = (3..args.len()).filter(|place| is("DB", arg(args, *place)));
-                let others = places.filter_map(|place| numbered(arg(args, place + 1)));
-                std::iter::once(selected).chain(others).map(database).collect()
-            }
-            // Scripts are kept by the node, not in a database.
-            "script" => Vec::new(),
-            "dbsize" | "flushdb" | "watch" | "memory" => vec![database(selected)],
-            _ if matches!(
-                command.family,
-                Family::Connection | Family::PubSub | Family::Transactions | Family::Server
-            ) =>
-            {
-                Vec::new()
-            }
-            _ => vec![database(selected)],
-        }
+        tables_of(command, args, self.planned_database())
     }
 
     /// The out-of-memory error, if the command allocates and memory is short.
@@ -174,5 +140,40 @@ impl Session {
             |command: &Command| command.has(flag::WRITE) || matches!(command.name, "publish" | "spublish");
         let executes = || command.name == "exec" && self.queues(writes);
         self.host.pause.pauses_all_commands() || writes(command) || executes()
+    }
+}
+
+/// The tables that a command accesses if database `selected` is selected.
+pub(crate) fn tables_of(command: &Command, args: Args<'_>, selected: usize) -> Vec<Vec<u8>> {
+    let database = |number: usize| format!("db{number}").into_bytes();
+    let numbered = |text: &[u8]| integer(text).and_then(|number| usize::try_from(number).ok());
+    if command.family == Family::Table {
+        let named = !matches!(command.name, "t.list" | "t.changes" | "t.unsubscribe");
+        let place = if command.name == "t.copy" { 2 } else { 1 };
+        return if named { vec![arg(args, place).to_vec()] } else { Vec::new() };
+    }
+    match command.name {
+        "subscribe" => args.iter().skip(1).filter_map(table_of_channel).map(<[u8]>::to_vec).collect(),
+        "flushall" => (0..DATABASES).map(database).collect(),
+        "swapdb" => args.iter().skip(1).filter_map(numbered).map(database).collect(),
+        "move" => [Some(selected), numbered(arg(args, 2))].into_iter().flatten().map(database).collect(),
+        "copy" => {
+            // Check every `DB` option, because it may be repeated. Start after the keys, which may also
+            // be named `DB`.
+            let places = (3..args.len()).filter(|place| is("DB", arg(args, *place)));
+            let others = places.filter_map(|place| numbered(arg(args, place + 1)));
+            std::iter::once(selected).chain(others).map(database).collect()
+        }
+        // Scripts are kept by the node, not in a database.
+        "script" => Vec::new(),
+        "dbsize" | "flushdb" | "watch" | "memory" => vec![database(selected)],
+        _ if matches!(
+            command.family,
+            Family::Connection | Family::PubSub | Family::Transactions | Family::Server
+        ) =>
+        {
+            Vec::new()
+        }
+        _ => vec![database(selected)],
     }
 }

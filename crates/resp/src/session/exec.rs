@@ -19,6 +19,7 @@ use crate::answer::Answer;
 use crate::command::{Command, Run, aside, connection, flag};
 use crate::error_reply;
 use crate::protocol::{Args, ArgsBuf, Reply};
+use crate::routing::Site;
 use crate::session::guard;
 use crate::session::watching::Watches;
 use crate::session::{Execution, Session};
@@ -40,8 +41,8 @@ pub(super) struct Queue {
     bytes: usize,
     /// The database in which the next command will run, if the queue selects one.
     pub(super) database: Option<usize>,
-    /// The partition that all the commands use, if any.
-    pub(super) partition: Option<String>,
+    /// The first partition or table that the commands use.
+    pub(super) site: Site,
     /// Whether a command was rejected, which makes `EXEC` fail.
     has_failed: bool,
 }
@@ -68,8 +69,8 @@ impl Session {
         if self.queue.is_some() {
             return false;
         }
-        let partition = self.watches.in_partition.as_ref().map(|watches| watches.partition.clone());
-        self.queue = Some(Box::new(Queue { partition, ..Queue::default() }));
+        let site = self.watches.routed.as_ref().map(|watches| watches.site.clone()).unwrap_or_default();
+        self.queue = Some(Box::new(Queue { site, ..Queue::default() }));
         self.refresh_state();
         true
     }
@@ -106,7 +107,7 @@ impl Session {
     /// Queues a command in the transaction. Returns `None` if it should run now.
     pub(super) fn enqueue(&mut self, command: &'static Command, args: Args<'_>) -> Option<Answer> {
         let queue = self.queue.as_mut()?;
-        if !self.watches.is_empty()
+        if (!self.watches.is_empty() || self.watches.routed.is_some())
             && (self.commits_asynchronously || self.host.catalog.has_groups())
             && is_irrevocable(command)
         {
@@ -152,8 +153,8 @@ impl Session {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Execution::Done(Answer::error(text));
         }
-        if let Some(partition) = queue.partition.clone() {
-            return self.exec_in_partition(partition, *queue, &watches);
+        if self.is_routed(&queue, &watches) {
+            return self.exec_routed(queue, &watches);
         }
         if watches.absent_key_was_created() {
             return Execution::Done(Reply::NullArray.into());

@@ -5,14 +5,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use mnemon_table::{Detail, Event, Subscription, Table, TableError};
-use tokio::sync::watch;
+use mnemon_table::{Detail, Event, Subscription, SubscriptionStart, Table, TableError};
 
 use crate::answer::Answer;
 use crate::broker::Kind;
-use crate::command::{channel_closed_message, event_answer, event_message, table_dropped_message};
-use crate::protocol::Version;
-use crate::session::Session;
+use crate::command::{Command, channel_closed_message, event_answer, event_message, table_dropped_message};
+use crate::protocol::{Args, Version};
+use crate::session::{Execution, Session};
 
 /// The prefix of table event channels. The table name follows it.
 const TABLE_CHANNEL: &[u8] = b"__mnemon__:table:";
@@ -36,22 +35,11 @@ pub(super) struct TableSubscription {
 /// The details of a new table subscription, for the reply.
 pub(crate) struct NewSubscription {
     pub(crate) name: String,
-    /// Every commit after this commit clock value is reported. 0 for a partitioned table, where each
-    /// partition has its own clock.
+    /// Every commit after this commit clock value is reported. 0 for a remote or partitioned table, whose
+    /// clocks this node does not have.
     pub(crate) clock: u64,
-    /// Becomes true once changes from all partitions are being reported; `None` if they already are.
-    pub(crate) begun: Option<watch::Receiver<bool>>,
-}
-
-fn subscribe(
-    table: &Table,
-    detail: Detail,
-) -> Result<(Subscription, Option<watch::Receiver<bool>>), TableError> {
-    if table.partitions().is_none() {
-        return Ok((table.subscribe(detail, None)?, None));
-    }
-    let (subscription, begun) = table.subscribe_to_partitions(detail, None, false)?;
-    Ok((subscription, Some(begun)))
+    /// Completes once changes from all partitions are being reported; `None` if they already are.
+    pub(crate) start: Option<SubscriptionStart>,
 }
 
 impl TableSubscription {
@@ -72,7 +60,7 @@ impl Session {
         let name = table.name();
         let known = self.pushed().find(|follow| follow.name == name).map(|follow| follow.detail);
         let detail = detail.or(known).unwrap_or(Detail::Simple);
-        let (subscription, begun) = subscribe(&table, detail)?;
+        let (subscription, start) = table.subscribe_with_start(detail, None)?;
         let clock = subscription.clock();
         self.unfollow(&name);
         self.follows.push(TableSubscription {
@@ -83,7 +71,7 @@ impl Session {
             subscription,
         });
         self.refresh_state();
-        Ok(NewSubscription { name, clock, begun })
+        Ok(NewSubscription { name, clock, start })
     }
 
     pub(crate) fn unfollow(&mut self, name: &str) {
@@ -100,12 +88,33 @@ impl Session {
         if self.follows.iter().any(|follow| follow.channel.as_deref() == Some(channel)) {
             return Ok(());
         }
-        // For a partitioned table, the subscription itself reports when it has started.
-        let subscription = table.subscribe(Detail::Simple, None)?;
+        let (subscription, start) = table.subscribe_with_start(Detail::Simple, None)?;
+        // Inside `MULTI` nothing waits for the start, so the subscriber receives `lagged` then.
+        if let Some(starting) = &mut self.starting {
+            starting.extend(start);
+        }
         let (name, channel) = (table.name(), Some(channel.into()));
         self.follows.push(TableSubscription { name, channel, table, detail: Detail::Simple, subscription });
         self.refresh_state();
         Ok(())
+    }
+
+    /// Runs `SUBSCRIBE`, and delays its reply until the events of all remote tables among its channels arrive.
+    pub(super) fn subscribe_and_wait(&mut self, command: &Command, args: Args<'_>) -> Execution {
+        self.starting = Some(Vec::new());
+        let execution = self.run_here(command, args);
+        match (execution, self.starting.take().unwrap_or_default()) {
+            (Execution::Done(answer), starting) if !starting.is_empty() => {
+                Execution::Later(Box::pin(async move {
+                    for start in starting {
+                        // The wait also ends if the table is dropped.
+                        drop(start.await);
+                    }
+                    answer
+                }))
+            }
+            (execution, _) => execution,
+        }
     }
 
     /// Ends a subscription made by `subscribe_via_channel`.

@@ -9,14 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::task::JoinSet;
-
-use super::partitions::is_passing;
+use super::routing::{OnPartition, is_rejected_by_move};
 use super::{Execution, PendingReply, Session};
-use crate::answer::Answer;
-use crate::command::{Command, Run, flag};
-use crate::failure::Failure;
-use crate::protocol::Args;
+use crate::command::{Run, flag};
+use crate::routing::{Outbox, Routed};
 
 /// Maximum number of forwarded commands in flight per client. Their replies are buffered in memory,
 /// regardless of size.
@@ -37,9 +33,24 @@ pub(super) struct InFlight {
     /// The last command on each slot.
     slots: BTreeMap<u16, Pending>,
     forwarded: usize,
+    /// Created for the first command on a partition.
+    outbox: Option<Arc<Outbox>>,
 }
 
 impl InFlight {
+    fn clear(&mut self) {
+        self.slots.clear();
+        self.forwarded = 0;
+    }
+
+    /// Starts a command through the router, and returns its pending reply.
+    fn forward(&mut self, slots: &[u16], command: Routed) -> PendingReply {
+        self.forwarded += 1;
+        self.add(slots, &Pending::Forwarded);
+        let outbox = self.outbox.get_or_insert_default();
+        outbox.start(command.run(Some(outbox.clone())))
+    }
+
     fn add(&mut self, slots: &[u16], pending: &Pending) {
         self.slots.extend(slots.iter().map(|slot| (*slot, pending.clone())));
     }
@@ -53,7 +64,7 @@ impl InFlight {
     /// Records a write that was proposed locally, and returns its pending reply. If the write is rejected
     /// because its partition has moved, `again` retries it, unless a later write on the same slot was
     /// proposed.
-    fn proposed(&mut self, slots: &[u16], answering: PendingReply, again: PendingReply) -> PendingReply {
+    fn proposed(&mut self, slots: &[u16], answering: PendingReply, again: Routed) -> PendingReply {
         for before in slots.iter().filter_map(|slot| self.slots.get(slot)) {
             if let Pending::Proposed(is_followed) = before {
                 is_followed.store(true, Ordering::Relaxed);
@@ -61,56 +72,49 @@ impl InFlight {
         }
         let is_followed = Arc::new(AtomicBool::new(false));
         self.add(slots, &Pending::Proposed(is_followed.clone()));
+        let outbox = self.outbox.get_or_insert_default().clone();
         Box::pin(async move {
+            outbox.flush();
             let answer = answering.await;
-            if is_passing(&answer) && !is_followed.load(Ordering::Relaxed) { again.await } else { answer }
+            let is_retried = is_rejected_by_move(&answer) && !is_followed.load(Ordering::Relaxed);
+            if is_retried { again.run(None).await } else { answer }
         })
     }
 }
 
-/// A command on keys of one partition.
-#[derive(Clone, Copy)]
-pub(super) struct OnPartition<'a> {
-    pub(super) command: &'static Command,
-    pub(super) args: Args<'a>,
-    pub(super) partition: &'a str,
-    pub(super) slots: &'a [u16],
-}
-
 impl Session {
-    /// Forwards a command when no other is in flight. Later commands may start before its reply arrives.
-    pub(super) fn forward_first(&mut self, on: OnPartition<'_>) -> Execution {
-        self.in_flight = InFlight { forwarded: 1, ..InFlight::default() };
-        self.in_flight.add(on.slots, &Pending::Forwarded);
+    /// Routes a command when no other is in flight. Later commands may start before its reply arrives.
+    pub(super) fn route_first(&mut self, on: &OnPartition<'_>) -> Execution {
+        self.in_flight.clear();
         // Do not pipeline other commands after a script, because it may access keys that it does not declare.
         self.proposed = matches!(on.command.run, Run::Data(_));
-        Execution::Later(self.ask(on.partition, on.args))
+        let routed = self.routed(on.command, on.args);
+        Execution::Later(self.in_flight.forward(&on.slots, routed))
     }
 
     /// Awaits a locally started command when no other is in flight.
-    pub(super) fn await_first(&mut self, on: OnPartition<'_>, answering: PendingReply) -> Execution {
-        self.in_flight = InFlight::default();
-        let again = self.ask(on.partition, on.args);
-        Execution::Later(self.in_flight.proposed(on.slots, answering, again))
+    pub(super) fn await_first(&mut self, on: &OnPartition<'_>, answering: PendingReply) -> Execution {
+        self.in_flight.clear();
+        let again = self.routed(on.command, on.args);
+        Execution::Later(self.in_flight.proposed(&on.slots, answering, again))
     }
 
-    /// Starts a command while others are in flight. Returns `None` if it must wait for them. `propose` starts
-    /// a write to a local replica.
-    pub(super) fn begin_pipelined(
-        &mut self,
-        on: OnPartition<'_>,
-        propose: impl FnOnce(&mut Self) -> Option<Execution>,
-    ) -> Option<Execution> {
-        let is_here = self.host.catalog.partition_here(on.partition).is_some();
-        if is_here && on.command.has(flag::WRITE) && self.in_flight.may_follow(on.slots) {
-            let answering: Option<PendingReply> = match propose(self) {
-                Some(Execution::Later(answering)) => Some(answering),
-                Some(Execution::Done(answer)) => Some(Box::pin(std::future::ready(answer))),
-                _ => None,
-            };
+    /// Starts a command while others are in flight. Returns `None` if it must wait for them.
+    pub(super) fn begin_pipelined(&mut self, on: &OnPartition<'_>) -> Option<Execution> {
+        let replica = self.host.catalog.partition_here(on.name());
+        let is_here = replica.is_some();
+        if let Some(replica) =
+            replica.filter(|_| on.command.has(flag::WRITE) && self.in_flight.may_follow(&on.slots))
+        {
+            let answering: Option<PendingReply> =
+                match self.with_replica(on, replica, |session, args| session.propose(on.command, args)) {
+                    Some(Execution::Later(answering)) => Some(answering),
+                    Some(Execution::Done(answer)) => Some(Box::pin(std::future::ready(answer))),
+                    _ => None,
+                };
             if let Some(answering) = answering {
-                let again = self.ask(on.partition, on.args);
-                return Some(Execution::Later(self.in_flight.proposed(on.slots, answering, again)));
+                let again = self.routed(on.command, on.args);
+                return Some(Execution::Later(self.in_flight.proposed(&on.slots, answering, again)));
             }
         }
         let is_free = on.slots.iter().all(|slot| !self.in_flight.slots.contains_key(slot));
@@ -120,20 +124,7 @@ impl Session {
         if !is_free || is_direct || on.command.waits != 0 || self.in_flight.forwarded >= FORWARDED_MAX {
             return None;
         }
-        self.in_flight.forwarded += 1;
-        self.in_flight.add(on.slots, &Pending::Forwarded);
-        // Dropping the `JoinSet` aborts the task when the connection closes. Otherwise a late retry could
-        // overwrite what the client has since written on a new connection.
-        let mut task = JoinSet::new();
-        task.spawn(self.ask(on.partition, on.args));
-        Some(Execution::Later(Box::pin(async move {
-            task.join_next().await.and_then(Result::ok).unwrap_or_else(|| {
-                Answer::failed(
-                    Failure::Unknown,
-                    "OUTCOMEUNKNOWN the node is shutting down; check whether \
-                     the command was applied before retrying",
-                )
-            })
-        })))
+        let routed = self.routed(on.command, on.args);
+        Some(Execution::Later(self.in_flight.forward(&on.slots, routed)))
     }
 }

@@ -72,7 +72,10 @@ impl Session {
         if self.reply_mode.is_muted() || !command.takes(args.len()) || !matches!(command.run, Run::Data(_)) {
             return None;
         }
-        if self.changes_partition(command, args).is_some() || self.is_on_moving_table(command, args) {
+        let may_route = self.may_route();
+        let on_partition = if may_route { self.partition_of(command, args) } else { None };
+        let is_routed = may_route && on_partition.is_none() && self.needs_router(command, args);
+        if is_routed || self.changes_partition(command, args).is_some() {
             // Wait for the earlier commands first, because a retry of this one must not be reordered with
             // them.
             return None;
@@ -82,15 +85,10 @@ impl Session {
         if let Some(answer) = self.intercept(command, args) {
             return Some(Execution::Done(answer));
         }
-        if self.host.catalog.has_remote_tables()
-            && let Some(execution) = self.propose_partitioned(command, args)
-        {
-            return execution;
+        match on_partition {
+            Some(on) => self.begin_pipelined(&on),
+            None => self.propose(command, args),
         }
-        if self.host.catalog.has_remote_tables() && self.host.catalog.partitioned(self.number).is_some() {
-            return self.propose_divided(command, args);
-        }
-        self.propose(command, args)
     }
 
     /// Submits a write-only command if its commit is asynchronous. Otherwise does nothing.

@@ -12,7 +12,6 @@ use super::exec::Queue;
 use super::watching::Watches;
 use super::{Execution, Session, guard};
 use crate::answer::Answer;
-use crate::command::argument::arg;
 use crate::command::script::{ScriptCall, parse_script_call};
 use crate::command::{self, Family};
 use crate::error_reply;
@@ -28,7 +27,6 @@ pub(crate) struct ScriptContext<'s> {
     pub(crate) user: Cow<'s, Arc<User>>,
     pub(crate) number: usize,
     pub(crate) database: Cow<'s, Arc<Table>>,
-    pub(crate) partition: Option<Arc<str>>,
     /// The partition to which keys are restricted.
     pub(crate) reach: Option<String>,
     pub(crate) version: Version,
@@ -36,19 +34,18 @@ pub(crate) struct ScriptContext<'s> {
 
 impl ScriptContext<'_> {
     pub(crate) fn into_owned(self) -> ScriptContext<'static> {
-        let Self { user, number, database, partition, reach, version } = self;
+        let Self { user, number, database, reach, version } = self;
         let (user, database) = (Cow::Owned(user.into_owned()), Cow::Owned(database.into_owned()));
-        ScriptContext { user, number, database, partition, reach, version }
+        ScriptContext { user, number, database, reach, version }
     }
 }
 
 impl Session {
     fn base(&self) -> ScriptContext<'_> {
         ScriptContext {
-            user: Cow::Borrowed(&self.user),
+            user: Cow::Borrowed(self.script_user.as_ref().unwrap_or(&self.user)),
             number: self.number,
             database: Cow::Borrowed(&self.database),
-            partition: self.partition.clone(),
             reach: self
                 .host
                 .catalog
@@ -64,50 +61,11 @@ impl Session {
         let mut session = Self::forwarded(host, base.number, base.version);
         session.user = Arc::clone(&base.user);
         session.database = Arc::clone(&base.database);
-        session.partition = base.partition.clone();
         session
     }
 
     pub(crate) fn database(&self) -> &Arc<Table> {
         &self.database
-    }
-
-    /// Routes a script if the selected database is remote or partitioned. Returns `None` if it is local.
-    #[cold]
-    pub(super) fn run_script_elsewhere(
-        &mut self,
-        command: &'static command::Command,
-        args: Args<'_>,
-    ) -> Option<Execution> {
-        let catalog = self.host.catalog.clone();
-        let is_divided = self.partition.is_none() && catalog.partitioned(self.number).is_some();
-        if !is_divided && catalog.remote_group(&self.database.name()).is_none() {
-            return None;
-        }
-        let whole = match self.script_for_other_node(command, args) {
-            Ok(whole) => whole,
-            Err(refusal) => return Some(Execution::Done(refusal)),
-        };
-        let (args, command) = (whole.as_args(), command::find(whole.as_args().name())?);
-        self.run_divided(command, args).or_else(|| self.forward(command, args))
-    }
-
-    /// Rewrites `EVALSHA` as `EVAL`, because another node may not have the script cached. Rejects a
-    /// restricted user, because the other node would not check its permissions.
-    pub(super) fn script_for_other_node(
-        &self,
-        command: &command::Command,
-        args: Args<'_>,
-    ) -> Result<ArgsBuf, Answer> {
-        if !self.user.may_do_everything() {
-            let text = "NOPERM this user has restricted permissions, so its scripts cannot run on a \
-                database that is partitioned or stored on other nodes";
-            return Err(Answer::error(text));
-        }
-        let known = self.host.scripts.find(arg(args, 1)).filter(|_| command.name.starts_with("evalsha"));
-        let Some(known) = known else { return Ok(args.to_buf()) };
-        let name = if command.name == "evalsha" { &b"EVAL"[..] } else { b"EVAL_RO" };
-        Ok([name, known.script.source()].into_iter().chain(args.skip(2)).collect())
     }
 
     /// Runs a script.

@@ -11,33 +11,29 @@ use crate::client_handle::ClientHandle;
 use crate::command;
 use crate::host::Host;
 use crate::protocol::Version;
+use crate::routing::Caller;
 use crate::session::{ReplyMode, Session, context};
 use crate::users::User;
 
 impl Session {
-    /// A session for one forwarded command, which the sending node has already authorized.
+    /// A session without a client connection, for commands that have already been authorized.
     pub(crate) fn forwarded(host: &Arc<Host>, database: usize, version: Version) -> Self {
         let mut session = Self::new(host.clone(), "another node");
         (session.authenticated, session.may_wait) = (true, false);
         session.set_version(version);
-        match host.catalog.partition_of_number(database) {
-            Some((name, table)) => {
-                (session.database, session.partition) = (table, Some(name.into()));
-                session.commits_asynchronously = !session.database.answers_at_once();
-            }
-            None => session.select(database.min(DATABASES - 1)),
-        }
+        session.select(database.min(DATABASES - 1));
         session
     }
 
-    /// Whether the commands were sent to one partition of a database.
-    pub(crate) fn is_on_partition(&self) -> bool {
-        self.partition.is_some()
-    }
-
-    /// Marks the session as serving a cluster node (possibly this one) instead of a client.
-    pub(crate) fn serve_node(&mut self) {
-        self.serves_node = true;
+    /// A session for the commands of a router's call. `partition` replaces the selected database.
+    pub(crate) fn serving(caller: &Caller, partition: Option<Arc<Table>>) -> Self {
+        let mut session = Self::forwarded(&caller.host, caller.database, caller.version);
+        (session.serves_node, session.script_user) = (true, Some(caller.user.clone()));
+        if let Some(partition) = partition {
+            session.commits_asynchronously = !partition.answers_at_once();
+            session.database = partition;
+        }
+        session
     }
 
     /// Enables Redis Cluster behaviour: there is one database, and clients are redirected for remote keys.
@@ -128,11 +124,11 @@ impl Session {
         command::named_table(&context(&self.host, &self.database), name)
     }
 
-    /// Looks up a table to subscribe to. A partitioned table can be subscribed to from any node.
+    /// Looks up a table to subscribe to, wherever its rows are.
     pub(crate) fn subscribable_table(&self, name: &[u8]) -> Result<Arc<Table>, Answer> {
         let whole =
             std::str::from_utf8(name).ok().and_then(|name| self.host.catalog.table_as_whole(name).ok());
-        whole.filter(|table| table.partitions().is_some()).map_or_else(|| self.table(name), Ok)
+        whole.filter(|table| table.is_remote()).map_or_else(|| self.table(name), Ok)
     }
 
     /// Whether the client may run commands.

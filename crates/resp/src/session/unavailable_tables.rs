@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use mnemon_table::router::Rejected;
 use mnemon_table::{Table, TableError};
 
 use crate::answer::Answer;
 use crate::command::{Command, Family, flag};
 use crate::error_reply;
-use crate::failure::{Failure, Rejection};
+use crate::failure::Failure;
 use crate::session::Session;
 
 impl Session {
@@ -32,7 +33,7 @@ impl Session {
         let mut needed = databases.filter(|table| goes_across || table.id() == self.database.id());
         needed.find_map(|table| match table.check_open() {
             Err(TableError::Loading { table: name, percent }) => Some(Answer::failed(
-                Failure::Rejected(Rejection::Loading),
+                Failure::Rejected(Rejected::Loading),
                 format!(
                     "LOADING Mnemon is loading {name} from disk ({percent} %); wait with T.WAIT or retry"
                 ),

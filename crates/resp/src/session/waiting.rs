@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use mnemon_store::KeyWaiter;
-use mnemon_table::Table;
-use tokio::time::{Instant, timeout_at};
+use mnemon_table::QueuePlace;
+use mnemon_table::router::{Outcome, Rejected};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Execution, PendingReply, Session};
 use crate::answer::Answer;
@@ -18,14 +18,11 @@ use crate::client_handle::ClientHandle;
 use crate::command::argument::{arg, integer};
 use crate::command::stream::read;
 use crate::command::{Command, START_IDS};
-use crate::host::Host;
-use crate::protocol::{Args, ArgsBuf, Reply, Version};
+use crate::protocol::{Args, ArgsBuf, Reply};
+use crate::routing::{Caller, Routed};
 
-/// A blocked command is retried at this interval even without a notification, because its table may have been
-/// replaced, for example by a restore.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The initial and maximum polling intervals for remote rows, which send no notifications to this node.
-const REMOTE_POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
+/// The pause before a blocked command is tried again on a database that is locked, for example by a long move.
+const LOCKED_PAUSE: Duration = Duration::from_millis(100);
 /// The timeout used when a client sets none. It is longer than any process runs.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
@@ -69,27 +66,17 @@ fn seconds(text: &[u8]) -> Result<Duration, Answer> {
     Ok(if seconds == 0.0 { NO_LIMIT } else { Duration::from_secs_f64(seconds) })
 }
 
-/// Whether a reply means that no element was available.
-fn is_null_reply(answer: &Answer) -> bool {
-    match answer {
-        Answer::Reply(Reply::Null | Reply::NullArray) => true,
-        Answer::Encoded(bytes) => matches!(&**bytes, b"_\r\n" | b"$-1\r\n" | b"*-1\r\n"),
-        _ => false,
-    }
-}
-
 /// A blocked command.
 struct Waiting {
-    host: Arc<Host>,
-    database: usize,
-    version: Version,
-    /// The local table that signals new elements; `None` if some or all rows are on other nodes.
-    table: Option<Arc<Table>>,
-    keys: Vec<Box<[u8]>>,
+    caller: Caller,
+    command: &'static Command,
     request: ArgsBuf,
-    /// Whether a `WRONGTYPE` error means that nothing was taken, so that the command can keep waiting.
-    ignores_wrong_type: bool,
+    place: QueuePlace,
     client_handle: Arc<ClientHandle>,
+}
+
+fn is_locked(answer: &Answer) -> bool {
+    answer.outcome() == Outcome::Rejected(Rejected::Locked)
 }
 
 impl Session {
@@ -118,9 +105,14 @@ impl Session {
     }
 
     /// Runs a blocking `XREAD` once the reply to `START_IDS` has arrived.
-    fn wait_from(&self, ids: PendingReply, command: &Command, args: Args<'_>, wait: Duration) -> Execution {
+    fn wait_from(
+        &self,
+        ids: PendingReply,
+        command: &'static Command,
+        args: Args<'_>,
+        wait: Duration,
+    ) -> Execution {
         let mut waiting = self.waiting(command, args);
-        self.client_handle.can_unblock.store(false, Relaxed);
         Execution::Waiting(Box::pin(async move {
             let until = Instant::now() + wait;
             let ids = ids.await;
@@ -128,95 +120,74 @@ impl Session {
                 Ok(request) => request,
                 Err(refusal) => return refusal,
             };
-            let place = waiting.expect();
-            let answer = waiting.attempt().await;
-            if is_null_reply(&answer) { waiting.until(until, place).await } else { answer }
+            let first = waiting.attempt().await;
+            waiting.finish(first, until).await
         }))
     }
 
     fn try_then_wait(&mut self, command: &'static Command, args: Args<'_>, wait: Duration) -> Execution {
+        // Take the place before the first attempt, so that no later element is missed.
         let waiting = self.waiting(command, args);
-        // Register before the first attempt, so that no later element is missed.
-        let place = waiting.expect();
-        self.client_handle.can_unblock.store(false, Relaxed);
         let first: PendingReply = match self.run_anywhere(command, args) {
-            Execution::Done(answer) if !is_null_reply(&answer) => return Execution::Done(answer),
+            Execution::Done(answer) if !answer.is_null() && !is_locked(&answer) => {
+                return Execution::Done(answer);
+            }
             Execution::Done(answer) => Box::pin(std::future::ready(answer)),
             Execution::Later(answering) => answering,
             other => return other,
         };
         Execution::Waiting(Box::pin(async move {
             let until = Instant::now() + wait;
-            let answer = first.await;
-            if is_null_reply(&answer) { waiting.until(until, place).await } else { answer }
+            let first = first.await;
+            waiting.finish(first, until).await
         }))
     }
 
-    fn waiting(&self, command: &Command, args: Args<'_>) -> Waiting {
+    fn waiting(&self, command: &'static Command, args: Args<'_>) -> Waiting {
         // For commands such as `BLMOVE`, wait only on the source key, not on the destination.
         let sources = if command.keys == (1, 2, 1) { 1 } else { usize::MAX };
         let keys = command.key_indexes(args).take(sources).map(|place| arg(args, place).into());
-        let catalog = &self.host.catalog;
-        let is_elsewhere = catalog.has_remote_tables()
-            && (catalog.partitioned(self.number).is_some()
-                || catalog.remote_group(&self.database.name()).is_some());
+        self.client_handle.can_unblock.store(false, Relaxed);
         Waiting {
-            host: self.host.clone(),
-            database: self.number,
-            version: self.version,
-            table: (!is_elsewhere).then(|| self.database.clone()),
-            keys: keys.collect(),
+            caller: self.caller(),
+            command,
             request: args.to_buf(),
-            // `XREADGROUP` cannot ignore a `WRONGTYPE` error, because it may already have taken entries from
-            // its other streams.
-            ignores_wrong_type: command.name != "xreadgroup",
+            place: QueuePlace::new(self.database.clone(), keys.collect()),
             client_handle: self.client_handle.clone(),
         }
     }
 }
 
 impl Waiting {
-    /// Joins the table's wait queue. Returns `None` if the rows are on other nodes.
-    fn expect(&self) -> Option<KeyWaiter> {
-        self.table.as_ref().map(|table| table.expect(self.keys.clone()))
+    /// Runs the command once, without waiting for an element.
+    fn attempt(&self) -> PendingReply {
+        Routed::new(self.caller.clone(), self.command, self.request.as_args()).run(None)
     }
 
-    /// Runs the command once, without waiting.
-    async fn attempt(&self) -> Answer {
-        let mut session = Session::forwarded(&self.host, self.database, self.version);
-        session.answer(self.request.as_args()).await
-    }
-
-    /// Retries whenever an element may have arrived, until the deadline.
-    async fn until(self, until: Instant, mut place: Option<KeyWaiter>) -> Answer {
-        let mut pause = REMOTE_POLL_INTERVALS[0];
-        loop {
+    /// Tries the command again whenever an element may have arrived, until it has a result or the deadline passes.
+    async fn finish(mut self, mut answer: Answer, until: Instant) -> Answer {
+        // `XREADGROUP` cannot ignore a `WRONGTYPE` error, because it may already have taken entries from its other
+        // streams.
+        let ignores_wrong_type = self.command.name != "xreadgroup";
+        while answer.is_null() || is_locked(&answer) {
             self.client_handle.can_unblock.store(true, Relaxed);
-            if Instant::now() >= until {
+            if is_locked(&answer) {
+                sleep_until(until.min(Instant::now() + LOCKED_PAUSE)).await;
+                if Instant::now() >= until {
+                    break;
+                }
+            } else if Instant::now() >= until || timeout_at(until, self.place.wait()).await.is_err() {
                 return Reply::NullArray.into();
             }
-            if let Some(own) = &mut place {
-                if timeout_at(until.min(Instant::now() + RECHECK_INTERVAL), own.arrived()).await.is_err()
-                    && let Some(fresh) = self.expect().filter(|fresh| !fresh.is_in_same_queue(own))
-                {
-                    // The table's wait queue has been replaced.
-                    place = Some(fresh);
-                }
-            } else {
-                tokio::time::sleep_until(until.min(Instant::now() + pause)).await;
-                pause = (pause * 2).min(REMOTE_POLL_INTERVALS[1]);
-            }
             self.client_handle.can_unblock.store(false, Relaxed);
-            let answer = self.attempt().await;
+            answer = self.attempt().await;
             // A blocked client ignores a value of another type that was written while it waited.
-            let is_other_type = self.ignores_wrong_type && matches!(answer, Answer::WrongType);
-            if !is_null_reply(&answer) && !is_other_type {
-                return answer;
-            }
-            if let Some(own) = place.as_ref().filter(|_| is_other_type) {
-                own.pass_on();
+            if ignores_wrong_type && matches!(answer, Answer::WrongType) {
+                self.place.pass_on();
+                answer = Answer::NULL;
             }
         }
+        answer
     }
 }
 

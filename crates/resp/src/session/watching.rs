@@ -13,7 +13,7 @@ use mnemon_table::Table;
 
 use crate::host::Host;
 use crate::session::Session;
-use crate::session::partition_watches::PartitionWatches;
+use crate::session::routed_exec::RoutedWatches;
 
 /// The state of a key when it was watched.
 #[derive(Debug)]
@@ -32,13 +32,18 @@ struct Watch {
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     keys: HashMap<(TableId, Box<[u8]>), Watch>,
-    /// The keys watched in a partitioned database. The methods of `Watches` do not check them.
-    pub(super) in_partition: Option<Box<PartitionWatches>>,
+    /// The keys watched in remote or partitioned databases. The methods of `Watches` do not check them.
+    pub(super) routed: Option<Box<RoutedWatches>>,
 }
 
 impl Watches {
     pub(super) fn is_empty(&self) -> bool {
         self.keys.is_empty()
+    }
+
+    /// The name of a database in which a key is watched.
+    pub(super) fn any_database(&self) -> Option<String> {
+        self.keys.values().next().map(|watch| watch.table.name())
     }
 
     /// Whether a key that was absent has existed since it was watched.
@@ -78,7 +83,7 @@ impl Session {
         })
     }
 
-    /// Watches a key at the version recorded in `token`, which may come from any replica of its partition. An
+    /// Watches a key at the version recorded in `token`, which may come from any replica. An
     /// empty token means the current version. Returns the token for the watched version.
     pub(super) fn watch_as_of(&mut self, key: &[u8], token: &[u8]) -> Vec<u8> {
         let watch = self.watch_of(key);
@@ -88,7 +93,7 @@ impl Session {
             [of, version, clock] if *of == table => {
                 (watch.version, watch.clock) = (u64::from_le_bytes(*version), u64::from_le_bytes(*clock));
             }
-            // The partition has moved to another group, where rows have other versions: the key counts as changed.
+            // The database or partition has moved to another group, where rows have other versions: the key counts as changed.
             _ => watch.version = u64::MAX,
         }
         [table, watch.version.to_le_bytes(), watch.clock.to_le_bytes()].concat()
@@ -96,10 +101,11 @@ impl Session {
 
     pub(crate) fn unwatch(&mut self) {
         self.watches.keys.clear();
-        self.watches.in_partition = None;
+        self.watches.routed = None;
     }
 
     pub(crate) fn watched(&self) -> usize {
-        self.watches.keys.len() + self.watches.in_partition.as_ref().map_or(0, |watches| watches.len())
+        self.watches.keys.len()
+            + self.watches.routed.as_ref().map_or(0, |watches| watches.tokens.lock().len())
     }
 }

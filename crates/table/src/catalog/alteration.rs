@@ -9,7 +9,8 @@ use mnemon_store::{SchemaJob, StoreError};
 
 use super::Catalog;
 use crate::error::TableError;
-use crate::schema::AccessMode;
+use crate::remote::{Alteration, Request};
+use crate::schema::{AccessMode, SchemaBuilder};
 use crate::table_version::TableVersion;
 
 impl Catalog {
@@ -21,6 +22,42 @@ impl Catalog {
     /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
     /// added in these cases.
     pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
+        self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned())).await
+    }
+
+    /// Changes a table's schema on a node that has a replica.
+    async fn alter_anywhere(self: &Arc<Self>, name: &str, alteration: Alteration) -> Result<(), TableError> {
+        if !matches!(self.alterable_table(name), Err(TableError::NoCopy { .. })) {
+            return self.alter_here(name, &alteration).await;
+        }
+        let table = self.table_anywhere(name)?;
+        table.ask(Request::Alter(alteration)).await?.flag()?;
+        // This only updates the handle's schema. If it fails, the handle's next request does so.
+        drop(table.ask(Request::Schema).await);
+        Ok(())
+    }
+
+    /// Changes the schema of a table that has a replica on this node.
+    pub(crate) async fn alter_here(
+        self: &Arc<Self>,
+        name: &str,
+        alteration: &Alteration,
+    ) -> Result<(), TableError> {
+        match alteration {
+            Alteration::AddIndex(attribute) => self.add_index_in_background(name, attribute).await,
+            Alteration::DropIndex(attribute) => self.remove_index(name, attribute).await,
+            Alteration::TimeToLive { ttl_ms } => {
+                self.change_setting(name, |schema| schema.ttl_ms(*ttl_ms)).await
+            }
+            Alteration::Access(access) => self.change_setting(name, |schema| schema.access(*access)).await,
+        }
+    }
+
+    async fn add_index_in_background(
+        self: &Arc<Self>,
+        name: &str,
+        attribute: &str,
+    ) -> Result<(), TableError> {
         let (catalog, name, attribute) = (self.clone(), name.to_owned(), attribute.to_owned());
         let adding = tokio::spawn(async move {
             let listed = catalog.register_change(&name, format!("add index {attribute}"));
@@ -62,7 +99,11 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
-    pub async fn del_table_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
+    pub async fn del_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
+        self.alter_anywhere(name, Alteration::DropIndex(attribute.to_owned())).await
+    }
+
+    async fn remove_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         let table: &TableVersion = &*self.user_table(name)?;
         let place = table.indexed_place(attribute)?;
@@ -78,21 +119,34 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`; `BadSchema` for 0.
-    pub async fn change_table_ttl(&self, name: &str, ttl_ms: Option<u64>) -> Result<(), TableError> {
-        let _changing = self.changing.lock().await;
-        let table: &TableVersion = &*self.user_table(name)?;
-        let schema = table.schema().alter().ttl_ms(ttl_ms).version(table.next_schema_version()).build()?;
-        self.install(table, schema).await
+    pub async fn change_table_ttl(
+        self: &Arc<Self>,
+        name: &str,
+        ttl_ms: Option<u64>,
+    ) -> Result<(), TableError> {
+        self.alter_anywhere(name, Alteration::TimeToLive { ttl_ms }).await
     }
 
     /// Makes a table read-only, or writable again.
     ///
     /// # Errors
     /// `NoTable`; `DiscFull`, `Store`: the mode is unchanged.
-    pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
+    pub async fn change_table_access_mode(
+        self: &Arc<Self>,
+        name: &str,
+        access: AccessMode,
+    ) -> Result<(), TableError> {
+        self.alter_anywhere(name, Alteration::Access(access)).await
+    }
+
+    async fn change_setting(
+        &self,
+        name: &str,
+        change: impl FnOnce(SchemaBuilder) -> SchemaBuilder,
+    ) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         let table: &TableVersion = &*self.user_table(name)?;
-        let schema = table.schema().alter().access(access).version(table.next_schema_version()).build()?;
+        let schema = change(table.schema().alter()).version(table.next_schema_version()).build()?;
         self.install(table, schema).await
     }
 }

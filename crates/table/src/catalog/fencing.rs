@@ -156,18 +156,18 @@ impl TableVersion {
     pub(crate) async fn fence_partition(&self, fence: Fence) -> Result<Reply, TableError> {
         // The request identifies the partition by name. If the request was delayed, that name may now belong
         // to a newer table.
-        self.moves.agreed().await?;
-        if !fence.placeholder.is_some_and(|placeholder| self.moves.has_placeholder(placeholder)) {
+        self.router.moves.agreed().await?;
+        if !fence.placeholder.is_some_and(|placeholder| self.router.moves.has_placeholder(placeholder)) {
             return Err(TableError::NoTable(self.name()));
         }
         self.change_guarded(GuardedChange::Fence { table: self.id(), fence }).await?;
-        Ok(Reply::Changed(true))
+        Ok(Reply::Flag(true))
     }
 
     /// Lifts the fence of a move that was aborted.
     pub(crate) async fn unfence_partition(&self, fence: u64) -> Result<Reply, TableError> {
         self.change_guarded(GuardedChange::Unfence { table: self.id(), fence }).await?;
-        Ok(Reply::Changed(true))
+        Ok(Reply::Flag(true))
     }
 
     async fn change_guarded(&self, change: GuardedChange) -> Result<(), TableError> {

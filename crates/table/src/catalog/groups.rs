@@ -87,7 +87,7 @@ impl Catalog {
     pub fn add_group(&self, group: Arc<dyn Group>) {
         self.has_groups.store(true, Ordering::Relaxed);
         if self.groups.load().is_empty() {
-            self.moves.set_main(&group);
+            self.router.moves.set_main(&group);
         }
         self.groups.rcu(|groups| groups.iter().cloned().chain([group.clone()]).collect::<Vec<_>>());
     }
@@ -286,13 +286,13 @@ impl TableVersion {
         if self.is_remote() {
             return Ok(());
         }
-        if self.moves.has(&self.name()) {
+        if self.router.moves.has(&self.name()) {
             // Other nodes may already be writing to the new location.
-            self.moves.agreed().await?;
+            self.router.moves.agreed().await?;
         }
         self.replica().read().await.map_err(|refused| self.explain(refused))?;
         if self.may_have_moved() {
-            self.moves.agreed().await?;
+            self.router.moves.agreed().await?;
         }
         Ok(())
     }

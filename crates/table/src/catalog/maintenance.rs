@@ -63,8 +63,9 @@ impl Catalog {
         expired
     }
 
-    /// Removes subscriptions whose receivers were dropped.
+    /// Removes subscriptions whose receivers were dropped, and the sessions of silent callers.
     pub fn end_subscriptions(&self) {
+        self.router.sessions.close_idle();
         if !self.store().has_subscribed() {
             return;
         }

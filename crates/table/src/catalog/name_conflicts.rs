@@ -38,7 +38,7 @@ impl Catalog {
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.places.lock().beside.insert(of.to_owned(), table);
             if self.is_about_partitions(store, table, of) {
-                self.moves.begin(of);
+                self.router.moves.begin(of);
             }
         }
         let occupied = match database_number(name) {
@@ -86,7 +86,7 @@ impl Catalog {
         self.reserved.lock().remove(name);
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.places.lock().beside.remove(of);
-            self.moves.end(of);
+            self.router.moves.end(of);
         }
         let own = database_number(name).map(|number| self.database(number));
         if let Some(own) = own.filter(|own| !own.is_shared() && *own.schema().placement() != Placement::Local)

@@ -278,7 +278,7 @@ impl Catalog {
     /// Whether a node has reserved the table's name or its replacement, and may be creating partitions.
     fn is_reserved(&self, table: &str) -> bool {
         let names = [table.to_owned(), aside(table)];
-        names.iter().any(|name| self.reserved.lock().contains(name)) || self.moves.has(table)
+        names.iter().any(|name| self.reserved.lock().contains(name)) || self.router.moves.has(table)
     }
 
     /// Whether this is the name of a partition that neither its table nor a running change uses.

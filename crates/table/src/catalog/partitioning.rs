@@ -10,7 +10,7 @@
 //! leftovers.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use mnemon_store::{Cause, Kind, Op, Row, Scan, SchemaChange, TableOp};
 
@@ -19,11 +19,11 @@ use super::changes::ChangeGuard;
 use super::fencing::check_current;
 use super::placeholders::PARTITIONS;
 use super::reservation::ReservedName;
-use super::{Catalog, Partitioned, Placer};
+use super::{Catalog, Partitioned};
 use crate::error::TableError;
 use crate::feed::{Event, Subscription};
-use crate::partitioned::{asking, commit_in_partitions};
 use crate::remote::Request;
+use crate::router::Destination;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
@@ -121,7 +121,7 @@ impl Catalog {
     ) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         table.check_exists()?;
-        let filling = Filling::begin(self, table, schema)?;
+        let filling = Filling::begin(table, schema)?;
         let mut changed = ChangedKeys::of(table);
         listed.job().enter("copying records", table.size() as u64);
         filling.copy_all(&mut changed, listed).await?;
@@ -170,7 +170,7 @@ impl Catalog {
 
     /// Marks a table as moving until the returned guard is dropped.
     pub(super) fn moving(&self, name: &str) -> Moving<'_> {
-        self.moves.begin(name);
+        self.router.moves.begin(name);
         Moving { catalog: self, name: name.to_owned() }
     }
 
@@ -178,7 +178,14 @@ impl Catalog {
     #[must_use]
     #[inline]
     pub fn is_moving(&self, name: &str) -> bool {
-        self.moves.has(name)
+        self.router.moves.has(name)
+    }
+
+    /// Whether any table is moving. Costs one memory load.
+    #[must_use]
+    #[inline]
+    pub fn has_moving_tables(&self) -> bool {
+        self.router.moves.has_any()
     }
 
     /// Waits until all writes to this node's local disk tables are synced.
@@ -187,14 +194,6 @@ impl Catalog {
     /// `DiscFull`, `Store`.
     pub async fn own_is_synced(&self) -> Result<(), TableError> {
         Ok(self.store().all_synced().await?)
-    }
-
-    /// Waits until this node has applied every table move that the cluster committed before the call.
-    ///
-    /// # Errors
-    /// `NoQuorum`.
-    pub async fn knows_places(&self) -> Result<(), TableError> {
-        self.moves.agreed().await
     }
 
     /// Redirects all users of a local table to the partitions that now hold its rows.
@@ -220,7 +219,7 @@ pub(super) struct Moving<'c> {
 
 impl Drop for Moving<'_> {
     fn drop(&mut self) {
-        self.catalog.moves.end(&self.name);
+        self.catalog.router.moves.end(&self.name);
     }
 }
 
@@ -295,14 +294,12 @@ impl ChangedKeys {
 struct Filling<'t> {
     table: &'t Arc<Table>,
     of: Partitioned,
-    placer: Weak<dyn Placer>,
 }
 
 impl<'t> Filling<'t> {
-    fn begin(catalog: &Catalog, table: &'t Arc<Table>, schema: &Schema) -> Result<Self, TableError> {
-        let placer = Arc::downgrade(&catalog.placer(schema.name())?);
+    fn begin(table: &'t Arc<Table>, schema: &Schema) -> Result<Self, TableError> {
         let of = Partitioned::of_table(schema).ok_or_else(|| TableError::NoTable(table.name()))?;
-        Ok(Self { table, of, placer })
+        Ok(Self { table, of })
     }
 
     /// Copies all rows from a new snapshot.
@@ -355,12 +352,12 @@ impl<'t> Filling<'t> {
 
     async fn clear(&self) -> Result<(), TableError> {
         for name in self.of.names() {
-            asking(self.placer.clone(), name.clone(), Request::Clear).await?;
+            self.table.ask_at(Destination::changing(name), Request::Clear).await?;
         }
         Ok(())
     }
 
     async fn commit(&self, ops: Vec<TableOp<'_>>) -> Result<(), TableError> {
-        commit_in_partitions(&self.placer, &self.of, ops, false).await.map(drop)
+        self.table.fill_partitions(&self.of, ops).await
     }
 }

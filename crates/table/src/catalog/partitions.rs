@@ -26,7 +26,7 @@ use crate::schema::{
 use crate::table::Table;
 
 /// The error cause for operations that partitioned tables do not support.
-pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does not support snapshots, searches in transactions, fetch, `dirty_` \
+pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does not support snapshots, `dirty_` \
  operations, or changes to its schema, storage or copies. To merge its partitions, use \
  `Node::place_table` (command: T.PLACE table COPIES n)";
 
@@ -39,7 +39,7 @@ pub const PARTITIONS_MAX: u32 = MAX_PARTITIONS;
 const FIRST_NUMBER: u32 = 16;
 
 /// The first byte of an encoded text key. The last byte is zero.
-const TEXT_KEY: u8 = 0xD8;
+pub(crate) const TEXT_KEY: u8 = 0xD8;
 
 /// The partitioning of a database or table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,7 +103,7 @@ pub struct Partitioned {
 
 impl Partitioned {
     /// Returns the partitioning of a table, or `None` if it is not partitioned.
-    pub(super) fn of_table(schema: &Schema) -> Option<Self> {
+    pub(crate) fn of_table(schema: &Schema) -> Option<Self> {
         let Placement::Count(copies) = schema.placement() else { return None };
         let count = schema.partitions()?;
         let (in_ram, consistency) = (schema.storage() == Storage::Ram, schema.consistency());

@@ -8,8 +8,8 @@
 //! a replica reports which nodes have one, and never presents an empty table.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 
 use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
 use mnemon_store::{Group, GuardedChange, SchemaChange, Store, StoreError, TableId};
@@ -28,7 +28,7 @@ use crate::table_version::TableVersion;
 pub(super) const MAIN: u32 = 0;
 
 /// The pseudo-group of a partitioned table or database. Its partitions have their own groups.
-pub(super) const PARTITIONS: u32 = u32::MAX;
+pub(crate) const PARTITIONS: u32 = u32::MAX;
 
 /// How often a new table's group is chosen again because the chosen one has moved.
 const PLACEMENT_RETRIES: u32 = 3;
@@ -83,13 +83,8 @@ pub(super) fn table_named(store: &Store, name: &str) -> Option<TableId> {
 }
 
 impl Catalog {
-    /// Sets the `Placer`, which assigns tables to nodes. Only the first call has an effect.
-    pub fn set_placer(&self, placer: Weak<dyn Placer>) {
-        let _ = self.placer.set(placer);
-    }
-
     pub(super) fn placer(&self, table: &str) -> Result<Arc<dyn Placer>, TableError> {
-        self.placer.get().and_then(Weak::upgrade).ok_or_else(|| {
+        self.router.placer().ok_or_else(|| {
             let cause =
                 "this node is not in a cluster; start it with `NodeBuilder::cluster` (flag: --cluster), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
@@ -293,6 +288,11 @@ impl Catalog {
             self.give_way_to_partitions(&name);
         }
         if !self.take_in_opened(&name, group) {
+            if let Some(own) = self.handle_here(&name).filter(|own| own.is_numbered() && !own.is_shared()) {
+                // The clients of the empty local database continue on the replicated one.
+                self.feed.close(own.id());
+                own.end_sessions();
+            }
             // Wake tasks that are waiting for the table.
             self.show(|_| None);
         }

@@ -1,4 +1,4 @@
-//! The cluster services that a catalog needs to create, move and reach tables in data groups.
+//! The cluster services that a catalog needs to create and move tables in data groups.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use mnemon_store::Group;
 
+use super::Catalog;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
-use crate::table::Table;
 
 /// The future returned by a `Placer`.
 pub type Placing<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>>;
@@ -33,15 +33,8 @@ pub trait Placer: Send + Sync {
     /// Asks a member of both groups to move the table from group `from` to group `to`.
     fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()>;
 
-    /// Sends a request about this table to a member of the group, which handles it with
-    /// [`answer_program`](crate::Catalog::answer_program).
-    fn ask(&self, group: u32, table: &str, question: Vec<u8>) -> Placing<Vec<u8>>;
-
-    /// A table of this node's catalog, wherever its rows are.
-    ///
-    /// # Errors
-    /// Same as [`table_anywhere`](crate::Catalog::table_anywhere).
-    fn table(&self, name: &str) -> Result<Arc<Table>, TableError>;
+    /// This node's catalog.
+    fn catalog(&self) -> Arc<Catalog>;
 
     /// The names of all nodes of the cluster.
     fn all_nodes(&self) -> Vec<String>;

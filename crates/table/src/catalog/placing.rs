@@ -276,7 +276,7 @@ impl Catalog {
     pub(super) fn end_aside(&self, name: &str) {
         self.reserved.lock().remove(&aside(name));
         self.places.lock().beside.remove(name);
-        self.moves.end(name);
+        self.router.moves.end(name);
     }
 
     /// Returns the main group.

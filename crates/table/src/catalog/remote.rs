@@ -9,10 +9,17 @@ use super::placeholders::{PARTITIONS, Placeholder};
 use super::{Catalog, database_number, table_of_partition};
 use crate::error::TableError;
 use crate::remote::{Remote, Request};
+use crate::router::Router;
 use crate::schema::Schema;
 use crate::table::Table;
 
 impl Catalog {
+    /// The router for requests on this catalog's tables.
+    #[must_use]
+    pub fn router(&self) -> &Router {
+        &self.router
+    }
+
     /// All tables except remote ones. Filtering is needed because a node keeps the handles of numbered
     /// databases that are stored elsewhere.
     #[must_use]
@@ -33,7 +40,7 @@ impl Catalog {
         let own = self.database(number);
         let (copy, replica) =
             (own.first_version().shared_copy().clone(), own.first_version().replica().clone());
-        let remote = Remote::new(&self.placer(name)?, PARTITIONS, Some(of));
+        let remote = Remote::new(PARTITIONS, Some(of));
         Ok(Table::remote(remote, Schema::clone(&own.schema()), (copy, replica), self.shared(), None))
     }
 
@@ -69,8 +76,8 @@ impl Catalog {
         missing
     }
 
-    /// Returns a table handle for programs that embed Mnemon. Its non-transactional operations work whether
-    /// the table is local or remote.
+    /// Returns a table handle for programs that embed Mnemon. Its operations work whether the table is local or
+    /// remote, except for the `dirty_` ones.
     ///
     /// # Errors
     /// `NoTable`, `Loading`.
@@ -97,7 +104,7 @@ impl Catalog {
     /// Returns the proxy handle of a remote table. `before` is the local replica that is being removed, if
     /// any.
     fn remote_table(&self, name: &str, before: Option<&Arc<Table>>) -> Result<Arc<Table>, TableError> {
-        let (placer, main) = (self.placer(name)?, self.main_group(name)?);
+        let main = self.main_group(name)?;
         let mut places = self.places.lock();
         if let Some(known) = places.remote.get(name) {
             return Ok(known.clone());
@@ -112,7 +119,7 @@ impl Catalog {
             None => serde_json::from_slice(&copy.definition())
                 .map_err(|cause| TableError::BadSchema(cause.to_string()))?,
         };
-        let remote = Remote::new(&placer, group, partitions);
+        let remote = Remote::new(group, partitions);
         let table = Table::remote(remote, schema, (copy, main), self.shared(), before);
         places.remote.insert(name.to_owned(), table.clone());
         Ok(table)

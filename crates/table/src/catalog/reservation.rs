@@ -107,7 +107,7 @@ impl Catalog {
     ) -> Result<ReservedName, TableError> {
         let name = schema.name();
         let reserved = self.reserve_place(name, &Located::new(schema, PARTITIONS), by_all).await?;
-        if self.moves.has(name) && !self.take_over(name).await? {
+        if self.router.moves.has(name) && !self.take_over(name).await? {
             return Err(TableError::Transforming(name.to_owned()));
         }
         Ok(reserved)

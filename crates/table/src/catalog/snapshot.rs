@@ -10,7 +10,7 @@ use mnemon_store::{Row, Snapshot};
 
 use super::Catalog;
 use crate::error::TableError;
-use crate::row_transfer::PartitionPages;
+use crate::row_transfer::RemotePages;
 use crate::schema::Schema;
 use crate::table::Table;
 
@@ -70,13 +70,16 @@ impl Catalog {
             }
         }
         let _changing = self.changing.lock().await;
-        let table_snapshot = |table: Arc<Table>| TableSnapshot { schema: table.schema().clone(), table };
+        let table_snapshot = |table: Arc<Table>| TableSnapshot {
+            schema: table.schema().clone(),
+            table: table.newest_handle(),
+        };
         let tables: Vec<TableSnapshot> = self.tables_as_wholes().into_iter().map(table_snapshot).collect();
         let snapshot = self.store().snapshot(ttl_ms);
         let mut groups: Vec<(Arc<Table>, Snapshot)> = Vec::new();
         for TableSnapshot { table, .. } in &tables {
             if table.id().is_shared()
-                && table.partitions().is_none()
+                && !table.is_remote()
                 && !groups.iter().any(|(other, _)| table.is_in_same_group(other))
             {
                 groups.push((table.clone(), table.store().snapshot(ttl_ms)));
@@ -108,13 +111,11 @@ impl CatalogSnapshot {
     /// Iterates over a table's rows in pages of a few hundred, holding no lock between pages. Ends after an
     /// error (`SnapshotExpired`).
     ///
-    /// The rows of a partitioned table are fetched from their nodes, each partition as of the time of this
+    /// The rows of a remote or partitioned table are fetched from their nodes, each partition as of the time of this
     /// call. In that case the call blocks, and must run on a tokio blocking thread.
     pub fn pages<'m>(&'m self, of: &'m TableSnapshot) -> Pages<'m> {
-        if let Some(remote) = of.table.remote.as_ref()
-            && let Some(partitions) = &remote.partitions
-        {
-            return Box::new(PartitionPages::read(remote.placer.clone(), partitions.clone()));
+        if of.table.first_version().is_remote() {
+            return Box::new(RemotePages::read(of.table.clone()));
         }
         let group = self.groups.iter().find(|(table, _)| of.table.is_in_same_group(table));
         Box::new(of.table.pages(group.map_or(&self.snapshot, |(_, snapshot)| snapshot)))

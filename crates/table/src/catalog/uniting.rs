@@ -3,17 +3,19 @@
 //! Writers wait while the records are copied, and reads continue. Invariant: the partitions are dropped only
 //! after the merged table has opened, and are not written after their rows were copied.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
+use futures_util::future::join_all;
 use mnemon_store::Fence;
 
 use super::changes::ChangeGuard;
 use super::placeholders::MAIN;
 use super::placer::GroupPlace;
-use super::{BulkLoad, Catalog, Partitioned, Placer};
+use super::{BulkLoad, Catalog, Partitioned};
 use crate::error::TableError;
-use crate::partitioned::asking;
 use crate::remote::{Reply, Request};
+use crate::router::Destination;
+use crate::row_transfer::RemoteScan;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
@@ -67,9 +69,9 @@ impl Catalog {
         let mut bulk_load = self.reserve_moved(changing, schema, place).await?;
         let moving = self.moving(&name);
         let fence = bulk_load.fence_replaced(table).await?;
-        let partitions = FencedPartitions { placer: Arc::downgrade(&self.placer(&name)?), of, fence };
+        let partitions = FencedPartitions { table, of, fence };
         let placeholders = self.partition_placeholders(&name);
-        let united = match partitions.copy_all(table, &mut bulk_load, listed).await {
+        let united = match partitions.copy_all(&mut bulk_load, listed).await {
             Ok(()) => bulk_load.complete(listed.job()).await,
             failed => failed,
         };
@@ -84,67 +86,42 @@ impl Catalog {
 }
 
 /// The partitions of a table that is being merged.
-struct FencedPartitions {
-    placer: Weak<dyn Placer>,
+struct FencedPartitions<'t> {
+    table: &'t Table,
     of: Arc<Partitioned>,
     fence: Fence,
 }
 
-impl FencedPartitions {
+impl FencedPartitions<'_> {
     async fn copy_all(
         &self,
-        table: &Table,
         bulk_load: &mut BulkLoad<'_>,
         listed: &ChangeGuard<'_>,
     ) -> Result<(), TableError> {
-        for fenced in self.ask_all(Request::Fence(self.fence)).await {
+        for fenced in self.ask_all(|| Request::Fence(self.fence)).await {
             fenced?;
         }
-        listed.job().enter("copying records", table.count_rows().await?);
-        for partition in 0..self.of.names().len() {
-            self.copy(partition, bulk_load, listed).await?;
+        listed.job().enter("copying records", self.table.count_rows().await?);
+        for name in self.of.names() {
+            let mut scan = RemoteScan::open(self.table, Destination::changing(name)).await?;
+            while let Some(rows) = scan.next_page().await? {
+                bulk_load.put(&rows).await?;
+                listed.job().advance(rows.len() as u64);
+                listed.job().check()?;
+            }
         }
         Ok(())
     }
 
-    async fn ask(&self, partition: usize, request: Request) -> Result<Reply, TableError> {
-        let name = self.of.names().get(partition).cloned().unwrap_or_default();
-        asking(self.placer.clone(), name, request).await
-    }
-
     /// Sends a request to all partitions at once.
-    async fn ask_all(&self, request: Request) -> Vec<Result<Reply, TableError>> {
-        let ask = |name: &String| tokio::spawn(asking(self.placer.clone(), name.clone(), request.clone()));
+    async fn ask_all(&self, request: impl Fn() -> Request) -> Vec<Result<Reply, TableError>> {
+        let ask = |name: &String| self.table.ask_at(Destination::changing(name), request());
         let asked: Vec<_> = self.of.names().iter().map(ask).collect();
-        let mut replies = Vec::with_capacity(asked.len());
-        for reply in asked {
-            replies.push(reply.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string()))));
-        }
-        replies
+        join_all(asked).await
     }
 
     /// Lifts the fences after an abort. `cleanup.rs` lifts any that this misses.
     async fn unfence(&self) {
-        self.ask_all(Request::Unfence(self.fence.id)).await;
-    }
-
-    async fn copy(
-        &self,
-        partition: usize,
-        bulk_load: &mut BulkLoad<'_>,
-        listed: &ChangeGuard<'_>,
-    ) -> Result<(), TableError> {
-        let scan = self.fence.id;
-        self.ask(partition, Request::Page { scan, page: 0 }).await?;
-        for page in 1.. {
-            let rows = self.ask(partition, Request::Page { scan, page }).await?.rows()?;
-            if rows.is_empty() {
-                break;
-            }
-            bulk_load.put(&rows).await?;
-            listed.job().advance(rows.len() as u64);
-            listed.job().check()?;
-        }
-        self.ask(partition, Request::CloseScan(scan)).await.map(drop)
+        self.ask_all(|| Request::Unfence(self.fence.id)).await;
     }
 }

@@ -3,7 +3,7 @@
 use mnemon_store::{Row, When};
 use mnemon_term::{RecordRef, Term};
 
-use super::{counted, delete_op, removed, stored};
+use super::writes::{counted, delete_op, removed, stored};
 use crate::error::TableError;
 use crate::object::Object;
 use crate::prepared::Prepared;

@@ -26,13 +26,14 @@ impl TableVersion {
     }
 
     fn partition_here(&self, key: &Term) -> Option<Arc<Table>> {
+        let of = self.partitions()?;
         // While partitions are being merged, other nodes may already write to the merged table. Use the
         // normal request path then, which detects this.
-        let is_settled = !self.is_dropped() && !self.moves.has(&self.name());
-        let remote = self.remote.as_ref().filter(|_| is_settled)?;
-        let of = remote.partitions.as_ref()?;
+        if self.is_dropped() || self.router.moves.has(&self.name()) || self.has_gone_on() {
+            return None;
+        }
         let name = of.names().get(of.of_key_bytes(&self.key(key)))?;
-        let partition = remote.placer.upgrade()?.table(name).ok()?;
+        let partition = self.router.catalog()?.partition_here(name)?;
         (!partition.is_remote()).then_some(partition)
     }
 }

@@ -1,10 +1,13 @@
 //! The wire form of errors, so that a remote table fails with the same errors as a local one.
 
+use std::collections::BTreeSet;
+
 use mnemon_store::{OpError, StoreError};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::NOT_IN_PARTITIONS;
-use crate::error::{NEEDS_CONSENSUS, TableError};
+use crate::error::TableError;
 
 impl TableError {
     /// Whether the operation was refused because the table is partitioned. Nothing was applied.
@@ -13,74 +16,167 @@ impl TableError {
     pub fn needs_unpartitioned_table(&self) -> bool {
         matches!(self, Self::Unsupported { cause: NOT_IN_PARTITIONS, .. })
     }
+
+    /// Makes the error of a partition name the whole table.
+    pub(crate) fn with_table(mut self, name: String) -> Self {
+        if let Self::NoTable(table)
+        | Self::ReadOnly(table)
+        | Self::Transforming(table)
+        | Self::NoCopy { table, .. }
+        | Self::BadRecord { table, .. }
+        | Self::Loading { table, .. }
+        | Self::Damaged { table, .. }
+        | Self::NoIndex { table, .. }
+        | Self::Unsupported { table, .. }
+        | Self::Refused { table, .. } = &mut self
+        {
+            *table = name;
+        }
+        self
+    }
 }
 
-/// The errors that callers distinguish by variant. All others are sent as text.
+/// The messages of errors from other nodes that need a `&'static str`. Each is allocated once. They are string
+/// literals on the sending node, so there are few of them.
+#[derive(Default)]
+pub(crate) struct Causes(Mutex<BTreeSet<&'static str>>);
+
+impl Causes {
+    fn intern(&self, cause: String) -> &'static str {
+        let mut causes = self.0.lock();
+        let interned = causes.get(cause.as_str()).copied().unwrap_or_else(|| cause.leak());
+        causes.insert(interned);
+        interned
+    }
+}
+
+/// An error without its table's name, which the receiver knows. Errors that table operations do not return, and
+/// internal errors of the store, are sent as text.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RemoteError {
     NoTable,
-    ReadOnly,
-    Transforming,
-    Loading(u8),
-    NoIndex(String),
+    NoCopy(String),
+    BadSchema(String),
     BadRecord(String),
     BadQuery(String),
+    ReadOnly,
+    Loading(u8),
+    NotLoaded(String),
+    Damaged(String),
+    Cancelled,
+    Transforming,
+    NoIndex(String),
+    IndexExists(String),
+    Unsupported(String),
     Refused(OpError),
-    DiscFull(String),
-    NoQuorum(String),
-    OutcomeUnknown(String),
-    Other(String),
-    SnapshotExpired,
+    TooLarge(usize),
+    CrossGroup,
     Conflict,
-    Partitioned,
-    Eventual,
+    Aborted(String),
+    ReadOnlyTransaction,
+    SnapshotExpired(String),
+    DiscFull(String),
+    DiscBusy(String),
+    CommitTooLarge { bytes: usize, limit: usize },
+    Closed,
+    OutcomeUnknown(String),
+    NoQuorum(String),
+    Other(String),
 }
 
 impl From<TableError> for RemoteError {
     fn from(error: TableError) -> Self {
         match error {
             TableError::NoTable(_) => Self::NoTable,
-            TableError::ReadOnly(_) => Self::ReadOnly,
-            TableError::Transforming(_) => Self::Transforming,
-            TableError::Loading { percent, .. } => Self::Loading(percent),
-            TableError::NoIndex { attribute, .. } => Self::NoIndex(attribute),
+            TableError::NoCopy { nodes, .. } => Self::NoCopy(nodes),
+            TableError::BadSchema(cause) => Self::BadSchema(cause),
             TableError::BadRecord { cause, .. } => Self::BadRecord(cause),
             TableError::BadQuery(cause) => Self::BadQuery(cause),
+            TableError::ReadOnly(_) => Self::ReadOnly,
+            TableError::Loading { percent, .. } => Self::Loading(percent),
+            TableError::NotLoaded { cause, .. } => Self::NotLoaded(cause),
+            TableError::Damaged { cause, .. } => Self::Damaged(cause),
+            TableError::Cancelled(_) => Self::Cancelled,
+            TableError::Transforming(_) => Self::Transforming,
+            TableError::NoIndex { attribute, .. } => Self::NoIndex(attribute),
+            TableError::IndexExists { attribute, .. } => Self::IndexExists(attribute),
+            TableError::Unsupported { cause, .. } => Self::Unsupported(cause.to_owned()),
             TableError::Refused { cause, .. } => Self::Refused(cause),
-            TableError::DiscFull(StoreError::DiscFull(cause)) => Self::DiscFull(cause),
-            TableError::NoQuorum(StoreError::NoQuorum(cause)) => Self::NoQuorum(cause),
-            TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Self::OutcomeUnknown(cause),
-            TableError::SnapshotExpired(_) => Self::SnapshotExpired,
+            TableError::TooLarge(rows) => Self::TooLarge(rows),
+            TableError::CrossGroup(_) => Self::CrossGroup,
             TableError::Conflict => Self::Conflict,
-            TableError::Unsupported { cause: NEEDS_CONSENSUS, .. } => Self::Eventual,
-            other if other.needs_unpartitioned_table() => Self::Partitioned,
+            TableError::Aborted(cause) => Self::Aborted(cause),
+            TableError::ReadOnlyTransaction => Self::ReadOnlyTransaction,
+            TableError::SnapshotExpired(StoreError::SnapshotExpired(cause)) => {
+                Self::SnapshotExpired(cause.to_owned())
+            }
+            TableError::DiscFull(StoreError::DiscFull(cause)) => Self::DiscFull(cause),
+            TableError::Store(StoreError::DiscBusy(cause)) => Self::DiscBusy(cause),
+            TableError::Store(StoreError::TooLarge { bytes, limit }) => Self::CommitTooLarge { bytes, limit },
+            TableError::Store(StoreError::Closed) => Self::Closed,
+            TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Self::OutcomeUnknown(cause),
+            TableError::NoQuorum(StoreError::NoQuorum(cause)) => Self::NoQuorum(cause),
             other => Self::Other(other.to_string()),
         }
     }
 }
 
 impl RemoteError {
-    pub(crate) fn into_error(self, table: String) -> TableError {
+    pub(crate) fn into_error(self, table: String, causes: &Causes) -> TableError {
         match self {
             Self::NoTable => TableError::NoTable(table),
-            Self::ReadOnly => TableError::ReadOnly(table),
-            Self::Transforming => TableError::Transforming(table),
-            Self::Loading(percent) => TableError::Loading { table, percent },
-            Self::NoIndex(attribute) => TableError::NoIndex { table, attribute },
+            Self::NoCopy(nodes) => TableError::NoCopy { table, nodes },
+            Self::BadSchema(cause) => TableError::BadSchema(cause),
             Self::BadRecord(cause) => TableError::BadRecord { table, cause },
             Self::BadQuery(cause) => TableError::BadQuery(cause),
+            Self::ReadOnly => TableError::ReadOnly(table),
+            Self::Loading(percent) => TableError::Loading { table, percent },
+            Self::NotLoaded(cause) => TableError::NotLoaded { table, cause },
+            Self::Damaged(cause) => TableError::Damaged { table, cause },
+            Self::Cancelled => TableError::Cancelled(table),
+            Self::Transforming => TableError::Transforming(table),
+            Self::NoIndex(attribute) => TableError::NoIndex { table, attribute },
+            Self::IndexExists(attribute) => TableError::IndexExists { table, attribute },
+            Self::Unsupported(cause) => TableError::Unsupported { table, cause: causes.intern(cause) },
             Self::Refused(cause) => TableError::Refused { table, cause },
-            Self::DiscFull(cause) => StoreError::DiscFull(cause).into(),
-            Self::NoQuorum(cause) => StoreError::NoQuorum(cause).into(),
-            Self::OutcomeUnknown(cause) => StoreError::OutcomeUnknown(cause).into(),
-            Self::Other(cause) => TableError::Elsewhere(cause),
-            Self::SnapshotExpired => StoreError::SnapshotExpired(
-                "the remote node that stores the table has closed the snapshot, or the table has moved",
-            )
-            .into(),
+            Self::TooLarge(rows) => TableError::TooLarge(rows),
+            Self::CrossGroup => TableError::CrossGroup(table),
             Self::Conflict => TableError::Conflict,
-            Self::Partitioned => TableError::Unsupported { table, cause: NOT_IN_PARTITIONS },
-            Self::Eventual => TableError::eventual(&table),
+            Self::Aborted(cause) => TableError::Aborted(cause),
+            Self::ReadOnlyTransaction => TableError::ReadOnlyTransaction,
+            Self::SnapshotExpired(cause) => StoreError::SnapshotExpired(causes.intern(cause)).into(),
+            Self::DiscFull(cause) => StoreError::DiscFull(cause).into(),
+            Self::DiscBusy(cause) => StoreError::DiscBusy(cause).into(),
+            Self::CommitTooLarge { bytes, limit } => StoreError::TooLarge { bytes, limit }.into(),
+            Self::Closed => StoreError::Closed.into(),
+            Self::OutcomeUnknown(cause) => StoreError::OutcomeUnknown(cause).into(),
+            Self::NoQuorum(cause) => StoreError::NoQuorum(cause).into(),
+            Self::Other(cause) => TableError::Elsewhere(cause),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_term::{from_record, to_record};
+
+    use super::*;
+
+    #[test]
+    fn errors_keep_their_type_between_nodes() {
+        let (table, causes) = (|| "t".to_owned(), Causes::default());
+        for error in [
+            TableError::Unsupported { table: table(), cause: "bags cannot hold counters" },
+            TableError::IndexExists { table: table(), attribute: "a".to_owned() },
+            TableError::TooLarge(10_000),
+            TableError::ReadOnlyTransaction,
+            StoreError::SnapshotExpired("it is too old").into(),
+            StoreError::TooLarge { bytes: 2, limit: 1 }.into(),
+            StoreError::Closed.into(),
+        ] {
+            let sent = to_record(&(RemoteError::from(error.clone()),)).unwrap();
+            let (received,): (RemoteError,) = from_record(sent.as_ref()).unwrap();
+            assert_eq!(received.into_error(table(), &causes), error);
         }
     }
 }

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 use crate::error::TableError;
 use crate::table_version::TableVersion;
 use crate::transaction::consistent::AttemptView;
-use crate::transaction::partition::PartitionRead;
+use crate::transaction::remote::{Mark, RemoteAttempt};
 use crate::transaction::retry_queues::ContestedRow;
 use crate::view::View;
 
@@ -56,6 +56,8 @@ pub(super) struct ReadSchema {
 pub(crate) struct Savepoint {
     overlay: usize,
     bag_ops: usize,
+    /// The number of enclosing nested transactions.
+    depth: usize,
 }
 
 /// The state of one attempt of a transaction.
@@ -79,8 +81,10 @@ pub(crate) struct Attempt {
     pub(super) snapshot: Option<Snapshot>,
     /// The row that caused the conflict.
     pub(crate) conflicted_on: ConflictedOn,
-    /// The partition that the attempt uses, if any.
-    pub(super) partition: Option<Box<PartitionRead>>,
+    /// The number of nested transactions that are running.
+    pub(super) depth: usize,
+    /// Set if the attempt runs on another node or in a partition. It then has no read set or writes here.
+    pub(super) remote: Option<Box<RemoteAttempt>>,
 }
 
 impl Attempt {
@@ -99,7 +103,17 @@ impl Attempt {
 
     /// Whether no table was used yet.
     pub(crate) fn is_unused(&self) -> bool {
-        self.schemas.is_empty() && self.partition.is_none()
+        self.schemas.is_empty() && self.remote.is_none()
+    }
+
+    /// Fails if the attempt has conflicted or ended.
+    #[inline]
+    pub(super) fn check_running(&self) -> Result<(), TableError> {
+        match self.phase {
+            Phase::Running => Ok(()),
+            Phase::Conflicted => Err(TableError::Conflict),
+            Phase::Ended => Err(TableError::NoTransaction),
+        }
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
@@ -143,11 +157,20 @@ impl Attempt {
     }
 
     pub(crate) fn savepoint(&mut self) -> Savepoint {
-        Savepoint { overlay: self.overlay.savepoint(), bag_ops: self.bag_ops.len() }
+        let depth = self.depth;
+        self.depth += 1;
+        if let Some(remote) = &mut self.remote {
+            remote.marks.push(Mark::Begin);
+        }
+        Savepoint { overlay: self.overlay.savepoint(), bag_ops: self.bag_ops.len(), depth }
     }
 
     /// Ends a nested transaction, and rolls back its writes if `rolls_back` is set.
     pub(crate) fn leave(&mut self, savepoint: Savepoint, rolls_back: bool) {
+        self.depth = self.depth.min(savepoint.depth);
+        if let Some(remote) = &mut self.remote {
+            remote.marks.push(Mark::End { depth: savepoint.depth, rolls_back });
+        }
         self.overlay.close_savepoint(savepoint.overlay, rolls_back);
         if rolls_back {
             self.bag_ops.truncate(savepoint.bag_ops);

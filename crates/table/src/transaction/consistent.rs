@@ -10,7 +10,6 @@ use std::ops::Bound;
 
 use mnemon_store::{Kind, Row, Scan, Seen, Source, Store, StoreError};
 
-use crate::catalog::NOT_IN_PARTITIONS;
 use crate::error::TableError;
 use crate::search::positioned;
 use crate::table_version::TableVersion;
@@ -239,15 +238,6 @@ impl AttemptView<'_> {
 
 impl View for AttemptView<'_> {
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
-        if let Some(partition) = &self.attempt.partition {
-            let touched = self.attempt.overlay.get(table.id(), key);
-            if let Some(row) = touched.and_then(|entry| self.attempt.overlay.written(entry)) {
-                return Ok(row.cloned());
-            }
-            let row = partition.row(key);
-            self.attempt.overlay.note_read(table.id(), key, row.as_ref().map_or(0, Row::version));
-            return Ok(row);
-        }
         if let Some(snapshot) = &self.attempt.snapshot {
             let row = self.store.get_at(table.copy(), key, snapshot);
             return row.map_err(|cause| self.refused(table, cause));
@@ -285,9 +275,6 @@ impl View for AttemptView<'_> {
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError> {
-        if self.attempt.partition.is_some() {
-            return Err(TableError::Unsupported { table: table.name(), cause: NOT_IN_PARTITIONS });
-        }
         if let Some(snapshot) = &self.attempt.snapshot {
             let mut scan = span.scan();
             loop {

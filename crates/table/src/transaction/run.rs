@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use mnemon_store::{Applied, CommitResult, StoreError};
 
+use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
-use crate::partitioned::Answering;
-use crate::remote::Reply;
 use crate::transaction::retry::Retry;
 use crate::transaction::retry_queues::ContestedRow;
 use crate::transaction::{Phase, Transaction};
 
 /// Pause before retrying on a table that is being transformed.
-const TRANSFORMATION_PAUSE: Duration = Duration::from_millis(5);
+pub(super) const TRANSFORMATION_PAUSE: Duration = Duration::from_millis(5);
 
 /// Options for a transaction.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +22,8 @@ pub struct TransactionOptions {
     /// How long to keep retrying after the first conflict before failing with `Aborted`, in milliseconds.
     /// Default: 5,000.
     pub deadline_ms: u64,
-    /// A read-only transaction runs once on a snapshot and never conflicts. Default: `false`.
+    /// A read-only transaction runs on a snapshot and never conflicts. It is repeated only if the node that has
+    /// the snapshot fails. Default: `false`.
     pub read_only: bool,
 }
 
@@ -95,21 +95,34 @@ impl Catalog {
         }
     }
 
+    /// Commits an attempt that this node has run for another node. Returns `false` if it must be retried.
+    pub(super) async fn commit_attempt(&self, handle: &Transaction) -> Result<bool, TableError> {
+        let mut retry = Retry::new(&self.retry_queues, handle.0.deadline_ms);
+        match self.end_attempt(handle, true, &retry) {
+            AttemptEnd::Done => Ok(true),
+            AttemptEnd::Conflicted => Ok(false),
+            AttemptEnd::Open(submitted) => self.settle(handle, *submitted, &mut retry).await,
+        }
+    }
+
     /// Submits an attempt's writes, unless it conflicted or its closure failed.
     fn end_attempt(&self, handle: &Transaction, has_succeeded: bool, retry: &Retry<'_>) -> AttemptEnd {
         let mut attempt = handle.0.attempt.lock();
-        if std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Conflicted {
+        let has_conflicted = std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Conflicted;
+        let open = |submitted| AttemptEnd::Open(Box::new(submitted));
+        if let Some(remote) = &mut attempt.remote
+            && let Some(commit) = remote.end(has_succeeded && !has_conflicted)
+        {
+            return open(Submitted::Elsewhere(commit));
+        }
+        if has_conflicted {
             return AttemptEnd::Conflicted;
         }
         // All reads are of the state at the attempt's clock, so without writes there is nothing to validate.
         if !has_succeeded || !attempt.has_writes() {
             return AttemptEnd::Done;
         }
-        let open = |submitted| AttemptEnd::Open(Box::new(submitted));
         let commit = attempt.commit(self.store().now_ms());
-        if let Some(partition) = &attempt.partition {
-            return open(Submitted::Elsewhere(partition.submit(&commit)));
-        }
         if attempt.writes_to_locked_table() {
             return open(Submitted::WriteLocked);
         }
@@ -133,19 +146,7 @@ impl Catalog {
         retry: &mut Retry<'_>,
     ) -> Result<bool, TableError> {
         let result = match submitted {
-            Submitted::Elsewhere(committed) => {
-                return match committed?.await {
-                    Ok(_) => Ok(true),
-                    // After `NoTable`, the next attempt finds out whether the table was dropped or is no
-                    // longer partitioned.
-                    Err(TableError::Conflict | TableError::NoTable(_)) => Ok(false),
-                    Err(TableError::Transforming(_)) => {
-                        tokio::time::sleep(TRANSFORMATION_PAUSE).await;
-                        Ok(false)
-                    }
-                    Err(other) => Err(other),
-                };
-            }
+            Submitted::Elsewhere(committed) => return committed.await,
             Submitted::Committed(result) => result,
             Submitted::WriteLocked => {
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
@@ -179,8 +180,8 @@ impl Catalog {
 /// The submission state of an attempt whose closure succeeded.
 enum Submitted {
     Committed(CommitResult<Result<Applied, StoreError>>),
-    /// The commit was sent to a node that has the partition.
-    Elsewhere(Result<Answering<Reply>, TableError>),
+    /// The commit runs on the node that has the attempt. The result is whether it was applied.
+    Elsewhere(Boxed<'static, bool>),
     /// The attempt writes to a table that is currently write-locked.
     WriteLocked,
     /// The attempt writes rows on which other transactions block writers.
@@ -195,7 +196,8 @@ struct EndOnDrop {
 impl Drop for EndOnDrop {
     fn drop(&mut self) {
         if !self.ended {
-            self.handle.0.attempt.lock().phase = Phase::Ended;
+            let mut attempt = self.handle.0.attempt.lock();
+            (attempt.phase, attempt.remote) = (Phase::Ended, None);
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use mnemon_resp::SubscriptionKind::{Channel, Pattern, Shard};
 use mnemon_resp::protocol::Reply;
-use mnemon_resp::{Answer, ClusterMap, Forwarded, Relay, SubscriptionKind};
+use mnemon_resp::{ClusterMap, Relay, SubscriptionKind};
 use parking_lot::Mutex;
 
 use crate::client::{Client, serve};
@@ -30,10 +30,6 @@ impl Relay for Recorder {
             tokio::task::yield_now().await;
             reported.lock().extend(changed);
         })
-    }
-
-    fn forward(&self, _: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
-        unreachable!("all tables are local")
     }
 
     fn map(&self, _: &[String]) -> ClusterMap {

@@ -1,0 +1,206 @@
+//! Splits a command into one call for each partition or table that it uses.
+//!
+//! Invariant: a command with keys in several partitions runs only if its replies can be merged.
+
+use std::collections::BTreeMap;
+
+use mnemon_table::router::Destination;
+use mnemon_table::{Catalog, DATABASES, Partitioned, TableError, database_number};
+
+use super::call::CommandCall;
+use super::merge::{Merge, ScanPosition};
+use super::{Caller, only_partition, partitioning, slots, tables_to_reach, with_partition_name};
+use crate::answer::Answer;
+use crate::command::argument::arg;
+use crate::command::key::walk;
+use crate::command::request::Request;
+use crate::command::{Command, Family, describe_partitioned, flag, search_of};
+use crate::protocol::{Args, ArgsBuf, Reply};
+use crate::session::PendingReply;
+
+const CROSS_SLOT: Answer = Answer::error(
+    "CROSSSLOT the command's keys are in different partitions; put the same hash tag, such \
+     as {tag}, in each key name",
+);
+
+/// The calls of a command and how to merge their replies. The error is the reply of a command that needs no calls.
+type Split = Result<(Vec<CommandCall>, Merge), PendingReply>;
+
+fn ready(answer: Answer) -> PendingReply {
+    Box::pin(std::future::ready(answer))
+}
+
+fn refused(error: &TableError) -> PendingReply {
+    ready(Answer::refused(error))
+}
+
+/// Splits a command by the current layouts of its tables.
+pub(super) fn split(caller: &Caller, command: &Command, args: Args<'_>) -> Split {
+    let (catalog, splitter) = (&*caller.host.catalog, Splitter { caller, command, args });
+    if let Some(of) = partitioning(catalog, command, args, caller.database) {
+        return splitter.by_keys(&of);
+    }
+    if command.name == "flushall" {
+        return Ok(splitter.flush_all());
+    }
+    let tables = tables_to_reach(command, args, caller.database);
+    if let Some((name, of)) = tables.iter().find_map(|name| Some((name, catalog.partitions_of(name)?))) {
+        return splitter.on_all_partitions(name, &of);
+    }
+    check_same_group(catalog, &tables).map_err(|cause| refused(&cause))?;
+    let table = tables.into_iter().next().unwrap_or_else(|| format!("db{}", caller.database));
+    Ok((vec![splitter.call(Destination::whole(table), args.to_buf())], Merge::One))
+}
+
+/// Checks that unpartitioned tables are all on this node, or all in one group on other nodes.
+pub(super) fn check_same_group(catalog: &Catalog, tables: &[String]) -> Result<(), TableError> {
+    let Some((first, others)) = tables.split_first() else { return Ok(()) };
+    match others.iter().find(|other| catalog.remote_group(other) != catalog.remote_group(first)) {
+        Some(other) => Err(TableError::CrossGroup(other.clone())),
+        None => Ok(()),
+    }
+}
+
+struct Splitter<'s> {
+    caller: &'s Caller,
+    command: &'s Command,
+    args: Args<'s>,
+}
+
+impl Splitter<'_> {
+    fn call(&self, to: Destination, args: ArgsBuf) -> CommandCall {
+        CommandCall::new(self.caller, to, vec![args], self.command.has(flag::READONLY))
+    }
+
+    /// The command for one partition, with `rest` after its name and, for a `T.` command, the partition's name.
+    fn call_with<'a>(&'a self, to: Destination, rest: impl IntoIterator<Item = &'a [u8]>) -> CommandCall {
+        let rest: Vec<&[u8]> = rest.into_iter().collect();
+        let args = match self.command.family {
+            Family::Table => with_partition_name(self.args, to.name(), rest),
+            _ => std::iter::once(self.args.name()).chain(rest).collect(),
+        };
+        self.call(to, args)
+    }
+
+    fn by_keys(&self, of: &Partitioned) -> Split {
+        let Self { caller, command, args } = *self;
+        let slots = slots(&caller.host.catalog, command, args).map_err(ready)?;
+        let words = args.skip(if command.family == Family::Table { 2 } else { 1 });
+        if let Some(partition) = only_partition(of, command, &slots) {
+            return Ok((vec![self.call_with(of.destination(partition), words)], Merge::One));
+        }
+        if !command.has_keys() && command.family != Family::Table {
+            return self.without_keys(of);
+        }
+        let keys = words.iter().zip(slots.iter().map(|slot| of.of_slot(*slot)));
+        let merge = match command.name {
+            _ if caller.speaks_cluster && command.has_keys() => return Err(ready(CROSS_SLOT)),
+            // A key of a bag has any number of records, so only one call per key keeps them in key order.
+            "t.read" => {
+                let calls = keys.map(|(key, partition)| self.call_with(of.destination(partition), [key]));
+                return Ok((calls.collect(), Merge::Elements));
+            }
+            "mget" => None,
+            "del" | "unlink" | "exists" | "touch" | "t.delete" | "t.deleteobject" => Some(Merge::Sum),
+            _ => return Err(ready(CROSS_SLOT)),
+        };
+        let mut parts = BTreeMap::<usize, (Vec<usize>, Vec<&[u8]>)>::new();
+        for (position, (key, partition)) in keys.enumerate() {
+            let (positions, keys) = parts.entry(partition).or_default();
+            positions.push(position);
+            keys.push(key);
+        }
+        let call =
+            |(partition, (positions, keys))| (self.call_with(of.destination(partition), keys), positions);
+        let (calls, positions) = parts.into_iter().map(call).unzip();
+        Ok((calls, merge.unwrap_or(Merge::Positions(positions))))
+    }
+
+    /// Splits a command on all keys of a database.
+    fn without_keys(&self, of: &Partitioned) -> Split {
+        let mut partitions = self.covered_partitions(of);
+        let merge = match self.command.name {
+            "dbsize" => Merge::Sum,
+            "flushdb" => Merge::AllOk,
+            "keys" => Merge::Elements,
+            "scan" => return self.scan(partitions),
+            "randomkey" => {
+                let first = self.caller.host.rng.roll().checked_rem(partitions.len() as u64).unwrap_or(0);
+                partitions.rotate_left(usize::try_from(first).unwrap_or(0));
+                Merge::FirstNotNull
+            }
+            _ => return Err(ready(CROSS_SLOT)),
+        };
+        Ok((partitions.into_iter().map(|to| self.call(to, self.args.to_buf())).collect(), merge))
+    }
+
+    /// The partitions that a keyless command covers, normally all. A Redis Cluster client asks every node and
+    /// combines the replies, so for such a client this node covers only the partitions that it is the
+    /// preferred node for.
+    fn covered_partitions(&self, of: &Partitioned) -> Vec<Destination> {
+        let relay = self.caller.host.relay().filter(|_| self.caller.speaks_cluster);
+        let Some(map) = relay.map(|relay| relay.map(of.names())) else { return of.destinations().collect() };
+        let is_own = |holders: &Vec<usize>| {
+            holders.first().and_then(|first| map.nodes.get(*first)).is_some_and(|first| first.is_this)
+        };
+        of.destinations().zip(&map.holders).filter(|(_, holders)| is_own(holders)).map(|(to, _)| to).collect()
+    }
+
+    /// Scans the partitions in sequence.
+    fn scan(&self, partitions: Vec<Destination>) -> Split {
+        let cursor = walk::cursor(arg(self.args, 1)).map_err(ready)?;
+        let (position, inner) = ScanPosition::of(cursor, partitions.len());
+        let Some(to) = partitions.into_iter().nth(position.partition) else {
+            // The cursor is invalid, because it names no partition. End the scan.
+            return Err(ready(Answer::All(vec![Reply::bulk("0").into(), Answer::All(Vec::new())])));
+        };
+        let inner = inner.to_string();
+        let words = [self.args.name(), inner.as_bytes()].into_iter().chain(self.args.skip(2));
+        Ok((vec![self.call(to, words.collect())], Merge::Scan(position)))
+    }
+
+    /// Clears each database with `FLUSHDB`.
+    fn flush_all(&self) -> (Vec<CommandCall>, Merge) {
+        let flush: ArgsBuf = std::iter::once(&b"FLUSHDB"[..]).chain(self.args.skip(1)).collect();
+        let mut calls = Vec::new();
+        for database in 0..DATABASES {
+            let caller = Caller { database, ..self.caller.clone() };
+            let destinations = match caller.host.catalog.partitioned(database) {
+                Some(of) => of.destinations().collect(),
+                None => vec![Destination::whole(format!("db{database}"))],
+            };
+            calls.extend(
+                destinations.into_iter().map(|to| CommandCall::new(&caller, to, vec![flush.clone()], false)),
+            );
+        }
+        (calls, Merge::AllOk)
+    }
+
+    /// Splits a command that addresses a partitioned table as a whole. Reads go through the table's handle.
+    fn on_all_partitions(&self, name: &str, of: &Partitioned) -> Split {
+        let Self { caller, command, args } = *self;
+        let (catalog, is_table) = (&caller.host.catalog, database_number(name).is_none());
+        let table = catalog.table_as_whole(name).map_err(|cause| refused(&cause))?;
+        if command.name == "t.info" {
+            let risk = catalog.risk_of(of);
+            return Err(Box::pin(async move {
+                match table.count_rows().await {
+                    Ok(count) => Reply::Map(describe_partitioned(&table, count, risk)).into(),
+                    Err(cause) => Answer::refused(&cause),
+                }
+            }));
+        }
+        if command.name == "t.clear" && is_table {
+            return Ok((of.destinations().map(|to| self.call_with(to, [])).collect(), Merge::Sum));
+        }
+        let Some(search) = search_of(command.name, &table, args).filter(|_| is_table) else {
+            return Err(refused(&catalog.absence(name)));
+        };
+        let request = Request::search(table, search.map_err(ready)?).within(&caller.host.bounds());
+        Err(if request.is_quick() {
+            Box::pin(request.answer())
+        } else {
+            Box::pin(request.answer_on_blocking_thread())
+        })
+    }
+}

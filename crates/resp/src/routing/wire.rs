@@ -1,0 +1,137 @@
+//! Calls and their replies as they travel between nodes. A message is a sequence of either.
+//!
+//! A reply carries its [`Failure`] next to the text, so that retries never depend on the text.
+
+use std::sync::Arc;
+
+use mnemon_table::DATABASES;
+use mnemon_table::router::Address;
+use serde::{Deserialize, Serialize};
+use serde_bytes::Bytes;
+
+use super::Caller;
+use super::call::CommandCall;
+use crate::answer::Answer;
+use crate::failure::Failure;
+use crate::host::Host;
+use crate::protocol::Version;
+use crate::users::{Grant, User};
+
+#[derive(Serialize, Deserialize)]
+struct CallImage<'a> {
+    address: Address,
+    database: usize,
+    is_resp3: bool,
+    only_reads: bool,
+    /// The user's grants as read, write and tables, or `None` if everything is allowed.
+    grants: Option<Vec<(bool, bool, Vec<String>)>>,
+    #[serde(borrow)]
+    commands: Vec<Vec<&'a Bytes>>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum ReplyImage<'a> {
+    /// The node has no replica, so nothing has run.
+    NoReplica,
+    /// The reply for the client, which may be an error.
+    Done(#[serde(borrow)] &'a Bytes),
+    Failed(Failure, &'a str),
+    /// The `WRONGTYPE` error, which a blocked command ignores.
+    WrongType,
+}
+
+pub(super) fn encode_call(call: &CommandCall, address: Address) -> Vec<u8> {
+    let grant = |grant: &Grant| (grant.read, grant.write, grant.tables.clone());
+    let image = CallImage {
+        address,
+        database: call.caller.database,
+        is_resp3: call.caller.version == Version::Resp3,
+        only_reads: call.only_reads,
+        grants: call.caller.user.grants().map(|grants| grants.iter().map(grant).collect()),
+        commands: call.commands.iter().map(|args| args.as_args().iter().map(Bytes::new).collect()).collect(),
+    };
+    // Encoding strings, numbers and bytes cannot fail.
+    postcard::to_stdvec(&image).unwrap_or_default()
+}
+
+/// Decodes the calls of a message. Returns `None` if it is malformed.
+pub(super) fn decode_calls(host: &Arc<Host>, mut message: &[u8]) -> Option<Vec<(CommandCall, Address)>> {
+    let mut calls = Vec::new();
+    while !message.is_empty() {
+        let image: CallImage<'_>;
+        (image, message) = postcard::take_from_bytes(message).ok()?;
+        let CallImage { address, database, is_resp3, only_reads, grants, commands } = image;
+        let grant = |(read, write, tables)| Grant { read, write, tables };
+        let user = match grants {
+            Some(grants) => Arc::new(User::of_other_node(grants.into_iter().map(grant).collect())),
+            None => host.users.default_user(),
+        };
+        let version = if is_resp3 { Version::Resp3 } else { Version::Resp2 };
+        let database = Some(database).filter(|database| *database < DATABASES)?;
+        let caller = Caller { host: host.clone(), user, database, version, speaks_cluster: false };
+        let commands = commands.iter().map(|words| words.iter().map(|word| &word[..]).collect()).collect();
+        calls.push((
+            CommandCall { caller, to: address.to.clone(), commands, only_reads, outbox: None },
+            address,
+        ));
+    }
+    Some(calls)
+}
+
+/// Encodes the result of a call. `None` means that this node has no replica.
+pub(super) fn encode_reply(answer: Option<&Answer>, version: Version) -> Vec<u8> {
+    let encode = |image: ReplyImage<'_>| postcard::to_stdvec(&image).unwrap_or_default();
+    match answer {
+        None => encode(ReplyImage::NoReplica),
+        Some(Answer::Failed(failure, text)) => encode(ReplyImage::Failed(*failure, text)),
+        Some(Answer::WrongType) => encode(ReplyImage::WrongType),
+        Some(answer) => encode(ReplyImage::Done(Bytes::new(&answer.to_bytes(version)))),
+    }
+}
+
+/// Takes the next reply from a message. If it is malformed, the outcome is unknown.
+pub(super) fn take_reply(message: &mut &[u8]) -> Option<Answer> {
+    let Ok((image, rest)) = postcard::take_from_bytes::<ReplyImage<'_>>(message) else {
+        let text = "OUTCOMEUNKNOWN the command was forwarded to another node, which sent a malformed reply; \
+            check whether the command was applied before retrying";
+        return Some(Answer::failed(Failure::Unknown, text));
+    };
+    *message = rest;
+    match image {
+        ReplyImage::NoReplica => None,
+        ReplyImage::WrongType => Some(Answer::WrongType),
+        ReplyImage::Done(bytes) => Some(Answer::Encoded(bytes.to_vec())),
+        ReplyImage::Failed(failure, text) => Some(Answer::Failed(failure, text.into())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_table::TableError;
+    use mnemon_table::router::{Outcome, Rejected};
+
+    use super::*;
+
+    #[test]
+    fn only_a_rejection_by_the_server_can_be_retried() {
+        let loading = Answer::refused(&TableError::Loading { table: "db1".to_owned(), percent: 5 });
+        let bytes = loading.to_bytes(Version::Resp2);
+        let imitation = Answer::RawError(bytes[1..bytes.len() - 2].to_vec());
+        let replies =
+            [Some(&loading), None, Some(&imitation)].map(|reply| encode_reply(reply, Version::Resp2));
+        let message = replies.concat();
+        let mut rest = &message[..];
+        let mut next =
+            || take_reply(&mut rest).map(|answer| (answer.outcome(), answer.to_bytes(Version::Resp2)));
+        assert_eq!(next(), Some((Outcome::Rejected(Rejected::Loading), bytes.clone())));
+        assert_eq!(next(), None);
+        assert_eq!(next(), Some((Outcome::Done, bytes)));
+    }
+
+    #[test]
+    fn a_malformed_reply_has_an_unknown_outcome() {
+        for mut message in [&b""[..], b"+OK\r\n"] {
+            assert_eq!(take_reply(&mut message).unwrap().outcome(), Outcome::Unknown);
+        }
+    }
+}

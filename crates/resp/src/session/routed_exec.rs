@@ -1,0 +1,166 @@
+//! `WATCH` and `EXEC` for a client whose transaction goes through the router. Commands that use tables run on a
+//! replica, and those that act on the session or the server run on this node.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use mnemon_table::TableError;
+use parking_lot::Mutex;
+
+use super::exec::Queue;
+use super::watching::Watches;
+use super::{Execution, Session};
+use crate::answer::Answer;
+use crate::command::argument::arg;
+use crate::command::{Command, Family, Run, connection};
+use crate::host::Host;
+use crate::protocol::{Args, Reply};
+use crate::routing::{self, RoutedTransaction, Site, Tokens};
+
+/// The keys that a client has watched through the router.
+#[derive(Debug, Default)]
+pub(super) struct RoutedWatches {
+    pub(super) site: Site,
+    /// Filled in as replies arrive.
+    pub(super) tokens: Arc<Mutex<Tokens>>,
+}
+
+/// Where a queued command runs.
+enum Step {
+    Answered(Answer),
+    OnReplica,
+    AfterCommit(fn(&Host, Args<'_>) -> Answer),
+}
+
+impl Queue {
+    /// The commands, each with the database that is selected for it.
+    fn with_databases(
+        &self,
+        mut selected: usize,
+    ) -> impl Iterator<Item = (&'static Command, Args<'_>, usize)> {
+        self.commands.iter().map(move |(command, args)| {
+            if command.name == "select" {
+                selected = connection::selected(args.as_args()).unwrap_or(selected);
+            }
+            (*command, args.as_args(), selected)
+        })
+    }
+}
+
+impl Session {
+    /// Runs `WATCH` through the router, or for another node's router. Returns `None` if it is local.
+    pub(crate) fn watch_routed(&mut self, args: Args<'_>) -> Option<Execution> {
+        if self.serves_node {
+            return Some(self.watch_for_node(args));
+        }
+        let catalog = &self.host.catalog;
+        let is_remote = catalog.has_remote_tables() && catalog.remote_group(&self.database.name()).is_some();
+        if !is_remote && self.watches.routed.is_none() {
+            return None;
+        }
+        let mut site = self.watches.routed.as_ref().map(|watches| watches.site.clone()).unwrap_or_default();
+        if let Err(refusal) =
+            args.skip(1).iter().try_for_each(|key| site.add_key(catalog, self.number, key).map(drop))
+        {
+            return Some(Execution::Done(refusal));
+        }
+        let (caller, args) = (self.caller(), args.to_buf());
+        let watches = self.watches.routed.get_or_insert_default();
+        watches.site = site;
+        let tokens = watches.tokens.clone();
+        Some(Execution::Later(Box::pin(async move {
+            match routing::watch(&caller, args.as_args().skip(1)).await {
+                Ok(mut new) => {
+                    // A key that is already watched keeps its first version.
+                    new.retain(|key, _| !tokens.lock().contains_key(key));
+                    tokens.lock().extend(new);
+                    Answer::OK
+                }
+                Err(refusal) => refusal,
+            }
+        })))
+    }
+
+    fn watch_for_node(&mut self, args: Args<'_>) -> Execution {
+        if let Some(behind) = self.catch_up(&self.database.clone()) {
+            return behind;
+        }
+        let watch = |place| Reply::Bulk(self.watch_as_of(arg(args, place), arg(args, place + 1)));
+        Execution::Done(Reply::Array((1..args.len()).step_by(2).map(watch).collect()).into())
+    }
+
+    /// The error for queuing a command that is not in the transaction's partition.
+    #[cold]
+    pub(super) fn check_partition(&mut self, command: &Command, args: Args<'_>) -> Result<(), Answer> {
+        let database = self.planned_database();
+        let Some(queue) = self.queue.as_mut().filter(|_| !self.serves_node) else { return Ok(()) };
+        let used = routing::destinations(&self.host.catalog, command, args, database)?;
+        used.iter().try_for_each(|to| queue.site.add(to))
+    }
+
+    /// Whether a transaction must go through the router.
+    pub(super) fn is_routed(&self, queue: &Queue, watches: &Watches) -> bool {
+        // The versions of locally watched keys are not valid after a move.
+        let follows_moves = watches.is_empty();
+        let needs_router = |(command, args, database)| {
+            routing::needs_router(&self.host.catalog, (command, args), database, follows_moves)
+        };
+        watches.routed.is_some()
+            || self.may_route() && !self.serves_node && queue.with_databases(self.number).any(needs_router)
+    }
+
+    /// `EXEC` through the router.
+    #[cold]
+    pub(super) fn exec_routed(&mut self, queue: Box<Queue>, watches: &Watches) -> Execution {
+        if let Some(local) = watches.any_database() {
+            // If the database has moved off this node since `WATCH`, its keys count as changed.
+            let has_left = self.host.catalog.remote_group(&local).is_some();
+            let refusal = if has_left {
+                Reply::NullArray.into()
+            } else {
+                Answer::refused(&TableError::CrossGroup(local))
+            };
+            return Execution::Done(refusal);
+        }
+        let tokens = watches.routed.as_ref().map(|watches| std::mem::take(&mut *watches.tokens.lock()));
+        let mut transaction = RoutedTransaction::new(self.caller(), tokens.unwrap_or_default());
+        let (host, is_refused) = (self.host.clone(), self.save_rollback_state(&queue));
+        let last_script =
+            queue.commands.iter().rposition(|(command, _)| matches!(command.run, Run::Script(_)));
+        let mut steps = Vec::with_capacity(queue.commands.len());
+        for (place, (command, args, database)) in queue.with_databases(self.number).enumerate() {
+            let uses_tables = routing::destinations(&host.catalog, command, args, database);
+            let is_local = uses_tables.is_ok_and(|used| used.is_empty());
+            steps.push(match command.run {
+                Run::Session(run) if is_local => Step::Answered(run(self, args)),
+                // A later script may depend on `SCRIPT LOAD`.
+                Run::Host(run) if command.family == Family::Scripting && Some(place) < last_script => {
+                    Step::Answered(run(&host, args))
+                }
+                Run::Host(run) if is_local => Step::AfterCommit(run),
+                _ => {
+                    transaction.push(command, args, database);
+                    Step::OnReplica
+                }
+            });
+        }
+        Execution::Later(Box::pin(async move {
+            let mut answers = match transaction.run().await {
+                Ok(answers) => answers.into_iter(),
+                Err(refusal) => {
+                    is_refused.store(true, Ordering::SeqCst);
+                    return refusal;
+                }
+            };
+            let mut all = Vec::with_capacity(steps.len());
+            for (step, (_, args)) in steps.into_iter().zip(&queue.commands) {
+                all.push(match step {
+                    Step::Answered(answer) => answer,
+                    Step::OnReplica => answers.next().unwrap_or(Answer::NULL),
+                    Step::AfterCommit(run) => run(&host, args.as_args()),
+                });
+            }
+            Answer::All(all)
+        }))
+    }
+}

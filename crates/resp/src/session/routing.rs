@@ -1,0 +1,169 @@
+//! Decides whether a client's command runs on this node's replica or goes through the router.
+//!
+//! A command on one partition is tried on the local replica first, which avoids the router's allocations.
+
+use std::sync::Arc;
+
+use mnemon_table::router::{Outcome, Rejected};
+use mnemon_table::{Partitioned, Table, TableError, check_whole};
+
+use super::{Execution, Session};
+use crate::answer::Answer;
+use crate::command::argument::arg;
+use crate::command::{Command, Family, flag};
+use crate::protocol::Args;
+use crate::routing::{self, Caller, Routed, Slots};
+
+/// A command whose keys are in one partition.
+pub(super) struct OnPartition<'a> {
+    pub(super) command: &'static Command,
+    pub(super) args: Args<'a>,
+    pub(super) slots: Slots,
+    of: Arc<Partitioned>,
+    index: usize,
+}
+
+impl OnPartition<'_> {
+    pub(super) fn name(&self) -> &str {
+        &self.of.names()[self.index]
+    }
+}
+
+impl Session {
+    /// The client on whose behalf this session routes commands.
+    pub(crate) fn caller(&self) -> Caller {
+        let (host, user) = (self.host.clone(), self.user.clone());
+        Caller {
+            host,
+            user,
+            database: self.number,
+            version: self.version,
+            speaks_cluster: self.speaks_cluster,
+        }
+    }
+
+    /// Whether any command may need the router. Costs two memory loads.
+    #[inline]
+    pub(super) fn may_route(&self) -> bool {
+        self.host.catalog.has_remote_tables() || self.host.catalog.has_moving_tables()
+    }
+
+    /// Runs a command whose rows are remote, partitioned or moving. Returns `None` for any other.
+    #[cold]
+    pub(super) fn route(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
+        if self.serves_node {
+            // The rows may have left while the command waited. Reading them then would find an empty table.
+            let has_left = self.database.is_remote() && command.family != Family::Table && command.has_keys();
+            let moved = || Answer::refused(&TableError::Transforming(self.database.name()));
+            return has_left.then(moved).map(Execution::Done);
+        }
+        if command.name == "subscribe" {
+            return Some(self.subscribe_and_wait(command, args));
+        }
+        if let Some(on) = self.partition_of(command, args) {
+            return Some(self.run_on_partition(&on));
+        }
+        self.needs_router(command, args).then(|| Execution::Later(self.routed(command, args).run(None)))
+    }
+
+    pub(super) fn needs_router(&self, command: &Command, args: Args<'_>) -> bool {
+        let is_stale_read = self.allows_stale_reads && command.has(flag::READONLY);
+        routing::needs_router(&self.host.catalog, (command, args), self.number, !is_stale_read)
+    }
+
+    pub(super) fn routed(&self, command: &'static Command, args: Args<'_>) -> Routed {
+        Routed::new(self.caller(), command, args)
+    }
+
+    /// The partition of a command's keys, if they are all in one and its table is not being merged.
+    pub(super) fn partition_of<'a>(
+        &self,
+        command: &'static Command,
+        args: Args<'a>,
+    ) -> Option<OnPartition<'a>> {
+        let catalog = &self.host.catalog;
+        let of = routing::partitioning(catalog, command, args, self.number)?;
+        if command.family == Family::Table && catalog.is_moving(&String::from_utf8_lossy(arg(args, 1))) {
+            return None;
+        }
+        let slots = routing::slots(catalog, command, args).ok()?;
+        let index = routing::only_partition(&of, command, &slots)?;
+        Some(OnPartition { command, args, slots, of, index })
+    }
+
+    fn run_on_partition(&mut self, on: &OnPartition<'_>) -> Execution {
+        let Some(replica) = self.host.catalog.partition_here(on.name()) else {
+            return self.redirection(on).map_or_else(|| self.route_first(on), Execution::Done);
+        };
+        match self.with_replica(on, replica.clone(), |session, args| session.run_here(on.command, args)) {
+            // The partition left this node during the read.
+            _ if replica.is_remote() && on.command.has(flag::READONLY) => self.route_first(on),
+            Execution::Done(answer) if is_rejected_by_move(&answer) => self.route_first(on),
+            Execution::Later(answering) => self.await_first(on, answering),
+            done => done,
+        }
+    }
+
+    /// Calls `run` with the session and the arguments that make a command address this node's replica of its
+    /// partition.
+    pub(super) fn with_replica<T>(
+        &mut self,
+        on: &OnPartition<'_>,
+        replica: Arc<Table>,
+        run: impl FnOnce(&mut Self, Args<'_>) -> T,
+    ) -> T {
+        if on.command.family == Family::Table {
+            return run(self, routing::with_partition_name(on.args, on.name(), on.args.skip(2)).as_args());
+        }
+        let selected = std::mem::replace(&mut self.database, replica);
+        let result = run(self, on.args);
+        self.database = selected;
+        result
+    }
+
+    /// The `MOVED` reply for a Redis Cluster client.
+    fn redirection(&self, on: &OnPartition<'_>) -> Option<Answer> {
+        let slot = on.slots.first().filter(|_| self.speaks_cluster && on.command.has_keys())?;
+        let map = self.host.relay()?.map(&[on.name().to_owned()]);
+        let node = map.nodes.get(*map.holders.first()?.first()?)?;
+        Some(Answer::failure(format!("MOVED {slot} {}:{}", node.host, node.port)))
+    }
+
+    /// The error for a client that tries to write or alter a partition by name. Only nodes may do that, for
+    /// whole-table commands.
+    #[inline]
+    pub(super) fn changes_partition(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
+        // Cancelling a move does not change the partition.
+        let changes =
+            command.family == Family::Table && command.has(flag::WRITE) && command.name != "t.cancel";
+        if !changes || self.serves_node {
+            return None;
+        }
+        let place = if command.name == "t.copy" { 2 } else { 1 };
+        let name = std::str::from_utf8(arg(args, place)).ok()?;
+        check_whole(name).err().map(|refused| Answer::refused(&refused))
+    }
+
+    /// Runs a command that only nodes send, and waits for its reply.
+    pub(crate) async fn answer_internal(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
+        if let Err(refused) = self.database.check_open() {
+            return Answer::refused(&refused);
+        }
+        loop {
+            match self.run_anywhere(command, args) {
+                Execution::Done(answer) => return answer,
+                Execution::Later(answering) | Execution::Waiting(answering) => return answering.await,
+                Execution::Behind(caught_up) => {
+                    let caught_up = caught_up.await;
+                    self.caught_up(caught_up);
+                }
+            }
+        }
+    }
+}
+
+/// Whether the local replica has rejected a command that the router may be able to run. After `NoQuorum` it
+/// cannot, because the replica has already waited for one.
+pub(super) fn is_rejected_by_move(answer: &Answer) -> bool {
+    matches!(answer.outcome(), Outcome::Rejected(rejected) if rejected != Rejected::NoQuorum)
+}

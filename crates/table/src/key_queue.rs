@@ -1,0 +1,133 @@
+//! A client's place in the queue of those that wait for elements under some keys, as `BLPOP` does.
+//!
+//! In a cluster, all nodes use the queue of the same replica, so clients are served in arrival order wherever they
+//! are connected. That replica only notifies the client, which then takes the element with an ordinary command.
+//! A client that disconnects while it waits therefore loses no element.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_store::KeyWaiter;
+use serde_bytes::ByteBuf;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::error::TableError;
+use crate::remote::{RemoteSession, Reply, Request};
+use crate::table::Table;
+use crate::table_version::TableVersion;
+
+/// How long one request waits for an element.
+const WAIT: Duration = Duration::from_secs(3);
+/// How long a replica keeps the place of a silent client. The clients behind it wait that long if its node dies.
+const IDLE_LIMIT: Duration = Duration::from_secs(6);
+/// The pause after a failure to join the queue.
+const REJOIN_AFTER: Duration = Duration::from_millis(200);
+
+/// A place in the queue. Dropping it lets the next client take its turn.
+pub struct QueuePlace {
+    table: Arc<Table>,
+    keys: Vec<Box<[u8]>>,
+    place: Option<Place>,
+    /// Whether the next request must pass the last notification on.
+    passes_on: bool,
+}
+
+enum Place {
+    /// In the queue of a table that no other node uses.
+    Here(KeyWaiter),
+    Routed(RemoteSession),
+}
+
+impl QueuePlace {
+    /// Creates a place for keys of one partition. The queue of a local table is joined at once. Other queues are
+    /// joined by [`wait`](Self::wait), so a command that finds an element immediately sends no request.
+    #[must_use]
+    pub fn new(table: Arc<Table>, keys: Vec<Box<[u8]>>) -> Self {
+        let mut this = Self { table, keys, place: None, passes_on: false };
+        this.place = this.join_here().map(Place::Here);
+        this
+    }
+
+    fn join_here(&self) -> Option<KeyWaiter> {
+        let is_routed = self.table.router.catalog().is_some_and(|catalog| {
+            self.table.is_shared() || catalog.group_of(self.table.schema().name()).is_some()
+        });
+        (!is_routed).then(|| self.table.copy().expect(self.keys.clone()))
+    }
+
+    /// Returns when an element may have arrived, or the caller may have missed one. The caller then tries to
+    /// take it, and calls this again if it finds none.
+    pub async fn wait(&mut self) {
+        match self.place.take() {
+            Some(Place::Here(mut waiter)) => {
+                // The timeout covers a table whose rows were replaced without a notification.
+                drop(timeout(WAIT, waiter.arrived()).await);
+                let newer = self.join_here();
+                let is_current = newer.as_ref().is_some_and(|newer| newer.is_in_same_queue(&waiter));
+                self.place = if is_current { Some(waiter) } else { newer }.map(Place::Here);
+            }
+            Some(Place::Routed(session)) => loop {
+                let passes_on = std::mem::take(&mut self.passes_on);
+                match session.ask(Request::AwaitElement { session: session.id, passes_on }).await {
+                    Ok(Reply::Flag(false)) => {}
+                    Ok(Reply::Flag(true)) => return self.place = Some(Place::Routed(session)),
+                    _ => return self.join().await,
+                }
+            },
+            None => self.join().await,
+        }
+    }
+
+    async fn join(&mut self) {
+        if let Some(waiter) = self.join_here() {
+            self.place = Some(Place::Here(waiter));
+            return;
+        }
+        let keys = self.keys.iter().map(|key| ByteBuf::from(key.to_vec())).collect();
+        let schema = Arc::clone(&self.table.schema());
+        match self.table.route(Request::JoinQueue(keys), schema).await {
+            Ok((Some(to), Reply::Session { id, .. })) => {
+                self.place = Some(Place::Routed(RemoteSession::new(&self.table, to, id)));
+            }
+            _ => sleep(REJOIN_AFTER).await,
+        }
+    }
+
+    /// Passes the last notification to the next client, because this one cannot use what has arrived.
+    pub fn pass_on(&mut self) {
+        match &self.place {
+            Some(Place::Here(waiter)) => waiter.pass_on(),
+            _ => self.passes_on = true,
+        }
+    }
+}
+
+impl std::fmt::Debug for QueuePlace {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("QueuePlace").field("keys", &self.keys).finish_non_exhaustive()
+    }
+}
+
+impl TableVersion {
+    /// Opens a session that holds a place in this replica's queue.
+    pub(crate) async fn join_queue(&self, keys: &[ByteBuf]) -> Result<Reply, TableError> {
+        self.read_barrier().await?;
+        let waiter = self.copy().expect(keys.iter().map(|key| Box::from(&key[..])).collect());
+        self.open_session(Mutex::new(waiter), IDLE_LIMIT).map(Reply::opened)
+    }
+
+    /// Waits for a notification, and replies whether one has come.
+    pub(crate) async fn await_element(&self, session: u64, passes_on: bool) -> Result<Reply, TableError> {
+        let Some(waiter) = self.session::<Mutex<KeyWaiter>>(session) else { return Ok(Reply::NoSession) };
+        let mut waiter = waiter.lock().await;
+        if passes_on {
+            waiter.pass_on();
+        }
+        if timeout(WAIT, waiter.arrived()).await.is_ok() {
+            return Ok(Reply::Flag(true));
+        }
+        // A replica that is cut off from its group sees no elements either, so fail instead of hiding that.
+        self.read_barrier().await.map(|()| Reply::Flag(false))
+    }
+}

@@ -1,0 +1,261 @@
+//! Writes of one key. Each is tried on this node's replica first, and goes through the router if there is none
+//! or the rows are moving.
+
+use mnemon_store::{Cause, Expiry, Kind, Op, Outcome, When};
+use mnemon_term::{Record, RecordRef, Term};
+
+use crate::error::TableError;
+use crate::prepared::Prepared;
+use crate::remote::{Reply, Request, Write};
+use crate::table_version::TableVersion;
+
+fn put_op<'r>(key: &'r [u8], record: RecordRef<'r>, expiry: Expiry, when: When) -> Op<'r> {
+    Op::Put { key: key.into(), body: record.as_bytes().into(), expiry, when, over_bytes_only: false }
+}
+
+pub(super) fn delete_op(key: &[u8]) -> Op<'_> {
+    Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 }
+}
+
+fn delete_object_op<'r>(key: &'r [u8], record: RecordRef<'r>) -> Op<'r> {
+    Op::DeleteObject { key: key.into(), body: record.as_bytes().into() }
+}
+
+impl TableVersion {
+    /// Validates a record and writes it with `perform`, which is [`TableVersion::perform`] or `perform_now`.
+    #[inline]
+    pub(super) fn put<R>(
+        &self,
+        perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
+        Prepared { value: record, schema_epoch }: Prepared<RecordRef<'_>>,
+        expiry: Expiry,
+        when: When,
+    ) -> Result<R, TableError> {
+        // Read the schema epoch before validating the record, so that a schema change in between rejects the
+        // write.
+        let epoch = self.schema_epoch().min(schema_epoch);
+        Ok(perform(self, epoch, &put_op(&self.record_key(record)?, record, expiry, when)))
+    }
+
+    /// Validates a record and deletes the stored record equal to it.
+    pub(super) fn delete_record<R>(
+        &self,
+        perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
+        Prepared { value: record, schema_epoch }: Prepared<RecordRef<'_>>,
+    ) -> Result<R, TableError> {
+        let epoch = self.schema_epoch().min(schema_epoch);
+        Ok(perform(self, epoch, &delete_object_op(&self.record_key(record)?, record)))
+    }
+
+    pub(super) fn count<R>(
+        &self,
+        perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
+        key: &Term,
+        Prepared { value: attribute, schema_epoch }: Prepared<u16>,
+        by: i64,
+    ) -> Result<R, TableError> {
+        let epoch = self.schema_epoch().min(schema_epoch);
+        Ok(perform(self, epoch, &self.counter_op(key, attribute, by)?))
+    }
+
+    /// The record that a counter starts from: the key, zero in the counter, nil elsewhere.
+    pub(crate) fn initial_record(&self, key: &Term, attribute: u16) -> Result<Record, TableError> {
+        let schema = self.schema();
+        if attribute == 0 || usize::from(attribute) >= schema.arity() {
+            let cause =
+                format!("cannot increment position {attribute}: it is the key or is not an attribute");
+            return Err(TableError::BadRecord { table: self.name(), cause });
+        }
+        let (zero, nil) = (Term::Int(0), Term::nil());
+        let record = Record::new((0..schema.arity()).map(|place| match place {
+            0 => key,
+            place if place == usize::from(attribute) => &zero,
+            _ => &nil,
+        }))?;
+        schema.check(record.as_ref())?;
+        Ok(record)
+    }
+
+    /// Builds the operation that adds `by` to an integer attribute. If the table has a Rust type, the result
+    /// must fit the field's integer type.
+    ///
+    /// # Errors
+    /// `Unsupported` in a bag; `BadRecord` if the attribute cannot be a counter.
+    pub fn counter_op(&self, key: &Term, attribute: u16, by: i64) -> Result<Op<'static>, TableError> {
+        if self.kind() == Kind::Bag {
+            return Err(TableError::Unsupported { table: self.name(), cause: "bags cannot hold counters" });
+        }
+        let initial = self.initial_record(key, attribute)?;
+        let (schema, expires_at) = (self.schema(), self.default_expires_at());
+        let key = self.key_bytes(key).into();
+        if schema.record_type().is_none() {
+            let initial = Some(initial.into_bytes().into());
+            return Ok(Op::Counter { key, attribute, by, initial, expires_at });
+        }
+        // If the Rust type cannot represent the initial record, the record must already exist.
+        let initial = schema.admit(initial).ok().map(|record| record.into_bytes().into());
+        let (min, max) = schema.counter_range(attribute).unwrap_or(i64::MIN..=i64::MAX).into_inner();
+        Ok(Op::BoundedCounter { key, attribute, by, initial, expires_at, min, max })
+    }
+
+    /// Writes a record. In a bag, adds it unless an equal one exists. O(1), or O(log n) in an `ordered_set`.
+    ///
+    /// # Errors
+    /// `BadRecord`, `ReadOnly`, `NoTable`.
+    pub async fn write(&self, record: impl Into<Prepared<RecordRef<'_>>>) -> Result<(), TableError> {
+        let record = record.into();
+        if self.is_remote() {
+            return written(
+                self.ask_prepared(Prepared::new(record.schema_epoch, put_request(record, None)?)).await?,
+            );
+        }
+        let answer = self.put(Self::perform, record, self.default_expiry(), When::Always)?.await.map(drop);
+        self.follow(answer, || put_request(record, None), written).await
+    }
+
+    /// Writes a record that lives for `ttl_ms` milliseconds.
+    ///
+    /// # Errors
+    /// Same as `write`.
+    pub async fn write_with_ttl(
+        &self,
+        record: impl Into<Prepared<RecordRef<'_>>>,
+        ttl_ms: u64,
+    ) -> Result<(), TableError> {
+        let record = record.into();
+        if self.is_remote() {
+            return written(
+                self.ask_prepared(Prepared::new(record.schema_epoch, put_request(record, Some(ttl_ms))?))
+                    .await?,
+            );
+        }
+        let answer = self.put(Self::perform, record, self.expiry_in(ttl_ms), When::Always)?.await.map(drop);
+        self.follow(answer, || put_request(record, Some(ttl_ms)), written).await
+    }
+
+    /// Writes a record only if its key is absent. Returns whether it was written.
+    ///
+    /// # Errors
+    /// Same as `write`.
+    pub async fn insert_new(&self, record: impl Into<Prepared<RecordRef<'_>>>) -> Result<bool, TableError> {
+        let record = record.into();
+        let request = || Ok(Request::Write(Write::InsertNew(record.value.to_record()?)));
+        if self.is_remote() {
+            return self.ask_prepared(Prepared::new(record.schema_epoch, request()?)).await?.flag();
+        }
+        let written = stored(self.put(Self::perform, record, self.default_expiry(), When::Absent)?.await);
+        self.follow(written, request, Reply::flag).await
+    }
+
+    /// Deletes all records under a key. Returns whether there were any.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `NoTable`.
+    pub async fn delete(&self, key: &Term) -> Result<bool, TableError> {
+        if self.is_remote() {
+            return self.ask(Request::Write(Write::Delete(key.clone()))).await?.flag();
+        }
+        let deleted = removed(self.perform(self.schema_epoch(), &delete_op(&self.key(key))).await);
+        self.follow(deleted, || Ok(Request::Write(Write::Delete(key.clone()))), Reply::flag).await
+    }
+
+    /// Deletes the record equal to `record`. Returns whether it existed.
+    ///
+    /// # Errors
+    /// Same as `write`.
+    pub async fn delete_object(
+        &self,
+        record: impl Into<Prepared<RecordRef<'_>>>,
+    ) -> Result<bool, TableError> {
+        let record = record.into();
+        let request = || Ok(Request::Write(Write::DeleteObject(record.value.to_record()?)));
+        if self.is_remote() {
+            return self.ask_prepared(Prepared::new(record.schema_epoch, request()?)).await?.flag();
+        }
+        let deleted = removed(self.delete_record(Self::perform, record)?.await);
+        self.follow(deleted, request, Reply::flag).await
+    }
+
+    /// Adds to an integer attribute and returns the new value. A missing record is created with nil in its
+    /// other attributes.
+    ///
+    /// # Errors
+    /// `Refused` if the attribute is not an integer or the result overflows 64 bits, and the errors of
+    /// `write`.
+    pub async fn update_counter(
+        &self,
+        key: &Term,
+        attribute: impl Into<Prepared<u16>>,
+        by: i64,
+    ) -> Result<i64, TableError> {
+        let attribute = attribute.into();
+        let request =
+            || Ok(Request::Write(Write::Count { key: key.clone(), attribute: attribute.value, by }));
+        if self.is_remote() {
+            return self.ask_prepared(Prepared::new(attribute.schema_epoch, request()?)).await?.count();
+        }
+        let sum = counted(self.count(Self::perform, key, attribute, by)?.await);
+        self.follow(sum, request, Reply::count).await
+    }
+
+    /// Deletes all records. O(shards); memory is freed without blocking writers.
+    ///
+    /// # Errors
+    /// `ReadOnly`, `NoTable`.
+    pub async fn clear(&self) -> Result<u64, TableError> {
+        let cleared = if self.is_remote() {
+            self.ask(Request::Clear).await?.count()
+        } else {
+            self.follow(self.clear_here().await, || Ok(Request::Clear), Reply::count).await
+        };
+        cleared.map(|count| u64::try_from(count).unwrap_or(0))
+    }
+
+    /// Clears this node's replica.
+    pub(crate) async fn clear_here(&self) -> Result<i64, TableError> {
+        counted(self.perform(self.schema_epoch(), &Op::Clear).await)
+    }
+
+    /// Applies a write from the router to this node's replica. It was prepared in schema epoch `epoch`.
+    pub(crate) async fn write_here(&self, write: &Write, epoch: u64) -> Result<Reply, TableError> {
+        let (record, expiry, when) = match write {
+            Write::Put { record, ttl_ms: Some(ttl_ms) } => (record, self.expiry_in(*ttl_ms), When::Always),
+            Write::Put { record, ttl_ms: None } => (record, self.default_expiry(), When::Always),
+            Write::InsertNew(record) => (record, self.default_expiry(), When::Absent),
+            Write::Delete(key) => {
+                return removed(self.perform(self.schema_epoch(), &delete_op(&self.key(key))).await)
+                    .map(Reply::Flag);
+            }
+            Write::DeleteObject(record) => {
+                let record = Prepared::new(epoch, record.as_ref());
+                return removed(self.delete_record(Self::perform, record)?.await).map(Reply::Flag);
+            }
+            Write::Count { key, attribute, by } => {
+                let attribute = Prepared::new(epoch, *attribute);
+                return counted(self.count(Self::perform, key, attribute, *by)?.await).map(Reply::Count);
+            }
+        };
+        stored(self.put(Self::perform, Prepared::new(epoch, record.as_ref()), expiry, when)?.await)
+            .map(Reply::Flag)
+    }
+}
+
+fn put_request(record: Prepared<RecordRef<'_>>, ttl_ms: Option<u64>) -> Result<Request, TableError> {
+    Ok(Request::Write(Write::Put { record: record.value.to_record()?, ttl_ms }))
+}
+
+fn written(reply: Reply) -> Result<(), TableError> {
+    reply.flag().map(drop)
+}
+
+pub(super) fn stored(outcome: Result<Outcome, TableError>) -> Result<bool, TableError> {
+    outcome.map(|outcome| matches!(outcome, Outcome::Put { stored: true, .. }))
+}
+
+pub(super) fn removed(outcome: Result<Outcome, TableError>) -> Result<bool, TableError> {
+    outcome.map(|outcome| matches!(outcome, Outcome::Removed(Some(_)) | Outcome::Changed(true)))
+}
+
+pub(super) fn counted(outcome: Result<Outcome, TableError>) -> Result<i64, TableError> {
+    outcome.map(|outcome| if let Outcome::Int(sum) = outcome { sum } else { 0 })
+}

@@ -1,0 +1,130 @@
+//! The router's call for an operation on a table handle.
+
+use std::sync::Arc;
+
+use mnemon_store::StoreError;
+use mnemon_term::{RecordRef, from_record, to_record};
+
+use super::request::{Envelope, undecodable};
+use super::{Reply, Request};
+use crate::error::TableError;
+use crate::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected};
+use crate::schema::Schema;
+use crate::table::Table;
+
+/// A request for one partition of a table.
+pub(crate) struct TableCall {
+    /// The handle of the whole table.
+    table: Arc<Table>,
+    to: Destination,
+    request: Arc<Request>,
+    /// The schema that the request was prepared for.
+    schema: Arc<Schema>,
+}
+
+impl TableCall {
+    pub(crate) fn new(
+        table: Arc<Table>,
+        to: Destination,
+        request: Arc<Request>,
+        schema: Arc<Schema>,
+    ) -> Self {
+        Self { table, to, request, schema }
+    }
+
+    pub(crate) fn into_destination(self) -> Destination {
+        self.to
+    }
+
+    /// The schema version that the replica must have. The schema of a partition never changes.
+    ///
+    /// # Errors
+    /// `Transforming` if the request is not valid for that schema.
+    fn schema_version(&self) -> Result<Option<u64>, TableError> {
+        let schema = Arc::clone(&self.table.current().schema());
+        // A prepared commit was checked against the access mode by its sender only.
+        let is_valid = !self.request.depends_on_attributes()
+            || schema.attributes() == self.schema.attributes()
+                && (schema.access() == self.schema.access() || !matches!(*self.request, Request::Commit(_)));
+        if !is_valid {
+            return Err(TableError::Transforming(self.table.name()));
+        }
+        Ok((!self.to.is_partition()).then(|| schema.version()))
+    }
+
+    /// Adopts the replica's schema if it differs, and makes errors name the whole table.
+    fn receive(&self, reply: Result<Reply, TableError>) -> Result<Reply, TableError> {
+        let causes = &self.table.router.causes;
+        match reply {
+            Ok(Reply::OtherSchema { schema, since }) => {
+                let current = serde_json::from_str(&schema).map_err(|_| undecodable())?;
+                self.table.current().renew_schema(current, since);
+                Ok(Reply::OtherSchema { schema, since })
+            }
+            Ok(Reply::Refused(refusal)) => Err(refusal.into_error(self.table.name(), causes)),
+            Err(error) if self.to.is_partition() => Err(error.with_table(self.table.name())),
+            reply => reply,
+        }
+    }
+
+    async fn send(&self, peer: Peer, address: Address) -> Result<Option<Reply>, TableError> {
+        let envelope = Envelope { address, schema: self.schema_version()?, request: &*self.request };
+        let request = to_record(&envelope)?.into_bytes();
+        let Some(reply) = peer.send(Protocol::Operation, request).await? else { return Ok(None) };
+        let (reply,) = RecordRef::parse(&reply).and_then(from_record).map_err(|_| undecodable())?;
+        Ok(Some(reply))
+    }
+}
+
+impl Call for TableCall {
+    type Reply = Result<Reply, TableError>;
+
+    fn destination(&self) -> &Destination {
+        &self.to
+    }
+
+    fn locate(&self) -> Location {
+        // The handle decides, because the name may belong to a newer table by now.
+        let table = self.table.current();
+        match (table.is_dropped(), self.to.is_partition()) {
+            (true, true) => return Location::Outdated,
+            (true, false) => return Location::Missing(TableError::NoTable(table.name())),
+            (false, _) => {}
+        }
+        let is_elsewhere = table.is_remote() || self.to.is_partition();
+        match table.router.catalog() {
+            Some(catalog) if is_elsewhere || table.is_shared() => catalog.locate(&self.to),
+            _ if is_elsewhere => Location::Missing(StoreError::Closed.into()),
+            _ => Location::Here { table, group: None },
+        }
+    }
+
+    fn only_reads(&self) -> bool {
+        self.request.is_repeatable()
+    }
+
+    fn needs_first_replica(&self) -> bool {
+        matches!(*self.request, Request::JoinQueue(_))
+    }
+
+    fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply> {
+        Box::pin(async move { self.receive(table.serve(self.schema_version()?, &self.request).await) })
+    }
+
+    fn run_on(&self, peer: Peer, address: Address) -> Attempting<'_, Option<Self::Reply>> {
+        Box::pin(async move { Some(self.receive(self.send(peer, address).await.transpose()?)) })
+    }
+
+    fn failed(error: TableError) -> Self::Reply {
+        Err(error)
+    }
+
+    fn outcome(reply: &Self::Reply) -> Outcome {
+        match reply {
+            Ok(Reply::OtherSchema { .. }) => Outcome::Rejected(Rejected::StaleSchema),
+            Ok(Reply::NoSession) => Outcome::Rejected(Rejected::Unavailable),
+            Ok(_) => Outcome::Done,
+            Err(error) => Outcome::of(error),
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! The requests that a table handle sends to a replica, and their replies.
+
+use mnemon_store::{Fence, Row, StoreError};
+use mnemon_term::{Record, Term};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::RemoteError;
+use crate::error::TableError;
+use crate::object::Object;
+use crate::query::{Pattern, Query};
+use crate::reading::{KeyRange, Step};
+use crate::remote_events::EventImage;
+use crate::router::Address;
+use crate::row_transfer::rows_of_page;
+use crate::schema::AccessMode;
+use crate::table_version::TableInfo;
+use crate::transaction::TransactionStep;
+
+/// A request as it travels to another node.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Envelope<R> {
+    pub(super) address: Address,
+    /// The schema version that the request was prepared for, or `None` for a partition.
+    pub(super) schema: Option<u64>,
+    pub(super) request: R,
+}
+
+/// An operation on a table. Numbers named `session` come from a [`Reply::Session`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Only checks that the schema is current.
+    Schema,
+    Size,
+    Info,
+    Read(Read),
+    Write(Write),
+    Clear,
+    /// An encoded [`mnemon_store::Commit`]. Its table IDs are ignored.
+    Commit(#[serde(with = "serde_bytes")] Vec<u8>),
+    Alter(Alteration),
+    /// Fences a partition while its table's partitions are merged: see `catalog/fencing.rs`.
+    Fence(Fence),
+    /// Lifts the fence with this ID.
+    Unfence(u64),
+    /// Opens a snapshot: see `row_transfer.rs`.
+    OpenScan,
+    Page {
+        session: u64,
+        page: u32,
+    },
+    /// Starts a subscription: see `remote_events.rs`.
+    Subscribe {
+        is_detailed: bool,
+    },
+    Events {
+        session: u64,
+        batch: u64,
+    },
+    /// Reads a key, and takes its lease if it is absent: see `fetch/lease.rs`.
+    TakeLease(Term),
+    CheckLease {
+        session: u64,
+    },
+    Fill {
+        session: u64,
+        record: Record,
+        ttl_ms: Option<u64>,
+    },
+    /// Joins the queue of clients that wait for elements under these keys: see `key_queue.rs`.
+    JoinQueue(Vec<ByteBuf>),
+    AwaitElement {
+        session: u64,
+        passes_on: bool,
+    },
+    /// One step of a transaction: see `transaction/remote.rs`.
+    Transaction(TransactionStep),
+    Close {
+        session: u64,
+    },
+}
+
+/// A read of records or keys.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Read {
+    Lookup(Term),
+    Range(KeyRange),
+    Index {
+        attribute: String,
+        value: Term,
+    },
+    Match(Pattern),
+    Select(Query),
+    /// Finds the first, last, next or previous key. The list holds the starting key, and is empty for first
+    /// and last.
+    Step(Step, Vec<Term>),
+}
+
+/// A write of one key.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Write {
+    Put { record: Record, ttl_ms: Option<u64> },
+    InsertNew(Record),
+    Delete(Term),
+    DeleteObject(Record),
+    Count { key: Term, attribute: u16, by: i64 },
+}
+
+/// A schema change that does not rewrite records.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Alteration {
+    AddIndex(String),
+    DropIndex(String),
+    TimeToLive { ttl_ms: Option<u64> },
+    Access(AccessMode),
+}
+
+impl Request {
+    /// Whether the request is safe to repeat when its outcome is unknown.
+    pub(super) fn is_repeatable(&self) -> bool {
+        match self {
+            Self::Write(_) | Self::Clear | Self::Commit(_) | Self::Alter(_) | Self::Fill { .. } => false,
+            // The lost reply may have carried events or a notification.
+            Self::Events { .. } | Self::AwaitElement { .. } => false,
+            Self::Transaction(step) => step.is_first(),
+            Self::Schema
+            | Self::Size
+            | Self::Info
+            | Self::Read(_)
+            | Self::Fence(_)
+            | Self::Unfence(_)
+            | Self::OpenScan
+            | Self::Page { .. }
+            | Self::Subscribe { .. }
+            | Self::TakeLease(_)
+            | Self::CheckLease { .. }
+            | Self::JoinQueue(_)
+            | Self::Close { .. } => true,
+        }
+    }
+
+    /// Whether the request or its reply is meaningless if the caller has an outdated schema.
+    pub(super) fn uses_schema(&self) -> bool {
+        !matches!(
+            self,
+            Self::Size
+                | Self::Info
+                | Self::Fence(_)
+                | Self::Unfence(_)
+                | Self::CheckLease { .. }
+                | Self::JoinQueue(_)
+                | Self::AwaitElement { .. }
+                | Self::Close { .. }
+        )
+    }
+
+    /// Whether the request must fail if the table's attributes have changed since it was prepared.
+    pub(super) fn depends_on_attributes(&self) -> bool {
+        match self {
+            Self::Write(write) => !matches!(write, Write::Delete(_)),
+            Self::Commit(_) | Self::Fill { .. } | Self::Page { .. } | Self::Transaction(_) => true,
+            _ => false,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Reply {
+    /// Whether something was written or deleted, or whether a condition holds.
+    Flag(bool),
+    Count(i64),
+    /// Records, each with the clock of the commit that wrote it.
+    Records(Vec<(u64, Record)>),
+    /// At most one key.
+    Keys(Vec<Term>),
+    /// Encoded rows.
+    Rows(#[serde(with = "serde_bytes")] Vec<u8>),
+    Events(Vec<EventImage>),
+    Info(#[serde(with = "InfoImage")] TableInfo),
+    /// The request ran in the session with this ID, and had this reply.
+    Session {
+        id: u64,
+        reply: Box<Reply>,
+    },
+    /// The replica does not have the request's session.
+    NoSession,
+    /// The request was not executed because the schema differs. Holds the current schema as JSON, and the
+    /// clock after which records were written with it.
+    OtherSchema {
+        schema: String,
+        since: u64,
+    },
+    Refused(RemoteError),
+}
+
+/// The wire form of [`TableInfo`].
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "TableInfo")]
+struct InfoImage {
+    size: usize,
+    memory_bytes: usize,
+    disc_bytes: Option<u64>,
+    expiring: usize,
+    subscribers: usize,
+    expired: u64,
+    evicted: u64,
+}
+
+/// The error for a malformed reply, which leaves the outcome of the request unknown.
+pub(super) fn undecodable() -> TableError {
+    let cause =
+        "cannot decode the reply of the node that has the table; it may run a different version of Mnemon";
+    StoreError::OutcomeUnknown(cause.to_owned()).into()
+}
+
+impl Reply {
+    pub(crate) fn of_objects(objects: &[Object]) -> Result<Self, TableError> {
+        let record = |object: &Object| Ok((object.version(), object.to_record()?));
+        objects.iter().map(record).collect::<Result<_, TableError>>().map(Self::Records)
+    }
+
+    pub(crate) fn of_count(count: u64) -> Self {
+        Self::Count(i64::try_from(count).unwrap_or(i64::MAX))
+    }
+
+    /// Whether the reply has records, which only their schema can decode.
+    pub(super) fn has_records(&self) -> bool {
+        match self {
+            Self::Session { reply, .. } => reply.has_records(),
+            other => matches!(other, Self::Records(_) | Self::Events(_)),
+        }
+    }
+
+    /// The error for a reply that is not of the expected kind.
+    pub(crate) fn unexpected(&self) -> TableError {
+        match self {
+            Self::NoSession => StoreError::SnapshotExpired(
+                "the node that stores the table has closed the snapshot, or the table has moved",
+            )
+            .into(),
+            Self::OtherSchema { .. } => {
+                let cause = "the table's replicas have different schemas, because it is being changed; retry";
+                StoreError::NoQuorum(cause.to_owned()).into()
+            }
+            _ => undecodable(),
+        }
+    }
+
+    pub(crate) fn flag(self) -> Result<bool, TableError> {
+        if let Self::Flag(flag) = self { Ok(flag) } else { Err(self.unexpected()) }
+    }
+
+    pub(crate) fn count(self) -> Result<i64, TableError> {
+        if let Self::Count(count) = self { Ok(count) } else { Err(self.unexpected()) }
+    }
+
+    /// A count that is never negative.
+    pub(crate) fn size(self) -> Result<u64, TableError> {
+        self.count().map(|count| u64::try_from(count).unwrap_or(0))
+    }
+
+    pub(crate) fn info(self) -> Result<TableInfo, TableError> {
+        if let Self::Info(info) = self { Ok(info) } else { Err(self.unexpected()) }
+    }
+
+    pub(crate) fn records(self) -> Result<Vec<(u64, Record)>, TableError> {
+        if let Self::Records(records) = self { Ok(records) } else { Err(self.unexpected()) }
+    }
+
+    pub(crate) fn objects(self) -> Result<Vec<Object>, TableError> {
+        Ok(self.records()?.into_iter().map(|(version, record)| Object::own(record, version)).collect())
+    }
+
+    pub(crate) fn rows(self) -> Result<Vec<Row>, TableError> {
+        if let Self::Rows(rows) = self { rows_of_page(&rows) } else { Err(self.unexpected()) }
+    }
+
+    pub(crate) fn key(self) -> Result<Option<Term>, TableError> {
+        if let Self::Keys(keys) = self { Ok(keys.into_iter().next()) } else { Err(self.unexpected()) }
+    }
+}

@@ -1,0 +1,134 @@
+//! Runs a request once, on this node's replica. Retries are left to the caller's router.
+
+use std::sync::Arc;
+
+use mnemon_term::{Record, RecordRef, from_record, to_record};
+
+use super::request::Envelope;
+use super::{Read, RemoteError, Reply, Request};
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::reading;
+use crate::table::Table;
+use crate::table_version::TableVersion;
+use crate::view::{CurrentView, SnapshotView, View};
+
+impl Catalog {
+    /// Runs an operation that another node has forwarded, and returns the encoded reply. Returns `None`, without
+    /// any effect, if this node has no replica. A reply that would exceed `max_bytes` is replaced by an error.
+    pub async fn serve(&self, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
+        let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
+        let table = self.admit(&envelope.address)?;
+        let reply = table.serve(envelope.schema, &envelope.request).await;
+        let encode = |reply: Reply| to_record(&(reply,)).map(Record::into_bytes);
+        let cause = match encode(reply.unwrap_or_else(|refused| Reply::Refused(refused.into()))) {
+            Ok(bytes) if bytes.len() <= max_bytes => return Some(bytes),
+            Ok(bytes) => format!(
+                "the reply has {} bytes, but the limit between nodes is {max_bytes}; request less data, or use \
+                 a node that has the table",
+                bytes.len()
+            ),
+            Err(cause) => cause.to_string(),
+        };
+        // A message of this length always fits in a record.
+        Some(encode(Reply::Refused(RemoteError::Other(cause))).unwrap_or_default())
+    }
+}
+
+impl Table {
+    /// Runs a request that was prepared for schema version `schema`, or for any if that is `None`.
+    pub(super) async fn serve(&self, schema: Option<u64>, request: &Request) -> Result<Reply, TableError> {
+        let version: &TableVersion = self;
+        let (epoch, shape) = (version.schema_epoch(), version.shape());
+        if version.is_remote() || request.uses_schema() && shape % 2 == 1 {
+            return Err(TableError::Transforming(version.name()));
+        }
+        if request.uses_schema() && schema.is_some_and(|schema| schema != version.schema().version()) {
+            let schema = serde_json::to_string(&**version.schema());
+            let schema = schema.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+            return Ok(Reply::OtherSchema { schema, since: version.current_schema_since() });
+        }
+        let reply = version.execute(request, epoch).await?;
+        if reply.has_records() && version.shape() != shape {
+            // A transformation ran during the read, so the records may mix the old and the new schema.
+            return Err(TableError::Transforming(version.name()));
+        }
+        Ok(reply)
+    }
+}
+
+impl TableVersion {
+    /// `epoch` is the schema epoch in which the request's schema version was checked.
+    async fn execute(&self, request: &Request, epoch: u64) -> Result<Reply, TableError> {
+        match request {
+            Request::Schema => Ok(Reply::Flag(true)),
+            Request::Size => self.read_barrier().await.map(|()| Reply::of_count(self.size() as u64)),
+            Request::Info => self.read_barrier().await.map(|()| Reply::Info(self.info())),
+            Request::Read(read @ (Read::Lookup(_) | Read::Step(..))) => {
+                self.read_barrier().await?;
+                read.run(&mut CurrentView(self.store()), self)
+            }
+            Request::Read(read) => {
+                self.read_barrier().await?;
+                read.run(&mut SnapshotView::new(self.store(), &self.snapshot()?), self)
+            }
+            Request::Write(write) => self.write_here(write, epoch).await,
+            Request::Clear => self.clear_here().await.map(Reply::Count),
+            Request::Commit(commit) => self.apply_commit(commit).await,
+            Request::Alter(alteration) => {
+                let altered = Box::pin(self.catalog()?.alter_here(&self.name(), alteration)).await;
+                altered.map(|()| Reply::Flag(true))
+            }
+            Request::Fence(fence) => self.fence_partition(*fence).await,
+            Request::Unfence(fence) => self.unfence_partition(*fence).await,
+            Request::OpenScan => self.open_scan().await,
+            Request::Page { session, page } => self.page_of_scan(*session, *page),
+            Request::Subscribe { is_detailed } => self.open_subscription(*is_detailed).await,
+            Request::Events { session, batch } => self.next_events(*session, *batch).await,
+            Request::TakeLease(key) => self.open_lease(key).await,
+            Request::CheckLease { session } => self.check_lease(*session).await,
+            Request::Fill { session, record, ttl_ms } => {
+                self.fill_leased(*session, record, *ttl_ms, epoch).await
+            }
+            Request::JoinQueue(keys) => self.join_queue(keys).await,
+            Request::AwaitElement { session, passes_on } => self.await_element(*session, *passes_on).await,
+            Request::Transaction(step) => self.run_transaction_step(step, epoch).await,
+            Request::Close { session } => {
+                Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })
+            }
+        }
+    }
+
+    /// Waits until this replica has every acknowledged write.
+    ///
+    /// # Errors
+    /// `Transforming` if the rows have moved; the errors of `caught_up` and `check_exists`.
+    pub(crate) async fn read_barrier(&self) -> Result<(), TableError> {
+        if self.has_left().await? { Err(TableError::Transforming(self.name())) } else { self.check_exists() }
+    }
+
+    /// The catalog of a table in a cluster.
+    pub(crate) fn catalog(&self) -> Result<Arc<Catalog>, TableError> {
+        self.router.catalog().ok_or_else(|| mnemon_store::StoreError::Closed.into())
+    }
+}
+
+impl Read {
+    /// Runs the read against a state of the table.
+    pub(crate) fn run(&self, view: &mut impl View, table: &TableVersion) -> Result<Reply, TableError> {
+        Reply::of_objects(&match self {
+            Self::Lookup(key) => reading::lookup(view, table, key)?,
+            Self::Range(range) => reading::range(view, table, range)?,
+            Self::Index { attribute, value } => {
+                reading::index_read(view, table, table.indexed_place(attribute)?, value)?
+            }
+            Self::Match(pattern) => reading::match_object(view, table, pattern)?,
+            Self::Select(query) => reading::select(view, table, query)?,
+            Self::Step(step, key) => {
+                return Ok(Reply::Keys(
+                    reading::step(view, table, *step, key.first())?.into_iter().collect(),
+                ));
+            }
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! Sessions: the state that a replica keeps for a request with several steps, such as a scan, a subscription or a
+//! transaction.
+//!
+//! The replica chooses a session's ID, so a request that was repeated on two replicas cannot mix their states.
+//! A caller finds its session by trying the replicas in turn. A session is lost when its replica stops or moves,
+//! or when the caller has been silent for too long.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use mnemon_store::TableReplica;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{Reply, Request};
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::router::Destination;
+use crate::row_transfer::random_number;
+use crate::table::Table;
+use crate::table_version::TableVersion;
+
+/// The maximum number of sessions on one node.
+const SESSIONS_MAX: usize = 1 << 18;
+
+/// The sessions of this node's replicas, by ID.
+#[derive(Default)]
+pub(crate) struct Sessions(Mutex<BTreeMap<u64, Session>>);
+
+struct Session {
+    state: Arc<dyn Any + Send + Sync>,
+    /// The rows on which the session was opened.
+    replica: Weak<TableReplica>,
+    idle_limit: Duration,
+    last_used: Instant,
+}
+
+impl Sessions {
+    /// Returns a session's state, and resets its idle time.
+    pub(crate) fn get<T: Any + Send + Sync>(&self, id: u64) -> Option<Arc<T>> {
+        let mut sessions = self.0.lock();
+        let session = sessions.get_mut(&id)?;
+        session.last_used = Instant::now();
+        session.state.clone().downcast().ok()
+    }
+
+    /// Closes a session, and returns whether it existed.
+    pub(crate) fn close(&self, id: u64) -> bool {
+        let closed = self.0.lock().remove(&id);
+        closed.is_some()
+    }
+
+    /// Closes the sessions whose callers have been silent for too long.
+    pub(crate) fn close_idle(&self) {
+        self.close_where(|session| session.last_used.elapsed() >= session.idle_limit);
+    }
+
+    /// Closes the sessions on rows that have moved or were dropped.
+    pub(crate) fn close_all_on(&self, replica: &Arc<TableReplica>) {
+        self.close_where(|session| session.replica.as_ptr() == Arc::as_ptr(replica));
+    }
+
+    fn close_where(&self, is_closed: impl Fn(&Session) -> bool) {
+        // The states are dropped after the lock is released, because that takes locks of the store.
+        let closed: Vec<_> = self.0.lock().extract_if(.., |_, session| is_closed(session)).collect();
+        drop(closed);
+    }
+}
+
+impl TableVersion {
+    /// Opens a session on this replica, and returns its ID.
+    ///
+    /// # Errors
+    /// `Aborted` if the node has too many sessions.
+    pub(crate) fn open_session<T: Any + Send + Sync>(
+        &self,
+        state: T,
+        idle_limit: Duration,
+    ) -> Result<u64, TableError> {
+        let (id, replica) = (random_number(), Arc::downgrade(self.shared_copy()));
+        let session = Session { state: Arc::new(state), replica, idle_limit, last_used: Instant::now() };
+        let mut sessions = self.router.sessions.0.lock();
+        if sessions.len() >= SESSIONS_MAX {
+            drop(sessions);
+            return Err(TableError::Aborted(format!(
+                "the node that has the table already serves {SESSIONS_MAX} transactions, scans and waiting clients"
+            )));
+        }
+        sessions.insert(id, session);
+        Ok(id)
+    }
+
+    /// Returns the state of a session that was opened on this replica.
+    pub(crate) fn session<T: Any + Send + Sync>(&self, id: u64) -> Option<Arc<T>> {
+        let replica = self.router.sessions.0.lock().get(&id)?.replica.clone();
+        self.router.sessions.get(id).filter(|_| replica.as_ptr() == Arc::as_ptr(self.shared_copy()))
+    }
+}
+
+/// The caller's handle of a session. Dropping it closes the session.
+pub(crate) struct RemoteSession {
+    table: Arc<Table>,
+    to: Destination,
+    pub(crate) id: u64,
+    is_open: bool,
+}
+
+impl RemoteSession {
+    pub(crate) fn new(table: &TableVersion, to: Destination, id: u64) -> Self {
+        Self { table: table.owner(), to, id, is_open: true }
+    }
+
+    /// Sends a request that opens a session to one partition. Returns the session and the request's own reply.
+    pub(crate) async fn open(
+        table: &TableVersion,
+        to: Destination,
+        request: Request,
+    ) -> Result<(Self, Reply), TableError> {
+        match table.ask_at(to.clone(), request).await? {
+            Reply::Session { id, reply } => Ok((Self::new(table, to, id), *reply)),
+            other => Err(other.unexpected()),
+        }
+    }
+
+    /// Sends a request to the replica that has the session. The reply is `NoSession` if the session is lost.
+    pub(crate) fn ask(&self, request: Request) -> Boxed<'static, Reply> {
+        self.table.ask_at(self.to.clone(), request)
+    }
+
+    /// Sends a request that ends the session.
+    pub(crate) fn finish(mut self, request: Request) -> Boxed<'static, Reply> {
+        self.is_open = false;
+        self.ask(request)
+    }
+}
+
+impl Drop for RemoteSession {
+    fn drop(&mut self) {
+        if !self.is_open || self.table.router.sessions.close(self.id) {
+            return;
+        }
+        // If the request cannot be delivered, the session is closed after its idle limit.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            drop(runtime.spawn(self.ask(Request::Close { session: self.id })));
+        }
+    }
+}
+
+impl Reply {
+    /// The reply to a request that has opened a session and has no other result.
+    pub(crate) fn opened(id: u64) -> Self {
+        Self::Session { id, reply: Box::new(Self::Flag(true)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::SystemClock;
+
+    use super::*;
+    use crate::catalog::Catalog;
+    use crate::schema::Schema;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_ends_when_its_caller_is_silent_or_its_table_is_dropped() {
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+        let other = catalog.create(Schema::builder("other").build().unwrap()).await.unwrap();
+        let limit = Duration::from_secs(10);
+        let [used, silent] = [1_u8, 2].map(|state| table.open_session(state, limit).unwrap());
+        assert!(other.session::<u8>(used).is_none());
+        for _ in 0..2 {
+            tokio::time::advance(limit / 2).await;
+            catalog.end_subscriptions();
+            assert_eq!(table.session::<u8>(used).as_deref(), Some(&1));
+        }
+        assert!(table.session::<u8>(silent).is_none());
+        catalog.drop_table("t").await.unwrap();
+        assert!(table.session::<u8>(used).is_none());
+    }
+}

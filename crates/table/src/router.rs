@@ -1,0 +1,294 @@
+//! The router, which runs a request where its rows are. All front ends use it, and it has their only retry
+//! loop.
+//!
+//! A front end splits a request into [`Call`]s, one for each partition. An unpartitioned table counts as one
+//! partition. The router tries each call on the replicas of its partition, and repeats it while the rows move.
+//!
+//! Invariants: a write is repeated only after a rejection, which means that it had no effect. No attempt
+//! starts after the request's deadline.
+
+mod call;
+mod destination;
+mod partial;
+mod transport;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use mnemon_store::StoreError;
+use tokio::time::{Instant, sleep};
+
+pub use call::{Attempting, Call, Outcome, Rejected};
+pub use destination::{Address, Destination, Location};
+pub use partial::{Applied, describe_partial_write};
+pub use transport::{Peer, Protocol, Transport};
+
+use crate::catalog::{Catalog, Placer};
+use crate::error::TableError;
+use crate::moves::Moves;
+use crate::remote::{Causes, Sessions};
+
+/// How long a request waits for rows that are moving.
+const MOVE_WAIT: Duration = Duration::from_secs(10);
+/// The pause between attempts doubles from the first value to the second.
+const PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
+
+/// The time limit of a whole request, including all its parts and retries.
+#[derive(Clone, Copy, Debug)]
+struct Deadline {
+    /// The limit while no quorum of replicas is reachable.
+    quorum: Instant,
+    /// The limit while the rows are moving. It is never earlier than `quorum`.
+    last: Instant,
+}
+
+/// Routes requests to replicas. All tables of a catalog share one router.
+#[derive(Default)]
+pub struct Router {
+    pub(crate) moves: Moves,
+    /// The state that this node's replicas keep for requests with several steps.
+    pub(crate) sessions: Sessions,
+    pub(crate) causes: Causes,
+    placer: OnceLock<Weak<dyn Placer>>,
+    transport: OnceLock<Weak<dyn Transport>>,
+}
+
+/// A call and the result of its last attempt.
+struct Part<C: Call> {
+    call: C,
+    reply: Option<C::Reply>,
+    next: Next,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Next {
+    Retry,
+    /// The table has been partitioned, merged or dropped, so the request must be split again.
+    Split,
+    Finish,
+}
+
+impl<C: Call> Part<C> {
+    fn all(calls: Vec<C>) -> Vec<Self> {
+        calls.into_iter().map(|call| Self { call, reply: None, next: Next::Retry }).collect()
+    }
+
+    /// Whether the call has changed nothing so far.
+    fn is_repeatable(&self) -> bool {
+        let outcome = self.reply.as_ref().map(C::outcome);
+        self.call.only_reads() || matches!(outcome, None | Some(Outcome::Rejected(_)))
+    }
+}
+
+impl Router {
+    /// Connects the router to a cluster. Only the first call has an effect.
+    pub fn connect(&self, placer: Weak<dyn Placer>, transport: Weak<dyn Transport>) {
+        let _ = self.placer.set(placer);
+        let _ = self.transport.set(transport);
+    }
+
+    pub(crate) fn placer(&self) -> Option<Arc<dyn Placer>> {
+        self.placer.get()?.upgrade()
+    }
+
+    /// The catalog, if this node is running in a cluster.
+    pub(crate) fn catalog(&self) -> Option<Arc<Catalog>> {
+        Some(self.placer()?.catalog())
+    }
+
+    fn transport(&self) -> Option<Arc<dyn Transport>> {
+        self.transport.get()?.upgrade()
+    }
+
+    fn deadline(&self) -> Deadline {
+        let quorum_wait = self.transport().map_or(Duration::ZERO, |transport| transport.quorum_wait());
+        let now = Instant::now();
+        Deadline { quorum: now + quorum_wait, last: now + quorum_wait.max(MOVE_WAIT) }
+    }
+
+    /// Runs a request, and returns each of its calls with its last reply.
+    ///
+    /// `split` returns the calls for the table's current layout, and a value that describes how to merge their
+    /// replies. It runs again if the layout changes before anything was applied.
+    ///
+    /// # Errors
+    /// The error of `split`.
+    pub async fn route<C: Call, M, E>(
+        &self,
+        mut split: impl FnMut() -> Result<(Vec<C>, M), E>,
+    ) -> Result<(Vec<(C, C::Reply)>, M), E> {
+        let (deadline, mut pause) = (self.deadline(), PAUSES[0]);
+        let (calls, mut merge) = split()?;
+        let mut parts = Part::all(calls);
+        loop {
+            self.attempt_pending(&mut parts, deadline).await;
+            let has = |next| parts.iter().any(|part| part.next == next);
+            let splits = has(Next::Split) && parts.iter().all(Part::is_repeatable);
+            if !splits && !has(Next::Retry) || Instant::now() + pause > deadline.last {
+                let replies = parts.into_iter().filter_map(|part| Some((part.call, part.reply?)));
+                return Ok((replies.collect(), merge));
+            }
+            sleep(pause).await;
+            pause = PAUSES[1].min(pause * 2);
+            if splits {
+                let calls;
+                (calls, merge) = split()?;
+                parts = Part::all(calls);
+            }
+        }
+    }
+
+    /// Runs one call that cannot be split again. It fails with `Transforming` if its partition ceases to exist.
+    pub async fn call<C: Call>(&self, call: C) -> C::Reply {
+        let table = call.destination().table().to_owned();
+        let mut call = Some(call);
+        let routed = self.route(|| call.take().map(|call| (vec![call], ())).ok_or(())).await;
+        match routed.ok().and_then(|(mut replies, ())| replies.pop()) {
+            Some((_, reply)) => reply,
+            None => C::failed(TableError::Transforming(table)),
+        }
+    }
+
+    async fn attempt_pending<C: Call>(&self, parts: &mut [Part<C>], deadline: Deadline) {
+        if let [only] = parts {
+            return self.attempt(only, deadline).await;
+        }
+        let mut attempts = Vec::new();
+        for part in parts {
+            if part.next == Next::Retry {
+                attempts.push(self.attempt(part, deadline));
+            }
+        }
+        join_all(attempts).await;
+    }
+
+    async fn attempt<C: Call>(&self, part: &mut Part<C>, deadline: Deadline) {
+        let (call, to) = (&part.call, part.call.destination());
+        let was_moving = self.is_moving(to);
+        // During a move, other nodes may already be writing to the new location.
+        if to.is_for_client()
+            && self.moves.has(to.table())
+            && let Err(cause) = self.moves.agreed().await
+        {
+            (part.reply, part.next) = (Some(C::failed(cause)), Next::Finish);
+            return;
+        }
+        let location = call.locate();
+        let reply = match &location {
+            Location::Here { table, group } => self.try_replicas(call, Some(table), *group, deadline).await,
+            Location::Remote { group } => self.try_replicas(call, None, Some(*group), deadline).await,
+            Location::Missing(cause) => C::failed(cause.clone()),
+            Location::Outdated => C::failed(TableError::Transforming(to.table().to_owned())),
+        };
+        let outcome = C::outcome(&reply);
+        part.reply = Some(reply);
+        part.next = match outcome {
+            _ if matches!(location, Location::Outdated) => Next::Split,
+            Outcome::Unknown if call.only_reads() => Next::Retry,
+            Outcome::Done | Outcome::Unknown => Next::Finish,
+            Outcome::Rejected(rejected) => {
+                let is_transient = was_moving || self.is_transient(call, &location, rejected, deadline).await;
+                if is_transient && rejected != Rejected::Unavailable { Next::Retry } else { Next::Finish }
+            }
+        };
+    }
+
+    fn is_moving(&self, to: &Destination) -> bool {
+        self.moves.has(to.table()) || self.moves.has(to.name())
+    }
+
+    /// Whether a call that was rejected at `tried` may succeed before the deadline.
+    async fn is_transient<C: Call>(
+        &self,
+        call: &C,
+        tried: &Location,
+        rejected: Rejected,
+        deadline: Deadline,
+    ) -> bool {
+        let to = call.destination();
+        let has_moved = || self.is_moving(to) || !call.locate().is_same(tried);
+        match (rejected, tried) {
+            (Rejected::StaleSchema, _) => true,
+            _ if has_moved() => true,
+            // Only a move or the loss of its replicas locks or removes a partition.
+            (Rejected::Locked | Rejected::Loading, _) if to.is_partition() => true,
+            (Rejected::NoTable, _) => to.is_partition() && to.is_for_client(),
+            // The table's group may have locked it for a move that this node has not heard of yet.
+            (Rejected::Locked, Location::Here { group: Some(_), .. } | Location::Remote { .. }) => {
+                self.moves.agreed().await.is_ok() && has_moved()
+            }
+            (Rejected::NoQuorum | Rejected::NoReplica | Rejected::Loading, Location::Remote { group }) => {
+                Instant::now() < deadline.quorum
+                    && self.transport().is_some_and(|transport| !transport.is_down(*group))
+            }
+            _ => false,
+        }
+    }
+
+    /// Tries a call on each replica in turn, until one runs it. `here` is this node's replica.
+    async fn try_replicas<C: Call>(
+        &self,
+        call: &C,
+        mut here: Option<&Arc<crate::Table>>,
+        group: Option<u32>,
+        deadline: Deadline,
+    ) -> C::Reply {
+        let cluster = group.zip(self.transport());
+        let mut nodes = match &cluster {
+            Some((group, transport)) if call.needs_first_replica() => Some(transport.replicas(*group).into()),
+            _ => None::<VecDeque<u128>>,
+        };
+        let (mut rejection, mut has_asked_all) = (None, false);
+        while rejection.is_none() || Instant::now() < deadline.last {
+            let is_own_turn = nodes.as_ref().zip(cluster.as_ref()).is_none_or(|(nodes, (_, transport))| {
+                nodes.front().is_none_or(|first| *first == transport.own_node())
+            });
+            let reply = if let Some(table) = here.take_if(|_| is_own_turn) {
+                let reply = call.run_here(table.clone()).await;
+                if C::outcome(&reply) == Outcome::Rejected(Rejected::NoQuorum) {
+                    // The local replica has already waited for a quorum.
+                    return reply;
+                }
+                reply
+            } else {
+                let Some((group, transport)) = &cluster else { break };
+                let nodes = nodes.get_or_insert_with(|| transport.replicas(*group).into());
+                if nodes.is_empty() && !std::mem::replace(&mut has_asked_all, true) {
+                    // While a group moves, its replicas may be on other nodes than its placement says.
+                    nodes.extend(transport.other_nodes(*group));
+                }
+                let Some(node) = nodes.pop_front() else { break };
+                if node == transport.own_node() {
+                    continue;
+                }
+                let address = Address::new(call.destination().clone(), *group);
+                let Some(reply) = call.run_on(Peer::new(transport.clone(), node), address).await else {
+                    continue;
+                };
+                reply
+            };
+            let outcome = C::outcome(&reply);
+            if !outcome.allows_failover(call.only_reads()) {
+                return reply;
+            }
+            if rejection.is_none() || outcome != Outcome::Rejected(Rejected::Unavailable) {
+                rejection = Some(reply);
+            }
+        }
+        rejection.unwrap_or_else(|| {
+            let cause = cluster.map(|(group, transport)| transport.describe_outage(group));
+            C::failed(cause.map_or(StoreError::Closed, StoreError::NoQuorum).into())
+        })
+    }
+}
+
+impl std::fmt::Debug for Router {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Router").finish_non_exhaustive()
+    }
+}

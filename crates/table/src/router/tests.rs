@@ -1,0 +1,137 @@
+//! Tests of the retry rules, with scripted replicas and a paused clock.
+
+use parking_lot::Mutex;
+
+use super::*;
+use crate::catalog::Placing;
+use crate::table::Table;
+
+const QUORUM_WAIT: Duration = Duration::from_secs(5);
+
+/// A group whose replicas are on nodes 1 and 2. This node is 0.
+struct TwoReplicas;
+
+impl Transport for TwoReplicas {
+    fn own_node(&self) -> u128 {
+        0
+    }
+
+    fn replicas(&self, _: u32) -> Vec<u128> {
+        vec![1, 2]
+    }
+
+    fn other_nodes(&self, _: u32) -> Vec<u128> {
+        vec![0]
+    }
+
+    fn send(&self, _: u128, _: Protocol, _: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn quorum_wait(&self) -> Duration {
+        QUORUM_WAIT
+    }
+
+    fn is_down(&self, _: u32) -> bool {
+        false
+    }
+
+    fn describe_outage(&self, _: u32) -> String {
+        String::new()
+    }
+}
+
+/// A call whose attempts have these outcomes. The last one repeats. Without any, its destination is outdated.
+struct Scripted {
+    to: Destination,
+    only_reads: bool,
+    outcomes: Vec<Outcome>,
+    tried: Mutex<Vec<u128>>,
+}
+
+fn scripted(only_reads: bool, outcomes: &[Outcome]) -> Scripted {
+    let (to, tried) = (Destination::changing("t~0"), Mutex::default());
+    Scripted { to, only_reads, outcomes: outcomes.to_vec(), tried }
+}
+
+impl Call for Scripted {
+    type Reply = Outcome;
+
+    fn destination(&self) -> &Destination {
+        &self.to
+    }
+
+    fn locate(&self) -> Location {
+        if self.outcomes.is_empty() { Location::Outdated } else { Location::Remote { group: 1 } }
+    }
+
+    fn only_reads(&self) -> bool {
+        self.only_reads
+    }
+
+    fn run_here(&self, _: Arc<Table>) -> Attempting<'_, Outcome> {
+        unreachable!("this node has no replica")
+    }
+
+    fn run_on(&self, peer: Peer, _: Address) -> Attempting<'_, Option<Outcome>> {
+        let mut tried = self.tried.lock();
+        let outcome = self.outcomes.get(tried.len()).or(self.outcomes.last()).copied();
+        tried.push(peer.node());
+        Box::pin(std::future::ready(outcome))
+    }
+
+    fn failed(error: TableError) -> Outcome {
+        Outcome::of(&error)
+    }
+
+    fn outcome(reply: &Outcome) -> Outcome {
+        *reply
+    }
+}
+
+/// Routes a request that is split into the next of `layouts` each time. Returns each final call's outcome and
+/// the nodes that it tried.
+async fn route(layouts: Vec<Vec<Scripted>>) -> Vec<(Outcome, Vec<u128>)> {
+    let (router, transport) = (Router::default(), Arc::new(TwoReplicas) as Arc<dyn Transport>);
+    assert!(router.transport.set(Arc::downgrade(&transport)).is_ok());
+    let mut layouts = layouts.into_iter();
+    let (parts, ()) = router.route(|| layouts.next().map(|calls| (calls, ())).ok_or(())).await.unwrap();
+    parts.into_iter().map(|(call, outcome)| (outcome, call.tried.into_inner())).collect()
+}
+
+const LOCKED: Outcome = Outcome::Rejected(Rejected::Locked);
+const NO_QUORUM: Outcome = Outcome::Rejected(Rejected::NoQuorum);
+
+#[tokio::test(start_paused = true)]
+async fn only_a_read_is_repeated_after_an_unknown_outcome() {
+    let outcomes = [Outcome::Unknown, Outcome::Done];
+    let results = route(vec![vec![scripted(true, &outcomes), scripted(false, &outcomes)]]).await;
+    assert_eq!(results, [(Outcome::Done, vec![1, 2]), (Outcome::Unknown, vec![1])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_part_is_retried_without_repeating_the_others() {
+    let parts = vec![scripted(false, &[Outcome::Done]), scripted(false, &[LOCKED, NO_QUORUM, Outcome::Done])];
+    assert_eq!(route(vec![parts]).await, [(Outcome::Done, vec![1]), (Outcome::Done, vec![1, 1, 2])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_is_split_again_only_if_nothing_was_applied() {
+    let layouts = |only_reads| {
+        let first = vec![scripted(only_reads, &[Outcome::Done]), scripted(only_reads, &[])];
+        vec![first, vec![scripted(only_reads, &[Outcome::Done])]]
+    };
+    assert_eq!(route(layouts(true)).await, [(Outcome::Done, vec![1])]);
+    assert_eq!(route(layouts(false)).await, [(Outcome::Done, vec![1]), (LOCKED, vec![])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_deadline_covers_all_layouts_and_retries() {
+    for (outcome, limit) in [(LOCKED, MOVE_WAIT), (NO_QUORUM, QUORUM_WAIT)] {
+        let mut layouts: Vec<_> = (0..30).map(|_| vec![scripted(false, &[])]).collect();
+        layouts.push(vec![scripted(false, &[outcome])]);
+        let started = Instant::now();
+        assert_eq!(route(layouts).await[0].0, outcome);
+        assert!(started.elapsed().abs_diff(limit) <= PAUSES[1], "{outcome:?}: {:?}", started.elapsed());
+    }
+}

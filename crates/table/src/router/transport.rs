@@ -1,0 +1,73 @@
+//! The network as the router sees it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::Placing;
+
+/// The front end that decodes a forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Protocol {
+    /// Commands of RESP clients.
+    Commands,
+    /// An operation on a table handle. See [`Catalog::serve`](crate::Catalog::serve).
+    Operation,
+}
+
+/// Finds the nodes of a replication group and sends requests to them.
+pub trait Transport: Send + Sync {
+    /// The ID of this node.
+    fn own_node(&self) -> u128;
+
+    /// The reachable nodes that are assigned a replica of the group, in the same order on every node.
+    fn replicas(&self, group: u32) -> Vec<u128>;
+
+    /// The reachable nodes that are not assigned a replica of the group.
+    fn other_nodes(&self, group: u32) -> Vec<u128>;
+
+    /// Sends a request at most once. The result is `None` if the node did not run it, and otherwise its reply,
+    /// `OutcomeUnknown` or `TooLarge`.
+    fn send(&self, node: u128, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>>;
+
+    /// How long a request waits for a quorum.
+    fn quorum_wait(&self) -> Duration;
+
+    /// Whether all nodes of the group have been unreachable for longer than [`quorum_wait`](Self::quorum_wait).
+    fn is_down(&self, group: u32) -> bool;
+
+    /// The error message for a request that no node of the group has run.
+    fn describe_outage(&self, group: u32) -> String;
+}
+
+/// Another node, on which the router has decided to try a call.
+#[derive(Clone)]
+pub struct Peer {
+    transport: Arc<dyn Transport>,
+    node: u128,
+}
+
+impl Peer {
+    pub(super) fn new(transport: Arc<dyn Transport>, node: u128) -> Self {
+        Self { transport, node }
+    }
+
+    /// The node's ID.
+    #[must_use]
+    pub fn node(&self) -> u128 {
+        self.node
+    }
+
+    /// Same as [`Transport::send`].
+    #[must_use]
+    pub fn send(&self, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+        self.transport.send(self.node, protocol, request)
+    }
+}
+
+impl std::fmt::Debug for Peer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Peer").field("node", &self.node).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,346 @@
+//! The reads and writes of a transaction. Each runs on this node's replica, or is sent to a node that has one.
+
+use mnemon_store::{Kind, Row};
+use mnemon_term::{Record, RecordRef, Term, TermRef};
+
+use super::Transaction;
+use super::remote::Action;
+use crate::error::TableError;
+use crate::object::{Object, objects};
+use crate::prepared::Prepared;
+use crate::query::{Pattern, Query};
+use crate::reading::{self, KeyRange, Step};
+use crate::remote::{Read, Write};
+use crate::table::Table;
+use crate::table_version::TableVersion;
+
+impl Transaction {
+    /// The record under a key, with this transaction's own writes; in a bag, the first.
+    ///
+    /// # Errors
+    /// `Conflict` if the attempt must be retried (return it from the closure), `NoTransaction`, `TooLarge`, `CrossGroup`.
+    pub async fn read(&self, table: &Table, key: &Term) -> Result<Option<Object>, TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) =
+                self.run_elsewhere(table, &|| Ok(Action::Read(Read::Lookup(key.clone())).into())).await?
+        {
+            return Ok(reply.objects()?.into_iter().next());
+        }
+        self.reading(table, |view, table| reading::read(view, table, key))
+    }
+
+    /// All records under a key.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn lookup(&self, table: &Table, key: &Term) -> Result<Vec<Object>, TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) =
+                self.run_elsewhere(table, &|| Ok(Action::Read(Read::Lookup(key.clone())).into())).await?
+        {
+            return reply.objects();
+        }
+        self.reading(table, |view, table| reading::lookup(view, table, key))
+    }
+
+    /// Writes a record; in a bag, adds it.
+    ///
+    /// # Errors
+    /// `BadRecord`, `ReadOnly`, `ReadOnlyTransaction`; as `read`.
+    pub async fn write(
+        &self,
+        table: &Table,
+        record: impl Into<Prepared<RecordRef<'_>>>,
+    ) -> Result<(), TableError> {
+        let Prepared { value: record, schema_epoch } = record.into();
+        if !self.is_local_to_group(table)
+            && let Some(reply) = self
+                .run_elsewhere(table, &|| {
+                    Ok(Prepared::new(
+                        schema_epoch,
+                        Action::Write(Write::Put { record: record.to_record()?, ttl_ms: None }),
+                    ))
+                })
+                .await?
+        {
+            return reply.flag().map(drop);
+        }
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
+        let key = current.record_key(record)?;
+        attempt.write(&current, &key, record, current.default_expires_at())
+    }
+
+    /// Writes a record only if its key is absent. Returns whether it was written.
+    ///
+    /// # Errors
+    /// Same as `write`.
+    pub async fn insert_new(
+        &self,
+        table: &Table,
+        record: impl Into<Prepared<RecordRef<'_>>>,
+    ) -> Result<bool, TableError> {
+        let Prepared { value: record, schema_epoch } = record.into();
+        if !self.is_local_to_group(table)
+            && let Some(reply) = self
+                .run_elsewhere(table, &|| {
+                    Ok(Prepared::new(schema_epoch, Action::Write(Write::InsertNew(record.to_record()?))))
+                })
+                .await?
+        {
+            return reply.flag();
+        }
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
+        let key = current.record_key(record)?;
+        if attempt.row(&current, &key)?.is_some() {
+            return Ok(false);
+        }
+        attempt.write(&current, &key, record, current.default_expires_at()).map(|()| true)
+    }
+
+    /// Deletes all records under a key.
+    ///
+    /// # Errors
+    /// Same as `write`.
+    pub async fn delete(&self, table: &Table, key: &Term) -> Result<(), TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) =
+                self.run_elsewhere(table, &|| Ok(Action::Write(Write::Delete(key.clone())).into())).await?
+        {
+            return reply.flag().map(drop);
+        }
+        let key = table.key(key);
+        let (mut attempt, current) = self.enter_for_write(table, u64::MAX)?;
+        attempt.delete(&current, &key);
+        Ok(())
+    }
+
+    /// Deletes the record that equals this one.
+    ///
+    /// # Errors
+    /// Same as `write`.
+    pub async fn delete_object(
+        &self,
+        table: &Table,
+        record: impl Into<Prepared<RecordRef<'_>>>,
+    ) -> Result<(), TableError> {
+        let Prepared { value: record, schema_epoch } = record.into();
+        if !self.is_local_to_group(table)
+            && let Some(reply) = self
+                .run_elsewhere(table, &|| {
+                    Ok(Prepared::new(schema_epoch, Action::Write(Write::DeleteObject(record.to_record()?))))
+                })
+                .await?
+        {
+            return reply.flag().map(drop);
+        }
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
+        let key = current.record_key(record)?;
+        attempt.delete_object(&current, &key, record)
+    }
+
+    /// Adds to an integer attribute and returns the new value. A missing record is created with nil in its other attributes.
+    ///
+    /// # Errors
+    /// `Refused`; as `write`.
+    pub async fn update_counter(
+        &self,
+        table: &Table,
+        key: &Term,
+        attribute: impl Into<Prepared<u16>>,
+        by: i64,
+    ) -> Result<i64, TableError> {
+        let Prepared { value: attribute, schema_epoch } = attribute.into();
+        if !self.is_local_to_group(table)
+            && let Some(reply) = self
+                .run_elsewhere(table, &|| {
+                    Ok(Prepared::new(
+                        schema_epoch,
+                        Action::Write(Write::Count { key: key.clone(), attribute, by }),
+                    ))
+                })
+                .await?
+        {
+            return reply.count();
+        }
+        let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
+        let bytes = current.key(key);
+        let row = attempt.row(&current, &bytes)?;
+        let (sum, record) = current.counted(row.as_ref(), key, attribute, by)?;
+        let expires_at = row.as_ref().map_or_else(|| current.default_expires_at(), Row::expires_at);
+        attempt.write(&current, &bytes, record.as_ref(), expires_at)?;
+        Ok(sum)
+    }
+
+    /// The first key; see [`TableVersion::dirty_first`].
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn first(&self, table: &Table) -> Result<Option<Term>, TableError> {
+        self.step(table, Step::First, None).await
+    }
+
+    /// The last key.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn last(&self, table: &Table) -> Result<Option<Term>, TableError> {
+        self.step(table, Step::Last, None).await
+    }
+
+    /// The key after this one.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn next(&self, table: &Table, key: &Term) -> Result<Option<Term>, TableError> {
+        self.step(table, Step::Next, Some(key)).await
+    }
+
+    /// The key before this one.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn prev(&self, table: &Table, key: &Term) -> Result<Option<Term>, TableError> {
+        self.step(table, Step::Prev, Some(key)).await
+    }
+
+    async fn step(&self, table: &Table, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) = self
+                .run_elsewhere(table, &|| {
+                    Ok(Action::Read(Read::Step(step, key.cloned().into_iter().collect())).into())
+                })
+                .await?
+        {
+            return reply.key();
+        }
+        self.reading(table, |view, table| reading::step(view, table, step, key))
+    }
+
+    /// The records of a range of keys. `ordered_set` only.
+    ///
+    /// # Errors
+    /// `Unsupported`; as `read`.
+    pub async fn range(&self, table: &Table, range: &KeyRange) -> Result<Vec<Object>, TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) =
+                self.run_elsewhere(table, &|| Ok(Action::Read(Read::Range(range.clone())).into())).await?
+        {
+            return reply.objects();
+        }
+        self.reading(table, |view, table| reading::range(view, table, range))
+    }
+
+    /// The records whose indexed attribute equals a value.
+    ///
+    /// # Errors
+    /// `NoIndex`; as `read`.
+    pub async fn index_read(
+        &self,
+        table: &Table,
+        attribute: &str,
+        value: &Term,
+    ) -> Result<Vec<Object>, TableError> {
+        let read = || Read::Index { attribute: attribute.to_owned(), value: value.clone() };
+        if !self.is_local_to_group(table)
+            && let Some(reply) = self.run_elsewhere(table, &|| Ok(Action::Read(read()).into())).await?
+        {
+            return reply.objects();
+        }
+        self.reading(table, |view, table| {
+            reading::index_read(view, table, table.indexed_place(attribute)?, value)
+        })
+    }
+
+    /// The records that match a pattern.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn match_object(&self, table: &Table, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) =
+                self.run_elsewhere(table, &|| Ok(Action::Read(Read::Match(pattern.clone())).into())).await?
+        {
+            return reply.objects();
+        }
+        self.reading(table, |view, table| reading::match_object(view, table, pattern))
+    }
+
+    /// The records that match a query.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn select(&self, table: &Table, query: &Query) -> Result<Vec<Object>, TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) =
+                self.run_elsewhere(table, &|| Ok(Action::Read(Read::Select(query.clone())).into())).await?
+        {
+            return reply.objects();
+        }
+        self.reading(table, |view, table| reading::select(view, table, query))
+    }
+
+    /// Folds all records.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn fold<A>(
+        &self,
+        table: &Table,
+        start: A,
+        mut step: impl FnMut(A, RecordRef<'_>) -> A,
+    ) -> Result<A, TableError> {
+        self.fold_objects(table, start, |sum, object| step(sum, object.record())).await
+    }
+
+    /// Same as `fold`, with the version of each record.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn fold_objects<A>(
+        &self,
+        table: &Table,
+        start: A,
+        step: impl FnMut(A, &Object) -> A,
+    ) -> Result<A, TableError> {
+        if !self.is_local_to_group(table)
+            && let Some(reply) =
+                self.run_elsewhere(table, &|| Ok(Action::Read(Read::Select(Query::all())).into())).await?
+        {
+            return Ok(reply.objects()?.iter().fold(start, step));
+        }
+        self.reading(table, |view, table| reading::fold(view, table, start, step))
+    }
+}
+
+impl TableVersion {
+    /// Applies a counter update to a row, and returns the new value and record.
+    fn counted(
+        &self,
+        row: Option<&Row>,
+        key: &Term,
+        attribute: u16,
+        by: i64,
+    ) -> Result<(i64, Record), TableError> {
+        let refused = |cause| TableError::Refused { table: self.name(), cause };
+        if self.kind() == Kind::Bag {
+            return Err(TableError::Unsupported { table: self.name(), cause: "bags cannot hold counters" });
+        }
+        let place = usize::from(attribute);
+        let record = match row.and_then(|row| objects(row).into_iter().next()) {
+            Some(object) => object.to_record()?,
+            None => {
+                let initial = self.initial_record(key, attribute)?;
+                self.schema().admit(initial).map_err(|_| refused(mnemon_store::OpError::Missing))?
+            }
+        };
+        let Some(TermRef::Int(present)) = record.as_ref().get(place).filter(|_| place > 0) else {
+            return Err(refused(mnemon_store::OpError::NotACounter));
+        };
+        let sum = present.checked_add(by).ok_or_else(|| refused(mnemon_store::OpError::Overflow))?;
+        let schema = self.schema();
+        if schema.counter_range(attribute).is_some_and(|range| !range.contains(&sum)) {
+            return Err(refused(mnemon_store::OpError::OutOfRange { sum }));
+        }
+        Ok((sum, record.as_ref().with(place, &Term::Int(sum))?))
+    }
+}
