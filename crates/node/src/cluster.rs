@@ -17,6 +17,7 @@ mod founding;
 mod group_links;
 mod groups;
 mod hash_seed;
+mod introductions;
 mod joining;
 mod leaving;
 mod local_databases;

@@ -96,7 +96,15 @@ impl GroupLinks {
 
     fn send_on(&self, class: Class, to: u64, mut frame: Vec<u8>) {
         if let Some(node) = self.numbers.node_of(to) {
-            frame.extend_from_slice(&self.own.load(Ordering::Relaxed).to_le_bytes());
+            let own = self.own.load(Ordering::Relaxed);
+            // Only a member that joined earlier can have missed this node's admission.
+            if self.group == MAIN
+                && to < own
+                && let Some(introduction) = self.peers.introductions.record_sent(to)
+            {
+                self.peers.links().send(node, class, introduction);
+            }
+            frame.extend_from_slice(&own.to_le_bytes());
             frame.extend_from_slice(&self.group.to_le_bytes());
             frame.push(CONSENSUS);
             // Raft retransmits lost messages.

@@ -22,7 +22,8 @@ use super::copies::Copies;
 use super::departures::Departures;
 use super::discovering::Beacon;
 use super::eventual::EventualReplicas;
-use super::group_links::MemberMap;
+use super::group_links::{MAIN, MemberMap};
+use super::introductions::{INTRODUCTION, Introductions};
 use super::read_hints::{READ_HINTS, receive_read_hints};
 use super::service::{decode, encode};
 use super::sightings::{FailureDetector, GOSSIP_MESSAGE, NodeLiveness};
@@ -79,6 +80,7 @@ pub(crate) struct Peers {
     pub(super) beacon: Option<Beacon>,
     /// The members of the main group.
     pub(super) members: Arc<MemberMap>,
+    pub(super) introductions: Introductions,
     /// Members to which there is no connection.
     absent: RwLock<HashMap<NodeId, Absence>>,
     /// Nodes that have been connected since startup.
@@ -120,6 +122,7 @@ impl Peers {
             own,
             beacon,
             members: Arc::default(),
+            introductions: Introductions::default(),
             absent: RwLock::default(),
             met: Mutex::default(),
             runtime: Handle::current(),
@@ -182,7 +185,7 @@ impl Peers {
         self.processes.get()
     }
 
-    /// Dispatches a message from a member.
+    /// Dispatches a message. Only an introduction is accepted from a node that is not a known member.
     pub(super) fn receive(
         &self,
         copies: &Copies,
@@ -190,12 +193,18 @@ impl Peers {
         from: &Peer,
         mut message: Vec<u8>,
     ) {
+        let is_member = self.members.number_of(from.node).is_some();
         match message.pop() {
+            Some(INTRODUCTION) if !is_member => self.receive_introduction(copies, from.node, &message),
+            _ if !is_member => {}
             Some(CONSENSUS) => {
                 let Some((rest, group)) = message.split_last_chunk() else { return };
                 let Some((frame, number)) = rest.split_last_chunk() else { return };
                 if let Some(copy) = copies.get(u32::from_le_bytes(*group)) {
                     let number = u64::from_le_bytes(*number);
+                    if copy.links.group() == MAIN {
+                        self.introductions.record_received(number);
+                    }
                     copy.links.numbers().meet(number, from.node);
                     copy.member.receive(number, frame);
                 }
@@ -218,7 +227,7 @@ impl Peers {
                     receive_read_hints(&catalog, &message);
                 }
             }
-            // Ignore message types of newer versions.
+            // Ignore introductions from known members, and message types of newer versions.
             _ => {}
         }
     }
@@ -287,6 +296,7 @@ impl Peers {
 
     /// Records the members' addresses and forgets the nodes in `gone`.
     pub(super) fn follow_members<'n>(&self, members: &[Member], gone: impl Iterator<Item = &'n NodeId>) {
+        self.introductions.set_members(members);
         for member in members.iter().filter(|member| NodeId(member.node) != self.own) {
             self.links.know(NodeId(member.node), &member.address);
         }

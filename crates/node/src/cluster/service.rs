@@ -168,9 +168,7 @@ impl Service {
 
 impl Handler for Service {
     fn receive(&self, from: &Peer, message: Vec<u8>) {
-        if let Some((peers, copies)) = self.peers.upgrade().zip(self.copies.upgrade())
-            && peers.members.number_of(from.node).is_some()
-        {
+        if let Some((peers, copies)) = self.peers.upgrade().zip(self.copies.upgrade()) {
             peers.receive(&copies, &self.catalog, from, message);
         }
     }
