@@ -108,8 +108,12 @@ fn follows_a_drop_during_a_fault(table: &str, message: &str, timeline: &[String]
         match words[..] {
             [_, "FAULT", .., "begins"] => active_faults += 1,
             [_, "FAULT", .., "ends"] => active_faults = active_faults.saturating_sub(1),
-            [_, "operator", _, "T.CREATE" | "T.PLACE", name, ..] if name == table => {
+            [_, "operator", _, "T.CREATE", name, ..] if name == table => {
                 is_on_all_nodes = line.contains(" COPIES all");
+            }
+            // A placement that has not succeeded may leave the table where it was.
+            [_, "operator", _, "T.PLACE", name, .., last] if name == table => {
+                is_on_all_nodes = line.contains(" COPIES all") && (is_on_all_nodes || last == "OK");
             }
             [_, "operator", _, "T.COPY", _, name, ..] if name == table => is_on_all_nodes = false,
             [_, "operator", _, "T.DROP", name, "OK"] if name.strip_suffix(':') == Some(table) => {
