@@ -1,5 +1,6 @@
 //! Proposals and appends are resent if they were lost, but not if they are only slow.
 
+use mnemon_store::Replica as _;
 use std::sync::atomic::Ordering;
 
 use mnemon_sim::Seed;

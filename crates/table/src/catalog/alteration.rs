@@ -22,14 +22,18 @@ impl Catalog {
     /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
     /// added in these cases.
     pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
-        self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned())).await
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::AddIndex(attribute.to_owned())).await;
+        }
+        self.add_index_in_background(name, attribute).await
+    }
+
+    fn is_altered_elsewhere(&self, name: &str) -> bool {
+        matches!(self.alterable_table(name), Err(TableError::NoCopy { .. }))
     }
 
     /// Changes a table's schema on a node that has a replica.
-    async fn alter_anywhere(self: &Arc<Self>, name: &str, alteration: Alteration) -> Result<(), TableError> {
-        if !matches!(self.alterable_table(name), Err(TableError::NoCopy { .. })) {
-            return self.alter_here(name, &alteration).await;
-        }
+    async fn alter_elsewhere(&self, name: &str, alteration: Alteration) -> Result<(), TableError> {
         let table = self.table_anywhere(name)?;
         table.ask(Request::Alter(alteration)).await?.flag()?;
         // This only updates the handle's schema. If it fails, the handle's next request does so.
@@ -99,8 +103,11 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
-    pub async fn del_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
-        self.alter_anywhere(name, Alteration::DropIndex(attribute.to_owned())).await
+    pub async fn del_table_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::DropIndex(attribute.to_owned())).await;
+        }
+        self.remove_index(name, attribute).await
     }
 
     async fn remove_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
@@ -119,24 +126,22 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`; `BadSchema` for 0.
-    pub async fn change_table_ttl(
-        self: &Arc<Self>,
-        name: &str,
-        ttl_ms: Option<u64>,
-    ) -> Result<(), TableError> {
-        self.alter_anywhere(name, Alteration::TimeToLive { ttl_ms }).await
+    pub async fn change_table_ttl(&self, name: &str, ttl_ms: Option<u64>) -> Result<(), TableError> {
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::TimeToLive { ttl_ms }).await;
+        }
+        self.change_setting(name, |schema| schema.ttl_ms(ttl_ms)).await
     }
 
     /// Makes a table read-only, or writable again.
     ///
     /// # Errors
     /// `NoTable`; `DiscFull`, `Store`: the mode is unchanged.
-    pub async fn change_table_access_mode(
-        self: &Arc<Self>,
-        name: &str,
-        access: AccessMode,
-    ) -> Result<(), TableError> {
-        self.alter_anywhere(name, Alteration::Access(access)).await
+    pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::Access(access)).await;
+        }
+        self.change_setting(name, |schema| schema.access(access)).await
     }
 
     async fn change_setting(
