@@ -120,7 +120,9 @@ defmodule Mnemon do
         coins - 10
       end)
 
-  Answers `{:ok, result of the function}`. After a conflict the function runs again, so it must do nothing that may not be done twice.
+  Answers `{:ok, result of the function}`. After a conflict the function runs again, so it must be safe to repeat.
+
+  Any node can run the transaction. A node without a replica of the tables adds a round trip to each step.
   """
   @spec transaction(node() | [node()], (transaction() -> result)) :: {:ok, result} | failure()
         when result: term()

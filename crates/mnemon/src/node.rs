@@ -220,8 +220,9 @@ impl Node {
         Table::of(table)
     }
 
-    /// Waits until the given tables are loaded, like Mnesia's `wait_for_tables`. Needed only on a node that
-    /// has a data directory and is configured to [load in the background](NodeBuilder::load_in_background).
+    /// Waits until the given tables are loaded, like Mnesia's `wait_for_tables`. Use it on a node that
+    /// [loads in the background](NodeBuilder::load_in_background). A remote or partitioned table counts as
+    /// loaded once all its partitions reply.
     ///
     /// # Errors
     /// [`Error::Loading`] for the first table that is still loading after `timeout`; [`Error::NotLoaded`] if
@@ -306,8 +307,8 @@ impl Node {
     }
 
     /// Splits a table and its records into `partitions` partitions with `copies` replicas each, while it
-    /// stays readable and writable. Handles remain valid, but subscriptions end, and the restrictions of [a
-    /// partitioned table](crate::TableBuilder::partitioned) apply afterwards.
+    /// stays readable and writable. Handles remain valid, and subscribers receive `Lagged`. The restrictions
+    /// of [a partitioned table](crate::TableBuilder::partitioned) apply afterwards.
     ///
     /// # Errors
     /// [`Error::BadSchema`] if `copies` exceeds the number of nodes; [`Error::Unsupported`] if the table is
@@ -317,7 +318,7 @@ impl Node {
         self.0.catalog.partition_table(table, partitions, copies, None).await
     }
 
-    /// Runs `body` as a transaction over any tables of this node. Its reads see a consistent state. Its
+    /// Runs `body` as a transaction over tables that are on the same nodes. Its reads see a consistent state. Its
     /// writes are applied atomically, and only if everything it read is still unchanged.
     ///
     /// `body` may run more than once: after a conflict it is retried, for up to 5 seconds from the first

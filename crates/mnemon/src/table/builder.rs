@@ -158,9 +158,9 @@ impl<T> TableBuilder<T> {
     /// rest open it. By default a replicated table is stored in RAM and on disk, and a commit returns once a
     /// quorum has synced it.
     ///
-    /// A node without a replica forwards single operations to a node that has one. Transactions, snapshots,
-    /// subscriptions, `fetch` and the `dirty_` methods need a local replica; without one they return
-    /// [`Error::NoCopy`], which lists the nodes that have one.
+    /// A node without a replica forwards calls to a node that has one, with a round trip for each step of a
+    /// transaction. The `dirty_` methods, and changes of the table's record type, storage or placement, need a
+    /// local replica. Without one they return [`Error::NoCopy`], which lists the nodes that have one.
     pub fn copies(self, placement: Placement) -> Self {
         self.with(|schema| schema.placement(placement))
     }
@@ -171,9 +171,10 @@ impl<T> TableBuilder<T> {
     /// dozen nodes.
     ///
     /// Any node can read, write, count, query and subscribe to the whole table. String keys with the same
-    /// `{tag}` belong to the same partition. A transaction must access records by key within one partition,
-    /// or it fails with [`Error::CrossPartition`]. Snapshots, `fetch`, the `dirty_` methods and schema
-    /// changes fail with [`Error::Unsupported`]. [`max_entries`](Self::max_entries) and
+    /// `{tag}` belong to the same partition. A transaction must stay within one partition, or it fails with
+    /// [`Error::CrossPartition`]. Its searches must restrict the key to one `{tag}`. Other searches in a
+    /// transaction, snapshots of several partitions, the `dirty_` methods and schema changes fail with
+    /// [`Error::Unsupported`]. [`max_entries`](Self::max_entries) and
     /// [`max_bytes`](Self::max_bytes) are divided among the partitions. To partition an existing table, use
     /// [`Node::partition_table`](crate::Node::partition_table).
     pub fn partitioned(self, partitions: u32) -> Self {

@@ -193,7 +193,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Returns all records and the commit clock at which they were read. O(n).
     ///
     /// # Errors
-    /// The errors common to all multi-record reads.
+    /// [`Error::Unsupported`] if the table has several partitions; the errors common to all multi-record reads.
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
         budget::consume().await;
         let (mut records, mut readable) = (Vec::new(), DecodeErrors::default());

@@ -42,8 +42,9 @@ pub enum Event<T> {
         /// The clock of the commit.
         clock: u64,
     },
-    /// The subscriber fell behind and events were dropped. To resynchronize, call [`Table::snapshot`] and
-    /// continue with the events after the snapshot's clock.
+    /// Events may be missing, because the subscriber fell behind, or the table moved or was unreachable. To
+    /// resynchronize, call [`Table::snapshot`] and continue with the events after the snapshot's clock. A
+    /// partitioned table has no common clock, so read it again with a query instead.
     Lagged,
 }
 
@@ -61,6 +62,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Subscribes to all future changes of the table, whether made by this program or by Redis clients.
     /// Writers never wait for a subscriber: once 4,096 commits are queued, further events are dropped and the
     /// subscriber receives [`Event::Lagged`].
+    ///
+    /// If the table is partitioned or has no replica on this node, the subscription starts in the background,
+    /// and [`Event::Lagged`] marks the point from which all changes are delivered.
     ///
     /// # Errors
     /// [`Error::NoTable`].
@@ -93,7 +97,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 }
 
 impl<T: DeserializeOwned> Subscription<T> {
-    /// Returns the commit clock at which the subscription starts. Every later commit is reported.
+    /// Returns the commit clock at which the subscription starts. Every later commit is reported. Returns 0 if
+    /// the table is partitioned or has no replica on this node.
     #[must_use]
     pub fn clock(&self) -> u64 {
         self.changes.clock()
