@@ -85,7 +85,7 @@ fn with_script_source(host: &Host, command: &'static Command, args: Args<'_>) ->
 
 /// The names of the tables whose rows or replicas a command needs.
 fn tables_to_reach(command: &Command, args: Args<'_>, database: usize) -> Vec<String> {
-    // These act on the session, or reach the table's nodes by themselves.
+    // These commands act on the session, or contact the table's nodes directly.
     let runs_on_any_node = matches!(command.run, Run::Control(_))
         || matches!(
             command.name,

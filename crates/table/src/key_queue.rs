@@ -1,4 +1,4 @@
-//! A client's place in the queue of those that wait for elements under some keys, as `BLPOP` does.
+//! A client's place in the queue of clients that are blocked on some keys, as in `BLPOP`.
 //!
 //! In a cluster, all nodes use the queue of the same replica, so clients are served in arrival order wherever they
 //! are connected. That replica only notifies the client, which then takes the element with an ordinary command.

@@ -218,7 +218,7 @@ impl Router {
             // Only a move or the loss of its replicas locks or removes a partition.
             (Rejected::Locked | Rejected::Loading, _) if to.is_partition() => true,
             (Rejected::NoTable, _) => to.is_partition() && to.is_for_client(),
-            // The table's group may have locked it for a move that this node has not heard of yet.
+            // The table's group may have locked it for a move that this node has not yet applied.
             (Rejected::Locked, Location::Here { group: Some(_), .. } | Location::Remote { .. }) => {
                 self.moves.agreed().await.is_ok() && has_moved()
             }

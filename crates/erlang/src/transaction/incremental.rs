@@ -5,7 +5,7 @@
 //! transaction is valid there if every read matches its token.
 //!
 //! `transaction_open` replays the log and leaves the attempt open, so `transaction_next` needs only the new
-//! steps. If the attempt is gone or has conflicted, the reply is `not_open` and the client opens another one,
+//! steps. If the attempt is gone or has conflicted, the reply is `not_open` and the client opens a new one,
 //! on any node. `transaction_commit` replays the log once more and needs no open attempt.
 
 use mnemon_table::Transaction;

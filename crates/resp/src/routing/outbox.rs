@@ -98,7 +98,7 @@ impl Batch {
     }
 }
 
-/// Sends one call in a message of its own.
+/// Sends one call in a separate message.
 pub(super) fn send_alone(peer: &Peer, request: Vec<u8>) -> Attempting<'static, Option<Answer>> {
     let sent = peer.send(Protocol::Commands, request);
     Box::pin(async move {

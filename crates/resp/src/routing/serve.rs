@@ -39,7 +39,7 @@ impl Host {
     }
 }
 
-/// The error for a reply that does not fit in its message. If it would fit in one of its own, a read is repeated.
+/// The error for a reply that does not fit in its message. If it would fit in a separate one, a read is repeated.
 fn too_large(bytes: usize, limit: usize) -> Answer {
     if bytes <= limit {
         let text = "OUTCOMEUNKNOWN the replies to the pipeline exceed the limit between nodes; send fewer \

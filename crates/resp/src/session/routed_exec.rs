@@ -1,5 +1,5 @@
 //! `WATCH` and `EXEC` for a client whose transaction goes through the router. Commands that use tables run on a
-//! replica, and those that act on the session or the server run on this node.
+//! replica, and commands that act on the session or the server run on this node.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -13,7 +13,7 @@ use crate::table::Table;
 /// One attempt of a call.
 pub type Attempting<'c, T> = Pin<Box<dyn Future<Output = T> + Send + 'c>>;
 
-/// The part of a request that addresses one partition. An attempt must not retry or forward by itself.
+/// The part of a request that addresses one partition. An attempt must not retry or forward.
 pub trait Call: Send + Sync {
     /// The result of an attempt.
     type Reply: Send;
@@ -45,7 +45,7 @@ pub trait Call: Send + Sync {
     fn outcome(reply: &Self::Reply) -> Outcome;
 }
 
-/// What an attempt has done.
+/// The effect of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The reply is final. It may be an error, for example because of an argument or the stored value.

@@ -33,7 +33,7 @@ pub(crate) struct TransactionStep {
 }
 
 impl TransactionStep {
-    /// Whether the step opens a session. It can then be repeated, because each repetition opens another one.
+    /// Whether the step opens a session. It is then repeatable, because each repetition opens a new session.
     pub(crate) fn is_first(&self) -> bool {
         matches!(self.session, StepSession::New { .. })
     }
