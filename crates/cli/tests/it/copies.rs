@@ -48,7 +48,9 @@ fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
     assert_eq!(ask::<String>(&mut third, &["GET", "k"]).unwrap(), "v");
     ask::<()>(&mut third, &["SET", "k", "w"]).unwrap();
     assert_eq!(ask::<String>(&mut second, &["GET", "k"]).unwrap(), "w");
-    assert!(refusal(&mut third, &["WATCH", "k"]).contains("n1, n2"));
+    ask::<()>(&mut third, &["WATCH", "k"]).unwrap();
+    let read: Option<(String,)> = redis::pipe().atomic().get("k").query(&mut third).unwrap();
+    assert_eq!(read, Some(("w".to_owned(),)));
 
     let tables = finished(binary().args(["ctl", "tables", "--connect", &cluster.node(2).http()]));
     let tables = String::from_utf8_lossy(&tables.stdout).into_owned();

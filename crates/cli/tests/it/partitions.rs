@@ -151,12 +151,18 @@ fn transactions_and_watches_hold_within_a_partition_from_any_node() {
         assert_eq!(increment(&mut one), Some((14,)), "EXEC ends the watches");
 
         assert!(refusal(&mut one, &["WATCH", "a", "b"]).contains("one partition"));
-        for elsewhere in [&["SET", "b", "1"][..], &["DBSIZE"], &["SELECT", "0"], &["MOVE", "a", "0"]] {
+        for elsewhere in [&["SET", "b", "1"][..], &["DBSIZE"], &["MOVE", "a", "0"]] {
             ask::<()>(&mut one, &["MULTI"]).unwrap();
             ask::<()>(&mut one, &["SET", "a", "1"]).unwrap();
             assert!(refusal(&mut one, elsewhere).contains("one partition"), "{elsewhere:?}");
             assert!(refusal(&mut one, &["EXEC"]).contains("discarded"));
         }
+        // `SELECT` is queued, but a key of the other database is outside the partition.
+        for words in [&["MULTI"][..], &["SET", "a", "1"], &["SELECT", "0"]] {
+            ask::<()>(&mut one, words).unwrap();
+        }
+        assert!(refusal(&mut one, &["SET", "a", "1"]).contains("one partition"));
+        assert!(refusal(&mut one, &["EXEC"]).contains("discarded"));
         assert_eq!(ask::<usize>(&mut one, &["DBSIZE"]).unwrap(), 1);
     }
 }

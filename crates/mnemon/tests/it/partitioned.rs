@@ -62,10 +62,11 @@ async fn a_partitioned_table_supports_reads_writes_and_queries() {
 
     // Operations that need all rows on one node are rejected instead of using only the local partitions.
     let refused = |error: Error| assert!(error.to_string().contains("is partitioned"), "{error}");
-    refused(nodes[0].transaction(async |tx| tx.first::<u32>(&one).await).await.unwrap_err());
     refused(one.snapshot().await.unwrap_err());
     refused(one.dirty_read(&1).unwrap_err());
     refused(nodes[0].add_index("visits", "times").await.unwrap_err());
+    let unconfined = nodes[0].transaction(async |tx| tx.first::<u32>(&one).await).await.unwrap_err();
+    assert!(unconfined.to_string().contains("within one partition"), "{unconfined}");
 
     assert_eq!(nodes[1].table_names(), ["visits"]);
     // Expired records may not have been deleted yet.

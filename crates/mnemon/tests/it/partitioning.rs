@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use mnemon::{Error, Node, Placement, Table};
+use mnemon::{Error, Event, Node, Placement, Table};
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -43,8 +43,8 @@ async fn a_write_in_the_middle_of_the_switch_to_partitions_waits() {
         let first_poll = write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         drop(sender.send((first_poll, write)));
     };
-    // The switch to partitions closes subscriptions after removing the old rows and before redirecting the
-    // handles. A subscription's waker therefore starts the write in exactly that window.
+    // The switch to partitions closes the local event queue after removing the old rows and before redirecting
+    // the handles. A subscription's waker therefore starts the write in exactly that window.
     let waker = Waker::from(Arc::new(OnWake(Mutex::new(Some(Box::new(start_write))))));
     let mut subscription = table.subscribe().unwrap();
     let mut closed = pin!(tokio::task::coop::unconstrained(subscription.recv()));
@@ -55,6 +55,7 @@ async fn a_write_in_the_middle_of_the_switch_to_partitions_waits() {
     assert_eq!(first_poll, Poll::Pending);
     write.await.unwrap();
     assert_eq!(table.read(&1).await.unwrap(), Some((Key(1), 11)));
+    assert_eq!(closed.await, Ok(Some(Event::Lagged)), "the subscription continues on the partitions");
     stop(nodes).await;
 }
 
