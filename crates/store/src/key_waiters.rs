@@ -103,6 +103,12 @@ impl TableReplica {
         self.arrivals.expect(keys)
     }
 
+    /// The number of clients in the queue that are currently awaiting a notification.
+    #[must_use]
+    pub fn waiting_clients(&self) -> usize {
+        self.arrivals.queue.lock().waiters.values().filter(|waiter| waiter.waker.is_some()).count()
+    }
+
     /// Notifies all waiting clients, for example because the rows have moved.
     pub fn wake_waiters(&self) {
         self.arrivals.notify_all_keys();

@@ -110,6 +110,12 @@ impl std::fmt::Debug for QueuePlace {
 }
 
 impl TableVersion {
+    /// The number of clients, on any node, that are waiting for an element in this replica's queue.
+    #[must_use]
+    pub fn waiting_clients(&self) -> usize {
+        self.copy().waiting_clients()
+    }
+
     /// Opens a session that holds a place in this replica's queue.
     pub(crate) async fn join_queue(&self, keys: &[ByteBuf]) -> Result<Reply, TableError> {
         self.read_barrier().await?;

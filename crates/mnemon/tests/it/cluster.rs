@@ -35,17 +35,26 @@ pub(crate) async fn cluster(name: &str, nodes: usize) -> Vec<Node> {
 
 /// Like `cluster`, with additional settings.
 pub(crate) async fn cluster_with(name: &str, nodes: usize, set: fn(NodeBuilder) -> NodeBuilder) -> Vec<Node> {
-    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-    drop(std::fs::remove_dir_all(&place));
+    drop(std::fs::remove_dir_all(PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name)));
     let mut all: Vec<Node> = Vec::new();
     for number in 1..=nodes {
-        let own = format!("n{number}");
-        let builder = set(Node::builder()).name(&own).data(place.join(own)).secret("of these tests");
-        let join = all.first().and_then(Node::cluster_addr).map(|address| address.to_string());
-        let node = builder.cluster(([127, 0, 0, 1], 0).into()).join(join).start();
-        all.push(node.await.unwrap());
+        all.push(start_member(set(Node::builder()), name, number, all.first()).await);
     }
     all
+}
+
+/// Starts or restarts node `number` of the cluster `name`. It joins through `seed`, if there is one.
+pub(crate) async fn start_member(
+    builder: NodeBuilder,
+    name: &str,
+    number: usize,
+    seed: Option<&Node>,
+) -> Node {
+    let own = format!("n{number}");
+    let data = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name).join(&own);
+    let join = seed.and_then(Node::cluster_addr).map(|address| address.to_string());
+    let builder = builder.name(own).data(data).secret("of these tests");
+    builder.cluster(([127, 0, 0, 1], 0).into()).join(join).start().await.unwrap()
 }
 
 async fn orders<T>(node: &Node) -> Table<T>

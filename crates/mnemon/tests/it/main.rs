@@ -18,6 +18,8 @@ mod ram;
 mod readme;
 mod records;
 mod remote;
+mod remote_commands;
+mod remote_transactions;
 mod stored_queries;
 mod subscriptions;
 mod transactions;

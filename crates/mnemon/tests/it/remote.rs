@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use mnemon::query::{Pattern, Slot};
-use mnemon::{Error, Kind, Node, Placement, Table, Term};
+use mnemon::{Error, Event, Kind, Load, Node, Placement, Subscription, Table, Term};
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use crate::cluster::{cluster, stop};
+use crate::processes::LIMIT;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Cart {
@@ -29,7 +33,7 @@ fn cart(id: u32, what: &str, pieces: i64) -> Cart {
     Cart { id, what: what.into(), pieces }
 }
 
-fn on(nodes: &[&str]) -> Placement {
+pub(crate) fn on(nodes: &[&str]) -> Placement {
     Placement::Nodes(nodes.iter().map(|node| (*node).to_owned()).collect())
 }
 
@@ -75,21 +79,20 @@ async fn single_operations_reach_a_table_from_a_node_without_a_copy() {
     assert!(far.delete_object(&cart(1, "nuts", 3)).await.unwrap());
     assert!(far.delete(&2).await.unwrap() && !far.delete(&2).await.unwrap());
     assert_eq!(far.clear().await.unwrap(), 1);
+
+    // A subscription on another node starts with `Lagged`.
+    let mut changes = far.subscribe().unwrap();
+    assert_eq!(next_event(&mut changes).await, Some(Event::Lagged));
+    nodes[2].transaction(async |tx| tx.write(&far, &cart(5, "nuts", 1)).await).await.unwrap();
+    assert_eq!(nodes[2].transaction(async |tx| tx.read(&far, &5).await).await, Ok(Some(cart(5, "nuts", 1))));
+    assert_eq!(next_written(&mut changes).await, cart(5, "nuts", 1));
+    assert_eq!(far.snapshot().await.unwrap().records, [cart(5, "nuts", 1)]);
     far.write_with_ttl(&cart(4, "nuts", 0), Duration::from_millis(1)).await.unwrap();
     while one.read(&4).await.unwrap().is_some() {}
 
-    // Operations that need local rows report which nodes have them.
-    let names_others = |error: Error| {
-        let names = matches!(&error, Error::NoCopy { nodes, .. } if nodes == "n1, n2");
-        assert!(names, "{error}");
-    };
-    names_others(
-        nodes[2].transaction(async |tx| tx.write(&far, &cart(1, "nuts", 1)).await).await.unwrap_err(),
-    );
-    names_others(nodes[2].transaction(async |tx| tx.read(&far, &1).await).await.unwrap_err());
-    names_others(far.subscribe().unwrap_err());
-    names_others(far.snapshot().await.unwrap_err());
-    names_others(far.dirty_read(&1).unwrap_err());
+    // Dirty reads need local rows, and report which nodes have them.
+    let refused = far.dirty_read(&1).unwrap_err();
+    assert!(matches!(&refused, Error::NoCopy { nodes, .. } if nodes == "n1, n2"), "{refused}");
     assert!(matches!(far.dirty_write(&cart(1, "nuts", 1)), Err(Error::Unsupported { .. })));
     assert_eq!(one.read(&1).await.unwrap(), None);
 
@@ -97,6 +100,85 @@ async fn single_operations_reach_a_table_from_a_node_without_a_copy() {
     assert!(matches!(taken, Error::TableExists(_)), "{taken}");
     nodes[0].drop_table("carts").await.unwrap();
     assert!(matches!(far.read(&1).await, Err(Error::NoTable(_))));
+    stop(nodes).await;
+}
+
+/// Starts a fetch of cart `id`, and returns it once its loader runs. The sender supplies the loaded record.
+async fn start_load(
+    table: &Table<Cart>,
+    id: u32,
+) -> (oneshot::Sender<Cart>, JoinHandle<Result<Cart, Error>>) {
+    let ((start, started), (finish, loaded)) = (oneshot::channel(), oneshot::channel::<Cart>());
+    let loader = async move {
+        start.send(()).unwrap();
+        loaded.await.map(Load::Commit)
+    };
+    let table = table.clone();
+    let fetch = tokio::spawn(async move { table.fetch(&id, loader).await });
+    timeout(LIMIT, started).await.expect("the load starts in time").expect("the loader runs");
+    (finish, fetch)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_remote_fetch_shares_one_load_and_drops_it_after_a_delete() {
+    let nodes = cluster("remote_fetch", 2).await;
+    let near = nodes[0].create_table::<Cart>("carts").copies(on(&["n1"])).await.unwrap();
+    let far = nodes[1].open_or_create::<Cart>("carts").copies(on(&["n1"])).await.unwrap();
+
+    let (finish, first) = start_load(&far, 1).await;
+    let second = far.fetch(&1, async { Err::<Load<Cart>, _>("a second load has started") });
+    let finish_later = async {
+        // These round trips let the second fetch, which needs fewer, find the running load.
+        for _ in 0..10 {
+            assert_eq!(far.read(&1).await, Ok(None));
+        }
+        finish.send(cart(1, "nuts", 1)).unwrap();
+    };
+    let (second, ()) = tokio::join!(second, finish_later);
+    assert_eq!((first.await.unwrap(), second), (Ok(cart(1, "nuts", 1)), Ok(cart(1, "nuts", 1))));
+    assert_eq!(near.read(&1).await, Ok(Some(cart(1, "nuts", 1))));
+
+    let (finish_stale, stale) = start_load(&far, 2).await;
+    assert_eq!(near.delete(&2).await, Ok(false));
+    // A caller that arrives after the delete starts its own load.
+    let (finish_fresh, fresh) = start_load(&far, 2).await;
+    finish_stale.send(cart(2, "stale", 1)).unwrap();
+    assert_eq!(stale.await.unwrap(), Ok(cart(2, "stale", 1)));
+    assert_eq!(near.read(&2).await, Ok(None));
+    finish_fresh.send(cart(2, "fresh", 1)).unwrap();
+    assert_eq!(fresh.await.unwrap(), Ok(cart(2, "fresh", 1)));
+    assert_eq!(near.read(&2).await, Ok(Some(cart(2, "fresh", 1))));
+    stop(nodes).await;
+}
+
+async fn next_event(changes: &mut Subscription<Cart>) -> Option<Event<Cart>> {
+    timeout(LIMIT, changes.recv()).await.expect("an event arrives in time").unwrap()
+}
+
+async fn next_written(changes: &mut Subscription<Cart>) -> Cart {
+    match next_event(changes).await {
+        Some(Event::Written { new, .. }) => new,
+        other => panic!("expected a write, but received {other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_outlives_the_local_replica_and_ends_with_its_table() {
+    let nodes = cluster("subscription_without_replica", 2).await;
+    let (one, two) = tokio::join!(carts::<Cart>(&nodes[0]), carts::<Cart>(&nodes[1]));
+    assert!(!two.untyped().is_remote());
+    let mut changes = two.subscribe().unwrap();
+    one.write(&cart(1, "nuts", 1)).await.unwrap();
+    assert_eq!(next_written(&mut changes).await, cart(1, "nuts", 1));
+
+    nodes[0].place_table("carts", on(&["n1"])).await.unwrap();
+    assert_eq!(next_event(&mut changes).await, Some(Event::Lagged));
+    assert!(two.untyped().is_remote());
+    one.write(&cart(2, "bolts", 1)).await.unwrap();
+    assert_eq!(next_written(&mut changes).await, cart(2, "bolts", 1));
+
+    nodes[0].drop_table("carts").await.unwrap();
+    assert_eq!(next_event(&mut changes).await, None);
     stop(nodes).await;
 }
 
@@ -131,7 +213,7 @@ async fn handles_survive_replica_moves_and_schema_changes() {
                 assert!(matches!(refused, Error::Transforming(_)), "{refused}");
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), written).await.expect("it hears of it");
+        timeout(Duration::from_secs(20), written).await.expect("it hears of it");
         assert_eq!(there.read("nuts").await.unwrap(), Some(("nuts".into(), pieces)));
         assert_eq!(stock.read("nuts").await.unwrap(), Some(("nuts".into(), pieces)));
     }

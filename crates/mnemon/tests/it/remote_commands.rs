@@ -1,0 +1,200 @@
+//! Redis commands on a node that has no replica of their database.
+
+use mnemon::Node;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::cluster::{cluster_with, stop};
+use crate::processes::LIMIT;
+
+/// A client that sends inline commands.
+struct Client(BufReader<TcpStream>);
+
+impl Client {
+    async fn connect(node: &Node, database: usize) -> Self {
+        let stream = TcpStream::connect(node.resp_addr().unwrap()).await.unwrap();
+        let mut client = Self(BufReader::new(stream));
+        client.check(&[("AUTH operator", "OK"), (format!("SELECT {database}").as_str(), "OK")]).await;
+        client
+    }
+
+    async fn send(&mut self, commands: &str) {
+        self.0.write_all(format!("{commands}\r\n").as_bytes()).await.unwrap();
+    }
+
+    async fn line(&mut self) -> String {
+        let mut line = String::new();
+        timeout(LIMIT, self.0.read_line(&mut line)).await.expect("a reply arrives in time").unwrap();
+        line.strip_suffix("\r\n").expect("the connection is open").to_owned()
+    }
+
+    /// Reads one reply, and returns its values separated by spaces.
+    async fn reply(&mut self) -> String {
+        let (mut values, mut missing) = (Vec::new(), 1);
+        while missing > 0 {
+            missing -= 1;
+            let line = self.line().await;
+            match line.split_at(1) {
+                ("*" | "$", "-1") => values.push("nil".to_owned()),
+                ("*", count) => missing += count.parse::<usize>().unwrap(),
+                ("$", _) => values.push(self.line().await),
+                (_, value) => values.push(value.to_owned()),
+            }
+        }
+        values.join(" ")
+    }
+
+    async fn ask(&mut self, command: &str) -> String {
+        self.send(command).await;
+        self.reply().await
+    }
+
+    /// Runs commands in turn, and compares each reply with the expected one.
+    async fn check(&mut self, steps: &[(&str, &str)]) {
+        for (command, expected) in steps {
+            assert_eq!(self.ask(command).await, *expected, "{command}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_work_from_a_node_without_a_replica() {
+    let nodes = cluster_with("remote_commands", 3, |node| {
+        node.resp(([127, 0, 0, 1], 0).into())
+            .password("operator")
+            .user("ada:secret:rw:db1,db3".parse().unwrap())
+    })
+    .await;
+    let placements = [
+        ("T.PLACE db1 COPIES n1,n2", "OK"),
+        ("T.PLACE db2 COPIES n1,n2", "OK"),
+        ("T.PLACE db3 PARTITIONS 3 COPIES 1", "OK"),
+        ("T.PLACE db4 COPIES n1", "OK"),
+    ];
+    Client::connect(&nodes[0], 0).await.check(&placements).await;
+    let (near, far) = (&nodes[0], &nodes[2]);
+    assert!(far.catalog().remote_group("db1").is_some());
+    a_restricted_users_script_reaches_only_its_own_databases(near, far).await;
+    multi_runs_session_commands_and_checks_watches(near, far).await;
+    blocked_clients_on_three_nodes_are_served_in_arrival_order(&nodes).await;
+    a_pipeline_keeps_the_order_of_each_key(far).await;
+    keyspace_events_follow_a_move_or_report_a_gap(near, far).await;
+    stop(nodes).await;
+}
+
+async fn a_restricted_users_script_reaches_only_its_own_databases(near: &Node, far: &Node) {
+    let increment = r#"EVAL "return redis.call('INCR', KEYS[1])" 1 runs"#;
+    let mut ada = Client::connect(far, 3).await;
+    ada.check(&[("AUTH ada secret", "OK"), (increment, "1"), ("SELECT 1", "OK"), (increment, "1")]).await;
+    // Only the replica can refuse this script, because it starts in a permitted database.
+    let selects = r#"EVAL "redis.call('SELECT', 2) return redis.call('INCR', KEYS[1])" 1 runs"#;
+    let refused = ada.ask(selects).await;
+    assert!(refused.contains("no permissions"), "{refused}");
+    ada.check(&[("SELECT 2", "OK")]).await;
+    let refused = ada.ask(increment).await;
+    assert!(refused.starts_with("NOPERM"), "{refused}");
+    Client::connect(near, 2).await.check(&[("GET runs", "nil")]).await;
+    Client::connect(far, 1).await.check(&[(selects, "1")]).await;
+}
+
+async fn multi_runs_session_commands_and_checks_watches(near: &Node, far: &Node) {
+    let (mut client, mut other) = (Client::connect(far, 1).await, Client::connect(near, 1).await);
+    let queued = [
+        ("MULTI", "OK"),
+        ("INCR k", "QUEUED"),
+        ("CLIENT SETNAME routed", "QUEUED"),
+        ("SELECT 2", "QUEUED"),
+        ("INCRBY k 10", "QUEUED"),
+    ];
+    client.check(&[("WATCH k", "OK")]).await;
+    other.check(&[("SET k 5", "OK")]).await;
+    client.check(&queued).await;
+    // An aborted transaction changes neither the keys nor the session.
+    client.check(&[("EXEC", "nil"), ("CLIENT GETNAME", "nil"), ("GET k", "5"), ("WATCH k", "OK")]).await;
+    client.check(&queued).await;
+    client.check(&[("EXEC", "6 OK OK 10"), ("CLIENT GETNAME", "routed"), ("GET k", "10")]).await;
+    other.check(&[("GET k", "6")]).await;
+}
+
+async fn blocked_clients_on_three_nodes_are_served_in_arrival_order(nodes: &[Node]) {
+    let replicas = [&nodes[0], &nodes[1]].map(|node| node.catalog().table("db1").unwrap());
+    let mut clients = Vec::new();
+    // The clients that are furthest from the queue arrive first, so they would lose a race for the elements.
+    for node in nodes.iter().rev() {
+        let mut client = Client::connect(node, 1).await;
+        client.send("BLPOP jobs 0").await;
+        clients.push(client);
+        let queued = async {
+            while replicas.iter().map(|replica| replica.waiting_clients()).sum::<usize>() < clients.len() {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(LIMIT, queued).await.expect("the client joins the queue");
+    }
+    Client::connect(&nodes[0], 1).await.check(&[("RPUSH jobs a b c", "3")]).await;
+    for (client, expected) in clients.iter_mut().zip(["jobs a", "jobs b", "jobs c"]) {
+        assert_eq!(client.reply().await, expected);
+    }
+}
+
+async fn a_pipeline_keeps_the_order_of_each_key(node: &Node) {
+    let (mut commands, mut replies) = (Vec::new(), Vec::new());
+    for round in 1..=5 {
+        for key in 0..8 {
+            commands.extend([format!("INCR p{key}"), format!("GET p{key}")]);
+            replies.extend([round.to_string(), round.to_string()]);
+        }
+    }
+    // The node has no replica of `db1`, and one of the three partitions of `db3`.
+    for database in [1, 3] {
+        let mut client = Client::connect(node, database).await;
+        client.send(&commands.join("\r\n")).await;
+        for (command, expected) in commands.iter().zip(&replies) {
+            assert_eq!(client.reply().await, *expected, "{command} in db{database}");
+        }
+    }
+}
+
+/// Sets `key` until the subscriber receives its event, and returns all messages received meanwhile.
+async fn set_until_notified(writer: &mut Client, subscriber: &mut Client, key: &str) -> Vec<String> {
+    let (command, mut messages) = (format!("SET {key} v"), Vec::new());
+    let notified = async {
+        while !messages.contains(&format!("message __keyevent@4__:set {key}")) {
+            writer.check(&[(command.as_str(), "OK")]).await;
+            let mut message = subscriber.ask("PING").await;
+            while !message.starts_with("pong") {
+                messages.push(std::mem::replace(&mut message, subscriber.reply().await));
+            }
+        }
+    };
+    timeout(LIMIT, notified).await.expect("the event arrives");
+    messages
+}
+
+async fn keyspace_events_follow_a_move_or_report_a_gap(near: &Node, far: &Node) {
+    let (mut writer, mut subscriber) = (Client::connect(near, 4).await, Client::connect(far, 0).await);
+    let subscribe = [
+        ("CONFIG SET notify-keyspace-events E$", "OK"),
+        ("SUBSCRIBE __keyevent@4__:set", "subscribe __keyevent@4__:set 1"),
+        ("SUBSCRIBE __keyevent@4__:lagged", "subscribe __keyevent@4__:lagged 2"),
+    ];
+    subscriber.check(&subscribe).await;
+    set_until_notified(&mut writer, &mut subscriber, "before").await;
+
+    writer.check(&[("T.PLACE db4 COPIES n2", "OK")]).await;
+    let mut written = 0;
+    let moved = async {
+        // The last write starts after the old replica has been removed.
+        let mut has_moved = false;
+        while !has_moved {
+            has_moved = near.catalog().remote_group("db4").is_some();
+            writer.check(&[("SET during v", "OK")]).await;
+            written += 1;
+        }
+    };
+    timeout(LIMIT, moved).await.expect("the database moves");
+    let messages = set_until_notified(&mut writer, &mut subscriber, "after").await;
+    let count = |part: &str| messages.iter().filter(|message| message.contains(part)).count();
+    assert!(count(":lagged") > 0 || count(":set during") == written, "{written} writes: {messages:?}");
+}
