@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use mnemon_table::{Catalog, CatalogSnapshot, TableSnapshot, is_partition};
+use mnemon_table::{Catalog, CatalogSnapshot, TableSnapshot};
 
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader, BackupMeta};
@@ -144,7 +144,7 @@ pub(crate) async fn left_out(
 ) -> Vec<String> {
     let is_in_moment = |name: &str| moment.tables().iter().any(|table| table.schema.name() == name);
     remote.extend(catalog.remote_tables());
-    remote.retain(|name| !is_partition(name) && !is_in_moment(name));
+    remote.retain(|name| !catalog.is_partition(name) && !is_in_moment(name));
     remote.extend(catalog.partitioned_out_of_reach().await);
     remote.sort_unstable();
     remote.dedup();

@@ -96,7 +96,7 @@ fn describe_group_at_risk(group: &Group) -> String {
         _ if up.is_empty() => {
             format!("no node that stores {tables} is reachable: start {}\n", group.nodes.join(", "))
         }
-        1 if group.tables.iter().all(|table| mnemon_table::is_partition(table)) => format!(
+        1 if group.tables.iter().all(|table| group.partitions.contains(table)) => format!(
             "{up} has the only copy of {tables}; on a graceful shutdown, other nodes take over the partitions in RAM\n"
         ),
         1 => format!("{up} has the only copy of {tables}; add a second copy with T.COPY ADD\n"),
@@ -212,6 +212,7 @@ mod tests {
                 catching_up: Vec::new(),
                 needed: nodes.len().div_ceil(2),
                 moving: [].into(),
+                partitions: [].into(),
             })
         };
         assert!(advice_for(&["n3"], &["n3"]).starts_with("n3 has the only copy of carts"));
@@ -231,6 +232,7 @@ mod tests {
             catching_up: vec!["n3".to_owned()],
             needed: 1,
             moving: [].into(),
+            partitions: [].into(),
         };
         assert_eq!(group.spare(), Some(0));
         assert!(describe_group_at_risk(&group).starts_with("the replicas of carts on n3 are not current"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mnemon_table::schema::{
     AccessMode, Attribute, AttributeType, Kind, SchemaBuilder, Storage, parse_durability,
 };
-use mnemon_table::{Table, is_partition};
+use mnemon_table::{Catalog, TableError};
 use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
@@ -50,13 +50,8 @@ pub(crate) async fn request(
 
 /// The tables that Erlang nodes may use, whether local or remote.
 fn names(tables: &Tables) -> Term {
-    let here = tables.catalog.user_tables().into_iter().map(|table| table.name());
-    let mut names: Vec<String> = here.chain(tables.catalog.remote_tables()).collect();
-    names.sort_unstable();
-    names.dedup();
-    names.retain(|name| {
-        tables.has_any_access(name) && !is_partition(name) && mnemon_table::database_number(name).is_none()
-    });
+    let mut names = tables.catalog.table_names();
+    names.retain(|name| tables.has_any_access(name));
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
 }
 
@@ -192,9 +187,14 @@ fn parse_unsigned(term: &Term, what: &str) -> Result<u64, ErrorReply> {
         .ok_or_else(|| ErrorReply::request(format!("{what} must be a non-negative integer, not {term:.64?}")))
 }
 
-/// The equivalent of `mnesia:table_info`, as a map.
-pub(crate) fn describe(table: &Table) -> Term {
-    let (schema, info) = (table.schema(), table.info());
+/// The equivalent of `mnesia:table_info`, as a map. The sizes are those of the whole table.
+///
+/// # Errors
+/// `NoTable` or `NoQuorum` for a remote or partitioned table.
+pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, TableError> {
+    let table = catalog.open_anywhere(name).await?;
+    let info = table.info_anywhere().await?;
+    let schema = table.schema();
     let atoms = |names: Vec<&str>| Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()));
     let word = |word: String| Term::try_atom(word).unwrap_or(Term::nil());
     let number = |number: usize| Term::Int(i64::try_from(number).unwrap_or(i64::MAX));
@@ -210,7 +210,7 @@ pub(crate) fn describe(table: &Table) -> Term {
         ("size", number(info.size)),
         ("memory_bytes", number(info.memory_bytes)),
     ];
-    Term::map(facts.map(|(name, fact)| (Term::atom(name), fact)))
+    Ok(Term::map(facts.map(|(name, fact)| (Term::atom(name), fact))))
 }
 
 #[cfg(test)]

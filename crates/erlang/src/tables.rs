@@ -221,7 +221,10 @@ impl Tables {
                     ("last", []) => table.last().await?,
                     ("next", [key]) => table.next(key).await?,
                     ("prev", [key]) => table.prev(key).await?,
-                    ("table_info", []) => return Ok(Answer::value(&schema::describe(&table)).into()),
+                    ("table_info", []) => {
+                        let description = schema::describe(&self.catalog, &table.name()).await?;
+                        return Ok(Answer::value(&description).into());
+                    }
                     _ => return Err(unknown(verb, args.len(), TABLE_REQUESTS)),
                 };
                 return Ok(Answer::value(&neighbour.unwrap_or(Term::atom("$end_of_table"))).into());

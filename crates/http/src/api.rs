@@ -317,6 +317,9 @@ pub struct Placement {
 pub struct Group {
     /// Their names.
     pub tables: Vec<String>,
+    /// The names in `tables` that belong to partitions. Older versions do not report it.
+    #[serde(default)]
+    pub partitions: std::collections::BTreeSet<String>,
     /// The nodes that should hold copies.
     pub nodes: Vec<String>,
     /// The nodes in `nodes` that are reachable.

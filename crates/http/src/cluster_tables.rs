@@ -10,7 +10,7 @@ use axum::Extension;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use mnemon_table::{Catalog, is_partition};
+use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Caller;
@@ -141,7 +141,7 @@ impl Reports {
         let catalog = node.catalog();
         let mut names: BTreeSet<String> =
             self.shared.keys().cloned().chain(catalog.remote_tables()).collect();
-        names.retain(|name| !is_partition(name));
+        names.retain(|name| !catalog.is_partition(name));
         let local = self.local.iter().filter(|(_, copy)| !names.contains(&copy.summary.name));
         let local = local.map(|(from, copy)| ClusterTableSummary {
             summary: copy.summary.clone(),

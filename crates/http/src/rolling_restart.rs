@@ -211,6 +211,7 @@ mod tests {
             catching_up: Vec::new(),
             needed: 1,
             moving: [].into(),
+            partitions: [].into(),
         };
         let risks_of = |name| risks(&nodes(&[None; 3]), std::slice::from_ref(&group), 0, name);
         assert!(risks_of("n3").is_empty());

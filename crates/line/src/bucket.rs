@@ -13,7 +13,7 @@ use crate::feed::{self, Feed};
 pub(crate) enum Bucket {
     /// A bucket stored in a process.
     Process(Agent<BucketState>),
-    /// A local table and its key limit.
+    /// A table and its key limit.
     Table(Arc<Table>, usize),
 }
 
@@ -54,6 +54,16 @@ fn full() -> BucketError {
     BucketError::Failed("the bucket has reached its key limit".to_owned())
 }
 
+/// Whether a table has at least `max_keys` keys. A remote or partitioned table is counted only once its cached
+/// size has reached the limit, so that other writes need no additional request.
+async fn is_full(table: &Arc<Table>, max_keys: usize) -> Result<bool, TableError> {
+    if !table.is_remote() {
+        return Ok(table.size() >= max_keys);
+    }
+    let _watch = table.watch_info();
+    Ok(table.recent_info().size >= max_keys && table.current_info().await?.size >= max_keys)
+}
+
 impl Bucket {
     pub(crate) async fn put(&self, key: &[u8], value: &[u8]) -> Result<(), BucketError> {
         match self {
@@ -64,7 +74,8 @@ impl Bucket {
             Self::Table(table, max_keys) => {
                 // The check is not atomic with the write, so concurrent clients can each exceed the limit by
                 // one key.
-                if table.size() >= *max_keys && table.read(&Term::Binary(key.into())).await?.is_none() {
+                if is_full(table, *max_keys).await? && table.read(&Term::Binary(key.into())).await?.is_none()
+                {
                     return Err(full());
                 }
                 let record = Record::new([TermRef::Binary(key), TermRef::Binary(value)])?;

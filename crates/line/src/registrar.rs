@@ -4,7 +4,6 @@
 //! the existing buckets and announces any that were created or removed while it was down.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_otp::{
@@ -13,7 +12,7 @@ use mnemon_otp::{
 };
 use mnemon_store::TableId;
 use mnemon_table::schema::{AttributeType, SchemaBuilder};
-use mnemon_table::{Catalog, Table, TableError, is_partition};
+use mnemon_table::{Catalog, TableError};
 
 use crate::bucket_state::{BucketState, Bytes};
 use crate::buckets::{BucketEvent, Buckets, CreateError, START_WITHIN, TABLE_PREFIX, table_name};
@@ -151,10 +150,15 @@ impl Registrar {
 
     /// Announces the tables created or dropped since the last call, by any client. O(tables).
     fn announce_table_changes(&self, catalog: &Catalog) {
-        let bucket = |table: Arc<Table>| {
-            let name = table.name().strip_prefix(TABLE_PREFIX).map(|name| name.as_bytes().into());
+        let bucket = |table: String| {
+            let name: Bytes = table.strip_prefix(TABLE_PREFIX)?.as_bytes().into();
             // `lasting_id` does not change when a table is moved, so a move is not mistaken for a new bucket.
-            name.map(|name: Bytes| (name, table.lasting_id()))
+            let id = match catalog.table_anywhere(&table) {
+                Ok(table) => table.lasting_id(),
+                // The table has no handle while its replica on this node is being loaded.
+                Err(_) => *self.buckets.0.announced_tables.lock().get(&name)?,
+            };
+            Some((name, id))
         };
         let now: HashMap<Bytes, TableId> = tables(catalog).filter_map(bucket).collect();
         let before = std::mem::replace(&mut *self.buckets.0.announced_tables.lock(), now.clone());
@@ -188,12 +192,9 @@ impl Registrar {
     }
 }
 
-/// Returns the tables that back buckets, including partitioned tables.
-fn tables(catalog: &Catalog) -> impl Iterator<Item = Arc<Table>> {
-    let here = catalog.user_tables().into_iter().filter(|table| !is_partition(&table.name()));
-    let divided = catalog.partitioned_tables();
-    let divided = divided.iter().filter_map(|name| catalog.table_anywhere(name).ok()).collect::<Vec<_>>();
-    here.chain(divided).filter(|table| table.name().starts_with(TABLE_PREFIX))
+/// Returns the names of the tables that back buckets, including remote and partitioned tables.
+fn tables(catalog: &Catalog) -> impl Iterator<Item = String> {
+    catalog.table_names().into_iter().filter(|name| name.starts_with(TABLE_PREFIX))
 }
 
 /// Starts a linked process that notifies the registrar whenever tables are created or dropped.

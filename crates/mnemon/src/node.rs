@@ -15,9 +15,10 @@ use std::time::Duration;
 use mnemon_distribution::Cluster;
 use mnemon_otp::System;
 use mnemon_table::schema::{AccessMode, Placement, Schema};
-use mnemon_table::{Catalog, TableChange, TableError as Error, TransactionOptions, is_partition};
+use mnemon_table::{Catalog, TableChange, TableError as Error, TransactionOptions};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 
 use crate::budget;
@@ -57,6 +58,8 @@ struct Running {
     system: System,
     catalog: Arc<Catalog>,
     backups: Arc<mnemon_backup::Backups>,
+    /// Runs the background work of table handles that are opened outside a runtime.
+    runtime: Option<Handle>,
     /// Taken by the first caller of `shutdown`. Later callers wait on the lock until shutdown completes.
     node: Mutex<Option<mnemon_node::Node>>,
 }
@@ -71,6 +74,7 @@ impl Running {
             system: node.system().clone(),
             catalog: node.catalog().clone(),
             backups: node.backups().clone(),
+            runtime: Handle::try_current().ok(),
             node: Mutex::new(None),
         }
     }
@@ -203,7 +207,7 @@ impl Node {
     ///
     /// For a table stored only on other nodes, this node knows the attributes that the table was created
     /// with. If they may have changed, use [`open_or_create`](Self::open_or_create), which queries those
-    /// nodes.
+    /// nodes. It also waits for the table's [`size`](Table::size), which this call requests in the background.
     ///
     /// # Errors
     /// [`Error::NoTable`]; [`Error::BadSchema`] if the names or types of `T`'s fields do not match the
@@ -217,6 +221,7 @@ impl Node {
         if table.schema().knows_fields() {
             DecodeSample::of::<T>(&table).check(name)?;
         }
+        let _runtime = self.0.runtime.as_ref().map(Handle::enter);
         Table::of(table)
     }
 
@@ -231,14 +236,11 @@ impl Node {
         self.0.catalog.wait_for_tables(names, timeout).await
     }
 
-    /// Returns the names of all tables except `db0`…`db15`, in alphabetical order.
+    /// Returns the names of all tables except `db0`…`db15`, in alphabetical order. Remote and
+    /// partitioned tables are included.
     #[must_use]
     pub fn table_names(&self) -> Vec<String> {
-        let here = self.0.catalog.user_tables().into_iter().map(|table| table.name());
-        let mut names: Vec<String> = here.filter(|name| !is_partition(name)).collect();
-        names.extend(self.0.catalog.partitioned_tables());
-        names.sort_unstable();
-        names
+        self.0.catalog.table_names()
     }
 
     /// Drops a table and all its records. Its handles then return [`Error::NoTable`], and its subscriptions

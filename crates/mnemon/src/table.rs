@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::{Cause, Op, OpError, Outcome};
-use mnemon_table::{Prepared, TableError as Error, TableVersion};
+use mnemon_table::{InfoWatch, Prepared, TableError as Error, TableVersion};
 use mnemon_term::{Record, RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -75,6 +75,8 @@ use crate::shape::{Shape, shape_of};
 pub struct Table<T> {
     table: Arc<mnemon_table::Table>,
     codec: Codec,
+    /// Keeps the results of `size` and `info` fresh while the rows are not local.
+    info_watch: Arc<InfoWatch>,
     /// Marks the record type without owning a `T`, so the handle is `Send` and `Sync` for any `T`.
     records: PhantomData<fn(T) -> T>,
 }
@@ -117,7 +119,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// [`Error::BadSchema`], describing the mismatch, if the records cannot be read as `T`.
     pub(crate) fn of(table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
         let codec = Codec::new::<T>(&table)?;
-        Ok(Self { table, codec, records: PhantomData })
+        Ok(Self { info_watch: table.watch_info(), table, codec, records: PhantomData })
     }
 
     /// Returns the record stored under `key`. In a bag, returns the oldest one.
@@ -354,7 +356,12 @@ pub(crate) fn to_ms(time: Duration) -> u64 {
 
 impl<T> Clone for Table<T> {
     fn clone(&self) -> Self {
-        Self { table: self.table.clone(), codec: self.codec.clone(), records: PhantomData }
+        Self {
+            table: self.table.clone(),
+            codec: self.codec.clone(),
+            info_watch: self.info_watch.clone(),
+            records: PhantomData,
+        }
     }
 }
 

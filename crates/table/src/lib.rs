@@ -9,6 +9,7 @@ mod error;
 mod feed;
 mod fetch;
 mod hash_scan;
+mod info_cache;
 mod key_queue;
 mod loading;
 mod moves;
@@ -38,13 +39,14 @@ pub use catalog::TableChange;
 pub use catalog::{
     BulkLoad, Catalog, CatalogSnapshot, CopyChange, DATABASES, DefaultStorage, EventualPartition, GroupPlace,
     PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica, Partitioned, Placer, Placing, SLOTS,
-    StorageController, TableSnapshot, check_whole, database_number, is_partition, partition_number, slot,
+    StorageController, TableSnapshot, check_whole, database_number, partition_number, slot,
     table_of_partition,
 };
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};
 pub use fetch::{Fetched, Load};
 pub use hash_scan::{HashScanPage, State};
+pub use info_cache::InfoWatch;
 pub use key_queue::QueuePlace;
 pub use loading::{TableDamage, TableLoading};
 pub use object::Object;

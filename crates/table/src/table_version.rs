@@ -17,6 +17,7 @@ use crate::catalog::is_numbered;
 use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
+use crate::info_cache::InfoCache;
 use crate::remote::Remote;
 use crate::router::Router;
 use crate::schema::{AccessMode, Schema};
@@ -56,6 +57,8 @@ pub struct TableVersion {
     pub(crate) feed: Arc<Feed>,
     /// The running `fetch` loads. Shared by all versions of the table.
     pub(crate) loads: Arc<Loads>,
+    /// The last known statistics of the whole table. Shared by all versions of the table.
+    pub(crate) info_cache: Arc<Mutex<InfoCache>>,
     /// The queues in which conflicting writers wait for rows. Shared by all tables.
     pub(crate) retry_queues: Arc<RetryQueues>,
     /// Whether commits must be durable before they are reported. Shared by all versions of the table.
@@ -121,6 +124,7 @@ impl TableVersion {
             removals: Removals::default(),
             feed,
             loads: Arc::default(),
+            info_cache: Arc::default(),
             retry_queues,
             synced: Arc::default(),
             subscribing: Mutex::new(false),
@@ -150,6 +154,7 @@ impl TableVersion {
         let origin = Origin { since: OnceLock::new(), before: Arc::downgrade(before) };
         Self {
             loads: before.loads.clone(),
+            info_cache: before.info_cache.clone(),
             lasting_id: before.lasting_id,
             origin: Some(origin),
             schema_history,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use mnemon_http::api::{Group, Node, Split, TableSummary};
-use mnemon_table::is_partition;
 
 use crate::output::{human_seconds, table};
 
@@ -27,7 +26,7 @@ pub(super) fn list_groups(groups: &[Group]) -> String {
     let rows = groups.iter().map(|group| {
         let absent: Vec<&str> =
             group.nodes.iter().filter(|node| !group.up.contains(node)).map(String::as_str).collect();
-        vec![shown(group.tables.iter()), group.nodes.join(", "), absent.join(", ")]
+        vec![shown(group, group.tables.iter()), group.nodes.join(", "), absent.join(", ")]
     });
     table(&["tables", "nodes", "unreachable"], rows) + &list_moves(groups)
 }
@@ -47,11 +46,11 @@ fn list_moves(groups: &[Group]) -> String {
     }
 }
 
-/// Lists tables by name. Partitions are only counted; `-o json` shows their names.
-fn shown<'n>(names: impl Iterator<Item = &'n String>) -> String {
+/// Lists tables of a group by name. Partitions are only counted; `-o json` shows their names.
+fn shown<'n>(group: &Group, names: impl Iterator<Item = &'n String>) -> String {
     let (mut shown, mut partitions) = (Vec::new(), BTreeMap::<&str, u32>::new());
     for name in names {
-        match name.rsplit_once(['~', ':']).filter(|_| is_partition(name)) {
+        match name.rsplit_once(['~', ':']).filter(|_| group.partitions.contains(name)) {
             Some((table, _)) => *partitions.entry(table).or_default() += 1,
             None => shown.push(name.clone()),
         }
@@ -68,7 +67,7 @@ fn shown<'n>(names: impl Iterator<Item = &'n String>) -> String {
 pub(super) fn list_remote(groups: &[Group], of_node: &[TableSummary]) -> String {
     let is_here = |name: &String| of_node.iter().any(|table| table.name == *name);
     let line = |group: &Group| {
-        let names = shown(group.tables.iter().filter(|name| !is_here(name)));
+        let names = shown(group, group.tables.iter().filter(|name| !is_here(name)));
         (!names.is_empty()).then(|| format!("on {}: {names}\n", group.nodes.join(", ")))
     };
     groups.iter().filter_map(line).collect()

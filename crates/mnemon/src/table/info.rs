@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mnemon_table::schema::Schema;
-use mnemon_table::{TableError as Error, TableInfo};
+use mnemon_table::{TableError as Error, TableInfo, TableVersion};
 
 use super::Table;
 use crate::budget;
@@ -24,16 +24,17 @@ impl<T> Table<T> {
     /// Returns the number of records (keys, in a bag), including expired records that have not been deleted
     /// yet. O(shards).
     ///
-    /// Only local rows are counted, so the result is 0 for a partitioned or remote table. Use
-    /// [`count`](Self::count) for those.
+    /// For a partitioned or remote table, the result is cached and may omit recent writes, as described for
+    /// [`info`](Self::info). Use [`count`](Self::count) for the exact number.
     #[must_use]
     #[doc(alias = "len")]
     #[doc(alias = "is_empty")]
     pub fn size(&self) -> usize {
-        self.untyped().size()
+        let table: &TableVersion = self.untyped();
+        if table.is_remote() { table.recent_info().size } else { table.size() }
     }
 
-    /// Like [`size`](Self::size), but also counts records on other nodes. Sends one request per partition.
+    /// Like [`size`](Self::size), but never cached. Sends one request per partition.
     ///
     /// # Errors
     /// [`Error::NoTable`], [`Error::NoQuorum`].
@@ -43,8 +44,30 @@ impl<T> Table<T> {
     }
 
     /// Sizes and counts: records, bytes, records with a time to live, subscribers. O(shards).
+    ///
+    /// This method never waits for other nodes. For a partitioned or remote table, it returns cached values
+    /// for the whole table:
+    ///
+    /// - While the program holds a handle, they are refreshed about once per second, with one request per
+    ///   partition. They may therefore omit the writes of the last second, including the caller's own.
+    /// - While the table or one of its partitions is unreachable, they do not change.
+    /// - [`Node::open_or_create`](crate::Node::open_or_create) waits up to a second for current values.
+    ///   [`Node::table`](crate::Node::table) does not wait, so until the first refresh its handle returns the
+    ///   values last seen on this node, or zeros.
+    ///
+    /// Use [`current_info`](Self::current_info) for exact values.
     #[must_use]
     pub fn info(&self) -> TableInfo {
-        self.untyped().info()
+        self.untyped().recent_info()
+    }
+
+    /// Like [`info`](Self::info), but never cached. Sends one request per partition, and updates the values
+    /// that `info` and [`size`](Self::size) return.
+    ///
+    /// # Errors
+    /// [`Error::NoTable`], [`Error::NoQuorum`], [`Error::Loading`].
+    pub async fn current_info(&self) -> Result<TableInfo, Error> {
+        budget::consume().await;
+        self.untyped().current_info().await
     }
 }

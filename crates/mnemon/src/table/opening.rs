@@ -69,7 +69,9 @@ where
     if let Some(ttl) = wanted.ttl.map(to_ms).filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
         catalog.change_table_ttl(name, Some(ttl)).await?;
     }
-    Table::of(catalog.table_anywhere(name)?)
+    let table = catalog.table_anywhere(name)?;
+    table.refresh_info().await;
+    Table::of(table)
 }
 
 /// Creates a table on the nodes selected by its placement.

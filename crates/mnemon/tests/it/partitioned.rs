@@ -35,8 +35,16 @@ async fn a_partitioned_table_supports_reads_writes_and_queries() {
     for id in 0..100 {
         [&one, &two, &three][id as usize % 3].write(&visit(id)).await.unwrap();
     }
+    // Only the background refresh can update this handle's size.
+    let refreshed = async {
+        while one.size() != 100 {
+            one.read(&7).await.unwrap();
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), refreshed).await.unwrap();
     for table in [&one, &two, &three] {
         assert_eq!(table.count().await.unwrap(), 100);
+        assert_eq!((table.current_info().await.unwrap().size, table.info().size), (100, 100));
         assert_eq!(table.read(&7).await.unwrap(), Some(visit(7)));
         assert_eq!(
             (table.read(&700).await.unwrap(), table.lookup(&8).await.unwrap()),

@@ -63,6 +63,9 @@ async fn single_operations_reach_a_table_from_a_node_without_a_copy() {
     let refused = far.update_counter(&3, "what", 4).await.unwrap_err();
     assert!(matches!(refused, Error::Refused { .. }), "{refused}");
 
+    assert_eq!(nodes[2].table_names(), ["carts"]);
+    assert_eq!((carts::<Cart>(&nodes[2]).await.size(), far.info().size), (3, 3));
+
     assert_eq!(far.range(2..).await.unwrap(), [cart(2, "bolts", 5), cart(3, "nuts", 13)]);
     assert_eq!(far.index_read("what", "nuts").await.unwrap().len(), 2);
     let refused = far.index_read("pieces", &3).await.unwrap_err();

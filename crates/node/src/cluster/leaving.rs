@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use mnemon_http::api::Failure;
 use mnemon_replica::{RaftReplica, Status};
-use mnemon_table::is_partition;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -136,7 +135,7 @@ impl ClusterStatus {
         let placed = main.groups().borrow().clone();
         let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.nodes == [own]);
         let last = alone.flat_map(|(group, _)| self.catalog.tables_of_group(*group));
-        let last: Vec<String> = last.filter(|table| !is_partition(table)).collect();
+        let last: Vec<String> = last.filter(|table| !self.catalog.is_partition(table)).collect();
         if !last.is_empty() {
             let last = last.join(", ");
             let message = format!(

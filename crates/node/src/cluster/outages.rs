@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use mnemon_http::api::{Alarm, Severity};
 use mnemon_replica::{Placed, RaftReplica};
-use mnemon_table::is_partition;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -85,7 +84,11 @@ impl GroupController {
         }
         let mut alarms = Vec::new();
         for (group, outage) in &groups {
-            let tables = self.catalog.tables_of_group(*group).into_iter().filter(|name| !is_partition(name));
+            let tables = self
+                .catalog
+                .tables_of_group(*group)
+                .into_iter()
+                .filter(|name| !self.catalog.is_partition(name));
             alarms.extend(tables.map(|table| outage.alarm(&table, &table)));
         }
         for (table, partitioned) in self.catalog.everything_partitioned() {

@@ -141,7 +141,8 @@ impl ClusterStatus {
             let needed =
                 if consistency == Consistency::Strong { required_nodes(nodes.len(), up.len()) } else { 1 };
             let moving = tables.iter().filter_map(moving).collect();
-            api::Group { moving, tables, up, catching_up: Vec::new(), needed, nodes }
+            let partitions = tables.iter().filter(|name| self.catalog.is_partition(name)).cloned().collect();
+            api::Group { moving, partitions, tables, up, catching_up: Vec::new(), needed, nodes }
         };
         let eventual = eventual.into_iter().map(|(nodes, tables)| (Consistency::Eventual, nodes, tables));
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()

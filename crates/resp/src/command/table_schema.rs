@@ -10,7 +10,7 @@ use mnemon_table::schema::{
     AccessMode, Consistency, Kind, Placement, Schema, SchemaBuilder, Storage, durability_text,
     parse_attributes, parse_durability,
 };
-use mnemon_table::{Catalog, CopyChange, Table, TableError, database_number, is_partition};
+use mnemon_table::{Catalog, CopyChange, Table, TableError, database_number};
 
 use crate::answer::Answer;
 use crate::command::argument::{SeenOptions, arg, integer, is, natural};
@@ -298,7 +298,7 @@ pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
     let elsewhere: Vec<String> =
         catalog.remote_tables().into_iter().filter(|name| !names.contains(name)).collect();
     names.extend(elsewhere);
-    names.retain(|name| !is_partition(name));
+    names.retain(|name| !catalog.is_partition(name));
     Reply::Array(names.into_iter().map(Reply::bulk).collect()).into()
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use mnemon_store::group::EVENTUAL_GROUP;
 use tokio::time::{Instant, sleep};
 
-use super::{Catalog, database_number, is_partition};
+use super::{Catalog, database_number, table_of_partition};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::Schema;
@@ -47,7 +47,10 @@ impl Catalog {
         within: Duration,
     ) -> Result<Option<Arc<Table>>, TableError> {
         let name = schema.name().to_owned();
-        if database_number(&name).is_some() || is_partition(&name) {
+        if database_number(&name).is_some()
+            || table_of_partition(&name).is_some()
+            || schema.is_reserved_for_partition()
+        {
             return self.try_create(schema).await;
         }
         let until = Instant::now() + within;

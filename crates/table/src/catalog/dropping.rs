@@ -9,7 +9,7 @@ use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{SchemaChange, TableId};
 
 use super::placeholders::{PARTITIONS, Placeholder};
-use super::{Catalog, database_number, is_partition};
+use super::{Catalog, database_number};
 use crate::error::TableError;
 use crate::table::Table;
 
@@ -55,7 +55,7 @@ impl Catalog {
     /// Whether all replicas of a table are lost, so that only its name remains to be dropped.
     #[must_use]
     pub fn is_lost(&self, name: &str) -> bool {
-        let group = self.remote_group(name).filter(|group| *group != PARTITIONS && !is_partition(name));
+        let group = self.remote_group(name).filter(|group| *group != PARTITIONS && !self.is_partition(name));
         let group = group.zip(self.placer(name).ok());
         group.is_some_and(|(group, placer)| placer.nodes(group).is_empty())
     }

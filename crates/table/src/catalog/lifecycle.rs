@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mnemon_store::{CommitResult, Replica, SchemaChange, SchemaJob, StoreError, TableId};
 
-use super::{Catalog, Ordering, check_whole, database_number, definition, partition_number};
+use super::{Catalog, Ordering, check_whole, database_number, definition};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
@@ -64,7 +64,7 @@ impl Catalog {
             // Other nodes send the strong partitions of a database here to have them created.
             let is_partition = schema.is_database_partition() && !schema.is_eventual();
             let is_database = database_number(schema.name()).is_some() && schema.partitions().is_some();
-            if is_database || partition_number(schema.name()).is_some() && !is_partition {
+            if is_database || schema.is_reserved_for_partition() && !is_partition {
                 return Err(TableError::TableExists(schema.name().to_owned()));
             }
             if schema.partitions().is_some() {

@@ -21,12 +21,6 @@ use super::{Catalog, Partitioned, database_number, partition_number};
 use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, partition_of};
 
-/// Whether this is the name of a partition of a table or database.
-#[must_use]
-pub fn is_partition(name: &str) -> bool {
-    partition_of(name).is_some() || partition_number(name).is_some()
-}
-
 /// Returns the parent table's name, given the name of a partition.
 #[must_use]
 pub fn table_of_partition(name: &str) -> Option<&str> {
@@ -86,8 +80,8 @@ impl Catalog {
         }
     }
 
-    /// Like `check_whole`, but also rejects database partitions. Tables created by earlier versions may have
-    /// such names, and are accepted.
+    /// Like `check_whole`, but also rejects database partitions. User tables with similar names
+    /// are accepted.
     pub(super) fn check_placeable(&self, name: &str) -> Result<(), TableError> {
         check_whole(name)?;
         if partition_number(name).is_some() && self.table(name)?.is_database() {
@@ -231,17 +225,20 @@ impl Catalog {
 
     /// The placeholders of a database's partitions, without those of user tables that have similar names.
     fn database_partition_placeholders(&self, database: usize) -> Vec<TableId> {
-        let Ok(main) = self.main_group("") else { return Vec::new() };
         let mut placeholders: Vec<TableId> = {
             let places = self.places.lock();
             let is_of_database = |name: &str| partition_number(name).is_some_and(|(of, _)| of == database);
             places.placeholders.iter().filter(|(name, _)| is_of_database(name)).map(|(_, of)| of.id).collect()
         };
-        placeholders.retain(|id| {
-            let definition = main.store().copy(*id).map(|copy| copy.definition()).unwrap_or_default();
-            serde_json::from_slice(&definition).is_ok_and(|schema: Schema| schema.is_database_partition())
-        });
+        placeholders.retain(|id| self.is_database_partition(*id));
         placeholders
+    }
+
+    /// Whether this placeholder has the schema of a database's partition.
+    pub(super) fn is_database_partition(&self, placeholder: TableId) -> bool {
+        let Ok(main) = self.main_group("") else { return false };
+        let definition = main.store().copy(placeholder).map(|copy| copy.definition()).unwrap_or_default();
+        serde_json::from_slice(&definition).is_ok_and(|schema: Schema| schema.is_database_partition())
     }
 
     /// The placeholders of a table's partitions.

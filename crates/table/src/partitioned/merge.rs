@@ -119,7 +119,7 @@ fn check_uniform(parts: &[(Destination, Result<Reply, TableError>)]) -> Result<(
 }
 
 impl TableInfo {
-    const EMPTY: Self = Self {
+    pub(crate) const EMPTY: Self = Self {
         size: 0,
         memory_bytes: 0,
         disc_bytes: None,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::record_type::RecordTypeCell;
 use crate::schema::{AccessMode, Attribute, Consistency, Placement, Schema, Storage};
-use crate::{TableError, is_partition};
+use crate::{TableError, partition_number};
 
 /// Longest name of a table or attribute, in bytes.
 const MAX_NAME: usize = 255;
@@ -175,7 +175,8 @@ fn check_placement(definition: &Definition) -> Result<(), TableError> {
         }
         if definition.placement != Placement::All
             && definition.partitions == 0
-            && !is_partition(&definition.name)
+            && partition_of(&definition.name).is_none()
+            && partition_number(&definition.name).is_none()
         {
             let cause = "a table with consistency eventual must be on all nodes, or partitioned; omit copies, or add partitions";
             return Err(bad(definition, cause));

@@ -62,7 +62,10 @@ pub(super) fn features() -> Vec<Feature> {
         feature("`dirty_read`", async |_, table| {
             (1..=3).try_for_each(|id| same(table.dirty_read(&id)?.map(|row| row.id), Some(id)))
         }),
-        feature("`size` and `info`", async |_, table| same((table.size(), table.info().size), (3, 3))),
+        feature("`size` and `info`", async |_, table| {
+            same(table.current_info().await?.size, 3)?;
+            same((table.size(), table.info().size), (3, 3))
+        }),
         feature("`table_names`", async |site, table| {
             same(site.node.table_names().contains(&table.name()), true)
         }),
