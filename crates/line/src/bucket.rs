@@ -113,7 +113,15 @@ impl Bucket {
             Self::Process(agent) => {
                 Ok(agent.get_and_update(move |bucket_state| bucket_state.subscribe(queue)).await?)
             }
-            Self::Table(table, _) => Ok(Feed::Table(table.subscribe(Detail::Simple, Some(queue))?)),
+            Self::Table(table, _) => {
+                let (subscription, start) = table.subscribe_with_start(Detail::Simple, Some(queue))?;
+                if let Some(start) = start {
+                    // The client's next command must not overtake the subscription. The wait also ends if the
+                    // table is dropped.
+                    drop(start.await);
+                }
+                Ok(Feed::Table(subscription))
+            }
         }
     }
 }

@@ -31,13 +31,6 @@ pub const ALL: &[Known] = &[
         },
     },
     Known {
-        name: "a_lagging_node_routes_keys_by_an_old_partition_count",
-        matches: |_, violation, timeline| {
-            table_with_wrong_rows(violation)
-                .is_some_and(|table| is_repartitioned_during_a_fault(table, timeline))
-        },
-    },
-    Known {
         name: "a_lagging_node_accepts_writes_to_a_dropped_table",
         matches: |_, violation, timeline| {
             table_with_wrong_rows(violation)
@@ -73,29 +66,6 @@ fn has_unpromoted_learner(timeline: &[String]) -> bool {
         .map(|(change, group)| (group, change))
         .collect();
     last.iter().any(|(group, change)| *group != "0" && change.contains(" has joined"))
-}
-
-/// Whether the table got a different number of partitions while a fault was active.
-fn is_repartitioned_during_a_fault(table: &str, timeline: &[String]) -> bool {
-    let mut active_faults = 0_usize;
-    let mut last_count: Option<&str> = None;
-    for line in timeline {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        match words[..] {
-            [_, "FAULT", .., "begins"] => active_faults += 1,
-            [_, "FAULT", .., "ends"] => active_faults = active_faults.saturating_sub(1),
-            [_, "operator", _, "T.CREATE" | "T.PLACE", name, .., "OK"] if name == table => {
-                let mut option = words.iter().copied().skip_while(|word| *word != "PARTITIONS");
-                let Some(count) = option.nth(1) else { continue };
-                if active_faults > 0 && last_count.is_some_and(|last| last != count) {
-                    return true;
-                }
-                last_count = Some(count);
-            }
-            _ => {}
-        }
-    }
-    false
 }
 
 /// Whether `message` names a key of an era that began when the table was dropped during a fault. A table on

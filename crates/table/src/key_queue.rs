@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_store::KeyWaiter;
+use mnemon_store::{KeyWaiter, TableReplica};
 use serde_bytes::ByteBuf;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -35,7 +35,7 @@ pub struct QueuePlace {
 
 enum Place {
     /// In the queue of a table that no other node uses.
-    Here(KeyWaiter),
+    Here(KeyWaiter, Arc<TableReplica>),
     Routed(RemoteSession),
 }
 
@@ -45,43 +45,46 @@ impl QueuePlace {
     #[must_use]
     pub fn new(table: Arc<Table>, keys: Vec<Box<[u8]>>) -> Self {
         let mut this = Self { table, keys, place: None, passes_on: false };
-        this.place = this.join_here().map(Place::Here);
+        this.place = this.join_here();
         this
     }
 
-    fn join_here(&self) -> Option<KeyWaiter> {
-        let is_routed = self.table.router.catalog().is_some_and(|catalog| {
+    fn is_routed(&self) -> bool {
+        self.table.router.catalog().is_some_and(|catalog| {
             self.table.is_shared() || catalog.group_of(self.table.schema().name()).is_some()
-        });
-        (!is_routed).then(|| self.table.copy().expect(self.keys.clone()))
+        })
+    }
+
+    fn join_here(&self) -> Option<Place> {
+        let rows = self.table.shared_copy();
+        (!self.is_routed()).then(|| Place::Here(rows.expect(self.keys.clone()), rows.clone()))
     }
 
     /// Returns when an element may have arrived, or the caller may have missed one. The caller then tries to
     /// take it, and calls this again if it finds none.
     pub async fn wait(&mut self) {
+        // Both kinds of wait also end after `WAIT`, because rows can be replaced without a notification, for
+        // example by a Raft snapshot.
         match self.place.take() {
-            Some(Place::Here(mut waiter)) => {
-                // The timeout covers a table whose rows were replaced without a notification.
+            Some(Place::Here(mut waiter, rows)) => {
                 drop(timeout(WAIT, waiter.arrived()).await);
-                let newer = self.join_here();
-                let is_current = newer.as_ref().is_some_and(|newer| newer.is_in_same_queue(&waiter));
-                self.place = if is_current { Some(waiter) } else { newer }.map(Place::Here);
+                let is_current = Arc::ptr_eq(&rows, self.table.shared_copy()) && !self.is_routed();
+                self.place = if is_current { Some(Place::Here(waiter, rows)) } else { self.join_here() };
             }
-            Some(Place::Routed(session)) => loop {
+            Some(Place::Routed(session)) => {
                 let passes_on = std::mem::take(&mut self.passes_on);
                 match session.ask(Request::AwaitElement { session: session.id, passes_on }).await {
-                    Ok(Reply::Flag(false)) => {}
-                    Ok(Reply::Flag(true)) => return self.place = Some(Place::Routed(session)),
-                    _ => return self.join().await,
+                    Ok(Reply::Flag(_)) => self.place = Some(Place::Routed(session)),
+                    _ => self.join().await,
                 }
-            },
+            }
             None => self.join().await,
         }
     }
 
     async fn join(&mut self) {
-        if let Some(waiter) = self.join_here() {
-            self.place = Some(Place::Here(waiter));
+        self.place = self.join_here();
+        if self.place.is_some() {
             return;
         }
         let keys = self.keys.iter().map(|key| ByteBuf::from(key.to_vec())).collect();
@@ -97,7 +100,7 @@ impl QueuePlace {
     /// Passes the last notification to the next client, because this one cannot use what has arrived.
     pub fn pass_on(&mut self) {
         match &self.place {
-            Some(Place::Here(waiter)) => waiter.pass_on(),
+            Some(Place::Here(waiter, _)) => waiter.pass_on(),
             _ => self.passes_on = true,
         }
     }

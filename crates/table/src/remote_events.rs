@@ -105,7 +105,8 @@ impl TableVersion {
         let mut events = match timeout(WAIT, reader.subscription.recv()).await {
             Ok(Some(event)) => vec![EventImage::of(event)?],
             Ok(None) => return Ok(Reply::NoSession),
-            Err(_) => return Ok(Reply::Events(Vec::new())),
+            // A replica that is cut off from its group has no events either, so fail instead of hiding that.
+            Err(_) => return self.read_barrier().await.map(|()| Reply::Events(Vec::new())),
         };
         while events.len() < BATCH_EVENTS
             && let Some(event) = reader.subscription.try_recv()

@@ -12,9 +12,6 @@ mod destination;
 mod partial;
 mod transport;
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -292,3 +289,6 @@ impl std::fmt::Debug for Router {
         f.debug_struct("Router").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests;

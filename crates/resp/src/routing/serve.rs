@@ -31,7 +31,7 @@ impl Host {
         for (answer, (call, _)) in join_all(running).await.into_iter().zip(&calls) {
             let mut reply = wire::encode_reply(answer.as_ref(), call.caller.version);
             if message.len() + reply.len() > limit {
-                reply = wire::encode_reply(Some(&too_large(reply.len(), limit)), call.caller.version);
+                reply = wire::encode_reply(Some(&too_large(call, reply.len(), limit)), call.caller.version);
             }
             if message.is_empty() { message = reply } else { message.extend(reply) }
         }
@@ -40,10 +40,10 @@ impl Host {
 }
 
 /// The error for a reply that does not fit in its message. If it would fit in a separate one, a read is repeated.
-fn too_large(bytes: usize, limit: usize) -> Answer {
-    if bytes <= limit {
-        let text = "OUTCOMEUNKNOWN the replies to the pipeline exceed the limit between nodes; send fewer \
-            commands with large replies at once";
+fn too_large(call: &CommandCall, bytes: usize, limit: usize) -> Answer {
+    if bytes <= limit || !call.only_reads {
+        let text = "OUTCOMEUNKNOWN the command has run, but its reply exceeds the limit between nodes; request \
+            less data at once, or connect to a node that has the table";
         return Answer::failed(Failure::Unknown, text);
     }
     Answer::failure(format!(

@@ -180,6 +180,11 @@ impl Executor<'_> {
         args: Args<'_>,
         finish: FinishMany,
     ) -> Answer {
+        // Check all keys first, because a rejected command must not leave some of its writes in the commit.
+        let mut keys = ops.iter().filter_map(|TableOp { op, .. }| op.key());
+        if let Err(refusal) = keys.try_for_each(|key| self.check_partition(key)) {
+            return refusal;
+        }
         let mut outcomes = Vec::with_capacity(ops.len());
         for TableOp { table, op } in ops {
             let of = if table == home.id() { Some(home) } else { self.catalog.database_of(table) };

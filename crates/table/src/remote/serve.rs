@@ -20,6 +20,7 @@ impl Catalog {
         let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
         let table = self.admit(&envelope.address)?;
         let reply = table.serve(envelope.schema, &envelope.request).await;
+        let session = if let Ok(Reply::Session { id, .. }) = &reply { Some(*id) } else { None };
         let encode = |reply: Reply| to_record(&(reply,)).map(Record::into_bytes);
         let cause = match encode(reply.unwrap_or_else(|refused| Reply::Refused(refused.into()))) {
             Ok(bytes) if bytes.len() <= max_bytes => return Some(bytes),
@@ -30,8 +31,13 @@ impl Catalog {
             ),
             Err(cause) => cause.to_string(),
         };
+        let mut refusal = Reply::Refused(RemoteError::Other(cause));
+        if let Some(id) = session {
+            // The caller must still learn that the step has run.
+            refusal = Reply::Session { id, reply: Box::new(refusal) };
+        }
         // A message of this length always fits in a record.
-        Some(encode(Reply::Refused(RemoteError::Other(cause))).unwrap_or_default())
+        Some(encode(refusal).unwrap_or_default())
     }
 }
 
@@ -44,6 +50,8 @@ impl Table {
             return Err(TableError::Transforming(version.name()));
         }
         if request.uses_schema() && schema.is_some_and(|schema| schema != version.schema().version()) {
+            // Otherwise the caller could adopt the outdated schema of a replica that lags.
+            version.read_barrier().await?;
             let schema = serde_json::to_string(&**version.schema());
             let schema = schema.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
             return Ok(Reply::OtherSchema { schema, since: version.current_schema_since() });

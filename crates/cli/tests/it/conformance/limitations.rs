@@ -1,6 +1,6 @@
 //! The features that do not work on some placements, each with its reason.
 
-use super::clients::FrontEnd::{self, Erlang, Http, Line, Redis, Rust, Tables};
+use super::clients::FrontEnd::{self, Erlang, Http, Redis, Rust, Tables};
 use super::placements::Placement::{self, Eventual, EventualPartitioned, Partitioned, Ram, SomeNodes};
 use super::{Deviation, Feature};
 
@@ -33,10 +33,6 @@ pub(super) fn find(
     placement: Placement,
     has_replica: bool,
 ) -> Option<&'static Limitation> {
-    // A strong database can be in RAM only as a single partition, whose commands work from every node.
-    if (feature.front_end, placement) == (Redis, Ram) {
-        return None;
-    }
     ALL.iter().find(|limitation| {
         limitation.features.contains(&(feature.front_end, feature.name))
             && limitation.placements.contains(&placement)
@@ -48,8 +44,8 @@ const EVENTUAL: &[Placement] = &[Eventual, EventualPartitioned];
 const PARTITIONED: &[Placement] = &[Partitioned, EventualPartitioned];
 const SUBSET: &[Placement] = &[SomeNodes, Ram];
 
-/// The codes of RESP, Rust, Erlang and the line protocol for an unsupported operation.
-const UNSUPPORTED: &[&str] = &["ERR", "Unsupported", "unsupported", "ERROR"];
+/// The codes of RESP, Rust and Erlang for an unsupported operation.
+const UNSUPPORTED: &[&str] = &["ERR", "Unsupported", "unsupported"];
 
 pub(super) const ALL: &[Limitation] = &[
     Limitation {
@@ -120,79 +116,27 @@ pub(super) const ALL: &[Limitation] = &[
         ],
     },
     Limitation {
-        title: "Not routed to partitions",
-        reason: "These operations use the node's own replica of the whole table, which a partitioned table\n\
-                 does not have. To follow its changes, use `T.SUBSCRIBE` or Rust's `subscribe`.",
+        title: "Reads local rows",
+        reason: "A `dirty_` operation uses the node's own replica of the whole table, which a partitioned table\n\
+                 does not have.",
         placements: PARTITIONED,
         is_on_all_nodes: true,
         errors: UNSUPPORTED,
-        features: &[
-            (Tables, "`T.WAIT`"),
-            (Tables, "`SUBSCRIBE __mnemon__:table:NAME`"),
-            (Rust, "`dirty_read`"),
-            (Rust, "`wait_for_tables`"),
-            (Rust, "`fetch`"),
-            (Erlang, "`dirty_read`"),
-            (Erlang, "`wait_for_tables`"),
-            (Line, "`SUBSCRIBE`"),
-        ],
+        features: &[(Rust, "`dirty_read`"), (Erlang, "`dirty_read`")],
     },
     Limitation {
         title: "Needs a local replica",
-        reason: "These operations are not forwarded, because they keep state next to the rows or read them\n\
-                 directly. They fail with `NOCOPY`, which lists the nodes that have a replica. Use one of those\n\
-                 nodes, or add a replica with `T.COPY ADD`.",
+        reason: "These operations read the node's own replica. They fail with `NOCOPY`, which lists the nodes that\n\
+                 have one. Use one of those nodes, or add a replica with `T.COPY ADD`.",
         placements: SUBSET,
         is_on_all_nodes: false,
-        errors: &["NOCOPY", "NoCopy", "no_copy", "ERROR"],
+        errors: &["NOCOPY", "NoCopy", "no_copy"],
         features: &[
-            (Redis, "`MULTI` within a hash tag"),
-            (Redis, "`MULTI` on any keys"),
-            (Redis, "`WATCH`"),
-            (Tables, "`T.WAIT`"),
-            (Tables, "`MULTI` on one key"),
-            (Tables, "`MULTI` with a search"),
-            (Tables, "`T.SUBSCRIBE`"),
-            (Tables, "`SUBSCRIBE __mnemon__:table:NAME`"),
             (Tables, "`T.BACKUP`"),
             (Rust, "`dirty_read`"),
-            (Rust, "`wait_for_tables`"),
-            (Rust, "Transactions on one key"),
-            (Rust, "Read-only transactions with a search"),
-            (Rust, "`snapshot`"),
-            (Rust, "`subscribe`"),
-            (Rust, "`fetch`"),
-            (Rust, "`add_index`"),
             (Erlang, "`dirty_read`"),
-            (Erlang, "`wait_for_tables`"),
-            (Erlang, "Transactions on one key"),
-            (Erlang, "`add_table_index`"),
             (Http, "`GET /api/v1/tables/NAME`"),
             (Http, "`GET /api/v1/tables/NAME/export`"),
-            (Line, "`SUBSCRIBE`"),
-        ],
-    },
-    Limitation {
-        title: "Local sizes",
-        reason: "These report the rows of the node's own replica of the whole table, so they are 0 if the\n\
-                 table is partitioned or on other nodes. `T.INFO` and Rust's `count` count all rows.",
-        placements: PARTITIONED,
-        is_on_all_nodes: true,
-        errors: &[],
-        features: &[(Rust, "`size` and `info`"), (Erlang, "The size in `table_info`")],
-    },
-    Limitation {
-        title: "Local view",
-        reason: "These cover only the tables of which the node has a replica. For other tables there is no\n\
-                 error: sizes are 0, the name is missing, and no keyspace events arrive.",
-        placements: SUBSET,
-        is_on_all_nodes: false,
-        errors: &[],
-        features: &[
-            (Redis, "Keyspace events"),
-            (Rust, "`size` and `info`"),
-            (Rust, "`table_names`"),
-            (Erlang, "The size in `table_info`"),
         ],
     },
 ];
