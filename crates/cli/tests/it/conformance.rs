@@ -49,6 +49,9 @@ struct Feature {
 /// Uses a feature on a table that holds the sample rows.
 type Check = Box<dyn Fn(&Site<'_>) -> Result<(), Deviation> + Sync>;
 
+/// A node takes one backup at a time, and all placements are checked concurrently.
+static BACKUP_TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
+
 fn features() -> Vec<Feature> {
     FrontEnd::ALL
         .into_iter()
@@ -69,7 +72,9 @@ fn surprises(nodes: &Nodes, placement: Placement, features: &[Feature]) -> Vec<S
             let site = nodes.site(table, has_replica);
             site.reset(feature.front_end);
             let limitation = limitations::find(feature, placement, has_replica);
+            let turn = (feature.name == "`T.BACKUP`").then(|| BACKUP_TURN.lock());
             let result = (feature.check)(&site);
+            drop(turn);
             let is_predicted = match (&result, limitation) {
                 (Err(deviation), Some(limitation)) => limitation.predicts(deviation),
                 (result, limitation) => result.is_ok() && limitation.is_none(),

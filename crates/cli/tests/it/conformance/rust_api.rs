@@ -113,7 +113,7 @@ async fn transaction(site: &Site<'_>, table: &Table<Row>) -> Checked {
 
 async fn subscription(site: &Site<'_>, table: &Table<Row>) -> Checked {
     let mut events = table.subscribe()?;
-    if table.schema().partitions().is_some() {
+    if table.untyped().is_remote() {
         // This event marks the start of the subscription.
         same(events.recv().await?, Some(Event::Lagged))?;
     }
