@@ -199,9 +199,18 @@ async fn handles_survive_replica_moves_and_schema_changes() {
         assert_eq!(table.read(&1).await.unwrap(), Some(cart(1, "nuts", 3)));
     }
     // The old replica is removed once the new one is a voter.
-    while !two.untyped().is_remote() || far.untyped().is_remote() {
-        assert_eq!(two.read(&1).await.unwrap(), far.read(&1).await.unwrap());
-    }
+    let moved = async {
+        while !two.untyped().is_remote() || far.untyped().is_remote() {
+            assert_eq!(two.read(&1).await.unwrap(), far.read(&1).await.unwrap());
+        }
+    };
+    let moved = timeout(Duration::from_secs(120), moved).await;
+    assert!(
+        moved.is_ok(),
+        "remote on n2: {}, on n3: {}",
+        two.untyped().is_remote(),
+        far.untyped().is_remote()
+    );
     two.write(&cart(1, "nuts", 4)).await.unwrap();
     assert_eq!(far.read(&1).await.unwrap(), Some(cart(1, "nuts", 4)));
 

@@ -182,15 +182,16 @@ async fn keyspace_events_follow_a_move_or_report_a_gap(near: &Node, far: &Node) 
     subscriber.check(&subscribe).await;
     set_until_notified(&mut writer, &mut subscriber, "before").await;
 
-    writer.check(&[("T.PLACE db4 COPIES n2", "OK")]).await;
+    writer.check(&[("T.PLACE db4 COPIES n1,n2", "OK"), ("T.PLACE db4 COPIES n2", "OK")]).await;
     let mut written = 0;
     let moved = async {
         // The last write starts after the old replica has been removed.
         let mut has_moved = false;
         while !has_moved {
             has_moved = near.catalog().remote_group("db4").is_some();
-            writer.check(&[("SET during v", "OK")]).await;
-            written += 1;
+            let reply = writer.ask("SET during v").await;
+            assert!(reply == "OK" || reply.starts_with("TRYAGAIN"), "{reply}");
+            written += usize::from(reply == "OK");
         }
     };
     timeout(LIMIT, moved).await.expect("the database moves");

@@ -290,7 +290,11 @@ impl TableVersion {
             // Other nodes may already be writing to the new location.
             self.router.moves.agreed().await?;
         }
-        self.replica().read().await.map_err(|refused| self.explain(refused))?;
+        match self.replica().read().await {
+            // The replica was removed during the wait. The caller finds the handle redirected.
+            Err(StoreError::Closed) if self.has_gone_on() => return Ok(()),
+            caught_up => caught_up.map_err(|refused| self.explain(refused))?,
+        }
         if self.may_have_moved() {
             self.router.moves.agreed().await?;
         }
