@@ -19,10 +19,10 @@ mod readme;
 mod records;
 mod remote;
 mod remote_commands;
-mod remote_transactions;
 mod stored_queries;
 mod subscriptions;
 mod transactions;
+mod transactions_elsewhere;
 mod transforms;
 
 use std::sync::Arc;
