@@ -187,7 +187,7 @@ fn parse_unsigned(term: &Term, what: &str) -> Result<u64, ErrorReply> {
         .ok_or_else(|| ErrorReply::request(format!("{what} must be a non-negative integer, not {term:.64?}")))
 }
 
-/// The equivalent of `mnesia:table_info`, as a map. The sizes are those of the whole table.
+/// The equivalent of `mnesia:table_info`, as a map. The sizes cover the whole table.
 ///
 /// # Errors
 /// `NoTable` or `NoQuorum` for a remote or partitioned table.

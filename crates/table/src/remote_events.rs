@@ -121,7 +121,7 @@ impl TableVersion {
 /// reported. If this is dropped before then, the subscriber receives `Lagged` at that point instead.
 pub type SubscriptionStart = oneshot::Receiver<()>;
 
-/// What is needed to subscribe to a table through the router.
+/// The parameters of a subscription that goes through the router.
 #[derive(Debug)]
 pub(crate) struct Follower {
     pub(crate) table: Arc<Table>,

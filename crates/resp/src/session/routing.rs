@@ -30,7 +30,7 @@ impl OnPartition<'_> {
 }
 
 impl Session {
-    /// The client on whose behalf this session routes commands.
+    /// The client state that a routed command needs.
     pub(crate) fn caller(&self) -> Caller {
         let (host, user) = (self.host.clone(), self.user.clone());
         Caller {

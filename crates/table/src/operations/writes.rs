@@ -113,7 +113,7 @@ impl TableVersion {
         self.follow(answer, || put_request(record, None), written).await
     }
 
-    /// Writes a record that lives for `ttl_ms` milliseconds.
+    /// Writes a record that expires after `ttl_ms` milliseconds.
     ///
     /// # Errors
     /// Same as `write`.
