@@ -167,7 +167,7 @@ impl Reports {
         api::ReplicaSet { name, leader: leader.map(|(node, _)| node.clone()), replicas }
     }
 
-    fn table(&self, node: &dyn MonitoredNode, name: &str) -> Option<api::ClusterTable> {
+    pub(crate) fn table(&self, node: &dyn MonitoredNode, name: &str) -> Option<api::ClusterTable> {
         let catalog = node.catalog();
         if !self.shared.contains_key(name) && catalog.group_of(name).is_none() {
             let (own, copy) = self.local.iter().find(|(from, _)| from == node.name())?;

@@ -9,7 +9,6 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AU
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use mnemon_table::TableError;
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -93,23 +92,17 @@ pub(crate) async fn table(
     if let Err(refused) = caller.check_read(&*shared.node, &name) {
         return refused.into_response();
     }
-    let is_partitioned = show::partitions(shared.node.catalog(), &name).is_some();
-    let reports = if is_partitioned { Some(Reports::gather(&shared.node, &name).await) } else { None };
-    run_blocking(shared.node, move |node| match show::table(node, &caller, &name) {
-        Some(mut table) => {
-            if let Some(reports) = reports {
-                let sum = reports.sum(node.catalog(), &name);
-                (table.summary, table.is_partial) = (sum.summary, !sum.is_complete);
-            }
-            json(StatusCode::OK, &table)
-        }
-        None => {
-            if let cause @ TableError::NoCopy { .. } = node.catalog().absence(&name) {
-                let failure = Failure { error: "NOCOPY".to_owned(), message: cause.to_string() };
-                return json(StatusCode::NOT_FOUND, &failure);
-            }
-            no_table(&name)
-        }
+    let catalog = shared.node.catalog();
+    let is_elsewhere = catalog.remote_group(&name).is_some() || show::partitions(catalog, &name).is_some();
+    let reports = if is_elsewhere { Some(Reports::gather(&shared.node, &name).await) } else { None };
+    run_blocking(shared.node, move |node| {
+        let found = match reports {
+            Some(reports) => reports.table(node, &name).map(|found| found.table),
+            None => show::table(node.catalog(), &name),
+        };
+        let Some(mut table) = found else { return no_table(&name) };
+        table.writable = show::is_writable(node, &caller, &name);
+        json(StatusCode::OK, &table)
     })
     .await
 }

@@ -106,12 +106,12 @@ pub(crate) fn tables(node: &dyn MonitoredNode, caller: &Caller, query: &str) -> 
     Ok(api::Tables { tables: shown.iter().map(|table| summary(table)).collect(), next })
 }
 
-/// `/api/v1/tables/NAME`. Looking up an unused database does not create it.
-pub(crate) fn table(node: &dyn MonitoredNode, caller: &Caller, name: &str) -> Option<api::Table> {
-    let catalog = node.catalog();
+/// `/api/v1/tables/NAME`, for a table with a local replica. The result is partial if the replica has just been
+/// removed. Looking up an unused database does not create it.
+pub(crate) fn table(catalog: &Catalog, name: &str) -> Option<api::Table> {
     let here = catalog.tables_here().into_iter().find(|table| table.name() == name);
-    let table = here.or_else(|| partitions(catalog, name).and_then(|_| catalog.table_as_whole(name).ok()))?;
-    Some(api::Table { writable: is_writable(node, caller, name), ..details(catalog, &table) })
+    let table = here.or_else(|| catalog.group_of(name).and_then(|_| catalog.table_as_whole(name).ok()))?;
+    Some(api::Table { is_partial: table.is_remote(), ..details(catalog, &table) })
 }
 
 /// How a table or database is partitioned, if it is.
