@@ -62,7 +62,7 @@ impl Progress {
 /// so call it where blocking is acceptable.
 ///
 /// # Errors
-/// `Table` if a table does not exist, if the snapshot was closed because writers replaced too many rows, or
+/// `Table` if a table does not exist or is unreachable, if the snapshot was closed because writers replaced too many rows, or
 /// if the disk failed before the backup's commits were synced; `Io`.
 ///
 /// ```
@@ -127,42 +127,22 @@ pub struct Source<'a> {
     pub id: [u8; 16],
 }
 
-/// Opens a snapshot for a backup.
-pub(crate) async fn open_snapshot(catalog: &Catalog) -> CatalogSnapshot {
-    catalog.moment(SNAPSHOT_TTL_MS).await
-}
-
-/// Returns the tables that are missing from the snapshot `moment` because only other nodes store them or one
-/// of their partitions is unreachable.
-///
-/// `remote` lists the remote tables from before the snapshot was opened, because one of them may have moved
-/// here since.
-pub(crate) async fn left_out(
-    catalog: &Catalog,
-    moment: &CatalogSnapshot,
-    mut remote: Vec<String>,
-) -> Vec<String> {
-    let is_in_moment = |name: &str| moment.tables().iter().any(|table| table.schema.name() == name);
-    remote.extend(catalog.remote_tables());
-    remote.retain(|name| !catalog.is_partition(name) && !is_in_moment(name));
-    remote.extend(catalog.partitioned_out_of_reach().await);
-    remote.sort_unstable();
-    remote.dedup();
-    remote
+/// Opens a snapshot for a backup of the given tables, or of all tables.
+pub(crate) async fn open_snapshot(catalog: &Catalog, tables: Option<&[String]>) -> CatalogSnapshot {
+    catalog.moment_of(tables, SNAPSHOT_TTL_MS).await
 }
 
 fn choose<'m>(source: &Source<'m>, tables: Option<&[String]>) -> Result<Vec<&'m TableSnapshot>, BackupError> {
-    let all = source.moment.tables();
-    let Some(wanted) = tables else { return Ok(all.iter().collect()) };
-    let find = |name: &String| {
-        let found = all.iter().find(|table_snapshot| table_snapshot.schema.name() == name);
-        found.ok_or_else(|| BackupError::Table(source.catalog.absence(name)))
+    let Some(wanted) = tables else {
+        return match source.moment.unreachable().values().next() {
+            Some(cause) => Err(cause.clone().into()),
+            None => Ok(source.moment.tables().iter().collect()),
+        };
     };
     let mut chosen: Vec<&TableSnapshot> = Vec::new();
     for name in wanted {
-        let table_snapshot = find(name)?;
-        if !chosen.iter().any(|known| known.table.id() == table_snapshot.table.id()) {
-            chosen.push(table_snapshot);
+        if !chosen.iter().any(|known| known.schema.name() == name) {
+            chosen.push(source.moment.table(source.catalog, name)?);
         }
     }
     Ok(chosen)

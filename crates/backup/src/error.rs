@@ -151,6 +151,7 @@ impl BackupError {
             Self::Table(TableError::DiscFull(_)) => "DISCFULL",
             Self::Table(TableError::OutcomeUnknown(_)) => "OUTCOMEUNKNOWN",
             Self::Table(TableError::NoCopy { .. }) => "NOCOPY",
+            Self::Table(TableError::NoQuorum(_)) => "NOQUORUM",
             Self::Table(TableError::Loading { .. }) => "LOADING",
             Self::Table(TableError::Damaged { .. }) => "DAMAGED",
             Self::Table(TableError::Transforming(_)) => "TRYAGAIN",

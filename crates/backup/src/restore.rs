@@ -183,8 +183,18 @@ pub(crate) async fn restore_noting<R: Read + Send>(
     progress: &Progress,
     notes: &dyn RestoreJournal,
 ) -> Result<Restored, BackupError> {
+    let reader = open()?;
+    let names = reader.header().meta.tables.clone();
+    for name in names {
+        // Records are verified against the current schema, which other nodes may have changed.
+        if plan.mode_of(&name) != Mode::Skip
+            && catalog.table_anywhere(&name).is_ok_and(|table| table.is_remote())
+        {
+            catalog.open_anywhere(&name).await?;
+        }
+    }
     let epoch = catalog.schema_epoch();
-    let id = check(catalog, open()?, plan, progress)?;
+    let id = check(catalog, reader, plan, progress)?;
     let reader = open()?;
     if reader.header().id != id {
         let cause = "the backup was replaced while it was being verified; retry the restore";

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::backup_directory::{BackupDirectory, Listed};
-use crate::create::{Progress, Source, left_out, open_snapshot, random_id, write_backup};
+use crate::create::{Progress, Source, open_snapshot, random_id, write_backup};
 use crate::error::BackupError;
 use crate::jobs::Jobs;
 use crate::names;
@@ -413,11 +413,11 @@ impl OperationPermit {
     ) -> Result<BackupReport, BackupError> {
         let catalog = &*self.owner.catalog;
         let draft = self.owner.backup_directory()?.create(name)?;
-        let (awaited_cluster, remote) = (catalog.awaits_groups(), catalog.remote_tables());
-        let moment = open_snapshot(catalog).await;
+        let awaited_cluster = catalog.awaits_groups();
+        let moment = open_snapshot(catalog, tables).await;
         let source = Source { catalog, moment: &moment, node: &self.owner.node, id: random_id() };
         let file = format!("{name}{}", crate::SUFFIX);
-        let left_out = if tables.is_none() { left_out(catalog, &moment, remote).await } else { Vec::new() };
+        let left_out: Vec<String> = moment.unreachable().keys().cloned().collect();
         let reachable = moment.tables().iter().map(|table_snapshot| table_snapshot.schema.name().to_owned());
         let reachable: Vec<String> = reachable.filter(|name| !left_out.contains(name)).collect();
         let tables = tables.unwrap_or(&reachable);
@@ -432,8 +432,7 @@ impl OperationPermit {
             tracing::warn!(
                 name,
                 tables,
-                "the backup lacks tables that this node does not store or that have an unreachable partition; also take a \
-                 backup on a node that stores them"
+                "the backup lacks tables that are unreachable; take another backup when their nodes are up"
             );
         }
         Ok(BackupReport {

@@ -24,7 +24,7 @@ pub struct BackupReport {
     pub created_ms: u64,
     /// How long it took.
     pub duration_ms: u64,
-    /// Tables that are missing from the backup because this node has no copy of them.
+    /// Tables that are missing from the backup because some of their rows were unreachable.
     #[serde(default)]
     pub left_out: Vec<String>,
 }
@@ -38,9 +38,7 @@ pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) 
         );
     }
     let tables = left_out.join(", ");
-    format!(
-        "backup {name} lacks {tables}: this node has no copy of these tables, or a partition is unreachable"
-    )
+    format!("backup {name} lacks {tables}: some rows of these tables are unreachable")
 }
 
 /// Counters since startup.

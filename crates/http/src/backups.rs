@@ -139,14 +139,15 @@ pub(crate) async fn export_table(
         Err(cause) => return refusal(&cause),
     };
     let catalog = shared.node.catalog().clone();
-    let moment = catalog.moment(SNAPSHOT_TTL_MS).await;
-    let Some(place) = moment.tables().iter().position(|still| still.schema.name() == name) else {
-        return refusal(&catalog.absence(&name).into());
+    let moment = catalog.moment_of(Some(std::slice::from_ref(&name)), SNAPSHOT_TTL_MS).await;
+    let table = match moment.table(&catalog, &name) {
+        Ok(table) => table.clone(),
+        Err(cause) => return refusal(&cause.into()),
     };
     let (send, receive) = mpsc::channel(CHUNKS);
     mnemon_platform::spawn_blocking(move || {
         let mut out = Chunks { send, chunk: Vec::with_capacity(CHUNK) };
-        let end = match export(&moment, &moment.tables()[place], options, &mut out, &Progress::default()) {
+        let end = match export(&moment, &table, options, &mut out, &Progress::default()) {
             Ok(_) => Ok(None),
             Err(cause) => {
                 tracing::warn!(table = name, %cause, "a table export failed before it was complete");

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use crate::catalog::NOT_IN_PARTITIONS;
+use crate::catalog::{NOT_IN_PARTITIONS, TableSnapshot};
 use crate::error::TableError;
 use crate::remote::{RemoteSession, Reply, Request};
 use crate::router::Destination;
@@ -172,14 +172,14 @@ pub(crate) struct RemotePages {
 
 impl RemotePages {
     /// Opens a consistent snapshot of each partition and starts reading them.
-    pub(crate) fn read(table: Arc<Table>) -> Self {
+    pub(crate) fn read(of: TableSnapshot) -> Self {
         let (send, pages) = channel::channel();
         let ahead = Arc::new(Semaphore::new(PAGES_AHEAD));
         match Handle::try_current() {
             Ok(runtime) => {
                 let ahead = ahead.clone();
                 runtime.spawn(async move {
-                    if let Err(cause) = send_pages(&table, &send, &ahead).await {
+                    if let Err(cause) = send_pages(&of, &send, &ahead).await {
                         drop(send.send(Err(cause)));
                     }
                 });
@@ -207,9 +207,14 @@ impl Drop for RemotePages {
 }
 
 /// Sends the pages of all partitions, until the reader is dropped.
-async fn send_pages(table: &TableVersion, send: &PageSender, ahead: &Semaphore) -> Result<(), TableError> {
+async fn send_pages(of: &TableSnapshot, send: &PageSender, ahead: &Semaphore) -> Result<(), TableError> {
+    let table: &TableVersion = &of.table;
     let opening: Vec<_> = table.destinations().into_iter().map(|to| RemoteScan::open(table, to)).collect();
     let scans: Vec<RemoteScan> = join_all(opening).await.into_iter().collect::<Result<_, _>>()?;
+    // Opening a scan updates the handle's schema, and a later transformation ends the scan.
+    if of.table.schema().attributes() != of.schema.attributes() {
+        return Err(TableError::Transforming(table.name()));
+    }
     for mut scan in scans {
         while let Some(rows) = scan.next_page().await? {
             let Ok(permit) = ahead.acquire().await else { return Ok(()) };

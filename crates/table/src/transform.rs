@@ -6,13 +6,15 @@
 //! shapes. A disk-only table may not fit in memory, so it is instead copied page by page into a new table.
 //! Finally the new schema is activated, and transactions that began under the old one are retried.
 
+mod columns;
+
 use std::sync::Arc;
 
 use mnemon_store::collection::Bag;
 use mnemon_store::{
     Cause, Check, Collection, Commit, Expiry, Kind, Op, Row, SchemaJob, TableOp, Value, When,
 };
-use mnemon_term::{Record, RecordRef, Term, TermRef};
+use mnemon_term::{Record, RecordRef};
 
 use crate::catalog::{Catalog, RowMapping};
 use crate::error::TableError;
@@ -21,43 +23,10 @@ use crate::schema::Storage;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 use crate::view::{CurrentView, Span, View, Walk};
+pub use columns::{Column, Reshape};
 
 /// Keys that one commit of a transformation rewrites.
 const BATCH_KEYS: usize = 256;
-
-/// Where a transformation takes the value of an attribute from.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Column {
-    /// The old attribute at this position.
-    Old(u16),
-    /// This value in every record.
-    Constant(Term),
-}
-
-/// Maps old records to new ones, with one `Column` per new attribute.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Reshape(pub Vec<Column>);
-
-impl Reshape {
-    /// Keeps the attributes that have the same name in both schemas. New attributes are nil.
-    #[must_use]
-    pub fn by_name(old: &Schema, new: &Schema) -> Self {
-        let column = |name: &&str| old.place_of(name).map_or(Column::Constant(Term::nil()), Column::Old);
-        Self(new.attribute_names().iter().map(column).collect())
-    }
-
-    /// Converts a record to the new attributes.
-    ///
-    /// # Errors
-    /// `Term` when the record would be too large.
-    pub fn apply(&self, record: RecordRef<'_>) -> Result<Record, TableError> {
-        let columns = self.0.iter().map(|column| match column {
-            Column::Old(place) => record.get(usize::from(*place)).unwrap_or(TermRef::NIL),
-            Column::Constant(term) => TermRef::from(term),
-        });
-        Ok(Record::new(columns)?)
-    }
-}
 
 /// The new records of a key, and their expiry.
 struct Reshaped {
@@ -96,7 +65,7 @@ impl Catalog {
     /// The table is unchanged after these errors: `BadSchema` if the name, kind or limits differ; `BadRecord`
     /// if `change` returns an invalid record or alters a key; any error from `change`; `Aborted` if it
     /// panics; `Cancelled`. Also `NoTable`, `Unsupported` for `db0`…`db15`, and `Transforming` if another
-    /// schema change takes effect first.
+    /// schema change takes effect first. `NoCopy` on a node without a replica: see [`Catalog::reshape_table`].
     pub async fn transform_table<F>(
         self: &Arc<Self>,
         name: &str,
@@ -418,6 +387,7 @@ fn rewrite_ops<'a>(
 #[cfg(test)]
 mod tests {
     use mnemon_store::ManualClock;
+    use mnemon_term::{Term, TermRef};
 
     use super::*;
     use crate::query::Query;

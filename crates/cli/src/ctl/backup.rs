@@ -170,7 +170,7 @@ fn format_backup_report(report: &BackupReport) -> String {
         ("took", format!("{} ms", report.duration_ms)),
     ];
     if !report.left_out.is_empty() {
-        pairs.push(("left out", format!("{}: this node has no copy", report.left_out.join(", "))));
+        pairs.push(("left out", format!("{}: unreachable", report.left_out.join(", "))));
     }
     format_fields(pairs)
 }

@@ -293,21 +293,20 @@ fn consecutive_replica_changes_work_through_different_nodes() {
         assert_eq!(ask::<Vec<String>>(&mut second, &["T.READ", &table, "1"]).unwrap(), [r#"{"id":1}"#]);
     }
 
-    // A backup lists the tables that it lacks, and a table on another node is never reported as missing.
+    // Backups, exports and table details cover the tables on other nodes.
     let output_of = |words: &[&str]| {
         let output = finished(binary().args(words).args(["--connect", &cluster.node(0).http()]));
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
     };
     let taken = output_of(&["ctl", "backup", "create", "all"]);
-    assert!(taken.contains("left out") && taken.contains("t0, t1, t2, t3, t4"), "{taken}");
-    for words in [
-        &["ctl", "export", "t0", "-"][..],
-        &["ctl", "backup", "create", "one", "--tables", "t0"],
-        &["ctl", "table", "t0"],
-    ] {
-        let refused = output_of(words);
-        assert!(refused.contains("NOCOPY") && refused.contains("n3"), "{refused}");
-    }
+    assert!(taken.contains("commit clock") && !taken.contains("left out"), "{taken}");
+    let exported = output_of(&["ctl", "export", "t0", "-"]);
+    assert!(exported.contains(r#"{"id":1}"#), "{exported}");
+    let taken = output_of(&["ctl", "backup", "create", "one", "--tables", "t0"]);
+    assert!(taken.contains("commit clock"), "{taken}");
+    let shown = crate::operator::get(cluster.node(0), "/api/v1/tables/t0");
+    let shown: serde_json::Value = serde_json::from_str(&shown).expect("JSON");
+    assert_eq!((shown["rows"].as_u64(), shown["copies"].as_str()), (Some(1), Some("n3")), "{shown}");
 }
 
 #[test]

@@ -20,11 +20,15 @@ fn scheduled_backups_that_lack_a_table_count_as_failed_and_displace_no_complete_
     let flags = ["--backup-every", "1", "--backup-keep", "1"];
     let mut cluster = Cluster::found("partial-backups", &flags);
     cluster.join();
+    cluster.join();
     let (data, mut client) = (cluster.data(0), cluster.client(0));
     ask::<()>(&mut client, &["T.CREATE", "orders", "ATTRS", "id:int,item", "COPIES", "n1,n2"]).unwrap();
     wait_until(|| backups(&data).iter().any(|(_, has_orders)| *has_orders));
 
     ask::<()>(&mut client, &["T.COPY", "DROP", "orders", "n1"]).unwrap();
+    wait_until(|| !crate::operator::get(cluster.node(0), "/api/v1/tables").contains("orders"));
+    // The third node keeps the cluster available while the table's only replica is down.
+    cluster.kill(1);
     // The second partial backup proves that old backups were pruned after the first one.
     let mut partial = std::collections::BTreeSet::new();
     wait_until(|| {
@@ -37,7 +41,7 @@ fn scheduled_backups_that_lack_a_table_count_as_failed_and_displace_no_complete_
     assert!(status.contains("-partial lacks orders"), "{status}");
 
     // A node that restarts without a quorum does not know which tables the cluster has.
-    cluster.kill(1);
+    cluster.kill(2);
     cluster.kill(0);
     cluster.flags = flags.map(str::to_owned).into();
     cluster.restart_without_waiting(0);

@@ -41,7 +41,8 @@ impl Node {
     /// [`Error::BadSchema`] if `New` is not a record type, has a different number of fields without naming
     /// them, or lacks an indexed attribute (drop the index first); [`Error::Term`] if a record is not an
     /// `Old`; [`Error::Aborted`] if `change` panics. Also [`Error::NoTable`], and [`Error::Unsupported`] for
-    /// `db0`…`db15`.
+    /// `db0`…`db15`. [`Error::NoCopy`] if the records must be converted and this node has no replica, because
+    /// `change` cannot be sent to another node.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -89,7 +90,7 @@ impl Node {
         New: Serialize + DeserializeOwned,
         F: Fn(Old) -> New + Send + 'static,
     {
-        let table = self.catalog().table(name)?;
+        let table = self.catalog().open_anywhere(name).await?;
         let shape = table.shape();
         let old = Schema::clone(&table.schema());
         let is_done = order_of::<New>(&old).is_ok()
@@ -104,7 +105,7 @@ impl Node {
         }
         let schema = reshaped::<New>(&old)?;
         rewrite(self.catalog(), old, schema, change).await?;
-        Table::of(self.catalog().table(name)?)
+        Table::of(self.catalog().table_anywhere(name)?)
     }
 }
 

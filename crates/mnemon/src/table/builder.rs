@@ -158,9 +158,10 @@ impl<T> TableBuilder<T> {
     /// rest open it. By default a replicated table is stored in RAM and on disk, and a commit returns once a
     /// quorum has synced it.
     ///
-    /// A node without a replica forwards calls to a node that has one, with a round trip for each step of a
-    /// transaction. The `dirty_` methods, and changes of the table's record type, storage or placement, need a
-    /// local replica. Without one they return [`Error::NoCopy`], which lists the nodes that have one.
+    /// A node without a replica forwards operations to a node that has one. The `dirty_` methods need a local
+    /// replica, and so does converting records to a new type, with
+    /// [`transform_table`](crate::Node::transform_table) or by opening the table with additional fields. Without
+    /// one they return [`Error::NoCopy`], which lists the nodes that have one.
     pub fn copies(self, placement: Placement) -> Self {
         self.with(|schema| schema.placement(placement))
     }

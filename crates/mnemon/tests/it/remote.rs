@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use mnemon::backup::{Mode, RestorePlan};
 use mnemon::query::{Pattern, Slot};
-use mnemon::{Error, Event, Kind, Load, Node, Placement, Subscription, Table, Term};
+use mnemon::{Durability, Error, Event, Kind, Load, Node, Placement, Subscription, Table, Term};
+use mnemon_table::schema::{AttributeType, Schema, Storage};
+use mnemon_table::{CopyChange, Reshape};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -182,6 +185,48 @@ async fn a_subscription_outlives_the_local_replica_and_ends_with_its_table() {
 
     nodes[0].drop_table("carts").await.unwrap();
     assert_eq!(next_event(&mut changes).await, None);
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_copy_backs_up_restores_and_changes_a_table() {
+    let nodes = cluster("managed_without_copy", 3).await;
+    let (node, catalog) = (&nodes[2], nodes[2].backups().catalog());
+    carts::<Cart>(&nodes[0]).await.write(&cart(1, "nuts", 3)).await.unwrap();
+    assert!(carts::<Cart>(node).await.untyped().is_remote());
+
+    // The backup has the schema of the replicas, although this node has not used it yet.
+    let new = carts::<CartV2>(&nodes[0]).await;
+    let saved = new.read(&1).await.unwrap().unwrap();
+    let report = node.backup(Some("all"), None).await.unwrap();
+    assert_eq!((report.rows, report.left_out.len()), (1, 0));
+    new.write(&CartV2 { id: 2, ..saved.clone() }).await.unwrap();
+    node.restore("all", RestorePlan::only(["carts"], Mode::Clear)).await.unwrap();
+    assert_eq!(new.range(..).await.unwrap(), std::slice::from_ref(&saved));
+
+    // A restore recreates a dropped table on its original nodes.
+    node.drop_table("carts").await.unwrap();
+    node.restore("all", RestorePlan::only(["carts"], Mode::Clear)).await.unwrap();
+    let far = carts::<CartV2>(node).await;
+    assert!(far.untyped().is_remote());
+    assert_eq!(far.read(&1).await.unwrap(), Some(saved));
+
+    let source = Schema::clone(&far.untyped().schema());
+    let schema = Schema::builder("carts").kind(Kind::OrderedSet).storage(Storage::Disc);
+    let schema = schema.attribute("id", AttributeType::Any).attribute("note", AttributeType::Any);
+    let schema = schema.placement(source.placement().clone()).build().unwrap();
+    let reshape = Reshape::by_name(&source, &schema);
+    assert_eq!(catalog.reshape_table(source, schema, reshape).await.unwrap(), 1);
+    catalog.change_table_storage("carts", Storage::Ram, Durability::default()).await.unwrap();
+    catalog.change_copies("carts", CopyChange::Drop("n2".to_owned())).await.unwrap();
+    node.place_table("carts", on(&["n1", "n2"])).await.unwrap();
+    let schema = Schema::clone(&catalog.open_anywhere("carts").await.unwrap().schema());
+    assert_eq!(schema.attribute_names(), ["id", "note"]);
+    assert_eq!(schema.storage(), Storage::Ram);
+    node.partition_table("carts", 2, 1).await.unwrap();
+    let partitioned = catalog.table_anywhere("carts").unwrap();
+    assert!(partitioned.partitions().is_some());
+    assert_eq!(partitioned.count_rows().await.unwrap(), 1);
     stop(nodes).await;
 }
 

@@ -40,7 +40,7 @@ pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaF
     let reshape = reshape(&source, &schema, &wanted)?;
     let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
-        match catalog.transform_from(source, schema, move |record| reshape.apply(record)).await {
+        match catalog.reshape_table(source, schema, reshape).await {
             Ok(count) => Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)).into(),
             Err(error) => error_reply::from_table_error(&error),
         }

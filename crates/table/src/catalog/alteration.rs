@@ -1,4 +1,5 @@
-//! Schema changes that do not rewrite records: indexes, time to live and access mode.
+//! Schema changes that do not rewrite records: indexes, time to live and access mode. Also forwards
+//! every kind of change from a node without a replica.
 //!
 //! Each change resolves the table handle only once, so that all its steps work on the same rows even if the
 //! table moves during the change.
@@ -7,11 +8,12 @@ use std::sync::Arc;
 
 use mnemon_store::{SchemaJob, StoreError};
 
-use super::Catalog;
+use super::{Catalog, check_whole};
 use crate::error::TableError;
-use crate::remote::{Alteration, Request};
-use crate::schema::{AccessMode, SchemaBuilder};
+use crate::remote::{Alteration, Reply, Request};
+use crate::schema::{AccessMode, Schema, SchemaBuilder};
 use crate::table_version::TableVersion;
+use crate::transform::Reshape;
 
 impl Catalog {
     /// Adds an index while the table stays in use, and returns when the index is ready. [`Catalog::changes`]
@@ -28,33 +30,58 @@ impl Catalog {
         self.add_index_in_background(name, attribute).await
     }
 
-    fn is_altered_elsewhere(&self, name: &str) -> bool {
-        matches!(self.alterable_table(name), Err(TableError::NoCopy { .. }))
+    pub(crate) fn is_altered_elsewhere(&self, name: &str) -> bool {
+        check_whole(name).is_ok() && matches!(self.absence(name), TableError::NoCopy { .. })
     }
 
-    /// Changes a table's schema on a node that has a replica.
-    async fn alter_elsewhere(&self, name: &str, alteration: Alteration) -> Result<(), TableError> {
+    /// Changes a table on a node that has a replica.
+    pub(super) async fn alter_elsewhere(&self, name: &str, alteration: Alteration) -> Result<(), TableError> {
+        self.forward_alteration(name, alteration).await?.flag().map(drop)
+    }
+
+    /// Like `alter_elsewhere`, but returns the replica's reply.
+    pub(crate) async fn forward_alteration(
+        &self,
+        name: &str,
+        alteration: Alteration,
+    ) -> Result<Reply, TableError> {
         let table = self.table_anywhere(name)?;
-        table.ask(Request::Alter(alteration)).await?.flag()?;
+        let reply = table.ask(Request::Alter(alteration)).await?;
         // This only updates the handle's schema. If it fails, the handle's next request does so.
         drop(table.ask(Request::Schema).await);
-        Ok(())
+        Ok(reply)
     }
 
-    /// Changes the schema of a table that has a replica on this node.
+    /// Changes a table that has a replica on this node.
     pub(crate) async fn alter_here(
         self: &Arc<Self>,
         name: &str,
         alteration: &Alteration,
-    ) -> Result<(), TableError> {
+    ) -> Result<Reply, TableError> {
         match alteration {
-            Alteration::AddIndex(attribute) => self.add_index_in_background(name, attribute).await,
-            Alteration::DropIndex(attribute) => self.remove_index(name, attribute).await,
+            Alteration::AddIndex(attribute) => self.add_index_in_background(name, attribute).await?,
+            Alteration::DropIndex(attribute) => self.remove_index(name, attribute).await?,
             Alteration::TimeToLive { ttl_ms } => {
-                self.change_setting(name, |schema| schema.ttl_ms(*ttl_ms)).await
+                self.change_setting(name, |schema| schema.ttl_ms(*ttl_ms)).await?;
             }
-            Alteration::Access(access) => self.change_setting(name, |schema| schema.access(*access)).await,
+            Alteration::Access(access) => self.change_setting(name, |schema| schema.access(*access)).await?,
+            Alteration::Place(placement) => self.place_table(name, placement.clone()).await?,
+            Alteration::Copies(change) => self.change_copies(name, change.clone()).await?,
+            Alteration::Partition { count, copies, storage } => {
+                self.partition_table(name, *count, *copies, *storage).await?;
+            }
+            Alteration::Storage { storage, durability } => {
+                self.change_table_storage(name, *storage, *durability).await?;
+            }
+            Alteration::Reshape { source, schema, columns } => {
+                let (source, schema) = (parse_schema(source)?, parse_schema(schema)?);
+                return self
+                    .reshape_table(source, schema, Reshape(columns.clone()))
+                    .await
+                    .map(Reply::of_count);
+            }
         }
+        Ok(Reply::Flag(true))
     }
 
     async fn add_index_in_background(
@@ -154,4 +181,8 @@ impl Catalog {
         let schema = change(table.schema().alter()).version(table.next_schema_version()).build()?;
         self.install(table, schema).await
     }
+}
+
+fn parse_schema(json: &str) -> Result<Schema, TableError> {
+    serde_json::from_str(json).map_err(|cause| TableError::BadSchema(cause.to_string()))
 }

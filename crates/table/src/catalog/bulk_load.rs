@@ -92,6 +92,9 @@ impl Catalog {
         let is_shared =
             there.as_ref().map_or(*schema.placement() != Placement::Local, |there| there.is_shared());
         if is_shared && self.has_groups() {
+            if there.is_none() && !schema.belongs_to_main_group() {
+                return self.begin_placed(changing, schema).await;
+            }
             if let Some(old) = there.as_ref().filter(|old| !old.is_remote() && old.is_write_locked()) {
                 // An abandoned in-place load leaves the table write-locked, which would make fencing it fail,
                 // so unlock it first. Unlocking does not lift the fence of another move.
@@ -245,7 +248,8 @@ impl BulkLoad<'_> {
     /// # Errors
     /// Same as [`BulkLoad::put`].
     pub async fn clear(&mut self) -> Result<(), TableError> {
-        if self.is_elsewhere() {
+        // An unpartitioned table gets a commit, which also clears it if it is read-only.
+        if self.is_elsewhere() && (self.table.partitions().is_some() || !self.table.is_remote()) {
             return self.table.clear().await.map(drop);
         }
         let op = TableOp { table: self.table.id(), op: Op::Clear };

@@ -22,7 +22,7 @@ use super::reservation::ReservedName;
 use super::{Catalog, Partitioned};
 use crate::error::TableError;
 use crate::feed::{Event, Subscription};
-use crate::remote::Request;
+use crate::remote::{Alteration, Request};
 use crate::router::Destination;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
@@ -55,6 +55,9 @@ impl Catalog {
         copies: u16,
         storage: Option<Storage>,
     ) -> Result<(), TableError> {
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::Partition { count, copies, storage }).await;
+        }
         self.check_placeable(name)?;
         if self.partitioned_table(name).is_some() {
             let cause = "the table is already partitioned; to merge its partitions, use `Node::place_table` \

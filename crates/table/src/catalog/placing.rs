@@ -19,6 +19,7 @@ use super::reservation::ReservedName;
 use super::{BulkLoad, Catalog, GroupPlace, database_number, definition};
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::remote::Alteration;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
@@ -69,6 +70,9 @@ impl Catalog {
     /// `Unsupported` outside a cluster, for a `disc_only` table, for making a replicated table local, and for
     /// a partition; `NoTable`, `Loading`, `Cancelled`: nothing was changed.
     pub async fn place_table(self: &Arc<Self>, name: &str, placement: Placement) -> Result<(), TableError> {
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::Place(placement)).await;
+        }
         self.check_placeable(name)?;
         self.place_any(name, placement).await
     }
@@ -241,6 +245,26 @@ impl Catalog {
                 Ok(bulk_load)
             }
         }
+    }
+
+    /// Starts loading a new table of a data group. If this node is not in the group, the table is first created
+    /// on the group's nodes, and so is visible during the load.
+    pub(super) fn begin_placed<'c>(
+        &'c self,
+        changing: MutexGuard<'c, ()>,
+        schema: Schema,
+    ) -> Boxed<'c, BulkLoad<'c>> {
+        Box::pin(async move {
+            let schema = schema.alter().version(1).build()?;
+            let (name, placer) = (schema.name().to_owned(), self.placer(schema.name())?);
+            let place = placer.group(&name, schema.placement(), schema.storage() == Storage::Ram).await?;
+            if place.here.is_some() {
+                return self.reserve_in(changing, schema, place, false).await;
+            }
+            drop(changing);
+            placer.create(place.number, schema).await?;
+            self.bulk_load_in_place(&name).await
+        })
     }
 
     /// Redirects all users of a replicated table to its replacement.

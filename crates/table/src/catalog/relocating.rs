@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use mnemon_store::{Store, TableId};
+use serde::{Deserialize, Serialize};
 
 use super::changes::ChangeGuard;
 use super::moving::copy_rows;
@@ -14,12 +15,13 @@ use super::placeholders::MAIN;
 use super::placer::GroupPlace;
 use super::{Catalog, check_whole};
 use crate::error::TableError;
+use crate::remote::Alteration;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
 /// A change to the set of nodes that store a table.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyChange {
     /// Adds a replica on the named node.
     Add(String),
@@ -78,6 +80,9 @@ impl Catalog {
         // Catch up with the main group, because another node may have just changed the placement.
         if let Ok(main) = self.main_group(name) {
             main.read().await?;
+        }
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::Copies(change)).await;
         }
         let table = self.table(name)?;
         let Some(holders) = self.holders(&table) else {

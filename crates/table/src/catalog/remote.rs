@@ -1,12 +1,13 @@
 //! Handles of remote tables, which have no replica on this node, and their redirection when a replica is
 //! added or removed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_store::{Group, Replica, TableReplica};
 
 use super::placeholders::{PARTITIONS, Placeholder};
-use super::{Catalog, database_number, table_of_partition};
+use super::{Catalog, database_number, is_partition, table_of_partition};
 use crate::error::TableError;
 use crate::remote::{Remote, Request};
 use crate::router::Router;
@@ -44,36 +45,25 @@ impl Catalog {
         Ok(Table::remote(remote, Schema::clone(&own.schema()), (copy, replica), self.shared(), None))
     }
 
-    /// The tables with a local replica, plus all partitioned tables: databases by number, then the rest by
-    /// name.
-    pub(super) fn tables_as_wholes(&self) -> Vec<Arc<Table>> {
-        let mut tables = self.tables_here();
-        tables.retain(|table| {
+    /// The handles of all tables except partitions, wherever their rows are. A table whose replica is still
+    /// arriving on this node has an error instead.
+    pub(super) fn tables_as_wholes(&self) -> BTreeMap<String, Result<Arc<Table>, TableError>> {
+        // Remote tables are listed twice, so that a table is not missed while it moves to or from this node.
+        let mut remote = self.remote_tables();
+        let mut here = self.tables_here();
+        remote.extend(self.remote_tables());
+        remote.retain(|name| !is_partition(name));
+        remote.extend(self.everything_partitioned().into_iter().map(|(name, _)| name));
+        here.retain(|table| {
             !table.is_shared()
                 || table_of_partition(&table.name()).is_none() && !table.schema().is_database_partition()
         });
-        let partitioned = self.everything_partitioned();
-        tables.extend(partitioned.iter().filter_map(|(name, _)| self.table_as_whole(name).ok()));
-        tables.sort_by_cached_key(|table| {
-            let (name, number) = (table.name(), database_number(&table.name()));
-            (number.is_none(), number, name)
-        });
-        tables
-    }
-
-    /// The partitioned tables and databases that currently have an unreachable partition.
-    pub async fn partitioned_out_of_reach(&self) -> Vec<String> {
-        let mut missing = Vec::new();
-        for (name, _) in self.everything_partitioned() {
-            let counted = match self.table_as_whole(&name) {
-                Ok(table) => table.count_rows().await,
-                Err(cause) => Err(cause),
-            };
-            if counted.is_err() {
-                missing.push(name);
-            }
+        let mut tables: BTreeMap<_, _> = here.into_iter().map(|table| (table.name(), Ok(table))).collect();
+        for name in remote {
+            tables.entry(name).or_insert_with_key(|name| self.table_as_whole(name));
         }
-        missing
+        tables.retain(|_, table| !matches!(table, Err(TableError::NoTable(_))));
+        tables
     }
 
     /// Returns a table handle for programs that embed Mnemon. Its operations work whether the table is local or

@@ -1,15 +1,18 @@
 //! A snapshot of all tables, used for backups. Each group's tables are captured at one point in time,
-//! slightly after the local tables.
+//! slightly after the local tables. Each remote table or partition is captured when its rows are read.
 //!
-//! Invariant: the schemas match the snapshot's rows, because schema changes are blocked while it is being
-//! opened.
+//! Invariant: the schemas match the snapshot's rows. Schema changes on this node are blocked while it is being
+//! opened, and reading a remote table fails if its attributes have changed since.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use mnemon_store::{Row, Snapshot};
 
-use super::Catalog;
+use super::{Catalog, database_number};
 use crate::error::TableError;
+use crate::remote::Request;
 use crate::row_transfer::RemotePages;
 use crate::schema::Schema;
 use crate::table::Table;
@@ -23,6 +26,7 @@ pub struct CatalogSnapshot {
     groups: Vec<(Arc<Table>, Snapshot)>,
     time_ms: u64,
     tables: Vec<TableSnapshot>,
+    unreachable: BTreeMap<String, TableError>,
 }
 
 /// A table at a [`CatalogSnapshot`].
@@ -34,6 +38,18 @@ pub struct TableSnapshot {
     pub schema: Arc<Schema>,
 }
 
+impl TableSnapshot {
+    /// Checks that all rows of a remote table are reachable, and adopts the schema of its replicas.
+    async fn reach(&mut self) -> Result<(), TableError> {
+        if self.table.first_version().is_remote() {
+            self.table.count_rows().await?;
+            self.table.ask(Request::Schema).await?;
+            self.schema = Arc::clone(&self.table.schema());
+        }
+        Ok(())
+    }
+}
+
 /// An iterator over a table's rows in pages.
 pub type Pages<'m> = Box<dyn Iterator<Item = Result<Vec<Row>, TableError>> + 'm>;
 
@@ -41,7 +57,8 @@ impl Catalog {
     /// Opens a snapshot of all tables: the databases in use, then the user tables by name. Waits for a
     /// running schema change, but not for writers. The snapshot expires after `ttl_ms`, or when the retained
     /// rows exceed the store's limit. For replicated tables it includes every write acknowledged before the
-    /// call or, without a quorum, whatever this node has.
+    /// call or, without a quorum, whatever this node has. For remote tables, see [`CatalogSnapshot::pages`]
+    /// and [`CatalogSnapshot::unreachable`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), mnemon_table::TableError> {
@@ -61,6 +78,12 @@ impl Catalog {
     /// # Ok(()) }
     /// ```
     pub async fn moment(&self, ttl_ms: u64) -> CatalogSnapshot {
+        self.moment_of(None, ttl_ms).await
+    }
+
+    /// Like [`moment`](Self::moment). If `names` is given, the snapshot has only those tables, and does not wait
+    /// for the nodes of other remote tables.
+    pub async fn moment_of(&self, names: Option<&[String]>, ttl_ms: u64) -> CatalogSnapshot {
         let groups = self.groups.load_full();
         // Start all read barriers concurrently.
         let asked: Vec<_> = groups.iter().map(|group| group.read()).collect();
@@ -69,12 +92,37 @@ impl Catalog {
                 tracing::warn!(%cause, "could not catch up with the cluster; this backup or export may miss the latest writes from other nodes");
             }
         }
-        let _changing = self.changing.lock().await;
-        let table_snapshot = |table: Arc<Table>| TableSnapshot {
-            schema: table.schema().clone(),
-            table: table.newest_handle(),
-        };
-        let tables: Vec<TableSnapshot> = self.tables_as_wholes().into_iter().map(table_snapshot).collect();
+        let changing = self.changing.lock().await;
+        let mut moment = self.open_moment(names, ttl_ms);
+        drop(changing);
+        let reaching: Vec<_> = moment.tables.iter_mut().map(TableSnapshot::reach).collect();
+        let reached = join_all(reaching).await;
+        for (table, reached) in moment.tables.iter().zip(reached) {
+            if let Err(cause) = reached {
+                moment.unreachable.insert(table.schema.name().to_owned(), cause);
+            }
+        }
+        moment
+    }
+
+    /// Opens the snapshots of this node's stores. The caller must block schema changes.
+    fn open_moment(&self, names: Option<&[String]>, ttl_ms: u64) -> CatalogSnapshot {
+        let (mut tables, mut unreachable) = (Vec::new(), BTreeMap::new());
+        let mut wholes = self.tables_as_wholes();
+        wholes.retain(|name, _| names.is_none_or(|names| names.contains(name)));
+        for (name, table) in wholes {
+            match table {
+                Ok(table) => {
+                    let schema = Arc::clone(&table.schema());
+                    tables.push(TableSnapshot { table: table.newest_handle(), schema });
+                }
+                Err(cause) => {
+                    unreachable.insert(name, cause);
+                }
+            }
+        }
+        // The sort is stable, so user tables stay ordered by name.
+        tables.sort_by_key(|table| database_number(table.schema.name()).unwrap_or(usize::MAX));
         let snapshot = self.store().snapshot(ttl_ms);
         let mut groups: Vec<(Arc<Table>, Snapshot)> = Vec::new();
         for TableSnapshot { table, .. } in &tables {
@@ -85,7 +133,7 @@ impl Catalog {
                 groups.push((table.clone(), table.store().snapshot(ttl_ms)));
             }
         }
-        CatalogSnapshot { time_ms: self.store().now_ms(), snapshot, groups, tables }
+        CatalogSnapshot { time_ms: self.store().now_ms(), snapshot, groups, tables, unreachable }
     }
 }
 
@@ -108,14 +156,37 @@ impl CatalogSnapshot {
         &self.tables
     }
 
+    /// The tables whose rows could not be reached when the snapshot was opened, each with the cause.
+    #[must_use]
+    pub fn unreachable(&self) -> &BTreeMap<String, TableError> {
+        &self.unreachable
+    }
+
+    /// Looks up a table of the snapshot by name. `catalog` explains a missing table.
+    ///
+    /// # Errors
+    /// `NoTable`, `Loading`; the cause if the table is [`unreachable`](Self::unreachable).
+    pub fn table(&self, catalog: &Catalog, name: &str) -> Result<&TableSnapshot, TableError> {
+        if let Some(cause) = self.unreachable.get(name) {
+            return Err(cause.clone());
+        }
+        let found = self.tables.iter().find(|table| table.schema.name() == name);
+        found.ok_or_else(|| match catalog.absence(name) {
+            // The name is a partition's, or the table was created after the snapshot was opened.
+            TableError::NoCopy { table, .. } => TableError::NoTable(table),
+            other => other,
+        })
+    }
+
     /// Iterates over a table's rows in pages of a few hundred, holding no lock between pages. Ends after an
     /// error (`SnapshotExpired`).
     ///
     /// The rows of a remote or partitioned table are fetched from their nodes, each partition as of the time of this
-    /// call. In that case the call blocks, and must run on a tokio blocking thread.
+    /// call. In that case the call blocks, and must run on a tokio blocking thread. It fails with
+    /// `Transforming` if the table has been transformed since the snapshot was opened.
     pub fn pages<'m>(&'m self, of: &'m TableSnapshot) -> Pages<'m> {
         if of.table.first_version().is_remote() {
-            return Box::new(RemotePages::read(of.table.clone()));
+            return Box::new(RemotePages::read(of.clone()));
         }
         let group = self.groups.iter().find(|(table, _)| of.table.is_in_same_group(table));
         Box::new(of.table.pages(group.map_or(&self.snapshot, |(_, snapshot)| snapshot)))

@@ -10,6 +10,7 @@ use mnemon_store::{Durability, SchemaJob, StorageChange, StoreError, TableId};
 use super::moving::copies_rows;
 use super::{Catalog, definition};
 use crate::error::TableError;
+use crate::remote::Alteration;
 use crate::schema::{Schema, Storage, durability_text};
 use crate::table::Table;
 
@@ -71,6 +72,9 @@ impl Catalog {
         storage: Storage,
         durability: Durability,
     ) -> Result<(), TableError> {
+        if self.is_altered_elsewhere(name) {
+            return self.alter_elsewhere(name, Alteration::Storage { storage, durability }).await;
+        }
         let table = self.user_table(name)?;
         if table.is_shared() {
             if storage == Storage::DiscOnly {

@@ -1,11 +1,12 @@
 //! The requests that a table handle sends to a replica, and their replies.
 
-use mnemon_store::{Fence, Row, StoreError};
+use mnemon_store::{Durability, Fence, Row, StoreError};
 use mnemon_term::{Record, Term};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::RemoteError;
+use crate::catalog::CopyChange;
 use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Pattern, Query};
@@ -13,9 +14,10 @@ use crate::reading::{KeyRange, Step};
 use crate::remote_events::EventImage;
 use crate::router::Address;
 use crate::row_transfer::rows_of_page;
-use crate::schema::AccessMode;
+use crate::schema::{AccessMode, Placement, Storage};
 use crate::table_version::TableInfo;
 use crate::transaction::TransactionStep;
+use crate::transform::Column;
 
 /// A request as it travels to another node.
 #[derive(Serialize, Deserialize)]
@@ -106,13 +108,32 @@ pub(crate) enum Write {
     Count { key: Term, attribute: u16, by: i64 },
 }
 
-/// A schema change that does not rewrite records.
+/// A change of a table's schema or placement.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Alteration {
     AddIndex(String),
     DropIndex(String),
-    TimeToLive { ttl_ms: Option<u64> },
+    TimeToLive {
+        ttl_ms: Option<u64>,
+    },
     Access(AccessMode),
+    Place(Placement),
+    Copies(CopyChange),
+    Partition {
+        count: u32,
+        copies: u16,
+        storage: Option<Storage>,
+    },
+    Storage {
+        storage: Storage,
+        durability: Durability,
+    },
+    /// A transformation from the schema `source` to `schema`, both as JSON.
+    Reshape {
+        source: String,
+        schema: String,
+        columns: Vec<Column>,
+    },
 }
 
 impl Request {

@@ -84,8 +84,7 @@ impl TableVersion {
             Request::Clear => self.clear_here().await.map(Reply::Count),
             Request::Commit(commit) => self.apply_commit(commit).await,
             Request::Alter(alteration) => {
-                let altered = Box::pin(self.catalog()?.alter_here(&self.name(), alteration)).await;
-                altered.map(|()| Reply::Flag(true))
+                Box::pin(self.catalog()?.alter_here(&self.name(), alteration)).await
             }
             Request::Fence(fence) => self.fence_partition(*fence).await,
             Request::Unfence(fence) => self.unfence_partition(*fence).await,

@@ -1,0 +1,68 @@
+//! Transformations that are described by data instead of a closure, and so can be sent to another node.
+
+use std::sync::Arc;
+
+use mnemon_term::{Record, RecordRef, Term, TermRef};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::remote::Alteration;
+use crate::schema::Schema;
+
+/// Where a transformation takes the value of an attribute from.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Column {
+    /// The old attribute at this position.
+    Old(u16),
+    /// This value in every record.
+    Constant(Term),
+}
+
+/// Maps old records to new ones, with one `Column` per new attribute.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reshape(pub Vec<Column>);
+
+impl Reshape {
+    /// Keeps the attributes that have the same name in both schemas. New attributes are nil.
+    #[must_use]
+    pub fn by_name(old: &Schema, new: &Schema) -> Self {
+        let column = |name: &&str| old.place_of(name).map_or(Column::Constant(Term::nil()), Column::Old);
+        Self(new.attribute_names().iter().map(column).collect())
+    }
+
+    /// Converts a record to the new attributes.
+    ///
+    /// # Errors
+    /// `Term` when the record would be too large.
+    pub fn apply(&self, record: RecordRef<'_>) -> Result<Record, TableError> {
+        let columns = self.0.iter().map(|column| match column {
+            Column::Old(place) => record.get(usize::from(*place)).unwrap_or(TermRef::NIL),
+            Column::Constant(term) => TermRef::from(term),
+        });
+        Ok(Record::new(columns)?)
+    }
+}
+
+impl Catalog {
+    /// Like [`Catalog::transform_from`], but also works on a node without a replica.
+    ///
+    /// # Errors
+    /// Same as `transform_from`, without `NoCopy`.
+    pub async fn reshape_table(
+        self: &Arc<Self>,
+        source: Schema,
+        schema: Schema,
+        reshape: Reshape,
+    ) -> Result<u64, TableError> {
+        if !self.is_altered_elsewhere(source.name()) {
+            return self.transform_from(source, schema, move |record| reshape.apply(record)).await;
+        }
+        let json = |schema: &Schema| {
+            serde_json::to_string(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))
+        };
+        let alteration =
+            Alteration::Reshape { source: json(&source)?, schema: json(&schema)?, columns: reshape.0 };
+        self.forward_alteration(source.name(), alteration).await?.size()
+    }
+}
