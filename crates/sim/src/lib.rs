@@ -8,12 +8,14 @@
 //!   its rows.
 //! - [`History`] records the reads and writes of concurrent transactions; [`serializability::check`] verifies
 //!   that they are equivalent to a serial execution.
+//! - [`conformance`] defines the conformance suite.
 //! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
 //! - [`Pause`] runs a callback while a writer's thread is paused.
 //! - [`Seed`] provides random choices. A failing test prints its seed, and `MNEMON_SEED` replays it.
 //!
 //! For tests only: a failed check panics with a description.
 
+pub mod conformance;
 mod difference;
 pub mod history;
 mod late;

@@ -52,7 +52,7 @@ impl Catalog {
         let mut remote = self.remote_tables();
         let mut here = self.tables_here();
         remote.extend(self.remote_tables());
-        remote.retain(|name| !is_partition(name));
+        remote.retain(|name| !self.is_partition(name));
         remote.extend(self.everything_partitioned().into_iter().map(|(name, _)| name));
         here.retain(|table| {
             !table.is_shared()

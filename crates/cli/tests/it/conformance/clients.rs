@@ -5,69 +5,31 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use mnemon::Node;
+use mnemon_sim::conformance::{Deviation, FrontEnd, scripts};
 use mnemon_table::database_number;
 use parking_lot::Mutex;
 use redis::Value;
 
-use super::Deviation;
 use super::nodes::Site;
 use crate::beam::Elixir;
 use crate::process::DEADLINE;
 
-/// A section of the feature matrix.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FrontEnd {
-    Redis,
-    Tables,
-    Rust,
-    Erlang,
-    Http,
-    Line,
-}
-
-impl FrontEnd {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Redis, Self::Tables, Self::Rust, Self::Erlang, Self::Http, Self::Line];
-
-    pub(super) fn title(self) -> &'static str {
-        match self {
-            Self::Redis => "Redis commands on databases",
-            Self::Tables => "Table commands",
-            Self::Rust => "Rust",
-            Self::Erlang => "Erlang and Elixir",
-            Self::Http => "HTTP",
-            Self::Line => "The line protocol",
+/// Connects to a front end of a node.
+pub(super) fn connect<'a>(front_end: FrontEnd, site: &Site<'a>, node: &Node) -> Box<dyn Client + 'a> {
+    match front_end {
+        FrontEnd::Redis | FrontEnd::Tables | FrontEnd::Rust => {
+            let mut client = Resp::connect(node);
+            client.must(&format!("SELECT {}", database_number(site.table).unwrap_or(0)));
+            Box::new(client)
         }
-    }
-
-    /// The scripts of its features, or `None` if they are written in Rust.
-    pub(super) fn scripts(self) -> Option<&'static str> {
-        Some(match self {
-            Self::Redis => include_str!("scripts/redis.txt"),
-            Self::Tables => include_str!("scripts/tables.txt"),
-            Self::Rust => return None,
-            Self::Erlang => include_str!("scripts/erlang.txt"),
-            Self::Http => include_str!("scripts/http.txt"),
-            Self::Line => include_str!("scripts/line.txt"),
-        })
-    }
-
-    pub(super) fn connect<'a>(self, site: &Site<'a>, node: &Node) -> Box<dyn Client + 'a> {
-        match self {
-            Self::Redis | Self::Tables | Self::Rust => {
-                let mut client = Resp::connect(node);
-                client.must(&format!("SELECT {}", database_number(site.table).unwrap_or(0)));
-                Box::new(client)
-            }
-            Self::Erlang => {
-                let elixir = site.nodes.elixir.as_ref().expect("Elixir is installed");
-                Box::new(Erlang { elixir, node: node.name().to_owned(), value: String::new() })
-            }
-            Self::Http => Box::new(Http { address: node.http_addr().expect("it listens"), response: None }),
-            Self::Line => {
-                let stream = TcpStream::connect(node.line_addr().expect("it listens"));
-                Box::new(Line(BufReader::new(stream.expect("it accepts"))))
-            }
+        FrontEnd::Erlang => {
+            let elixir = site.nodes.elixir.as_ref().expect("Elixir is installed");
+            Box::new(Erlang { elixir, node: node.name().to_owned(), value: String::new() })
+        }
+        FrontEnd::Http => Box::new(Http { address: node.http_addr().expect("it listens"), response: None }),
+        FrontEnd::Line => {
+            let stream = TcpStream::connect(node.line_addr().expect("it listens"));
+            Box::new(Line(BufReader::new(stream.expect("it accepts"))))
         }
     }
 }
@@ -101,13 +63,9 @@ impl Resp {
 }
 
 impl Client for Resp {
-    /// Sends an inline command, in which single quotes enclose an argument with spaces.
     fn send(&mut self, request: &str) {
         let mut command = redis::Cmd::new();
-        for (at, part) in request.split('\'').enumerate() {
-            let words = if at % 2 == 0 { part.split_whitespace().collect() } else { vec![part] };
-            command.arg(words);
-        }
+        command.arg(scripts::words(request));
         self.0.send_packed_command(&command.get_packed_command()).expect("the node reads");
     }
 

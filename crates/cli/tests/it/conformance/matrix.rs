@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::clients::FrontEnd;
-use super::placements::Placement;
-use super::{Feature, features, limitations};
+use mnemon_sim::conformance::{FrontEnd, Placement, limitations};
+
+use super::{Feature, features};
 
 /// The generated part of the page follows this line.
 const MARK: &str = "<!-- The rest of this page is generated. -->\n";

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use mnemon::Node;
 use mnemon::erlang::{Cookie, ErlangConfig};
+use mnemon_sim::conformance::{FrontEnd, Placement};
 use mnemon_table::database_number;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
-use super::clients::{FrontEnd, Resp};
-use super::placements::Placement;
+use super::clients::Resp;
 use crate::beam::{Elixir, Epmd, has_program};
 use crate::data::place;
 use crate::process::wait_until;
@@ -20,9 +20,6 @@ const COOKIE: &str = "conformance";
 
 /// The node that creates the tables, and therefore has the local ones. It does not lead the main group.
 const CREATOR: usize = 1;
-
-/// The records of a table at the start of each check.
-const RECORDS: [&str; 3] = [r#"[1,"Ada",10]"#, r#"[2,"Bob",20]"#, r#"[3,"Ada",30]"#];
 
 pub(super) struct Nodes {
     nodes: Vec<Node>,
@@ -92,10 +89,10 @@ impl Nodes {
     }
 
     pub(super) fn create_tables(&self, placement: Placement) -> Tables {
-        let (database, bucket) = (format!("db{}", placement as u8), format!("line.b{}", placement as u8));
+        let (database, bucket) = (placement.database(), format!("line.b{}", placement as u8));
         let mut creator = Resp::connect(&self.nodes[CREATOR]);
-        if let Some(options) = placement.database_options() {
-            creator.must(&format!("T.PLACE {database} {options}"));
+        if let Some(place) = placement.place_command() {
+            creator.must(&place);
         }
         creator.must(&format!("T.CREATE {bucket} ATTRS key,value {}", placement.table_options()));
         Tables { database, records: self.create_table(placement), bucket }
@@ -104,9 +101,7 @@ impl Nodes {
     /// Creates a table of records, and returns its name.
     pub(super) fn create_table(&self, placement: Placement) -> String {
         let name = format!("t{}", self.tables.fetch_add(1, Ordering::Relaxed));
-        let schema = "KIND ordered_set ATTRS id:int,name:string,n:int INDEX name";
-        let create = format!("T.CREATE {name} {schema} {}", placement.table_options());
-        Resp::connect(&self.nodes[CREATOR]).must(&create);
+        Resp::connect(&self.nodes[CREATOR]).must(&placement.create_command(&name));
         name
     }
 
@@ -155,13 +150,6 @@ impl Site<'_> {
     /// Empties the table, and writes the sample records unless it is a database or a bucket.
     pub(super) fn reset(&self, front_end: FrontEnd) {
         let mut client = Resp::connect(self.node);
-        if let Some(number) = database_number(self.table) {
-            client.must(&format!("SELECT {number}"));
-            return client.must("FLUSHDB");
-        }
-        client.must(&format!("T.CLEAR {}", self.table));
-        for record in RECORDS.iter().filter(|_| front_end != FrontEnd::Line) {
-            client.must(&format!("T.WRITE {} {record}", self.table));
-        }
+        front_end.reset_commands(self.table).iter().for_each(|command| client.must(command));
     }
 }

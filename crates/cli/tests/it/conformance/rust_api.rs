@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 
 use mnemon::{Error, Event, Load, Table};
+use mnemon_sim::conformance::{Deviation, FrontEnd};
 use serde::{Deserialize, Serialize};
 
-use super::clients::FrontEnd;
 use super::nodes::Site;
-use super::{Deviation, Feature};
+use super::{Check, Feature};
 use crate::process::DEADLINE;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,12 +22,15 @@ fn row(id: i64, name: &str, n: i64) -> Row {
     Row { id, name: name.to_owned(), n }
 }
 
-type Checked = Result<(), Deviation>;
+type Checked = Result<(), Failed>;
 
-impl From<Error> for Deviation {
+/// A deviation into which `?` converts the library's errors.
+struct Failed(Deviation);
+
+impl From<Error> for Failed {
     fn from(error: Error) -> Self {
         let variant = format!("{error:?}").chars().take_while(char::is_ascii_alphabetic).collect();
-        Self::Error(variant, error.to_string())
+        Self(Deviation::Error(variant, error.to_string()))
     }
 }
 
@@ -35,7 +38,7 @@ fn same<T: Debug + PartialEq>(found: T, expected: T) -> Checked {
     if found == expected {
         Ok(())
     } else {
-        Err(Deviation::Wrong(format!("{found:?} instead of {expected:?}")))
+        Err(Failed(Deviation::Wrong(format!("{found:?} instead of {expected:?}"))))
     }
 }
 
@@ -43,10 +46,11 @@ fn feature(
     name: &'static str,
     check: impl AsyncFn(&Site<'_>, &Table<Row>) -> Checked + Sync + 'static,
 ) -> Feature {
-    let check = move |site: &Site<'_>| {
-        site.nodes.runtime.block_on(async { check(site, &site.node.table(site.table)?).await })
-    };
-    Feature { front_end: FrontEnd::Rust, name, alters_table: false, check: Box::new(check) }
+    let check: Check = Box::new(move |site: &Site<'_>| {
+        let checked = site.nodes.runtime.block_on(async { check(site, &site.node.table(site.table)?).await });
+        checked.map_err(|Failed(deviation)| deviation)
+    });
+    Feature { front_end: FrontEnd::Rust, name, alters_table: false, check }
 }
 
 pub(super) fn features() -> Vec<Feature> {
@@ -120,7 +124,7 @@ async fn subscription(site: &Site<'_>, table: &Table<Row>) -> Checked {
     site.other_node.table(site.table)?.write(&row(4, "Eve", 40)).await?;
     match tokio::time::timeout(DEADLINE, events.recv()).await {
         Ok(Ok(Some(Event::Written { new, .. }))) => same(new, row(4, "Eve", 40)),
-        other => Err(Deviation::Wrong(format!("{other:?} instead of a write"))),
+        other => Err(Failed(Deviation::Wrong(format!("{other:?} instead of a write")))),
     }
 }
 

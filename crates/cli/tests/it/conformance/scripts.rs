@@ -1,59 +1,42 @@
-//! Features that are written as scripts of requests and replies, in `scripts/`.
-//!
-//! | Line | Meaning |
-//! |---|---|
-//! | `# NAME` | Starts a feature. With `#!`, the feature gets a separate table. |
-//! | `a> REQUEST` | Sends a request. Clients `a` and `b` use the node under test, and `z` uses another node. |
-//! | `z* REQUEST` | Repeats a request until the script ends, for notifications that start after a delay. |
-//! | `a< REPLY` | Requires the client's next reply or notification. `…` matches any text. |
-//!
-//! `$table` is the table's name, `$db` its database number, and `$bucket` its name in the line protocol.
+//! Runs the suite's scripts over real connections.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::time::Duration;
 
-use super::clients::{Client, FrontEnd};
+use mnemon_sim::conformance::scripts::{self, Action, REPEAT_EVERY, REPLY_WITHIN, Script};
+use mnemon_sim::conformance::{self, Deviation, FrontEnd};
+
+use super::clients::{self, Client};
 use super::nodes::Site;
-use super::{Deviation, Feature};
+use super::{Check, Feature};
 
-/// How long to wait for a reply. A feature that is listed as silent waits this long in every run.
-const REPLY_WITHIN: Duration = Duration::from_secs(15);
-const REPEAT_EVERY: Duration = Duration::from_millis(50);
-
-pub(super) fn parse(front_end: FrontEnd, text: &'static str) -> Vec<Feature> {
-    let feature = |block: &'static str| {
-        let (heading, steps) = block.split_once('\n').expect("a feature has steps");
-        let (mark, name) = heading.split_once(' ').expect("a feature starts with its name");
-        let check = Box::new(move |site: &Site<'_>| run(front_end, steps, site));
-        Feature { front_end, name, alters_table: mark == "#!", check }
+/// The features of a front end, or `None` if they are written in Rust.
+pub(super) fn features(front_end: FrontEnd) -> Option<Vec<Feature>> {
+    let feature = |scripted: conformance::Feature<Script>| {
+        let script = scripted.check;
+        let check: Check = Box::new(move |site: &Site<'_>| run(front_end, script, site));
+        Feature { front_end, name: scripted.name, alters_table: scripted.alters_table, check }
     };
-    text.split("\n\n").map(feature).collect()
+    Some(scripts::features(front_end)?.into_iter().map(feature).collect())
 }
 
-fn run(front_end: FrontEnd, steps: &str, site: &Site<'_>) -> Result<(), Deviation> {
-    let steps = steps
-        .replace("$table", site.table)
-        .replace("$db", site.table.trim_start_matches("db"))
-        .replace("$bucket", site.table.trim_start_matches("line."));
+fn run(front_end: FrontEnd, script: Script, site: &Site<'_>) -> Result<(), Deviation> {
+    let steps = scripts::steps(script, site.table);
     std::thread::scope(|scope| {
         let (mut clients, mut stops) = (BTreeMap::new(), Vec::new());
-        for step in steps.lines() {
-            let (name, text) = (&step[..1], step.get(3..).unwrap_or_default());
-            let node = if name == "z" { site.other_node } else { site.node };
-            let connect = move || front_end.connect(site, node);
-            match &step[1..2] {
-                ">" => clients.entry(name).or_insert_with(connect).send(text),
-                "*" => {
+        for step in &steps {
+            let node = if step.uses_other_node() { site.other_node } else { site.node };
+            let connect = move || clients::connect(front_end, site, node);
+            match step.action {
+                Action::Send => clients.entry(step.client).or_insert_with(connect).send(&step.text),
+                Action::Repeat => {
                     let (stop, stopped) = mpsc::channel();
                     stops.push(stop);
-                    scope.spawn(move || repeat(&mut *connect(), text, &stopped));
+                    scope.spawn(move || repeat(&mut *connect(), &step.text, &stopped));
                 }
-                _ => {
-                    let reply = clients.entry(name).or_insert_with(connect).receive(REPLY_WITHIN)?;
-                    if !matches(text, &reply) {
-                        return Err(Deviation::Wrong(format!("{reply} instead of {text}")));
-                    }
+                Action::Receive => {
+                    let reply = clients.entry(step.client).or_insert_with(connect).receive(REPLY_WITHIN)?;
+                    step.check(&reply)?;
                 }
             }
         }
@@ -67,12 +50,4 @@ fn repeat(client: &mut dyn Client, request: &str, stopped: &Receiver<()>) {
         client.send(request);
         client.receive(REPLY_WITHIN).expect("the request succeeds");
     }
-}
-
-fn matches(pattern: &str, reply: &str) -> bool {
-    let Some((start, pattern)) = pattern.split_once('…') else { return pattern == reply };
-    reply.strip_prefix(start).is_some_and(|rest| {
-        let mut starts = rest.char_indices().map(|(at, _)| at).chain([rest.len()]);
-        starts.any(|at| matches(pattern, &rest[at..]))
-    })
 }

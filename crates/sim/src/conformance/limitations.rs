@@ -1,21 +1,22 @@
 //! The features that do not work on some placements, each with its reason.
 
-use super::clients::FrontEnd::{self, Erlang, Http, Redis, Rust, Tables};
+use super::front_ends::FrontEnd::{self, Erlang, Redis, Rust, Tables};
 use super::placements::Placement::{self, Eventual, EventualPartitioned, Partitioned, Ram, SomeNodes};
 use super::{Deviation, Feature};
 
 /// One reason why some features do not work.
-pub(super) struct Limitation {
+pub struct Limitation {
     /// Its heading in the manual.
-    pub(super) title: &'static str,
+    pub title: &'static str,
     /// The explanation that the manual shows.
-    pub(super) reason: &'static str,
+    pub reason: &'static str,
     placements: &'static [Placement],
     /// Whether it also affects nodes that have a replica.
     is_on_all_nodes: bool,
     /// The codes that the front ends return. Without codes, the features return a wrong result.
     errors: &'static [&'static str],
-    pub(super) features: &'static [(FrontEnd, &'static str)],
+    /// The affected features.
+    pub features: &'static [(FrontEnd, &'static str)],
 }
 
 impl Limitation {
@@ -28,11 +29,8 @@ impl Limitation {
 }
 
 /// The first limitation that applies.
-pub(super) fn find(
-    feature: &Feature,
-    placement: Placement,
-    has_replica: bool,
-) -> Option<&'static Limitation> {
+#[must_use]
+pub fn find<C>(feature: &Feature<C>, placement: Placement, has_replica: bool) -> Option<&'static Limitation> {
     ALL.iter().find(|limitation| {
         limitation.features.contains(&(feature.front_end, feature.name))
             && limitation.placements.contains(&placement)
@@ -47,7 +45,8 @@ const SUBSET: &[Placement] = &[SomeNodes, Ram];
 /// The codes of RESP, Rust and Erlang for an unsupported operation.
 const UNSUPPORTED: &[&str] = &["ERR", "Unsupported", "unsupported"];
 
-pub(super) const ALL: &[Limitation] = &[
+/// All limitations, in the order of the manual.
+pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Needs agreement",
         reason: "Each replica of an eventual table accepts writes on its own, so a write cannot depend on what\n\
@@ -131,12 +130,6 @@ pub(super) const ALL: &[Limitation] = &[
         placements: SUBSET,
         is_on_all_nodes: false,
         errors: &["NOCOPY", "NoCopy", "no_copy"],
-        features: &[
-            (Tables, "`T.BACKUP`"),
-            (Rust, "`dirty_read`"),
-            (Erlang, "`dirty_read`"),
-            (Http, "`GET /api/v1/tables/NAME`"),
-            (Http, "`GET /api/v1/tables/NAME/export`"),
-        ],
+        features: &[(Rust, "`dirty_read`"), (Erlang, "`dirty_read`")],
     },
 ];

@@ -2,18 +2,26 @@
 
 /// A column of the feature matrix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Placement {
+pub enum Placement {
+    /// Only on the node that has created it.
     Local,
+    /// On disk on all nodes.
     AllNodes,
+    /// On disk on two nodes.
     SomeNodes,
+    /// In RAM on two nodes.
     Ram,
+    /// Two partitions.
     Partitioned,
+    /// Eventually consistent, on all nodes.
     Eventual,
+    /// Two eventually consistent partitions.
     EventualPartitioned,
 }
 
 impl Placement {
-    pub(super) const ALL: [Self; 7] = [
+    /// All placements.
+    pub const ALL: [Self; 7] = [
         Self::Local,
         Self::AllNodes,
         Self::SomeNodes,
@@ -23,7 +31,9 @@ impl Placement {
         Self::EventualPartitioned,
     ];
 
-    pub(super) fn title(self) -> &'static str {
+    /// The heading of its column.
+    #[must_use]
+    pub fn title(self) -> &'static str {
         match self {
             Self::Local => "Local",
             Self::AllNodes => "All nodes",
@@ -36,7 +46,8 @@ impl Placement {
     }
 
     /// The options of `T.CREATE`. Two partitions with one copy each leave one node without a replica.
-    pub(super) fn table_options(self) -> &'static str {
+    #[must_use]
+    pub fn table_options(self) -> &'static str {
         match self {
             Self::Local => "COPIES local",
             Self::AllNodes => "COPIES all",
@@ -48,18 +59,34 @@ impl Placement {
         }
     }
 
-    /// The options of `T.PLACE` for a numbered database, which is local without them.
-    pub(super) fn database_options(self) -> Option<&'static str> {
-        match self {
-            Self::Local => None,
+    /// The command that creates a table of records.
+    #[must_use]
+    pub fn create_command(self, table: &str) -> String {
+        let schema = "KIND ordered_set ATTRS id:int,name:string,n:int INDEX name";
+        format!("T.CREATE {table} {schema} {}", self.table_options())
+    }
+
+    /// The name of the numbered database that has this placement.
+    #[must_use]
+    pub fn database(self) -> String {
+        format!("db{}", self as u8)
+    }
+
+    /// The command that places the [database](Self::database), or `None` if it stays local.
+    #[must_use]
+    pub fn place_command(self) -> Option<String> {
+        let options = match self {
+            Self::Local => return None,
             // A strong database can be in RAM only as a partition.
-            Self::Ram => Some("PARTITIONS 1 COPIES 2 STORAGE ram"),
-            other => Some(other.table_options()),
-        }
+            Self::Ram => "PARTITIONS 1 COPIES 2 STORAGE ram",
+            other => other.table_options(),
+        };
+        Some(format!("T.PLACE {} {options}", self.database()))
     }
 
     /// Whether the table can be used from a node with a replica (`true`), and from one without (`false`).
-    pub(super) fn replica_cases(self) -> &'static [bool] {
+    #[must_use]
+    pub fn replica_cases(self) -> &'static [bool] {
         match self {
             Self::Local | Self::AllNodes | Self::Eventual => &[true],
             _ => &[true, false],
