@@ -1,4 +1,5 @@
-//! The invariants of every run. Each is checked by the file of the same name.
+//! The invariants of every run. Each is checked by the file of the same name; `conformance.rs` is in the
+//! parent directory.
 
 pub(crate) mod alarms;
 pub(crate) mod availability;
@@ -57,6 +58,8 @@ pub enum Invariant {
     Leftovers,
     /// No task panics, no node exits with an error, and no node stops making progress.
     NoCrashes,
+    /// Each script of the conformance suite gives its expected result.
+    Conformance,
 }
 
 /// The result of a check, with the evidence of a violation.

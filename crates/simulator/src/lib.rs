@@ -7,6 +7,7 @@
 mod calm;
 mod client;
 mod cluster;
+mod conformance;
 mod faults;
 mod history;
 mod invariants;
@@ -28,7 +29,7 @@ pub use faults::Fault;
 pub use invariants::Invariant;
 pub use operations::{NodeOperation, Operation, TableOperation};
 pub use report::{Report, Violation};
-pub use run::run;
+pub use run::{Mode, run};
 pub use scenario::Scenario;
 pub use search::{Runner, Summary};
 pub use workloads::Workload;

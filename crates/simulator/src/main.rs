@@ -15,7 +15,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand};
 use mnemon_platform::since_boot;
 use mnemon_simulator::scenario::Sweep;
-use mnemon_simulator::{Fault, Operation, Report, Runner, Scenario, Summary, known};
+use mnemon_simulator::{Fault, Mode, Operation, Report, Runner, Scenario, Summary, known};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tracing::Level;
@@ -75,9 +75,15 @@ enum Command {
         /// A seed, or a file with a scenario.
         scenario: String,
     },
+    /// Runs the Redis and table commands of the conformance suite, and prints the timeline.
+    Conformance,
     /// Runs the scenario on standard input in this process.
     #[command(hide = true)]
-    Worker,
+    Worker {
+        /// Runs the conformance suite instead of the workloads.
+        #[arg(long)]
+        conformance: bool,
+    },
 }
 
 fn main() -> ExitCode {
@@ -140,7 +146,11 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
             let report = runner.run(&scenario);
             return reduce(&runner, scenario, report);
         }
-        Command::Worker => work(if verbose { Level::DEBUG } else { Level::INFO })?,
+        Command::Conformance => return Ok(show(&Scenario::for_conformance(), &runner.run_conformance())),
+        Command::Worker { conformance } => {
+            let mode = if conformance { Mode::Conformance } else { Mode::Workloads };
+            work(mode, if verbose { Level::DEBUG } else { Level::INFO })?;
+        }
     }
     let has_passed = summary.failures.is_empty();
     if let Some((scenario, report)) = summary.failures.first().filter(|_| !no_reduce) {
@@ -150,13 +160,13 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
     Ok(has_passed)
 }
 
-fn work(level: Level) -> Result<()> {
+fn work(mode: Mode, level: Level) -> Result<()> {
     let scenario: Scenario = serde_json::from_reader(std::io::stdin().lock())?;
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(scenario.seed));
     let _clocks = mad_turmoil::time::SimClocksGuard::init();
     // A new thread, because this one may have drawn its hash keys already.
     let run = mnemon_platform::thread::spawn("simulation", move || -> () {
-        mnemon_simulator::run(scenario, level)
+        mnemon_simulator::run(scenario, mode, level)
     })?;
     run.join().map_err(|_| "the run has panicked".into())
 }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tracing::Level;
 
 use crate::cluster::{Cluster, POLL};
+use crate::conformance;
 use crate::invariants::availability::{self, WITHIN_MS};
 use crate::invariants::{self, Invariant, alarms, convergence, durability, events, leftovers, no_crashes};
 use crate::machine::network::Network;
@@ -21,6 +22,15 @@ use crate::workloads::{TableClient, Workload, subscriptions};
 /// How long the clients keep working after the last operation or fault.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
+/// What the clients of a run do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// The scenario's workloads, during its operations and faults.
+    Workloads,
+    /// The RESP scripts of the conformance suite, on [`Scenario::for_conformance`].
+    Conformance,
+}
+
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
 /// lines up to `level` appear in the timeline.
 ///
@@ -28,7 +38,7 @@ const AFTERMATH: Duration = Duration::from_secs(1);
 ///
 /// # Panics
 /// If the process already has a `tracing` subscriber.
-pub fn run(scenario: Scenario, level: Level) -> ! {
+pub fn run(scenario: Scenario, mode: Mode, level: Level) -> ! {
     no_crashes::watch();
     tracing::subscriber::set_global_default(NodeLogs(level)).expect("each run has its own process");
     let settings = scenario.settings;
@@ -44,7 +54,7 @@ pub fn run(scenario: Scenario, level: Level) -> ! {
     let spares: usize = scenario.operations.iter().map(|planned| planned.operation.spare_machines()).sum();
     let machines = scenario.nodes + spares;
     let cluster = Rc::new(Cluster::new(scenario, Network::new(&mut sim, machines), machines));
-    sim.client("clients", phases(cluster.clone()));
+    sim.client("clients", phases(cluster.clone(), mode));
     while !sim.step().expect("the hosts return no errors") {
         cluster.run(tick);
         timeline::advance(settings.tick_ms.max(1));
@@ -52,10 +62,14 @@ pub fn run(scenario: Scenario, level: Level) -> ! {
     timeline::finish(None)
 }
 
-async fn phases(cluster: Rc<Cluster>) -> turmoil::Result {
+async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
     let (cluster, nodes) = (&cluster, 0..cluster.nodes.len());
     nodes.clone().for_each(|node| drop(spawn_local(cluster.clone().monitor(node))));
     availability::check_ready(cluster, 2 * WITHIN_MS).await;
+    if mode == Mode::Conformance {
+        conformance::check(cluster).await;
+        return Ok(());
+    }
     create_tables(cluster).await;
 
     note("run", "the clients start");

@@ -13,6 +13,7 @@ pub use summary::Summary;
 
 use crate::invariants::Invariant;
 use crate::report::{Report, Violation};
+use crate::run::Mode;
 use crate::scenario::{Scenario, Sweep, Target};
 
 /// Starts the simulator's binary for each run.
@@ -30,16 +31,27 @@ impl Runner {
     /// Runs one scenario. A process that ends without a report counts as a crash.
     #[must_use]
     pub fn run(&self, scenario: &Scenario) -> Report {
-        self.try_run(scenario).unwrap_or_else(|cause| {
+        self.run_in(scenario, Mode::Workloads)
+    }
+
+    /// Runs the short form of the conformance suite.
+    #[must_use]
+    pub fn run_conformance(&self) -> Report {
+        self.run_in(&Scenario::for_conformance(), Mode::Conformance)
+    }
+
+    fn run_in(&self, scenario: &Scenario, mode: Mode) -> Report {
+        self.try_run(scenario, mode).unwrap_or_else(|cause| {
             let violation =
                 Violation { invariant: Invariant::NoCrashes, table: None, message: cause.to_string() };
             Report { violation: Some(violation), ..Report::default() }
         })
     }
 
-    fn try_run(&self, scenario: &Scenario) -> io::Result<Report> {
+    fn try_run(&self, scenario: &Scenario, mode: Mode) -> io::Result<Report> {
         let mut command = Command::new(&self.binary);
         command.args(self.is_verbose.then_some("--verbose")).arg("worker");
+        command.args((mode == Mode::Conformance).then_some("--conformance"));
         let mut worker = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         worker.stdin.take().expect("it is piped").write_all(&serde_json::to_vec(scenario)?)?;
         let output = worker.wait_with_output()?;

@@ -15,7 +15,7 @@ use super::{Deviation, Feature, FrontEnd};
 
 /// How long to wait for a reply. A feature that is listed as silent waits this long in every run.
 pub const REPLY_WITHIN: Duration = Duration::from_secs(15);
-/// The pause before each request of [`Action::Repeat`].
+/// The pause between the requests of [`Action::Repeat`].
 pub const REPEAT_EVERY: Duration = Duration::from_millis(50);
 
 /// The lines of one feature.

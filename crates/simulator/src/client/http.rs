@@ -23,6 +23,16 @@ pub(crate) async fn readiness(cluster: &Cluster, node: usize) -> Result<(u16, St
     request(cluster, node, "GET /readyz?verbose", "").await
 }
 
+/// The replicas of a table and of its partitions, as a node sees them.
+pub(crate) async fn replicas(
+    cluster: &Cluster,
+    node: usize,
+    table: &str,
+) -> Result<Vec<api::Replica>, Failure> {
+    let found: api::ClusterTable = get(cluster, node, &format!("/api/v1/cluster/tables/{table}")).await?;
+    Ok(found.placement.into_iter().flat_map(|set| set.replicas).collect())
+}
+
 pub(crate) async fn get<T: DeserializeOwned>(
     cluster: &Cluster,
     node: usize,

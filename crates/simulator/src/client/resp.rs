@@ -48,13 +48,18 @@ impl Client {
     }
 
     pub(crate) async fn call_words(&mut self, words: &[&str]) -> Result<Reply, Failure> {
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => self.connect().await?,
-        };
+        let mut connection = self.take_connection().await?;
         let reply = connection.call(words, self.patience).await?;
         self.connection = Some(connection);
         result(reply)
+    }
+
+    /// Sends a command without waiting for its reply.
+    pub(crate) async fn send(&mut self, words: &[&str]) -> Result<(), Failure> {
+        let mut connection = self.take_connection().await?;
+        connection.send(&encode(words)).await?;
+        self.connection = Some(connection);
+        Ok(())
     }
 
     /// Runs commands between `MULTI` and `EXEC`, and returns their replies.
@@ -73,7 +78,7 @@ impl Client {
         }
     }
 
-    /// Waits for the next message of a subscription.
+    /// Waits for the next reply, or the next message of a subscription.
     pub(crate) async fn receive(&mut self) -> Result<Reply, Failure> {
         let mut connection = self.connection.take().ok_or_else(|| Failure::unanswered("not connected"))?;
         let message = connection.receive().await?;
@@ -81,7 +86,15 @@ impl Client {
         Ok(message)
     }
 
-    async fn connect(&self) -> Result<Connection, Failure> {
+    /// Waits for the next reply for as long as `patience` allows.
+    pub(crate) async fn receive_in_time(&mut self) -> Result<Reply, Failure> {
+        within(self.patience, self.receive()).await
+    }
+
+    async fn take_connection(&mut self) -> Result<Connection, Failure> {
+        if let Some(connection) = self.connection.take() {
+            return Ok(connection);
+        }
         let stream = self.cluster.network.connect_locally(self.node, RESP_PORT);
         let stream = stream.ok_or_else(|| Failure::new(NOT_CONNECTED, "the node is not listening"))?;
         let mut connection = Connection { stream, received: Vec::new() };
@@ -99,22 +112,34 @@ fn result(reply: Reply) -> Result<Reply, Failure> {
     Err(Failure::new(code, message))
 }
 
+fn encode(words: &[&str]) -> String {
+    let mut request = format!("*{}\r\n", words.len());
+    for word in words {
+        // Writing to a string cannot fail.
+        let _ = write!(request, "${}\r\n{word}\r\n", word.len());
+    }
+    request
+}
+
+async fn within(
+    patience: Duration,
+    reply: impl Future<Output = Result<Reply, Failure>>,
+) -> Result<Reply, Failure> {
+    tokio::time::timeout(patience, reply).await.map_err(|_| Failure::unanswered("no reply in time"))?
+}
+
 impl Connection {
     async fn call(&mut self, words: &[&str], patience: Duration) -> Result<Reply, Failure> {
-        let mut request = format!("*{}\r\n", words.len());
-        for word in words {
-            // Writing to a string cannot fail.
-            let _ = write!(request, "${}\r\n{word}\r\n", word.len());
-        }
         let exchange = async {
-            // A write fails only if the node had closed the connection before it could read the request.
-            self.stream
-                .write_all(request.as_bytes())
-                .await
-                .map_err(|cause| Failure::new(NOT_CONNECTED, cause))?;
+            self.send(&encode(words)).await?;
             self.receive().await
         };
-        tokio::time::timeout(patience, exchange).await.map_err(|_| Failure::unanswered("no reply in time"))?
+        within(patience, exchange).await
+    }
+
+    async fn send(&mut self, requests: &str) -> Result<(), Failure> {
+        // A write fails only if the node had closed the connection before it could read the request.
+        self.stream.write_all(requests.as_bytes()).await.map_err(|cause| Failure::new(NOT_CONNECTED, cause))
     }
 
     async fn receive(&mut self) -> Result<Reply, Failure> {

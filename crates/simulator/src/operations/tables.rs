@@ -3,8 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use mnemon_http::api::ClusterTable;
-
 use super::{Done, TableOperation, backups, command, skipped};
 use crate::client::http;
 use crate::cluster::Cluster;
@@ -179,11 +177,8 @@ async fn change_copies(
     from: Option<usize>,
     to: Option<usize>,
 ) -> Done {
-    let found: ClusterTable =
-        http::get(cluster, via, &format!("/api/v1/cluster/tables/{}", table.name)).await?;
-    let holds = |node: &usize| {
-        found.placement.iter().flat_map(|set| &set.replicas).any(|of| of.node == machine::name(*node))
-    };
+    let replicas = http::replicas(cluster, via, &table.name).await?;
+    let holds = |node: &usize| replicas.iter().any(|replica| replica.node == machine::name(*node));
     let (mut holders, others): (Vec<usize>, Vec<usize>) = cluster.members().into_iter().partition(holds);
     if (to.is_some() && others.is_empty()) || holders.len() <= usize::from(to.is_none()) {
         return skipped("no node qualifies");

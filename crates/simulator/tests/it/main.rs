@@ -1,8 +1,9 @@
-//! Runs the simulator's binary on fixed seeds and on stored scenarios. `just sim` draws fresh seeds.
+//! Runs the simulator's binary on fixed seeds, stored scenarios and the conformance suite.
 
 // The binary relies on how Linux resolves the C library's symbols.
 #![cfg(target_os = "linux")]
 
+mod conformance;
 mod seeds;
 mod stored;
 

@@ -1,0 +1,17 @@
+//! The short form of the conformance suite.
+
+use mnemon_sim::conformance::Placement;
+
+use crate::runner;
+
+#[test]
+fn every_resp_feature_works_on_every_placement_unless_it_is_listed() {
+    let report = runner().run_conformance();
+    if let Some(violation) = report.violation {
+        panic!("{violation}\nprint the timeline with `cargo run -p mnemon-simulator -- conformance`");
+    }
+    for placement in Placement::ALL {
+        let successes = report.successes.get(placement.title());
+        assert!(successes.is_some_and(|(succeeded, _)| *succeeded > 0), "nothing ran on {placement:?}");
+    }
+}
