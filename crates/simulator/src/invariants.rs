@@ -40,11 +40,13 @@ pub enum Invariant {
     Queues,
     /// A row exists until its TTL has passed, and no longer.
     Expiry,
-    /// A subscriber receives every change, unless it is told that it has lagged.
+    /// A subscriber receives every change, unless it is told that it has lagged. Only a drop ends its
+    /// subscription.
     Events,
     /// All nodes return the same rows once writes have stopped.
     Convergence,
-    /// After the faults, every table is readable and writable through every node.
+    /// After the faults, every table is readable and writable through every node. No request fails with
+    /// `NOCOPY`.
     Availability,
     /// After the faults, every operation ends.
     Termination,

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{Client, Failure};
 use crate::cluster::Cluster;
+use crate::invariants::availability::check_routed;
 use crate::kinds::define_kinds;
 use crate::machine;
 use crate::scenario::{Copies, Placement, Storage, TableSpec};
@@ -234,7 +235,7 @@ async fn noted<T>(
     let node = machine::name(via);
     note("operator", format_args!("{node}> {request}"));
     cluster.stir();
-    let reply = reply.await;
+    let reply = reply.await.inspect_err(|failure| check_routed(via, request, failure));
     cluster.stir();
     let shown = reply.as_ref().map_or_else(ToString::to_string, |_| "OK".to_owned());
     note("operator", format_args!("{node}> {request}: {shown}"));

@@ -74,18 +74,20 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
 
     note("run", "the clients start");
     let (is_over, received) = (Rc::new(Cell::new(false)), Rc::new(RefCell::default()));
-    let (mut clients, mut watchers) = (JoinSet::new(), JoinSet::new());
+    let (mut clients, mut subscribers) = (JoinSet::new(), JoinSet::new());
+    let has_subscribers = |table: usize| {
+        cluster.scenario.workloads.contains(&Workload::Subscriptions)
+            && cluster.tables[table].database().is_none()
+    };
     for (table, node) in
         (0..cluster.tables.len()).flat_map(|table| nodes.clone().map(move |node| (table, node)))
     {
         clients.spawn_local(TableClient::new(cluster, table, node).run(is_over.clone()));
-        if cluster.scenario.workloads.contains(&Workload::Subscriptions)
-            && cluster.tables[table].database().is_none()
-        {
-            watchers.spawn_local(subscriptions::subscribe(cluster.clone(), table, node, received.clone()));
+        if has_subscribers(table) {
+            subscribers.spawn_local(subscriptions::subscribe(cluster.clone(), table, node, received.clone()));
         }
     }
-    watchers.spawn_local(alarms::watch(cluster.clone()));
+    let watcher = spawn_local(alarms::watch(cluster.clone()));
     schedule::run(cluster).await;
 
     note("run", "all operations and faults have ended");
@@ -94,15 +96,19 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
     sleep(AFTERMATH).await;
     is_over.set(true);
     clients.join_all().await;
-    watchers.shutdown().await;
+    watcher.abort();
 
     note("run", "the clients have stopped");
     invariants::check_history(cluster);
     for (index, table) in cluster.tables.iter().enumerate().filter(|(_, table)| table.is_in_service.get()) {
         if let Some(keys) = convergence::check(cluster, index).await {
             durability::check(cluster, table, &keys);
+            if has_subscribers(index) {
+                events::check_delivery(cluster, index, &received).await;
+            }
         }
     }
+    subscribers.shutdown().await;
     invariants::check_history(cluster);
     received.borrow().iter().for_each(|received| events::check(cluster, received));
     leftovers::check(cluster).await;

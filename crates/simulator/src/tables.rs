@@ -23,6 +23,8 @@ pub(crate) struct Table {
     lost_in_era: Cell<Option<usize>>,
     /// Whether the table is being dropped or created.
     pub(crate) is_replaced: Cell<bool>,
+    /// The number of requests so far that may have dropped the table.
+    pub(crate) drops: Cell<usize>,
     /// Whether the table has ever had partitions or been eventual, and so had no single order of commits.
     pub(crate) was_unordered: Cell<bool>,
     /// Held during an operation on the table.
@@ -65,6 +67,7 @@ impl Table {
             is_in_service: Cell::new(true),
             lost_in_era: Cell::new(None),
             is_replaced: Cell::new(false),
+            drops: Cell::new(0),
             was_unordered: Cell::new(placement.is_eventual || placement.partitions.is_some()),
             turn: tokio::sync::Mutex::default(),
             resets: RefCell::default(),

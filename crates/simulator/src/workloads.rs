@@ -1,5 +1,6 @@
 //! Client workloads. Each table has one client on each node, which picks a workload for every call.
 
+mod counters;
 mod lists;
 mod rows;
 pub(crate) mod subscriptions;
@@ -26,7 +27,7 @@ pub enum Workload {
     Rows,
     /// Reads and overwrites a few keys.
     Registers,
-    /// Reads and increments a few counters.
+    /// Reads and increments a few counters, also in pipelines, with `MULTI` and with `WATCH`.
     Counters,
     /// Appends to and reads several lists between `MULTI` and `EXEC`.
     Transactions,

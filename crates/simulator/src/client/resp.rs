@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::{Failure, NOT_CONNECTED};
 use crate::cluster::Cluster;
+use crate::invariants::availability::check_routed;
 use crate::node::RESP_PORT;
 
 /// A client of one node. Cancelling a request is safe: the next request reconnects.
@@ -51,28 +52,56 @@ impl Client {
         let mut connection = self.take_connection().await?;
         let reply = connection.call(words, self.patience).await?;
         self.connection = Some(connection);
-        result(reply)
+        result(reply).inspect_err(|failure| check_routed(self.node, words[0], failure))
+    }
+
+    /// Sends commands in one write, and returns the result of each.
+    pub(crate) async fn pipeline(&mut self, commands: &[String]) -> Vec<Result<Reply, Failure>> {
+        let requests: String =
+            commands.iter().map(|command| encode(&command.split(' ').collect::<Vec<_>>())).collect();
+        if let Err(failure) = self.send_encoded(&requests).await {
+            return vec![Err(failure); commands.len()];
+        }
+        let mut results = Vec::new();
+        for command in commands {
+            let reply = self.receive_in_time().await.and_then(result);
+            results.push(reply.inspect_err(|failure| check_routed(self.node, command, failure)));
+        }
+        results
     }
 
     /// Sends a command without waiting for its reply.
     pub(crate) async fn send(&mut self, words: &[&str]) -> Result<(), Failure> {
+        self.send_encoded(&encode(words)).await
+    }
+
+    async fn send_encoded(&mut self, requests: &str) -> Result<(), Failure> {
         let mut connection = self.take_connection().await?;
-        connection.send(&encode(words)).await?;
+        connection.send(requests).await?;
         self.connection = Some(connection);
         Ok(())
+    }
+
+    /// Runs a command that prepares a transaction. A failure discards the transaction and its watches.
+    pub(crate) async fn prepare(&mut self, command: &str) -> Result<Reply, Failure> {
+        let reply = self.call(command).await;
+        if reply.is_err() {
+            self.connection = None;
+        }
+        reply.map_err(|cause| Failure::new("EXECABORT", cause))
     }
 
     /// Runs commands between `MULTI` and `EXEC`, and returns their replies.
     pub(crate) async fn transaction(&mut self, commands: &[String]) -> Result<Vec<Reply>, Failure> {
         for command in std::iter::once("MULTI").chain(commands.iter().map(String::as_str)) {
-            if let Err(cause) = self.call(command).await {
-                self.connection = None;
-                return Err(Failure::new("EXECABORT", cause));
-            }
+            self.prepare(command).await?;
         }
         match self.call("EXEC").await? {
             Reply::Array(replies) => {
-                replies.into_iter().map(result).collect::<Result<_, _>>().map_err(Failure::unanswered)
+                let replies: Result<Vec<Reply>, Failure> = replies.into_iter().map(result).collect();
+                replies
+                    .inspect_err(|failure| check_routed(self.node, "EXEC", failure))
+                    .map_err(Failure::unanswered)
             }
             other => Err(Failure::new("EXECABORT", format!("{other:?}"))),
         }

@@ -1,4 +1,5 @@
-//! After the faults, every node is ready, and every table is readable and writable through it.
+//! After the faults, every node is ready, and every table is readable and writable through it. At no time
+//! does a node refuse a request because it has no replica.
 
 use std::rc::Rc;
 
@@ -14,6 +15,14 @@ use crate::workloads::TableClient;
 
 /// How long the cluster may take to recover.
 pub(crate) const WITHIN_MS: u64 = 15_000;
+
+/// Checks that a request has not failed for lack of a local replica.
+pub(crate) fn check_routed(node: usize, request: &str, failure: &Failure) {
+    if failure.code == "NOCOPY" {
+        Invariant::Availability
+            .violated(None, format!("{} did not route {request}: {failure}", machine::name(node)));
+    }
+}
 
 /// Checks all tables and all nodes.
 pub(crate) async fn check(cluster: &Rc<Cluster>) {

@@ -1,4 +1,5 @@
 //! A counter counts each increment once: at least those acknowledged earlier, and at most those not refused.
+//! The commands of a pipeline take effect in order.
 
 use super::Checked;
 use crate::history::{Action, Call};
@@ -14,7 +15,9 @@ pub(super) fn check(calls: &[Call]) -> Checked {
         };
         check_bounds(calls, call, value, own)?;
         let contradicts = |(earlier, other): &&(u64, &Call)| {
-            (other.precedes(call) && value < earlier + own) || (own == 1 && other.action == call.action)
+            // A counter has one client on each node, so overlapping calls through a node are pipelined.
+            let is_earlier = other.precedes(call) || (other.node == call.node && other.start < call.start);
+            (is_earlier && value < earlier + own) || (own == 1 && other.action == call.action)
         };
         if let Some((_, other)) = observed.iter().find(contradicts) {
             return Err(format!("{call} contradicts {other}"));
@@ -51,6 +54,13 @@ mod tests {
         let is_valid =
             |value| check(&[before.as_slice(), &[Call::done(4, 5, Count(value))]].concat()).is_ok();
         assert_eq!([0, 1, 2, 3].map(is_valid), [false, true, true, false]);
+    }
+
+    #[test]
+    fn only_increments_through_different_nodes_may_overtake_each_other() {
+        let (first, second) = (Call::done(0, 5, Increment(2)), Call::done(1, 6, Increment(1)));
+        assert!(check(&[first.clone(), second.clone()]).is_err());
+        assert_eq!(check(&[first, Call { node: 1, ..second }]), Ok(()));
     }
 
     #[test]

@@ -1,20 +1,76 @@
 //! A subscriber receives every change in order, unless it is told that it has lagged, and never receives a
-//! refused write.
+//! refused write. A subscription ends only when its table is dropped or its node stops.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::Invariant;
-use crate::cluster::Cluster;
+use tokio::time::sleep;
+
+use super::availability::WITHIN_MS;
+use super::{Checked, Invariant};
+use crate::cluster::{Cluster, POLL};
 use crate::history::{Action, Call};
 use crate::machine;
+use crate::tables::Table;
+use crate::timeline;
 use crate::workloads::subscriptions::Events;
+
+/// Checks that a drop explains each of the `ends` of subscriptions in a node's current process. They are
+/// counted, because a lagging node may accept a subscription after the drop and end it much later.
+pub(crate) fn check_end(cluster: &Cluster, table: usize, node: usize, ends: usize) {
+    let (table, name) = (&cluster.tables[table], machine::name(node));
+    let drops = table.drops.get();
+    if ends > drops && table.is_in_service.get() && !cluster.nodes[node].may_leave.get() {
+        let message =
+            format!("{name} has ended {ends} subscriptions, but the table was dropped {drops} times");
+        Invariant::Events.violated(Some(table), message);
+    }
+}
+
+/// Waits until each node has a subscriber that has received every row that was inserted since its last reported
+/// gap. This needs no order of commits, so it also covers partitioned and eventual tables.
+pub(crate) async fn check_delivery(cluster: &Cluster, index: usize, received: &RefCell<Vec<Events>>) {
+    let (table, until_ms) = (&cluster.tables[index], timeline::now().ms + WITHIN_MS);
+    let mut inserts = inserts(cluster, table);
+    inserts.retain(|call| call.era == table.era());
+    for node in cluster.members() {
+        let check = || {
+            let received = received.borrow();
+            let open = received.iter().find(|of| of.is_open && (of.table, of.node) == (index, node));
+            open.map_or_else(|| Err("cannot subscribe".to_owned()), |open| check_complete(open, &inserts))
+        };
+        while cluster.is_member(node) && table.is_served_by(node) {
+            let Err(message) = check() else { break };
+            if timeline::now().ms > until_ms {
+                Invariant::Events
+                    .violated(Some(table), format!("a subscriber on {} {message}", machine::name(node)));
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+fn check_complete(events: &Events, inserts: &[Call]) -> Checked {
+    let keys: BTreeSet<&String> = events.keys.iter().collect();
+    match inserts.iter().find(|call| call.is_done() && call.start > events.since && !keys.contains(&call.key))
+    {
+        Some(missed) => Err(format!("since {} received neither {missed} nor `lagged`", events.since)),
+        None => Ok(()),
+    }
+}
+
+fn inserts(cluster: &Cluster, table: &Table) -> Vec<Call> {
+    let mut calls =
+        [false, true].map(|is_eventual| cluster.history.by_key(table, is_eventual)).concat().concat();
+    calls.retain(|call| call.action == Action::Insert);
+    calls
+}
 
 /// Checks the events of one subscription against the inserted rows.
 pub(crate) fn check(cluster: &Cluster, events: &Events) {
     let (table, subscriber) = (&cluster.tables[events.table], machine::name(events.node));
-    let calls = [false, true].map(|is_eventual| cluster.history.by_key(table, is_eventual)).concat().concat();
-    let inserts = calls.iter().filter(|call| call.action == Action::Insert);
-    let mut awaited: BTreeMap<&str, &Call> = inserts.map(|call| (call.key.as_str(), call)).collect();
+    let inserts = inserts(cluster, table);
+    let mut awaited: BTreeMap<&str, &Call> = inserts.iter().map(|call| (call.key.as_str(), call)).collect();
     for key in &events.keys {
         let Some(received) = awaited.remove(key.as_str()) else { continue };
         if received.is_refused() {
@@ -33,5 +89,22 @@ pub(crate) fn check(cluster: &Cluster, events: &Events) {
                 format!("a subscriber on {subscriber} since {since} received {received} without {skipped}");
             Invariant::Events.violated(Some(table), message);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::timeline::Moment;
+
+    #[test]
+    fn every_row_that_is_acknowledged_after_the_last_gap_must_arrive() {
+        let insert =
+            |start_ms, key: &str| Call { key: key.to_owned(), ..Call::done(start_ms, 20, Action::Insert) };
+        let events =
+            Events { table: 0, node: 0, since: Moment::at(5), is_open: true, keys: vec!["a".to_owned()] };
+        let excused = [insert(1, "early"), insert(6, "a"), insert(7, "unknown").unknown()];
+        assert_eq!(check_complete(&events, &excused), Ok(()));
+        assert!(check_complete(&events, &[insert(6, "a"), insert(7, "last")]).is_err());
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::Invariant;
-use crate::client::Client;
+use crate::client::http;
 use crate::cluster::Cluster;
 use crate::machine;
 use crate::scenario::Copies;
@@ -33,13 +33,13 @@ pub(crate) async fn check(cluster: &Rc<Cluster>, node: usize) {
         _ => false,
     };
     for table in cluster.tables.iter().filter(|table| is_expected(table)) {
-        // A subscription needs a local replica, whereas reads would be forwarded.
-        let subscribed = Client::new(cluster, node, None).call(&format!("T.SUBSCRIBE {}", table.name)).await;
-        if let Err(cause) = subscribed
-            && matches!(cause.code.as_str(), "NOCOPY" | "NOTABLE" | "LOADING")
-            && is_expected(table)
-        {
-            Invariant::Readiness.violated(Some(table), format!("{name} is ready, but answers {cause}"));
+        // Requests on the table would be forwarded, so ask for the state of the replica.
+        let is_missing = match http::replicas(cluster, node, &table.name).await {
+            Ok(replicas) => !replicas.iter().any(|replica| replica.node == name && replica.rows.is_some()),
+            Err(cause) => cause.code == "NOTABLE",
+        };
+        if is_missing && is_expected(table) {
+            Invariant::Readiness.violated(Some(table), format!("{name} is ready without its replica"));
         }
     }
 }

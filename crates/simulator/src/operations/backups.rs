@@ -38,25 +38,29 @@ pub(super) async fn back_up_and_restore(
     tokio::time::sleep(PAUSE).await;
     let (start, mode) = (timeline::now(), if recreate { "recreate" } else { "clear" });
     let path = format!("/api/v1/backups/{name}/restore");
-    let plan = json!({"plan": {"default": mode}});
-    let done = job(cluster, via, &path, &plan).await;
+    let done = restore(cluster, table, via, &path, mode).await;
     note_reset(cluster, table, start, &done, effect).await;
     if done.as_ref().is_err_and(|failure| failure.code == "INCOMPLETE") {
         // Either mode must be able to complete the restore.
         let mode = if via.is_multiple_of(2) { "recreate" } else { mode };
-        repeat_restore(cluster, via, &path, &json!({"plan": {"default": mode}})).await;
+        repeat_restore(cluster, table, via, &path, mode).await;
     }
     done
 }
 
+async fn restore(cluster: &Cluster, table: &Table, via: usize, path: &str, mode: &str) -> Done {
+    table.drops.update(|drops| drops + usize::from(mode == "recreate"));
+    job(cluster, via, path, &json!({"plan": {"default": mode}})).await
+}
+
 /// Repeats an interrupted restore once no fault is active, because the table rejects writes until then.
-async fn repeat_restore(cluster: &Cluster, via: usize, path: &str, plan: &Value) {
+async fn repeat_restore(cluster: &Cluster, table: &Table, via: usize, path: &str, mode: &str) {
     for _ in 0..REPEATS {
         tokio::time::sleep(REPEAT_AFTER).await;
         while cluster.calm.is_fault_active() {
             tokio::time::sleep(REPEAT_AFTER).await;
         }
-        if job(cluster, via, path, plan).await.is_ok() {
+        if restore(cluster, table, via, path, mode).await.is_ok() {
             return;
         }
     }

@@ -96,6 +96,7 @@ pub(crate) async fn create(cluster: &Rc<Cluster>, table: &Table, via: usize) -> 
 pub(crate) async fn recreate(cluster: &Rc<Cluster>, table: &Table, placement: Placement, via: usize) -> Done {
     let start = timeline::now();
     table.is_replaced.set(true);
+    table.drops.update(|drops| drops + 1);
     let dropped = command(cluster, via, None, &format!("T.DROP {}", table.name)).await;
     table.is_replaced.set(false);
     match dropped {

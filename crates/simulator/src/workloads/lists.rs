@@ -99,7 +99,7 @@ impl TableClient {
             .collect();
         for key in keys {
             let reads = (0..LISTS).map(|list| ListAccess::Read(list, Vec::new())).collect();
-            self.transaction(Pending { era, key, start: timeline::now() }, reads, true).await?;
+            self.transaction(Pending { era, key, start: timeline::now() }, reads, false).await?;
         }
         Ok(())
     }

@@ -21,6 +21,14 @@ fn records(reply: &Reply) -> impl Iterator<Item = Value> {
     records.iter().filter_map(text).map(|json| serde_json::from_str(&json).expect("a record is JSON"))
 }
 
+/// The number in a string, an integer or a record, or `None` if the reply has no row.
+pub(super) fn number_in(reply: &Reply) -> Option<u64> {
+    match text(reply) {
+        Some(text) => Some(text.parse().unwrap_or_default()),
+        None => records(reply).next().map(|record| record["n"].as_u64().unwrap_or_default()),
+    }
+}
+
 impl TableClient {
     async fn set(&mut self, key: &str, value: u64, bytes: usize, ttl_ms: Option<u64>) -> Result<(), Failure> {
         let (table, padding) = (self.table(), "x".repeat(bytes));
@@ -38,12 +46,15 @@ impl TableClient {
 
     /// Reads the number under a key. A row without a number reads as 0.
     pub(crate) async fn get(&mut self, key: &str) -> Result<Option<u64>, Failure> {
-        if self.table().database().is_some() {
-            let reply = self.client.call(&format!("GET {key}")).await?;
-            return Ok(text(&reply).map(|text| text.parse().unwrap_or_default()));
+        let command = self.read_command(key);
+        self.client.call(&command).await.map(|reply| number_in(&reply))
+    }
+
+    pub(super) fn read_command(&self, key: &str) -> String {
+        match self.table().database() {
+            Some(_) => format!("GET {key}"),
+            None => format!("T.READ {} {key}", self.table().name),
         }
-        let reply = self.client.call(&format!("T.READ {} {key}", self.table().name)).await?;
-        Ok(records(&reply).next().map(|record| record["n"].as_u64().unwrap_or_default()))
     }
 
     /// Writes a row of about this size under a new key, and returns the key.
@@ -76,23 +87,6 @@ impl TableClient {
         let call = self.begin(&format!("register{number}"));
         let result = self.get(&call.key).await;
         self.record(call, result, Action::Read)
-    }
-
-    pub(super) async fn increment(&mut self, number: u64) -> Result<(), Failure> {
-        let call = self.begin(&format!("counter{number}"));
-        let command = match self.table().database() {
-            Some(_) => format!("INCR {}", call.key),
-            None => format!("T.COUNTER {} {} n 1", self.table().name, call.key),
-        };
-        let value = |reply| text(&reply).and_then(|text| text.parse().ok()).expect("a counter is a number");
-        let result = self.client.call(&command).await.map(value);
-        self.record(call, result, Action::Increment).map(drop)
-    }
-
-    pub(super) async fn read_counter(&mut self, number: u64) -> Result<u64, Failure> {
-        let call = self.begin(&format!("counter{number}"));
-        let result = self.get(&call.key).await.map(Option::unwrap_or_default);
-        self.record(call, result, Action::Count)
     }
 
     pub(super) async fn write_expiring(&mut self) -> Result<(), Failure> {

@@ -1,0 +1,74 @@
+//! The workload on counters. It increments them with single commands, in pipelines and in transactions.
+
+use mnemon_resp::protocol::Reply;
+
+use super::TableClient;
+use super::rows::{KEYS, number_in};
+use crate::client::Failure;
+use crate::history::Action;
+
+/// The number of commands in a pipeline. It exceeds the number of counters, so some share a key.
+const PIPELINED: usize = 4;
+
+fn incremented(reply: &Reply) -> u64 {
+    number_in(reply).expect("a counter is a number")
+}
+
+impl TableClient {
+    pub(super) async fn increment(&mut self, number: u64) -> Result<(), Failure> {
+        let form = self.random.below(6);
+        if form == 0 {
+            return self.pipeline_counters().await;
+        }
+        let call = self.begin(&format!("counter{number}"));
+        let command = self.increment_command(&call.key);
+        let can_watch = self.table().database().is_some() && !self.table().is_eventual();
+        let result = match form {
+            1 | 2 if can_watch => self.increment_watched(&call.key).await,
+            1 => self.client.transaction(&[command]).await.map(|replies| incremented(&replies[0])),
+            _ => self.client.call(&command).await.map(|reply| incremented(&reply)),
+        };
+        self.record(call, result, Action::Increment).map(drop)
+    }
+
+    pub(super) async fn read_counter(&mut self, number: u64) -> Result<u64, Failure> {
+        let call = self.begin(&format!("counter{number}"));
+        let result = self.get(&call.key).await.map(Option::unwrap_or_default);
+        self.record(call, result, Action::Count)
+    }
+
+    fn increment_command(&self, key: &str) -> String {
+        match self.table().database() {
+            Some(_) => format!("INCR {key}"),
+            None => format!("T.COUNTER {} {key} n 1", self.table().name),
+        }
+    }
+
+    /// Reads a counter and writes the next value. This loses an increment if `WATCH` misses a change.
+    async fn increment_watched(&mut self, key: &str) -> Result<u64, Failure> {
+        self.client.prepare(&format!("WATCH {key}")).await?;
+        let value = number_in(&self.client.prepare(&format!("GET {key}")).await?).unwrap_or_default() + 1;
+        self.client.transaction(&[format!("SET {key} {value}")]).await.map(|_| value)
+    }
+
+    /// Sends reads and increments in one pipeline. The counters may be in different partitions.
+    async fn pipeline_counters(&mut self) -> Result<(), Failure> {
+        let (mut calls, mut commands) = (Vec::new(), Vec::new());
+        for _ in 0..PIPELINED {
+            let (is_write, number) = (self.random.chance(60), self.random.below(KEYS));
+            let call = self.begin(&format!("counter{number}"));
+            commands.push(if is_write {
+                self.increment_command(&call.key)
+            } else {
+                self.read_command(&call.key)
+            });
+            calls.push((call, if is_write { Action::Increment } else { Action::Count }));
+        }
+        let (results, mut outcome) = (self.client.pipeline(&commands).await, Ok(()));
+        for ((call, action), result) in calls.into_iter().zip(results) {
+            let value = result.map(|reply| number_in(&reply).unwrap_or_default());
+            outcome = outcome.and(self.record(call, value, action).map(drop));
+        }
+        outcome
+    }
+}
