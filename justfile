@@ -8,7 +8,7 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, but with a fresh seed, and what takes too long for it.
-all: _verify-fresh (verify "docs" "package" "benchmarks" "release") (crash "200") (nemesis "200") (sim "600")
+all: _verify-fresh (verify "docs" "package" "benchmarks" "release") (differential "20000") (crash "200") (nemesis "200") (sim "600")
 
 _verify-fresh:
     MNEMON_SEED="$(date +%s)" bash .ci/run
@@ -27,6 +27,11 @@ fuzz NAME SECONDS="60":
     mkdir -p fuzz/found/{{ NAME }}
     cargo +nightly fuzz run {{ NAME }} fuzz/found/{{ NAME }} fuzz/corpus/{{ NAME }} -- \
         -max_total_time={{ SECONDS }} -max_len=4096 -timeout=10 -dict=fuzz/dictionaries/{{ NAME }}.dict
+
+# Compares so many random commands with Redis on each placement: `just differential 50000`.
+differential COMMANDS="5000":
+    MNEMON_COMMANDS={{ COMMANDS }} MNEMON_REQUIRE_PEERS=1 \
+        cargo test -p mnemon-resp --test it differential::placements -- --nocapture
 
 # Kills a node under load so many times and looks what is there afterwards: `just crash 500`.
 crash ROUNDS="20":

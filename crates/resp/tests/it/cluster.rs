@@ -13,6 +13,11 @@ const RECORD: &str = r#"{"id":1,"v":2}"#;
 
 /// Starts three nodes that replicate all databases, and passes the address of the last one to `test`.
 pub(crate) fn on_a_follower(directory: &str, test: impl FnOnce(SocketAddr)) {
+    on_three_nodes(directory, true, |nodes| test(nodes[2].resp_addr().unwrap()));
+}
+
+/// Starts a cluster and passes its nodes to `test`. Without `replicates_all`, its databases are local.
+pub(crate) fn on_three_nodes(directory: &str, replicates_all: bool, test: impl FnOnce(&[Node])) {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(directory);
     drop(std::fs::remove_dir_all(&directory));
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
@@ -21,10 +26,11 @@ pub(crate) fn on_a_follower(directory: &str, test: impl FnOnce(SocketAddr)) {
         let any = ([127, 0, 0, 1], 0).into();
         let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
         let node = Node::builder().name(name).data(directory.join(name)).secret("of this test").resp(any);
-        let node = node.cluster(any).join(founder).default_copies(Placement::All);
+        let node = node.cluster(any).join(founder);
+        let node = if replicates_all { node.default_copies(Placement::All) } else { node };
         nodes.push(runtime.block_on(node.start()).unwrap());
     }
-    test(nodes[2].resp_addr().unwrap());
+    test(&nodes);
     nodes.into_iter().for_each(|node| runtime.block_on(node.shutdown()));
     std::fs::remove_dir_all(directory).unwrap();
 }

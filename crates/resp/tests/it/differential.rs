@@ -5,6 +5,9 @@
 //! missing `redis-server` a failure.
 
 pub(crate) mod commands;
+mod limitations;
+mod pair;
+mod placements;
 mod redis;
 mod server_commands;
 
@@ -15,71 +18,19 @@ use mnemon_resp::{Server, ServerConfig};
 use mnemon_sim::Late;
 use mnemon_store::SystemClock;
 
-use crate::client::{Client, serve};
+use crate::client::serve;
 use crate::cluster::on_a_follower;
-use commands::Random;
+use commands::{Random, Rewriter, words};
+use pair::Pair;
+use placements::{Placement, Target};
 use redis::Redis;
 
 /// Number of commands per run, across both protocol versions.
 const COMMANDS: usize = 10_000;
-
-/// One client for each server, run in lockstep.
-struct Pair {
-    ours: Client,
-    theirs: Client,
-    history: Vec<String>,
-    /// The commands of the transaction that is being built.
-    queued: Vec<Command>,
-    is_cluster: bool,
-}
+/// How many more commands a short run may send until it has compared a transaction.
+const EXTRA_COMMANDS: usize = 2_000;
 
 type Command = Vec<Vec<u8>>;
-
-impl Pair {
-    fn ask(&mut self, command: &Command) -> (Reply, Reply) {
-        if self.is_cluster && command[0].eq_ignore_ascii_case(b"SWAPDB") {
-            // Replicated databases reject `SWAPDB`, so send `PING` instead.
-            return self.ask(&vec![b"PING".to_vec()]);
-        }
-        let shown = command.iter().map(|arg| arg.escape_ascii().to_string()).collect::<Vec<_>>().join(" ");
-        self.history.push(shown);
-        self.ours.send(command);
-        self.theirs.send(command);
-        let (our_reply, our_bytes) = self.ours.receive();
-        let (their_reply, their_bytes) = self.theirs.receive();
-        if our_bytes != their_bytes && !self.equal_enough(command, &our_reply, &their_reply) {
-            let history = self.history[self.history.len().saturating_sub(25)..].join("\n  ");
-            panic!(
-                "the replies differ\n  ours:   {}\n  theirs: {}\nafter\n  {history}",
-                our_bytes.escape_ascii(),
-                their_bytes.escape_ascii()
-            );
-        }
-        match &our_reply {
-            Reply::Simple(text) if text == "QUEUED" => self.queued.push(command.clone()),
-            _ if command[0].eq_ignore_ascii_case(b"MULTI") => {}
-            _ if command[0].eq_ignore_ascii_case(b"EXEC") || command[0].eq_ignore_ascii_case(b"DISCARD") => {
-                self.queued.clear();
-            }
-            _ => {}
-        }
-        (our_reply, their_reply)
-    }
-
-    fn equal_enough(&self, command: &Command, ours: &Reply, theirs: &Reply) -> bool {
-        match (ours, theirs) {
-            (Reply::Array(ours), Reply::Array(theirs)) if command[0].eq_ignore_ascii_case(b"EXEC") => {
-                let replies = self.queued.iter().zip(ours.iter().zip(theirs));
-                ours.len() == theirs.len()
-                    && ours.len() == self.queued.len()
-                    && replies
-                        .into_iter()
-                        .all(|(command, (one, other))| one == other || equal_enough(command, one, other))
-            }
-            _ => equal_enough(command, ours, theirs),
-        }
-    }
-}
 
 /// Whether two replies are equal, apart from allowed differences: clock readings, the order of keys and of
 /// large hashes, random choices, and memory sizes.
@@ -94,7 +45,7 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
             || without_place(ours) == without_place(theirs)
             || equal_enough(&called, ours, theirs);
     }
-    let is_large = command.get(1).is_some_and(|key| key == commands::LARGE);
+    let is_large = command.get(1).is_some_and(|key| key.starts_with(commands::LARGE));
     // A stream command with several faults may report a different one, because all arguments are parsed
     // before the stream is looked up.
     let of_names = matches!(ours, Reply::Error(text) if text.starts_with("ERR Invalid stream ID"));
@@ -171,92 +122,105 @@ fn from_env<T: std::str::FromStr>(name: &str) -> Option<T> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+/// Selects the seed of a test and prints it.
+fn seed() -> u64 {
+    let seed = from_env("MNEMON_SEED").unwrap_or_else(Random::seed);
+    println!("MNEMON_SEED={seed}");
+    seed
+}
+
 #[test]
 fn random_commands_get_the_replies_of_redis() {
-    compare_with_redis(serve(|_| {}).local_addr(), COMMANDS, false);
+    compare_whole_server(serve(|_| {}).local_addr(), Placement::Local, COMMANDS);
 }
 
 #[test]
 fn random_commands_get_the_replies_of_redis_where_commits_are_answered_later() {
     let config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), ..ServerConfig::default() };
     let (catalog, _) = Late::catalog(Box::new(SystemClock));
-    compare_with_redis(Server::bind(config, catalog).unwrap().local_addr(), COMMANDS / 2, false);
+    compare_whole_server(Server::bind(config, catalog).unwrap().local_addr(), Placement::Local, COMMANDS / 2);
 }
 
 #[test]
 fn random_commands_get_the_replies_of_redis_from_a_follower_of_three_nodes() {
-    on_a_follower("differential-cluster", |follower| compare_with_redis(follower, COMMANDS / 5, true));
+    on_a_follower("differential-cluster", |follower| {
+        compare_whole_server(follower, Placement::AllNodes, COMMANDS / 5);
+    });
 }
 
-fn compare_with_redis(server: SocketAddr, commands: usize, is_cluster: bool) {
+/// Compares a server whose databases all have the same placement.
+fn compare_whole_server(addr: SocketAddr, placement: Placement, commands: usize) {
     let Some(redis) = Redis::start() else { return };
-    let seed = from_env("MNEMON_SEED").unwrap_or_else(Random::seed);
-    let commands: usize = from_env("MNEMON_COMMANDS").unwrap_or(commands);
-    println!("MNEMON_SEED={seed}");
-    let mut random = Random::new(seed);
+    let target = Target { addr, placement, has_replica: true, first_database: 0 };
+    compare_with_redis(target, redis.addr, seed(), commands);
+}
+
+fn compare_with_redis(target: Target, redis: SocketAddr, seed: u64, commands: usize) {
+    let per_version = from_env("MNEMON_COMMANDS").unwrap_or(commands) / 2;
+    // Each target gets different commands from the same seed.
+    let offset = target.first_database as u64 + u64::from(!target.has_replica);
+    let mut random = Random::new(seed.wrapping_add(offset));
+    let (mut compared, mut sent) = (0, 0);
     for version in ["2", "3"] {
-        let connect = || Pair {
-            ours: Client::connect(server),
-            theirs: Client::connect(redis.addr),
-            history: vec![format!("MNEMON_SEED={seed} HELLO {version}")],
-            queued: Vec::new(),
-            is_cluster,
-        };
-        let (mut pair, mut other) = (connect(), connect());
-        for client in [&mut pair.ours, &mut pair.theirs, &mut other.ours, &mut other.theirs] {
-            let greeting = client.call(&["HELLO", version]);
-            assert!(!greeting.is_error(), "{greeting:?}");
+        let (mut pair, mut other) =
+            (Pair::connect(target, redis, version), Pair::connect(target, redis, version));
+        let rewriter = Rewriter::new(target, &mut random);
+        for command in ["SELECT 1", "FLUSHALL", "SELECT 0", "FLUSHALL"] {
+            other.ask(&rewriter.apply(words(&command.split(' ').collect::<Vec<_>>()), &mut random));
         }
-        pair.ask(&vec![b"FLUSHALL".to_vec()]);
-        let mut asked = 0;
-        while asked < commands / 2 {
-            asked += play(&mut random, &mut pair, &mut other);
+        pair.ask(&words(&["SELECT", &target.first_database.to_string()]));
+        while pair.sent() < per_version || pair.transactions == 0 {
+            assert!(pair.sent() < per_version + EXTRA_COMMANDS, "no transaction was compared on {target:?}");
+            play(&mut random, &mut pair, &mut other);
         }
+        compared += pair.compared;
+        sent += pair.sent();
         compare_all(&mut pair);
     }
+    println!("{target:?}: compared {compared} of {sent} commands");
+    let required = sent * target.placement.min_compared_percent() / 100;
+    assert!(compared >= required, "only {compared} of {sent} commands were compared on {target:?}");
 }
 
-/// Runs one scenario: a few single commands, or a transaction. Returns the number of commands sent.
-fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) -> usize {
+/// Runs one scenario: a single command, or a transaction.
+fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) {
+    let rewriter = Rewriter::new(pair.target, random);
     if !random.one_in(12) {
-        pair.ask(&random.command());
-        return 1;
+        pair.ask(&rewriter.apply(random.command(), random));
+        return;
     }
-    let before = pair.history.len();
+    let mut watch = None;
     if random.one_in(2) {
-        pair.ask(&random.watch());
-        for _ in 0..random.below(3) {
-            let concurrent_write = random.concurrent_write();
-            let shown = concurrent_write.iter().map(|arg| arg.escape_ascii().to_string()).collect::<Vec<_>>();
-            pair.history.push(format!("(another client) {}", shown.join(" ")));
-            other.ask(&concurrent_write);
-        }
+        let command = rewriter.apply(random.watch(), random);
+        watch = pair.ask(&command).is_some().then_some(command);
+        let mut writes: Vec<Command> = (0..random.below(3)).map(|_| random.concurrent_write()).collect();
         // Swap last: a key written after a swap may be mistaken for one that moved with the swapped rows.
-        for _ in 0..random.below(3) {
-            pair.history.push("(another client) SWAPDB 0 1".to_owned());
-            other.ask(&[b"SWAPDB".to_vec(), b"0".to_vec(), b"1".to_vec()].into());
+        writes.extend((0..random.below(3)).map(|_| words(&["SWAPDB", "0", "1"])));
+        for write in writes {
+            let write = rewriter.apply(write, random);
+            pair.record("(another client) ", &write);
+            other.ask(&write);
         }
     }
-    pair.ask(&vec![b"MULTI".to_vec()]);
-    for _ in 0..random.below(7) {
-        pair.ask(&random.transaction_command());
-    }
-    let end: &[u8] = if random.one_in(6) { b"DISCARD" } else { b"EXEC" };
-    pair.ask(&vec![end.to_vec()]);
-    pair.history.len() - before
+    let commands: Vec<Command> =
+        (0..random.below(7)).map(|_| rewriter.apply(random.transaction_command(), random)).collect();
+    pair.transact(watch.as_ref(), &commands, if random.one_in(6) { "DISCARD" } else { "EXEC" });
 }
 
 /// Compares the final contents of both databases that were written to.
 fn compare_all(pair: &mut Pair) {
     let words = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect::<Command>();
-    for database in [b"0", b"1"] {
-        pair.ask(&words(&[b"SELECT", database]));
-        let (Reply::Array(keys), _) = pair.ask(&words(&[b"KEYS", b"*"])) else { panic!("KEYS gave no keys") };
+    let first = pair.target.first_database;
+    for database in [first, first + 1] {
+        pair.ask(&words(&[b"SELECT", database.to_string().as_bytes()]));
+        let Some(Reply::Array(keys)) = pair.ask(&words(&[b"KEYS", b"*"])) else {
+            panic!("KEYS gave no keys")
+        };
         for key in keys {
             let Reply::Bulk(key) = key else { panic!("a key that is no string: {key:?}") };
             pair.ask(&words(&[b"PTTL", &key]));
-            let (kind, _) = pair.ask(&words(&[b"TYPE", &key]));
-            let Reply::Simple(kind) = kind else { panic!("{kind:?} is no type") };
+            let kind = pair.ask(&words(&[b"TYPE", &key]));
+            let Some(Reply::Simple(kind)) = kind else { panic!("{kind:?} is no type") };
             pair.ask(&match &*kind {
                 "hash" => words(&[b"HGETALL", &key]),
                 "stream" => words(&[b"XRANGE", &key, b"-", b"+"]),

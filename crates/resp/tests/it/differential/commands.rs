@@ -2,12 +2,14 @@
 
 mod collections;
 mod keys;
+mod rewriting;
 mod scripts;
 mod streams;
 mod strings;
 
 use std::hash::{BuildHasher, RandomState};
 
+pub(super) use rewriting::{Rewriter, TAGS};
 pub(super) use scripts::called;
 
 use super::Command;
@@ -390,6 +392,6 @@ impl Random {
     }
 }
 
-fn words(words: &[&str]) -> Command {
+pub(super) fn words(words: &[&str]) -> Command {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
 }

@@ -19,6 +19,8 @@ impl Redis {
         let arguments = ["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
         let started = Command::new("redis-server")
             .args(arguments)
+            // Redis checks the timeouts of blocking commands only this many times per second.
+            .args(["--hz", "200"])
             .current_dir(std::env::temp_dir())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

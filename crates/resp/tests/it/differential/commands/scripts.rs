@@ -23,12 +23,18 @@ const SCRIPTS: [&str; 12] = [
     "local t = {} for i = 1, 5 do t[i] = redis.call('incr', KEYS[2]) end return t",
 ];
 
+/// Whether a command is a script that calls the command in its arguments.
+pub(super) fn is_wrapper(command: &Command) -> bool {
+    command[0].eq_ignore_ascii_case(b"EVAL")
+        && command.get(1).is_some_and(|text| CALLING.iter().any(|script| script.as_bytes() == text))
+}
+
 /// The command that a wrapper script calls.
 pub(in crate::differential) fn called(command: &Command) -> Option<Command> {
     let is_script = command[0].eq_ignore_ascii_case(b"EVAL");
-    let passes_on = is_script
-        && command.get(1).is_some_and(|text| CALLING.iter().any(|script| script.as_bytes() == text));
-    let called = if passes_on { command.get(3..)?.to_vec() } else { vec![b"GET".to_vec()] };
+    // On a partitioned database, a wrapper has one key, which selects the partition.
+    let start = if command.get(2).is_some_and(|keys| keys == b"1") { 4 } else { 3 };
+    let called = if is_wrapper(command) { command.get(start..)?.to_vec() } else { vec![b"GET".to_vec()] };
     is_script.then_some(called).filter(|called| !called.is_empty())
 }
 

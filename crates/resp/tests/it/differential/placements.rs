@@ -1,0 +1,172 @@
+//! Runs the differential test on every placement of a database.
+//!
+//! The placements share one cluster and run concurrently. Each has two databases and its own Redis.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use mnemon_resp::protocol::Reply;
+use mnemon_table::Catalog;
+
+use super::redis::Redis;
+use super::{compare_with_redis, seed};
+use crate::client::Client;
+use crate::cluster::on_three_nodes;
+
+/// Number of commands for each placement and node.
+const COMMANDS: usize = 300;
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Each placement with its first database and the options of `T.PLACE`. Two partitions with one copy each leave
+/// one node without a replica, and an eventual partition with one copy has no stale reads.
+const PLACEMENTS: [(Placement, usize, &str); 6] = [
+    (Placement::AllNodes, 2, "COPIES all"),
+    (Placement::SomeNodes, 4, "COPIES n1,n2"),
+    (Placement::Ram, 6, "PARTITIONS 1 COPIES 2 STORAGE ram"),
+    (Placement::Partitioned, 8, "PARTITIONS 2 COPIES 1"),
+    (Placement::Eventual, 10, "CONSISTENCY eventual"),
+    (Placement::EventualPartitioned, 12, "PARTITIONS 2 COPIES 1 CONSISTENCY eventual"),
+];
+
+/// A column of `docs/features.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Placement {
+    Local,
+    AllNodes,
+    SomeNodes,
+    Ram,
+    Partitioned,
+    Eventual,
+    EventualPartitioned,
+}
+
+impl Placement {
+    /// The number of partitions, or 0. A strong database can be in RAM only as a partition.
+    pub(super) fn partitions(self) -> usize {
+        match self {
+            Self::Ram => 1,
+            Self::Partitioned | Self::EventualPartitioned => 2,
+            _ => 0,
+        }
+    }
+
+    pub(super) fn is_partitioned(self) -> bool {
+        self.partitions() > 0
+    }
+
+    pub(super) fn is_eventual(self) -> bool {
+        matches!(self, Self::Eventual | Self::EventualPartitioned)
+    }
+
+    /// The share of commands that a run must compare. The margin allows for chance in a short run.
+    pub(super) fn min_compared_percent(self) -> usize {
+        match self {
+            Self::Local => 100,
+            Self::AllNodes | Self::SomeNodes => 85,
+            Self::Ram | Self::Partitioned => 55,
+            Self::Eventual => 35,
+            Self::EventualPartitioned => 25,
+        }
+    }
+}
+
+/// The node and the two databases that a run uses.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Target {
+    pub(super) addr: SocketAddr,
+    pub(super) placement: Placement,
+    /// Whether the node had a replica of the first database, or of one of its partitions, when the run started.
+    pub(super) has_replica: bool,
+    /// If this is 0, the run may also use all other databases.
+    pub(super) first_database: usize,
+}
+
+/// The RESP address and the catalog of a node.
+type Member = (SocketAddr, Arc<Catalog>);
+
+#[test]
+fn random_commands_get_the_replies_of_redis_on_every_placement() {
+    let Some(peers) = PLACEMENTS.iter().map(|_| Redis::start()).collect::<Option<Vec<_>>>() else { return };
+    let seed = seed();
+    on_three_nodes("differential-placements", false, |nodes| {
+        let members: &[Member] =
+            &nodes.iter().map(|node| (node.resp_addr().unwrap(), node.catalog().clone())).collect::<Vec<_>>();
+        let client = &mut Client::connect(members[0].0);
+        for (_, first, options) in PLACEMENTS {
+            for database in [first, first + 1] {
+                assert_eq!(client.say(&format!("T.PLACE db{database} {options}")), Reply::OK, "{options}");
+            }
+        }
+        std::thread::scope(|scope| {
+            for ((placement, first, _), redis) in
+                PLACEMENTS.into_iter().zip(peers.iter().map(|peer| peer.addr))
+            {
+                scope.spawn(move || compare_placement(members, placement, first, redis, seed));
+            }
+        });
+        check_refused_script_command_writes_nothing(client);
+        check_flushall_clears_every_placement(client);
+    });
+}
+
+fn compare_placement(
+    members: &[Member],
+    placement: Placement,
+    first_database: usize,
+    redis: SocketAddr,
+    seed: u64,
+) {
+    let is_on_all_nodes = matches!(placement, Placement::AllNodes | Placement::Eventual);
+    for has_replica in [true, false].into_iter().filter(|has_replica| *has_replica || !is_on_all_nodes) {
+        let addr = wait_for_node(members, first_database, has_replica);
+        compare_with_redis(Target { addr, placement, has_replica, first_database }, redis, seed, COMMANDS);
+    }
+}
+
+/// Selects a node with or without a replica. A new partition may still be loading or moving.
+fn wait_for_node(members: &[Member], first: usize, has_replica: bool) -> SocketAddr {
+    let deadline = Instant::now() + PLACEMENT_TIMEOUT;
+    loop {
+        // Prefer the last node, which is least likely to be a leader.
+        let found = members.iter().rev().find(|(_, catalog)| {
+            replica_state(catalog, first) == Some(has_replica) && replica_state(catalog, first + 1).is_some()
+        });
+        if let Some((addr, _)) = found {
+            return *addr;
+        }
+        assert!(Instant::now() < deadline, "no node has has_replica = {has_replica} for db{first}");
+        std::thread::yield_now();
+    }
+}
+
+/// Whether a node has a replica of a database or of one of its partitions. `None` if the database is still local.
+fn replica_state(catalog: &Catalog, database: usize) -> Option<bool> {
+    match catalog.partitioned(database) {
+        Some(of) => Some(of.names().iter().any(|name| catalog.partition_here(name).is_some())),
+        None if catalog.remote_group(&format!("db{database}")).is_some() => Some(false),
+        None => catalog.database(database).is_shared().then_some(true),
+    }
+}
+
+/// Also checks that the two hash tags are in different partitions.
+fn check_refused_script_command_writes_nothing(client: &mut Client) {
+    let (_, database, _) = PLACEMENTS.into_iter().find(|entry| entry.0 == Placement::Partitioned).unwrap();
+    assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
+    let reply = client.say("EVAL return(redis.pcall(unpack(ARGV))) 1 {a} MSET new{a} 1 new{b} 2");
+    assert!(matches!(&reply, Reply::Error(text) if text.starts_with("CROSSSLOT ")), "{reply:?}");
+    assert_eq!(client.say("EXISTS new{a} new{b}"), Reply::Int(0));
+}
+
+/// The concurrent runs cannot send `FLUSHALL`.
+fn check_flushall_clears_every_placement(client: &mut Client) {
+    for (_, database, options) in PLACEMENTS {
+        assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
+        assert_eq!(client.say("SET k v"), Reply::OK, "{options}");
+    }
+    assert_eq!(client.say("FLUSHALL"), Reply::OK);
+    for (_, database, options) in PLACEMENTS {
+        assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
+        assert_eq!(client.say("DBSIZE"), Reply::Int(0), "{options}");
+    }
+}
