@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mnemon_store::{Group, Replica, TableReplica};
 
 use super::placeholders::{PARTITIONS, Placeholder};
-use super::{Catalog, database_number, is_partition, table_of_partition};
+use super::{Catalog, database_number, table_of_partition};
 use crate::error::TableError;
 use crate::remote::{Remote, Request};
 use crate::router::Router;
