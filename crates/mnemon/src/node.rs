@@ -295,7 +295,8 @@ impl Node {
     }
 
     /// Replicates a local table, with all its records, to the nodes of `placement`. During the move, reads
-    /// continue and writes fail with [`Error::Transforming`]. Handles and subscriptions remain valid.
+    /// continue and writes wait. They fail with [`Error::Transforming`] after ten seconds. Handles and
+    /// subscriptions remain valid.
     ///
     /// This call also moves a replicated table to other nodes, and merges the partitions of a partitioned
     /// table.

@@ -1,5 +1,6 @@
 //! Using tables from a node that has no replica of them.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mnemon::backup::{Mode, RestorePlan};
@@ -259,18 +260,15 @@ async fn handles_survive_replica_moves_and_schema_changes() {
     two.write(&cart(1, "nuts", 4)).await.unwrap();
     assert_eq!(far.read(&1).await.unwrap(), Some(cart(1, "nuts", 4)));
 
+    let own = nodes[0].create_table::<(String, i64)>("own_stock").copies(Placement::Local).await.unwrap();
+    writes_wait_for_a_move(&nodes[0], "own_stock", &own, Placement::All).await;
+
     // Move a table from all nodes to a subset, and back.
     let stock = nodes[2].create_table::<(String, i64)>("stock").copies(Placement::All).await.unwrap();
     for (placement, pieces) in [(on(&["n1", "n2"]), 1), (Placement::All, 2), (on(&["n1"]), 3)] {
-        nodes[0].place_table("stock", placement).await.unwrap();
+        writes_wait_for_a_move(&nodes[0], "stock", &stock, placement).await;
         let there = nodes[0].table::<(String, i64)>("stock").unwrap();
-        let written = async {
-            // This node may not have applied the move yet.
-            while let Err(refused) = stock.write(&("nuts".into(), pieces)).await {
-                assert!(matches!(refused, Error::Transforming(_)), "{refused}");
-            }
-        };
-        timeout(Duration::from_secs(20), written).await.expect("it hears of it");
+        stock.write(&("nuts".into(), pieces)).await.unwrap();
         assert_eq!(there.read("nuts").await.unwrap(), Some(("nuts".into(), pieces)));
         assert_eq!(stock.read("nuts").await.unwrap(), Some(("nuts".into(), pieces)));
     }
@@ -289,4 +287,28 @@ async fn handles_survive_replica_moves_and_schema_changes() {
     new.write(&CartV2 { id: 1, gift: true, what: "nuts".into(), pieces: 4 }).await.unwrap();
     assert!(now.read(&1).await.unwrap().unwrap().gift);
     stop(nodes).await;
+}
+
+/// Places a table through `mover`, and checks that no write fails or is lost meanwhile.
+async fn writes_wait_for_a_move(
+    mover: &Node,
+    name: &str,
+    table: &Table<(String, i64)>,
+    placement: Placement,
+) {
+    let is_placed = AtomicBool::new(false);
+    let place = async {
+        mover.place_table(name, placement).await.unwrap();
+        is_placed.store(true, Ordering::SeqCst);
+    };
+    let write = async {
+        let mut record = ("bolts".to_owned(), 0);
+        while !is_placed.load(Ordering::SeqCst) {
+            record.1 += 1;
+            table.write(&record).await.unwrap();
+            assert_eq!(table.read("bolts").await.unwrap().as_ref(), Some(&record));
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::join!(place, write);
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mnemon_store::{Check, Commit, Occupied, Op, SchemaChange, Store, TableId, TableOp, TableReplica};
 
+use super::placeholders::{Located, MAIN, PARTITIONS};
 use super::placing::ASIDE;
 use super::{Catalog, DATABASES, database_number, definition};
 use crate::error::TableError;
@@ -37,7 +38,7 @@ impl Catalog {
         self.reserved.lock().insert(name.to_owned());
         if let Some(of) = name.strip_suffix(ASIDE) {
             self.places.lock().beside.insert(of.to_owned(), table);
-            if self.is_about_partitions(store, table, of) {
+            if self.starts_move(store, table, of) {
                 self.router.moves.begin(of);
             }
         }
@@ -48,11 +49,19 @@ impl Catalog {
         group.answer_reservation(table, occupied);
     }
 
-    /// Whether a reserved table is partitioned or replaces a partitioned table.
-    fn is_about_partitions(&self, store: &Store, table: TableId, of: &str) -> bool {
+    /// Whether a table that is reserved in the main group moves the rows of `of` to another group, into
+    /// partitions or out of them. The move of a single partition does not count, because the router always waits
+    /// for a locked partition.
+    fn starts_move(&self, store: &Store, table: TableId, of: &str) -> bool {
         let definition = store.copy(table).map(|copy| copy.definition()).unwrap_or_default();
-        self.partitioned_table(of).is_some()
-            || serde_json::from_slice(&definition).is_ok_and(|schema: Schema| schema.partitions().is_some())
+        let changes_group = |next: Located<Schema>| match next.group {
+            // A table that stays in the main group is being transformed or restored.
+            MAIN => self.group_of(of).is_some(),
+            // A database is partitioned only while it is empty, so it has no rows to move.
+            PARTITIONS => next.schema.partitions().is_some(),
+            _ => !self.is_partition(of),
+        };
+        self.partitioned_table(of).is_some() || serde_json::from_slice(&definition).is_ok_and(changes_group)
     }
 
     /// Closes an empty local database so that a replicated one can replace it. If the database has keys or

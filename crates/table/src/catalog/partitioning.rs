@@ -222,7 +222,12 @@ pub(super) struct Moving<'c> {
 
 impl Drop for Moving<'_> {
     fn drop(&mut self) {
-        self.catalog.router.moves.end(&self.name);
+        // If another node has already reserved the table's next replacement, the end of that reservation
+        // removes the mark. The lock keeps a reservation from arriving between the check and the removal.
+        let places = self.catalog.places.lock();
+        if !places.beside.contains_key(&self.name) {
+            self.catalog.router.moves.end(&self.name);
+        }
     }
 }
 

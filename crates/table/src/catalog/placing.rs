@@ -61,9 +61,9 @@ pub(super) fn reservation_refused(name: &str, refused: StoreError) -> TableError
 
 impl Catalog {
     /// Replicates a local table or numbered database, with all its rows, to the nodes of `placement`, like
-    /// Mnesia's `add_table_copy` for each of them. While the rows are copied, reads continue and writes fail
-    /// with `Transforming`. Handles and subscriptions stay valid. The change continues if the future is
-    /// dropped. Must be called inside a tokio runtime.
+    /// Mnesia's `add_table_copy` for each of them. While the rows are copied, reads continue and writes wait.
+    /// They fail with `Transforming` after ten seconds. Handles and subscriptions stay valid. The change
+    /// continues if the future is dropped. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// `Occupied` if another node has local data under the name; `NoQuorum` if a node does not respond;
@@ -136,6 +136,7 @@ impl Catalog {
         let schema = own.schema().alter().placement(placement).storage(storage);
         let schema = schema.version(own.next_schema_version()).build()?;
         let mut bulk_load = self.reserve(changing, schema, None, true).await?;
+        let _moving = self.moving(&own.name());
         // Wait for running commits and block further writes.
         let sealed = own.next_schema_version();
         self.set_version(own, sealed, true).await?;

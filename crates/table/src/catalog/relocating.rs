@@ -1,7 +1,7 @@
 //! Moves a replicated table to other nodes while it is in use.
 //!
 //! If the table is alone in its group, the group's membership changes, which is transparent to clients.
-//! Otherwise the rows are copied to the group of the new nodes, while reads continue and writes are rejected.
+//! Otherwise the rows are copied to the group of the new nodes, while reads continue and writes wait.
 //! One entry in the main group's log then switches the name to the new rows.
 
 use std::sync::Arc;
@@ -184,6 +184,9 @@ impl Catalog {
         let now = before.alter().placement(schema.placement().clone()).storage(schema.storage());
         let schema = now.version(source.next_schema_version()).build()?;
         let mut bulk_load = self.reserve_moved(changing, schema, place).await?;
+        // The other nodes mark the table when they apply the reservation.
+        let name = source.name();
+        let _moving = (!self.is_partition(&name)).then(|| self.moving(&name));
         bulk_load.fence_replaced(old).await?;
         if **source.schema() != *before {
             // Another node has altered the table, and the copy would undo that.
