@@ -167,9 +167,7 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
         CtlCommand::Tables(Options { output, target }) => {
             let tables = all_tables(target)?;
             let placed: Placement = target.read("/api/v1/placement")?;
-            show(*output, &tables, |tables| {
-                list_tables(tables) + &cluster::list_remote(&placed.groups, tables)
-            });
+            show(*output, &tables, |tables| list_tables(tables) + &cluster::list_locations(&placed.groups));
         }
         CtlCommand::Table { name, options: Options { output, target } } => {
             let found: Table = target.read(&format!("/api/v1/tables/{}", percent_encode(name)))?;

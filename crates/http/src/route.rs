@@ -76,12 +76,14 @@ pub(crate) async fn tables(
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    let query = query.unwrap_or_default();
-    run_blocking(shared.node, move |node| match show::tables(node, &caller, &query) {
-        Ok(tables) => json(StatusCode::OK, &tables),
-        Err(refused) => refused.into_response(),
-    })
-    .await
+    let page = match show::Page::read(&query.unwrap_or_default()) {
+        Ok(page) => page,
+        Err(refused) => return refused.into_response(),
+    };
+    let are_all_here = shared.node.catalog().remote_tables().is_empty();
+    let reports = if are_all_here { Reports::default() } else { Reports::gather(&shared.node, "").await };
+    run_blocking(shared.node, move |node| json(StatusCode::OK, &show::tables(node, &caller, &page, &reports)))
+        .await
 }
 
 pub(crate) async fn table(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use mnemon_http::api::{Group, Node, Split, TableSummary};
+use mnemon_http::api::{Group, Node, Split};
 
 use crate::output::{human_seconds, table};
 
@@ -26,7 +26,7 @@ pub(super) fn list_groups(groups: &[Group]) -> String {
     let rows = groups.iter().map(|group| {
         let absent: Vec<&str> =
             group.nodes.iter().filter(|node| !group.up.contains(node)).map(String::as_str).collect();
-        vec![shown(group, group.tables.iter()), group.nodes.join(", "), absent.join(", ")]
+        vec![shown(group), group.nodes.join(", "), absent.join(", ")]
     });
     table(&["tables", "nodes", "unreachable"], rows) + &list_moves(groups)
 }
@@ -47,9 +47,9 @@ fn list_moves(groups: &[Group]) -> String {
 }
 
 /// Lists tables of a group by name. Partitions are only counted; `-o json` shows their names.
-fn shown<'n>(group: &Group, names: impl Iterator<Item = &'n String>) -> String {
+fn shown(group: &Group) -> String {
     let (mut shown, mut partitions) = (Vec::new(), BTreeMap::<&str, u32>::new());
-    for name in names {
+    for name in &group.tables {
         match name.rsplit_once(['~', ':']).filter(|_| group.partitions.contains(name)) {
             Some((table, _)) => *partitions.entry(table).or_default() += 1,
             None => shown.push(name.clone()),
@@ -63,11 +63,10 @@ fn shown<'n>(group: &Group, names: impl Iterator<Item = &'n String>) -> String {
     shown.join(", ")
 }
 
-/// Lists the tables that the connected node does not store. `of_node` lists the tables that it does store.
-pub(super) fn list_remote(groups: &[Group], of_node: &[TableSummary]) -> String {
-    let is_here = |name: &String| of_node.iter().any(|table| table.name == *name);
+/// Lists the nodes of the tables that are placed on a subset of the nodes.
+pub(super) fn list_locations(groups: &[Group]) -> String {
     let line = |group: &Group| {
-        let names = shown(group, group.tables.iter().filter(|name| !is_here(name)));
+        let names = shown(group);
         (!names.is_empty()).then(|| format!("on {}: {names}\n", group.nodes.join(", ")))
     };
     groups.iter().filter_map(line).collect()

@@ -300,6 +300,12 @@ fn any_node_shows_the_tables_versions_and_links_of_the_whole_cluster() {
         let filled = list(node, "cluster/tables", "tables").into_iter().filter(|of| of["rows"] != 0);
         filled.map(|of| json!([of["name"], of["rows"], of["is_foreign"]])).collect::<Value>() == expected
     });
+    // The node's own list has whole tables too, but no partitions and no local tables of other nodes.
+    wait_until(|| {
+        let filled = list(node, "tables", "tables").into_iter().filter(|of| of["rows"] != 0);
+        filled.map(|of| json!([of["name"], of["rows"]])).collect::<Value>()
+            == json!([["all", 20], ["db1", 20], ["far", 20], ["part", 20]])
+    });
     assert_eq!(api(node, "GET", "tables/part", "")["rows"], 20);
     let far = json!({ "name": "far", "leader": "n2", "replicas": [{ "node": "n2", "rows": 20 }] });
     assert_eq!(list(node, "cluster/tables/far", "placement"), [far]);
