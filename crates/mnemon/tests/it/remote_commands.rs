@@ -199,3 +199,25 @@ async fn keyspace_events_follow_a_move_or_report_a_gap(near: &Node, far: &Node) 
     let count = |part: &str| messages.iter().filter(|message| message.contains(part)).count();
     assert!(count(":lagged") > 0 || count(":set during") == written, "{written} writes: {messages:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_stores_keys_in_partitions_past_240() {
+    let nodes =
+        cluster_with("many_partitions", 1, |node| node.resp(([127, 0, 0, 1], 0).into()).password("operator"))
+            .await;
+    let catalog = nodes[0].catalog();
+    let mut client = Client::connect(&nodes[0], 0).await;
+    client.check(&[("T.PLACE db1 PARTITIONS 244 COPIES 1 STORAGE ram", "OK"), ("SELECT 1", "OK")]).await;
+    let of = catalog.partitioned(1).unwrap();
+    for partition in 239..244 {
+        let mut keys = (0..100_000).map(|number| format!("key{number}"));
+        let key = keys.find(|key| of.of_key(key.as_bytes()) == partition).unwrap();
+        assert_eq!(client.ask(&format!("SET {key} {partition}")).await, "OK");
+        assert_eq!(client.ask(&format!("GET {key}")).await, partition.to_string());
+        let name = &of.names()[partition];
+        assert_eq!(catalog.partition_here(name).unwrap().size(), 1, "{name}");
+        assert!(catalog.is_partition(name), "{name}");
+    }
+    client.check(&[("DBSIZE", "5")]).await;
+    stop(nodes).await;
+}
