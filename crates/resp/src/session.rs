@@ -241,8 +241,13 @@ impl Session {
 
     /// Runs one command, and waits for its answer.
     pub(crate) async fn answer(&mut self, args: Args<'_>) -> Answer {
+        self.answer_with(|session| session.execute(args)).await
+    }
+
+    /// Calls `execute`, again after each catch-up that it needs, and waits for its answer.
+    async fn answer_with(&mut self, mut execute: impl FnMut(&mut Self) -> Execution) -> Answer {
         loop {
-            match self.execute(args) {
+            match execute(self) {
                 Execution::Done(answer) => return answer,
                 Execution::Later(answering) | Execution::Waiting(answering) => return answering.await,
                 Execution::Behind(caught_up) => {

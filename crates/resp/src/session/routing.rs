@@ -149,16 +149,7 @@ impl Session {
         if let Err(refused) = self.database.check_open() {
             return Answer::refused(&refused);
         }
-        loop {
-            match self.run_anywhere(command, args) {
-                Execution::Done(answer) => return answer,
-                Execution::Later(answering) | Execution::Waiting(answering) => return answering.await,
-                Execution::Behind(caught_up) => {
-                    let caught_up = caught_up.await;
-                    self.caught_up(caught_up);
-                }
-            }
-        }
+        self.answer_with(|session| session.run_anywhere(command, args)).await
     }
 }
 
