@@ -5,6 +5,7 @@
 //! [`mnemon_table::Contender`]).
 
 mod pending_commit;
+mod reach;
 pub(crate) mod reply;
 pub(crate) mod run;
 pub(crate) mod workspace;

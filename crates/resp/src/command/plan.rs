@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use mnemon_store::{Op, OpError, Outcome, Row, TableOp};
-use mnemon_table::{Catalog, Table};
+use mnemon_table::{Catalog, Table, partition_number};
 
 use crate::answer::Answer;
 use crate::command::request::Request;
@@ -30,6 +30,12 @@ impl Context<'_> {
     /// The time to which relative expiries are added.
     pub(crate) fn now_ms(&self) -> u64 {
         self.database.now_ms()
+    }
+
+    /// The database with a number. On a partition, the number of its own database refers to the partition.
+    pub(crate) fn numbered(&self, number: usize) -> Arc<Table> {
+        let is_own = partition_number(&self.database.name()).is_some_and(|(database, _)| database == number);
+        Arc::clone(if is_own { self.database } else { self.catalog.database(number) })
     }
 }
 

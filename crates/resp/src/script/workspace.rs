@@ -10,7 +10,7 @@ use mnemon_store::{Applied, Check, CommitResult, Op, Row};
 use mnemon_table::{Contender, Table, TableError};
 
 use super::pending_commit::{Executor, PendingCommit};
-use super::reply;
+use super::{reach, reply};
 use crate::answer::Answer;
 use crate::broker::Kind;
 use crate::command::argument::arg;
@@ -86,7 +86,12 @@ impl<'h> Workspace<'h> {
     }
 
     fn follow_selection(&mut self) {
-        self.database = Cow::Owned(self.session().database().clone());
+        self.database = if self.selected() == self.base.number {
+            // This may be a partition, which a lookup by number does not find.
+            Cow::Owned(Arc::clone(&self.base.database))
+        } else {
+            Cow::Owned(self.session().database().clone())
+        };
         if !self.database.answers_at_once() && self.database.id() != self.base.database.id() {
             self.commit.validate_every_read();
         }
@@ -120,6 +125,12 @@ impl<'h> Workspace<'h> {
             return refusal;
         }
         if let Err(refusal) = blocking_timeout(command, args) {
+            return refusal;
+        }
+        if self.host.catalog.has_remote_tables()
+            && let Err(refusal) =
+                reach::check(&self.host.catalog, self.base, (command, args), self.selected())
+        {
             return refusal;
         }
         if command.has(flag::WRITE) {

@@ -102,13 +102,15 @@ pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Spans partitions",
         reason: "A commit or a snapshot covers one partition. Put the same `{tag}` in keys that must change\n\
-                 together. Otherwise commands fail with `CROSSSLOT`, and Rust calls with `Unsupported`.",
+                 together. Otherwise commands fail with `CROSSSLOT`, and Rust calls with `Unsupported`.\n\
+                 Run `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY` and `FLUSHDB` outside transactions and scripts.",
         placements: PARTITIONED,
         is_on_all_nodes: true,
         errors: &["CROSSSLOT", "Unsupported"],
         features: &[
             (Redis, "`MSET` on any keys"),
             (Redis, "`MULTI` on any keys"),
+            (Redis, "Whole-database commands in scripts"),
             (Tables, "`MULTI` with a search"),
             (Rust, "Read-only transactions with a search"),
             (Rust, "`snapshot`"),

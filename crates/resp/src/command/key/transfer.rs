@@ -90,7 +90,7 @@ fn copy_options(context: &Context<'_>, args: Args<'_>) -> Result<(Arc<Table>, bo
         if is("REPLACE", option) {
             replace = true;
         } else if is("DB", option) && place < args.len() {
-            to = context.catalog.database(argument::database(arg(args, place))?).clone();
+            to = context.numbered(argument::database(arg(args, place))?);
             place += 1;
         } else {
             return Err(error_reply::SYNTAX);
@@ -118,7 +118,7 @@ fn decide_copy<'a>(places: &[TableKey<'a>], args: Args<'a>, rows: &[Option<Row>]
 /// `MOVE key db`
 pub(in crate::command) fn move_key<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     let to = match argument::database(arg(args, 2)) {
-        Ok(number) => context.catalog.database(number).clone(),
+        Ok(number) => context.numbered(number),
         Err(refusal) => return refusal.into(),
     };
     if to.id() == context.database.id() {

@@ -48,12 +48,16 @@ fn has_tag(command: &Command, tag: &str) -> bool {
     command.iter().any(|word| word.windows(tag.len()).any(|part| part == tag.as_bytes()))
 }
 
-/// "Spans partitions": the keys are in different partitions, or a transaction has a command without keys.
+/// "Spans partitions": the keys are in different partitions, a script uses the whole database, or a transaction has
+/// a command without keys.
 fn spans_partitions(placement: Placement, commands: &[&Command]) -> bool {
     let has_several = placement.partitions() > 1
         && TAGS.iter().all(|tag| commands.iter().any(|command| has_tag(command, tag)));
     if let [only] = commands {
-        return has_several && !is_one_of(only, &["MGET", "DEL", "UNLINK", "EXISTS", "TOUCH"]);
+        let is_on_all_keys = called(only)
+            .is_some_and(|called| is_one_of(&called, &["DBSIZE", "KEYS", "SCAN", "RANDOMKEY", "FLUSHDB"]));
+        return is_on_all_keys && placement.partitions() > 1
+            || has_several && !is_one_of(only, &["MGET", "DEL", "UNLINK", "EXISTS", "TOUCH"]);
     }
     let is_keyless = |command: &Command| {
         !is_one_of(command, &["MULTI", "PING", "ECHO"]) && !TAGS.iter().any(|tag| has_tag(command, tag))
@@ -92,6 +96,8 @@ fn swaps(command: &Command) -> bool {
 
 /// The partitions of two databases are in different groups.
 fn uses_two_databases(command: &Command) -> bool {
+    let called = called(command);
+    let command = called.as_ref().unwrap_or(command);
     name(command) == "MOVE" || name(command) == "COPY" && has_option(command, "DB")
 }
 

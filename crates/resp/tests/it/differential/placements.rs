@@ -106,6 +106,7 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
             }
         });
         check_refused_script_command_writes_nothing(client);
+        check_scripts_stay_in_their_partition(client);
         check_flushall_clears_every_placement(client);
     });
 }
@@ -153,9 +154,36 @@ fn replica_state(catalog: &Catalog, database: usize) -> Option<bool> {
 fn check_refused_script_command_writes_nothing(client: &mut Client) {
     let (_, database, _) = PLACEMENTS.into_iter().find(|entry| entry.0 == Placement::Partitioned).unwrap();
     assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
-    let reply = client.say("EVAL return(redis.pcall(unpack(ARGV))) 1 {a} MSET new{a} 1 new{b} 2");
-    assert!(matches!(&reply, Reply::Error(text) if text.starts_with("CROSSSLOT ")), "{reply:?}");
+    check_error(client, "EVAL return(redis.pcall(unpack(ARGV))) 1 {a} MSET new{a} 1 new{b} 2", "CROSSSLOT ");
     assert_eq!(client.say("EXISTS new{a} new{b}"), Reply::Int(0));
+}
+
+/// Sends a command and requires the start of its error.
+fn check_error(client: &mut Client, command: &str, start: &str) {
+    let reply = client.say(command);
+    assert!(matches!(&reply, Reply::Error(text) if text.starts_with(start)), "{command}: {reply:?}");
+}
+
+/// Database 8 has two partitions, database 6 has one, and database 15 is local.
+fn check_scripts_stay_in_their_partition(client: &mut Client) {
+    let script = |command: &str| format!("EVAL return(redis.pcall(unpack(ARGV))) 1 {{a}} {command}");
+    assert_eq!(client.say("SELECT 8"), Reply::OK);
+    assert_eq!(client.say("SET kept{a} v"), Reply::OK);
+    let on_all_keys = ["DBSIZE", "KEYS *", "SCAN 0", "RANDOMKEY", "FLUSHDB", "FLUSHALL"];
+    let on_two_databases = ["SWAPDB 8 9", "MOVE kept{a} 9", "MOVE kept{a} 15", "COPY kept{a} copy{a} DB 9"];
+    for command in on_all_keys.into_iter().chain(on_two_databases) {
+        check_error(client, &script(command), "CROSSSLOT ");
+    }
+    assert_eq!(client.say(&script("COPY kept{a} copy{a} DB 8")), Reply::Int(1));
+    let reselecting = "EVAL redis.call(ARGV[1],8)return(redis.call(ARGV[2],KEYS[1])) 1 kept{a} SELECT GET";
+    assert_eq!(client.say(reselecting), Reply::bulk("v"));
+
+    assert_eq!(client.say("SELECT 6"), Reply::OK);
+    assert_eq!(client.say(&script("FLUSHDB")), Reply::OK);
+    assert_eq!(client.say(&script("DBSIZE")), Reply::Int(0));
+    assert_eq!(client.say("SELECT 15"), Reply::OK);
+    check_error(client, &script("SWAPDB 15 8"), "CROSSSLOT ");
+    check_error(client, &script("FLUSHALL"), "CROSS");
 }
 
 /// The concurrent runs cannot send `FLUSHALL`.

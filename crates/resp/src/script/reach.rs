@@ -1,0 +1,54 @@
+//! Rejects a script's commands that need rows outside the partition or the node on which the script runs.
+//!
+//! Invariant: a command either covers all the rows that it covers outside a script, or fails without effect.
+
+use mnemon_table::{Catalog, TableError, database_number};
+
+use crate::answer::Answer;
+use crate::command::{Command, Run};
+use crate::protocol::Args;
+use crate::session::{ScriptContext, tables_of};
+
+const WHOLE_DATABASE: Answer = Answer::error(
+    "CROSSSLOT the command needs all partitions of the database, but a script runs on only one; run the \
+     command outside the script",
+);
+const OTHER_DATABASE: Answer = Answer::error(
+    "CROSSSLOT a script cannot use a partitioned database together with another database; use a separate \
+     script for each database",
+);
+
+/// Checks the databases that a command uses while `selected` is the selected one. Its keys are checked as they
+/// are accessed.
+///
+/// # Errors
+/// `CROSSSLOT` or `CROSSGROUP`.
+pub(super) fn check(
+    catalog: &Catalog,
+    base: &ScriptContext<'_>,
+    (command, args): (&Command, Args<'_>),
+    selected: usize,
+) -> Result<(), Answer> {
+    let uses_rows = matches!(command.run, Run::Data(_) | Run::Stepwise(_));
+    let is_on_own_keys =
+        selected == base.number && command.has_keys() && !matches!(command.name, "move" | "copy");
+    if !uses_rows || is_on_own_keys {
+        return Ok(());
+    }
+    for name in tables_of(command, args, selected) {
+        let name = String::from_utf8_lossy(&name).into_owned();
+        // The command itself reports an invalid database number.
+        let Some(number) = database_number(&name) else { continue };
+        let partitions = catalog.partitioned(number).map(|of| of.names().len());
+        if number == base.number {
+            if !command.has_keys() && partitions.is_some_and(|count| count > 1) {
+                return Err(WHOLE_DATABASE);
+            }
+        } else if base.reach.is_some() || partitions.is_some() {
+            return Err(OTHER_DATABASE);
+        } else if catalog.remote_group(&name).is_some() {
+            return Err(Answer::refused(&TableError::CrossGroup(name)));
+        }
+    }
+    Ok(())
+}
