@@ -35,7 +35,7 @@ pub(crate) mod script;
 mod server;
 mod set;
 mod slowlog;
-mod sort;
+pub(crate) mod sort;
 mod sorted_set;
 pub(crate) mod stream;
 mod string;

@@ -23,7 +23,7 @@ use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::session::{PendingReply, tables_of};
 use crate::users::User;
-pub(crate) use keys::{Slots, only_partition, partitioning, slots, with_partition_name};
+pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
 pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch};
 

@@ -49,11 +49,7 @@ pub(crate) struct ScriptCall {
 /// # Errors
 /// Returns the error reply for the client.
 pub(crate) fn parse_script_call(host: &Host, args: Args<'_>) -> Result<ScriptCall, Answer> {
-    let keys = integer(arg(args, 2)).ok_or(error_reply::NOT_AN_INTEGER)?;
-    let keys = usize::try_from(keys).map_err(|_| Answer::error("ERR Number of keys can't be negative"))?;
-    if keys > args.len() - 3 {
-        return Err(Answer::error("ERR Number of keys can't be greater than number of args"));
-    }
+    let keys = key_count(args)?;
     let name = args.name();
     let by_digest = is("EVALSHA", name) || is("EVALSHA_RO", name);
     let known = if by_digest {
@@ -64,6 +60,19 @@ pub(crate) fn parse_script_call(host: &Host, args: Args<'_>) -> Result<ScriptCal
     };
     let may_write = !is("EVAL_RO", name) && !is("EVALSHA_RO", name);
     Ok(ScriptCall { known, keys, may_write })
+}
+
+/// Parses the `numkeys` argument of a script call.
+///
+/// # Errors
+/// Returns the error reply for the client.
+pub(crate) fn key_count(args: Args<'_>) -> Result<usize, Answer> {
+    let keys = integer(arg(args, 2)).ok_or(error_reply::NOT_AN_INTEGER)?;
+    let keys = usize::try_from(keys).map_err(|_| Answer::error("ERR Number of keys can't be negative"))?;
+    if keys > args.len() - 3 {
+        return Err(Answer::error("ERR Number of keys can't be greater than number of args"));
+    }
+    Ok(keys)
 }
 
 /// `EVAL script numkeys [key ...] [arg ...]`, `EVALSHA sha1 …`, `EVAL_RO …`, `EVALSHA_RO …`

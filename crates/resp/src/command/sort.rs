@@ -67,6 +67,11 @@ impl<'a> Options<'a> {
     }
 }
 
+/// The error for invalid options, if there are any.
+pub(crate) fn syntax_error(args: Args<'_>) -> Option<Answer> {
+    Options::of(args).err()
+}
+
 /// The index of the `STORE` destination key.
 pub(super) fn store_key_index(args: Args<'_>) -> Option<usize> {
     let mut place = 2;

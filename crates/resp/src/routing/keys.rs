@@ -7,8 +7,11 @@ use smallvec::SmallVec;
 
 use crate::answer::Answer;
 use crate::command::argument::arg;
-use crate::command::{Command, Family, Run, record};
+use crate::command::entry::MovableKeys;
+use crate::command::{Command, Family, Plan, Run, record, script, sort};
+use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
+use crate::session::context;
 
 /// The hash slot of each key or record of a command, in argument order.
 pub(crate) type Slots = SmallVec<[u16; 4]>;
@@ -57,6 +60,29 @@ pub(crate) fn only_partition(of: &Partitioned, command: &Command, slots: &[u16])
     let mut partitions = slots.iter().map(|slot| of.of_slot(*slot));
     let first = partitions.next().or(matches!(command.run, Run::Script(_)).then_some(0))?;
     partitions.all(|other| other == first).then_some(first)
+}
+
+/// The error of a command that is invalid whatever its keys hold. It takes precedence over `CROSSSLOT`, because
+/// the arguments of such a command may not identify its keys.
+#[cold]
+pub(crate) fn syntax_error(
+    host: &Host,
+    command: &Command,
+    args: Args<'_>,
+    database: usize,
+) -> Option<Answer> {
+    if !command.has_keys() || command.family == Family::Table {
+        return None;
+    }
+    match command.run {
+        Run::Data(plan) => match plan(&context(host, host.catalog.database(database)), args) {
+            Plan::Answered(answer) => Some(answer).filter(Answer::is_error),
+            _ => None,
+        },
+        Run::Script(_) => script::key_count(args).err(),
+        _ if command.movable == MovableKeys::Stored => sort::syntax_error(args),
+        _ => None,
+    }
 }
 
 /// A `T.` command with a partition's name in place of the table's, followed by `rest`.

@@ -9,7 +9,9 @@ use mnemon_table::{Catalog, DATABASES, Partitioned, TableError, database_number}
 
 use super::call::CommandCall;
 use super::merge::{Merge, ScanPosition};
-use super::{Caller, only_partition, partitioning, slots, tables_to_reach, with_partition_name};
+use super::{
+    Caller, only_partition, partitioning, slots, syntax_error, tables_to_reach, with_partition_name,
+};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::key::walk;
@@ -93,8 +95,10 @@ impl Splitter<'_> {
             return self.without_keys(of);
         }
         let keys = words.iter().zip(slots.iter().map(|slot| of.of_slot(*slot)));
+        let refusal =
+            || ready(syntax_error(&caller.host, command, args, caller.database).unwrap_or(CROSS_SLOT));
         let merge = match command.name {
-            _ if caller.speaks_cluster && command.has_keys() => return Err(ready(CROSS_SLOT)),
+            _ if caller.speaks_cluster && command.has_keys() => return Err(refusal()),
             // A key of a bag has any number of records, so only one call per key keeps them in key order.
             "t.read" => {
                 let calls = keys.map(|(key, partition)| self.call_with(of.destination(partition), [key]));
@@ -102,7 +106,7 @@ impl Splitter<'_> {
             }
             "mget" => None,
             "del" | "unlink" | "exists" | "touch" | "t.delete" | "t.deleteobject" => Some(Merge::Sum),
-            _ => return Err(ready(CROSS_SLOT)),
+            _ => return Err(refusal()),
         };
         let mut parts = BTreeMap::<usize, (Vec<usize>, Vec<&[u8]>)>::new();
         for (position, (key, partition)) in keys.enumerate() {

@@ -184,7 +184,11 @@ impl RoutedTransaction {
         check_tables(catalog, tables).map_err(|refused| Answer::refused(&refused))?;
         let caller =
             Caller { database: selection.first.unwrap_or(self.caller.database), ..self.caller.clone() };
-        let to = site.0.unwrap_or_else(|| Destination::whole(format!("db{}", caller.database)));
+        let to = match site.0 {
+            Some(to) => to,
+            // The transaction uses no rows, so any partition can run it.
+            None => Site::default().add_key(catalog, caller.database, b"")?,
+        };
         Ok((vec![CommandCall::new(&caller, to, commands, false)], is_clients))
     }
 }

@@ -94,8 +94,12 @@ impl Session {
     pub(super) fn check_partition(&mut self, command: &Command, args: Args<'_>) -> Result<(), Answer> {
         let database = self.planned_database();
         let Some(queue) = self.queue.as_mut().filter(|_| !self.serves_node) else { return Ok(()) };
-        let used = routing::destinations(&self.host.catalog, command, args, database)?;
-        used.iter().try_for_each(|to| queue.site.add(to))
+        match routing::destinations(&self.host.catalog, command, args, database) {
+            Ok(used) => used.iter().try_for_each(|to| queue.site.add(to)),
+            // As in Redis, the command is queued, and `EXEC` reports its error.
+            Err(_) if routing::syntax_error(&self.host, command, args, database).is_some() => Ok(()),
+            Err(refusal) => Err(refusal),
+        }
     }
 
     /// Whether a transaction must go through the router.
@@ -130,6 +134,12 @@ impl Session {
         let mut steps = Vec::with_capacity(queue.commands.len());
         for (place, (command, args, database)) in queue.with_databases(self.number).enumerate() {
             let uses_tables = routing::destinations(&host.catalog, command, args, database);
+            if uses_tables.is_err()
+                && let Some(error) = routing::syntax_error(&host, command, args, database)
+            {
+                steps.push(Step::Answered(error));
+                continue;
+            }
             let is_local = uses_tables.is_ok_and(|used| used.is_empty());
             steps.push(match command.run {
                 Run::Session(run) if is_local => Step::Answered(run(self, args)),

@@ -107,6 +107,7 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
         });
         check_refused_script_command_writes_nothing(client);
         check_scripts_stay_in_their_partition(client);
+        check_syntax_errors_precede_cross_slot(client);
         check_flushall_clears_every_placement(client);
     });
 }
@@ -184,6 +185,23 @@ fn check_scripts_stay_in_their_partition(client: &mut Client) {
     assert_eq!(client.say("SELECT 15"), Reply::OK);
     check_error(client, &script("SWAPDB 15 8"), "CROSSSLOT ");
     check_error(client, &script("FLUSHALL"), "CROSS");
+}
+
+fn check_syntax_errors_precede_cross_slot(client: &mut Client) {
+    assert_eq!(client.say("SELECT 8"), Reply::OK);
+    for command in [
+        "SINTERCARD 0 k{a}",
+        "ZUNION 9 k{a} k{b}",
+        "MSET k{a} 1 k{b}",
+        "SORT k{a} STORE k{b} UNKNOWN",
+        "EVAL return(1) 9 k{a} k{b}",
+    ] {
+        check_error(client, command, "ERR ");
+        let error = client.say(command);
+        assert_eq!(client.say("MULTI"), Reply::OK);
+        assert!(!client.say(command).is_error(), "{command}");
+        assert_eq!(client.say("EXEC"), Reply::Array(vec![error]), "{command}");
+    }
 }
 
 /// The concurrent runs cannot send `FLUSHALL`.

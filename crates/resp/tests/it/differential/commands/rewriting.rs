@@ -1,8 +1,8 @@
 //! Adapts random commands to the databases of one placement. Both servers receive the adapted commands.
 
 use super::scripts::is_wrapper;
-use super::{Command, KEYS, LARGE, Random, words};
-use crate::differential::placements::{Placement, Target};
+use super::{Command, KEYS, LARGE, Random};
+use crate::differential::placements::Target;
 
 /// Two hash tags that are in different partitions if there are two.
 pub(in crate::differential) const TAGS: [&str; 2] = ["{a}", "{b}"];
@@ -30,9 +30,6 @@ impl Rewriter {
         }
         if !placement.is_partitioned() {
             return command;
-        }
-        if is_known_to_differ(placement, called, in_script) {
-            return words(&["PING"]);
         }
         let mut next_tag = || self.tag.unwrap_or_else(|| random.pick(&TAGS));
         for place in 1..called.len() {
@@ -77,22 +74,4 @@ fn tag_position(name: &[u8], word: &[u8]) -> Option<usize> {
     }
     let is_key = word == LARGE || KEYS.iter().chain(&["lex", "none"]).any(|key| key.as_bytes() == word);
     (is_key && name != b"KEYS").then_some(word.len())
-}
-
-/// The commands that are not sent to a partitioned database, because its reply is neither that of Redis nor a
-/// documented refusal.
-fn is_known_to_differ(placement: Placement, command: &[Vec<u8>], in_script: bool) -> bool {
-    let is_invalid_count = |place: usize| matches!(command[place].as_slice(), b"0" | b"9" | b"x");
-    match command[0].as_slice() {
-        // In a script, these cover only the script's partition.
-        b"KEYS" | b"SCAN" | b"DBSIZE" | b"RANDOMKEY" | b"FLUSHDB" => in_script && placement.partitions() > 1,
-        // In a script, these fail with `LOADING`.
-        b"SWAPDB" | b"MOVE" => in_script,
-        b"COPY" => in_script && command.iter().any(|word| word.eq_ignore_ascii_case(b"DB")),
-        // If the arguments do not identify the keys, the reply may be `CROSSSLOT` instead of a syntax error.
-        b"SINTERCARD" | b"ZUNION" | b"ZINTER" | b"ZDIFF" | b"ZINTERCARD" => !in_script && is_invalid_count(1),
-        b"ZUNIONSTORE" | b"ZINTERSTORE" | b"ZDIFFSTORE" => !in_script && is_invalid_count(2),
-        b"SORT" => !in_script && command.windows(2).any(|pair| pair.iter().all(|word| word == b"STORE")),
-        _ => false,
-    }
 }
