@@ -182,11 +182,22 @@ fn compare_with_redis(target: Target, redis: SocketAddr, seed: u64, commands: us
     assert!(compared >= required, "only {compared} of {sent} commands were compared on {target:?}");
 }
 
+/// Precedes `SORT` with a command that clears `errno` in Redis.
+///
+/// `SORT` in Redis 7.0 checks `errno` without clearing it. After any command with an out-of-range number, such as
+/// `SCAN 18446744073709551616`, it therefore rejects valid scores. Parsing a cursor clears `errno`.
+fn with_errno_reset(command: Command) -> Vec<Command> {
+    let name = commands::called(&command).as_ref().unwrap_or(&command)[0].to_ascii_uppercase();
+    if name.starts_with(b"SORT") { vec![words(&["SSCAN", "none", "0"]), command] } else { vec![command] }
+}
+
 /// Runs one scenario: a single command, or a transaction.
 fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) {
     let rewriter = Rewriter::new(pair.target, random);
     if !random.one_in(12) {
-        pair.ask(&rewriter.apply(random.command(), random));
+        for command in with_errno_reset(random.command()) {
+            pair.ask(&rewriter.apply(command, random));
+        }
         return;
     }
     let mut watch = None;
@@ -203,7 +214,9 @@ fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) {
         }
     }
     let commands: Vec<Command> =
-        (0..random.below(7)).map(|_| rewriter.apply(random.transaction_command(), random)).collect();
+        (0..random.below(7)).flat_map(|_| with_errno_reset(random.transaction_command())).collect();
+    let commands: Vec<Command> =
+        commands.into_iter().map(|command| rewriter.apply(command, random)).collect();
     pair.transact(watch.as_ref(), &commands, if random.one_in(6) { "DISCARD" } else { "EXEC" });
 }
 
