@@ -150,11 +150,10 @@ impl BackupError {
             Self::Line { .. } => "BADRECORD",
             Self::Table(TableError::DiscFull(_)) => "DISCFULL",
             Self::Table(TableError::OutcomeUnknown(_)) => "OUTCOMEUNKNOWN",
-            Self::Table(TableError::NoCopy { .. }) => "NOCOPY",
             Self::Table(TableError::NoQuorum(_)) => "NOQUORUM",
             Self::Table(TableError::Loading { .. }) => "LOADING",
             Self::Table(TableError::Damaged { .. }) => "DAMAGED",
-            Self::Table(TableError::Transforming(_)) => "TRYAGAIN",
+            Self::Table(TableError::Transforming(_) | TableError::NoCopy { .. }) => "TRYAGAIN",
             Self::Table(_) | Self::Unsupported(_) => "ERR",
         }
     }

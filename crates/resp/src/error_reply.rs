@@ -49,7 +49,6 @@ pub(crate) fn from_op_error(table: &str, cause: OpError) -> Answer {
 pub(crate) fn from_table_error(error: &TableError) -> Answer {
     let word = match error {
         TableError::NoTable(_) => "NOTABLE",
-        TableError::NoCopy { .. } => "NOCOPY",
         TableError::TableExists(_) | TableError::IndexExists { .. } => "EXISTS",
         TableError::Occupied { keys: None, .. } => "TABLEEXISTS",
         TableError::Occupied { .. } => "NOTEMPTY",
@@ -72,7 +71,9 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
         TableError::Cancelled(_) => "CANCELLED",
         TableError::NoChange(_) => "NOCHANGE",
         TableError::NotLoaded { .. } => "NOTLOADED",
-        TableError::Transforming(_) | TableError::Store(StoreError::DiscBusy(_)) => "TRYAGAIN",
+        TableError::NoCopy { .. }
+        | TableError::Transforming(_)
+        | TableError::Store(StoreError::DiscBusy(_)) => "TRYAGAIN",
         TableError::Store(StoreError::Disc(_)) => "DISCERROR",
         TableError::Refused { cause: OpError::WrongType, .. } => "WRONGTYPE",
         _ => "ERR",
@@ -85,6 +86,8 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
             "{word} table {table:?} is not on the same nodes as the transaction's other tables; place them on \
              the same nodes with T.PLACE, or use separate transactions"
         ),
+        // Every command works on any node, so the rows have moved while it was running.
+        TableError::NoCopy { .. } => format!("{word} {}", error.clone().after_routing()),
         _ => format!("{word} {error}"),
     };
     match Failure::of(error) {
@@ -118,4 +121,20 @@ pub(crate) fn with_quoted_input(before: &str, bytes: &[u8], after: &str) -> Answ
     let text = bytes.split(|&byte| byte == 0).next().unwrap_or_default();
     let text = text.get(..text.len().min(128)).unwrap_or_default();
     Answer::RawError([before.as_bytes(), text, after.as_bytes()].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_table::router::{Outcome, Rejected};
+
+    use super::{TableError, from_table_error};
+    use crate::protocol::Version;
+
+    #[test]
+    fn a_missing_replica_is_reported_as_retryable() {
+        let answer = from_table_error(&TableError::NoCopy { table: "t".to_owned(), nodes: "n1".to_owned() });
+        assert!(answer.to_bytes(Version::Resp2).starts_with(b"-TRYAGAIN table \"t\" is being"));
+        // The router must still try the other replicas.
+        assert_eq!(answer.outcome(), Outcome::Rejected(Rejected::NoReplica));
+    }
 }

@@ -154,7 +154,7 @@ impl TableVersion {
             Ok::<_, TableError>((commits.iter().map(call).collect(), ()))
         };
         let (parts, ()) = self.router.route(split).await?;
-        let parts = parts.into_iter().map(|(call, reply)| (call.into_destination(), reply));
+        let parts = parts.into_iter().map(TableCall::finish);
         self.merge(Merge::Writes, parts.collect()).map(drop)
     }
 }

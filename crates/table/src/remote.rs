@@ -122,7 +122,7 @@ impl TableVersion {
     pub(crate) fn ask_at(&self, to: Destination, request: Request) -> Boxed<'static, Reply> {
         let call = TableCall::new(self.owner(), to, Arc::new(request), Arc::clone(&self.schema()));
         let router = self.router.clone();
-        Box::pin(async move { router.call(call).await })
+        Box::pin(async move { router.call(call).await.map_err(TableError::after_routing) })
     }
 
     /// Runs a request that was prepared for `schema`. Also returns the destination of its first part.
@@ -142,7 +142,7 @@ impl TableVersion {
             Ok::<_, TableError>((parts.into_iter().map(call).collect(), merge))
         };
         let (parts, merge) = self.router.route(split).await?;
-        let parts: Vec<_> = parts.into_iter().map(|(call, reply)| (call.into_destination(), reply)).collect();
+        let parts: Vec<_> = parts.into_iter().map(TableCall::finish).collect();
         let first = parts.first().map(|(to, _)| to.clone());
         Ok((first, self.merge(merge, parts)?))
     }

@@ -32,8 +32,11 @@ impl TableCall {
         Self { table, to, request, schema }
     }
 
-    pub(crate) fn into_destination(self) -> Destination {
-        self.to
+    /// The destination and the final result of a call that the router has finished.
+    pub(crate) fn finish(
+        (call, reply): (Self, Result<Reply, TableError>),
+    ) -> (Destination, Result<Reply, TableError>) {
+        (call.to, reply.map_err(TableError::after_routing))
     }
 
     /// The schema version that the replica must have. The schema of a partition never changes.

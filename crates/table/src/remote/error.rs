@@ -17,6 +17,17 @@ impl TableError {
         matches!(self, Self::Unsupported { cause: NOT_IN_PARTITIONS, .. })
     }
 
+    /// Converts the last error of a request that works on any node. Such a request finds no replica only while
+    /// the rows move, so `NoCopy` becomes the retryable `Transforming`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after_routing(self) -> Self {
+        match self {
+            Self::NoCopy { table, .. } => Self::Transforming(table),
+            other => other,
+        }
+    }
+
     /// Makes the error of a partition name the whole table.
     pub(crate) fn with_table(mut self, name: String) -> Self {
         if let Self::NoTable(table)
@@ -161,6 +172,13 @@ mod tests {
     use mnemon_term::{from_record, to_record};
 
     use super::*;
+
+    #[test]
+    fn a_routed_request_that_finds_no_replica_is_retryable() {
+        let missing = TableError::NoCopy { table: "t".to_owned(), nodes: "n1".to_owned() };
+        assert!(missing.after_routing().is_retryable());
+        assert_eq!(TableError::ReadOnlyTransaction.after_routing(), TableError::ReadOnlyTransaction);
+    }
 
     #[test]
     fn errors_keep_their_type_between_nodes() {
