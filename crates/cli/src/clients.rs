@@ -60,26 +60,26 @@ pub(crate) struct ClientSettings {
     client_output_limit: Option<String>,
 
     /// Maximum size of a command argument [default: 512mb].
-    #[arg(long, env = "MNEMON_MAX_ARGUMENT", value_name = "BYTES", value_parser = bound("proto-max-bulk-len"))]
+    #[arg(long, env = "MNEMON_MAX_ARGUMENT", value_name = "BYTES", value_parser = memory_bound("proto-max-bulk-len"))]
     max_argument: Option<String>,
 
     /// Maximum size of a request [default: 1gb].
-    #[arg(long, env = "MNEMON_MAX_REQUEST", value_name = "BYTES", value_parser = bound("client-query-buffer-limit"))]
+    #[arg(long, env = "MNEMON_MAX_REQUEST", value_name = "BYTES", value_parser = memory_bound("client-query-buffer-limit"))]
     max_request: Option<String>,
 
     /// Total row size above which commands that need memory are rejected; 0 means no limit [default: 0].
-    #[arg(long, env = "MNEMON_MAX_MEMORY", value_name = "BYTES", value_parser = bound("maxmemory"))]
+    #[arg(long, env = "MNEMON_MAX_MEMORY", value_name = "BYTES", value_parser = memory_bound("maxmemory"))]
     max_memory: Option<String>,
 
     /// Memory of the machine or cgroup to keep free, by rejecting commands that need memory; 0 means none
     /// [default: 5%, between 32mb and 1gb].
-    #[arg(long, env = "MNEMON_MEMORY_RESERVE", value_name = "BYTES", value_parser = bound("memory-reserve"))]
+    #[arg(long, env = "MNEMON_MEMORY_RESERVE", value_name = "BYTES", value_parser = memory_bound("memory-reserve"))]
     memory_reserve: Option<String>,
 
     /// Memory limit for the requests and unread replies of all clients, in bytes or as a share of
     /// --max-memory such as 5%. Above it, the clients that use the most are disconnected; 0 means no limit
     /// [default: a quarter of the memory available to the process].
-    #[arg(long, env = "MNEMON_MAX_CLIENT_MEMORY", value_name = "BYTES", value_parser = bound("maxmemory-clients"))]
+    #[arg(long, env = "MNEMON_MAX_CLIENT_MEMORY", value_name = "BYTES", value_parser = memory_bound("maxmemory-clients"))]
     max_client_memory: Option<String>,
 
     /// Commands that take longer are recorded in the slow log; -1 disables it [default: 10000].
@@ -102,7 +102,12 @@ pub(crate) struct ClientSettings {
 
 /// Validates the text of a limit. It is parsed again when the node is built.
 fn bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
-    move |text| Bounds::default().set(name, text).map(|()| text.to_owned()).map_err(with_example)
+    move |text| Bounds::default().set(name, text).map(|()| text.to_owned())
+}
+
+/// Like `bound`, for an amount of memory. Its error includes an example.
+fn memory_bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
+    move |text| bound(name)(text).map_err(|cause| with_example(&cause))
 }
 
 impl ClientSettings {

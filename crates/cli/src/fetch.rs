@@ -15,7 +15,7 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use indicatif::ProgressBar;
-use mnemon::Node;
+use mnemon::{Node, StartError};
 use mnemon_http_cache::{
     AnswerStore, Fetched, HeaderMap, HeaderName, HeaderValue, HttpCache, Source, StoreKind, Strategy,
 };
@@ -191,7 +191,7 @@ impl Fetch {
                     let cache = settings.store(StoreKind::Disc).open(&node).await.map_err(refused)?;
                     return Ok((cache, Some(node)));
                 }
-                Err(cause) if cause.to_string().contains("is in use by another node") => {
+                Err(StartError::DataInUse(_)) => {
                     output::note(&format!(
                         "responses will not be saved: another `mnemon fetch` is using {}; concurrent commands can share a node with --connect",
                         directory.display()

@@ -35,7 +35,7 @@ pub(crate) fn storage(text: &str) -> Result<Storage, String> {
 /// Parses a size with Redis's units.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     let mut bounds = Bounds::default();
-    bounds.set("maxmemory", text).map_err(with_example)?;
+    bounds.set("maxmemory", text).map_err(|cause| with_example(&cause))?;
     Ok(bounds.max_memory)
 }
 
@@ -49,9 +49,9 @@ pub(crate) fn durability(text: &str) -> Result<Durability, String> {
     parse_durability(text).map_err(|error| error.to_string())
 }
 
-/// Adds an example value to the error message of a memory limit.
-pub(crate) fn with_example(cause: String) -> String {
-    if cause.contains("be a memory") { format!("{cause}, for example 256mb") } else { cause }
+/// Adds an example value to the error message for an amount of memory.
+pub(crate) fn with_example(cause: &str) -> String {
+    format!("{cause}, for example 256mb")
 }
 
 /// An address, or `off`.

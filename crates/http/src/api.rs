@@ -8,6 +8,7 @@ mod audit;
 mod backup;
 mod change;
 mod cluster;
+mod error_code;
 mod history;
 mod logs;
 mod process;
@@ -21,6 +22,7 @@ pub use cluster::{
     ActionState, ClusterReport, ClusterTable, ClusterTableSummary, ClusterTables, NewCopy, NodeReport,
     Replica, ReplicaSet,
 };
+pub use error_code::ErrorCode;
 pub use history::{MetricsHistory, MetricsSeries, SeriesName, SeriesValues};
 pub use logs::{LogLine, Logs, MissingNode};
 pub use process::{

@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use mnemon_table::{Catalog, TableChange, TableError};
 
 use crate::access::Caller;
-use crate::api::{self, Failure};
+use crate::api::{self, ErrorCode, Failure};
 use crate::monitored_node::MonitoredNode;
 use crate::peers;
 use crate::route::{Shared, json};
@@ -49,8 +49,9 @@ pub(crate) async fn answer_cancel(node: &dyn MonitoredNode, table: &str) -> Resu
 }
 
 fn refused(cause: &TableError) -> Failure {
-    let error = if matches!(cause, TableError::NoChange(_)) { "NOCHANGE" } else { "ERR" };
-    Failure { error: error.to_owned(), message: cause.to_string() }
+    let error =
+        if matches!(cause, TableError::NoChange(_)) { ErrorCode::NoChange } else { ErrorCode::Internal };
+    Failure::new(error, cause.to_string())
 }
 
 /// The running and queued changes.

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::api::{Failure, MetricsHistory, MetricsSeries, SeriesName, SeriesValues};
+use crate::api::{ErrorCode, Failure, MetricsHistory, MetricsSeries, SeriesName, SeriesValues};
 use crate::monitored_node::MonitoredNode;
 use file::Saved;
 pub(crate) use machine::Machine;
@@ -137,7 +137,7 @@ impl History {
     pub fn ask(node: &dyn MonitoredNode, question: &str) -> Result<String, Failure> {
         let Some(history) = node.history() else {
             let message = "this node stores no metrics history; /metrics has the current values";
-            return Err(Failure { error: "NOHISTORY".to_owned(), message: message.to_owned() });
+            return Err(Failure::new(ErrorCode::NoHistory, message.to_owned()));
         };
         history.answer(node, question)
     }
@@ -258,7 +258,7 @@ impl State {
                 let names: Vec<&str> = columns.iter().map(|column| column.name.name.as_str()).collect();
                 let message =
                     format!("there is no series {name:?} on {node}; the series are: {}", names.join(", "));
-                Failure { error: "NOSERIES".to_owned(), message }
+                Failure::new(ErrorCode::NoSeries, message)
             })?;
             let value = |row: &Row| row.values.get(column.at).copied().filter(|value| !value.is_nan());
             let values = points.points.iter().map(|(_, row)| row.and_then(value)).collect();

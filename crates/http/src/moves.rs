@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
 use crate::access::Caller;
-use crate::api::{ActionState, AuditEntry, Failure, NewCopy};
+use crate::api::{ActionState, AuditEntry, ErrorCode, Failure, NewCopy};
 use crate::backups::{bad_body, parsed};
 use crate::console::ConnectionOrigin;
 use crate::monitored_node::MonitoredNode;
@@ -60,9 +60,9 @@ pub(crate) async fn drain(
             match peers::ask(node.clone(), &name, "leave?".to_owned()).await {
                 // The node is still moving its tables. It has already waited before replying, so retry
                 // without a delay.
-                Err(failure) if failure.error == "MOVING" => {}
+                Err(failure) if failure.code() == Some(ErrorCode::Moving) => {}
                 // The links of a node that has left may close before it answers.
-                Err(failure) if failure.error == "UNREACHABLE" => {
+                Err(failure) if failure.code() == Some(ErrorCode::Unreachable) => {
                     tokio::time::sleep(REMOVAL_WITHIN).await;
                     return if peers::names(&*node).contains(&name) { Err(failure) } else { Ok(()) };
                 }
@@ -85,7 +85,7 @@ pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>) -> Result<String,
 fn interrupted() -> Failure {
     let message =
         "the action was interrupted; check its progress on the Overview page, then retry".to_owned();
-    Failure { error: "ERR".to_owned(), message }
+    Failure::new(ErrorCode::Internal, message)
 }
 
 /// Runs an action. Responds with 202 if it does not finish in time.

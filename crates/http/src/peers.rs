@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use crate::api::Failure;
+use crate::api::{ErrorCode, Failure};
 use crate::history::History;
 use crate::monitored_node::MonitoredNode;
 use crate::route::{Shared, json};
@@ -51,7 +51,7 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
     answered.await.unwrap_or_else(|stopped| {
         tracing::error!(cause = %stopped, "an operator request failed");
         let message = "the request failed; see the node's log for the cause".to_owned();
-        Err(Failure { error: "ERR".to_owned(), message })
+        Err(Failure::new(ErrorCode::Internal, message))
     })
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn take_node(query: &str) -> Result<(Option<String>, String), Failure
     let node = node.map(|name| {
         decoded(name).ok_or_else(|| {
             let message = "the node name has invalid percent-encoding".to_owned();
-            Failure { error: "BADQUERY".to_owned(), message }
+            Failure::new(ErrorCode::BadQuery, message)
         })
     });
     Ok((node.transpose()?, rest.join("&")))
@@ -104,10 +104,16 @@ pub(crate) fn respond(answer: Result<String, Failure>) -> Response {
     match answer {
         Ok(text) => ([(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], text).into_response(),
         Err(failure) => {
-            let status = match failure.error.as_str() {
-                "BADQUERY" => StatusCode::BAD_REQUEST,
-                "NOSERIES" | "NOHISTORY" | "NONODE" | "NOPROCESS" | "NOCHANGE" => StatusCode::NOT_FOUND,
-                "ERR" => StatusCode::INTERNAL_SERVER_ERROR,
+            let status = match failure.code() {
+                Some(ErrorCode::BadQuery) => StatusCode::BAD_REQUEST,
+                Some(
+                    ErrorCode::NoSeries
+                    | ErrorCode::NoHistory
+                    | ErrorCode::NoNode
+                    | ErrorCode::NoProcess
+                    | ErrorCode::NoChange,
+                ) => StatusCode::NOT_FOUND,
+                Some(ErrorCode::Internal) => StatusCode::INTERNAL_SERVER_ERROR,
                 _ => StatusCode::CONFLICT,
             };
             json(status, &failure)
@@ -143,7 +149,7 @@ pub(crate) async fn ask_all(
             let answer = match answer {
                 Ok(Ok(text)) => Ok(text),
                 // Older versions support fewer queries.
-                Ok(Err(failure)) if failure.error == "BADQUERY" => {
+                Ok(Err(failure)) if failure.code() == Some(ErrorCode::BadQuery) => {
                     Err("the node's version does not support this request; upgrade the node".to_owned())
                 }
                 Ok(Err(failure)) => Err(failure.message),
@@ -179,7 +185,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Failure> {
 
 /// Rewords the failure of a node whose version does not know an action.
 pub(crate) fn explain(name: &str, failure: Failure) -> Failure {
-    if failure.error != "BADQUERY" {
+    if failure.code() != Some(ErrorCode::BadQuery) {
         return failure;
     }
     let message = format!(

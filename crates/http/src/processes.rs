@@ -13,7 +13,9 @@ use mnemon_otp::{ExitReason, Pid, ProcessInfo, ProcessKind, ProcessTree, System,
 use tokio::time::{Instant, sleep};
 
 use crate::access::Caller;
-use crate::api::{self, EndProcess, EndedProcess, Failure, ProcessDetails, ProcessName, Processes};
+use crate::api::{
+    self, EndProcess, EndedProcess, ErrorCode, Failure, ProcessDetails, ProcessName, Processes,
+};
 use crate::audit::AuditedAction;
 use crate::backups::{bad_body, parsed};
 use crate::monitored_node::MonitoredNode;
@@ -56,7 +58,10 @@ pub(crate) async fn details(
             let name = node.unwrap_or_else(|| shared.node.name().to_owned());
             peers::respond(peers::ask(shared.node, &name, format!("{word}?{pid}")).await)
         }
-        Ok(_) => peers::respond(Err(failure("BADQUERY", "unknown parameter; expected node=".to_owned()))),
+        Ok(_) => peers::respond(Err(failure(
+            ErrorCode::BadQuery.as_str(),
+            "unknown parameter; expected node=".to_owned(),
+        ))),
         Err(refused) => peers::respond(Err(refused)),
     }
 }
@@ -112,7 +117,12 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
         "mailbox" => |of| of.mailbox,
         "handled" => |of| of.handled,
         "memory" => |of| of.memory as u64,
-        _ => return Err(failure("BADQUERY", "sort= must be busy, mailbox, handled or memory".to_owned())),
+        _ => {
+            return Err(failure(
+                ErrorCode::BadQuery.as_str(),
+                "sort= must be busy, mailbox, handled or memory".to_owned(),
+            ));
+        }
     };
     let limit = parse_limit(&rest.join("&"))?;
     let system = system(node)?;
@@ -192,8 +202,12 @@ fn system(node: &dyn MonitoredNode) -> Result<&System, Failure> {
 }
 
 fn find(system: &System, pid: &str) -> Result<ProcessInfo, Failure> {
-    let found = pid.parse::<Pid>().map_err(|cause| failure("BADQUERY", format!("{pid:?}: {cause}")))?;
-    system.info(found).ok_or_else(|| failure("NOPROCESS", format!("the process {pid} has exited")))
+    let found = pid
+        .parse::<Pid>()
+        .map_err(|cause| failure(ErrorCode::BadQuery.as_str(), format!("{pid:?}: {cause}")))?;
+    system
+        .info(found)
+        .ok_or_else(|| failure(ErrorCode::NoProcess.as_str(), format!("the process {pid} has exited")))
 }
 
 fn name(system: &System, pid: Pid) -> ProcessName {

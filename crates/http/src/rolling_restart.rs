@@ -10,7 +10,7 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
-use crate::api::{Failure, Group, Node, NodeToRestart, RestartNode, RollingRestart, Status};
+use crate::api::{ErrorCode, Failure, Group, Node, NodeToRestart, RestartNode, RollingRestart, Status};
 use crate::backups::{bad_body, parsed};
 use crate::guard::Refused;
 use crate::monitored_node::MonitoredNode;
@@ -48,7 +48,7 @@ pub(crate) async fn restart(State(shared): State<Shared>, Path(name): Path<Strin
     let plan = plan(&shared, None).await;
     let Some(node) = plan.nodes.iter().find(|node| node.name == name) else {
         let message = format!("there is no node {name:?}; GET /api/v1/nodes lists the nodes");
-        return json(StatusCode::NOT_FOUND, &Failure { error: "NONODE".to_owned(), message });
+        return json(StatusCode::NOT_FOUND, &Failure::new(ErrorCode::NoNode, message));
     };
     let groups = shared.node.probed_placement().await;
     let risks = risks(&plan.nodes, &groups, lag(&shared), &name);

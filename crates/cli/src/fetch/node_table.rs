@@ -69,8 +69,12 @@ impl NodeTable {
 
     async fn create(&self, table: &str, options: &[&str]) -> Result<(), FetchError> {
         match self.ask(words(&[&["T.CREATE", table][..], options].concat())).await {
-            Err(refused) if !refused.to_string().contains("EXISTS ") => Err(refused),
-            _ => Ok(()),
+            Err(FetchError::Store(reply))
+                if matches!(reply.split_once(' '), Some(("EXISTS" | "TABLEEXISTS", _))) =>
+            {
+                Ok(())
+            }
+            created => created.map(drop),
         }
     }
 

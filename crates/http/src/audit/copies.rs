@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{AuditLog, FILE_MAX, RETAINED_MAX};
-use crate::api::{AuditEntry, Failure};
+use crate::api::{AuditEntry, ErrorCode, Failure};
 use crate::draft;
 use crate::journal::{Journal, to_json_line};
 use crate::monitored_node::MonitoredNode;
@@ -81,7 +81,7 @@ async fn send(node: &Arc<dyn MonitoredNode>, to: &str, entries: &[AuditEntry]) -
     let answer = tokio::time::timeout(ANSWER_WITHIN, sending).await;
     // A node that runs an older version always rejects the entries, so retry only if the node was
     // unreachable.
-    answer.is_ok_and(|answer| !answer.is_err_and(|failure| failure.error == "UNREACHABLE"))
+    answer.is_ok_and(|answer| !answer.is_err_and(|failure| failure.code() == Some(ErrorCode::Unreachable)))
 }
 
 /// Handles the query `audit?ENTRIES` from another node by storing the entries. Writes to disk.

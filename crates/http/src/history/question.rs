@@ -1,6 +1,6 @@
 //! Parses the query string of a history request.
 
-use crate::api::Failure;
+use crate::api::{ErrorCode, Failure};
 use crate::show::decoded;
 
 /// The default range: the last hour.
@@ -57,7 +57,7 @@ fn read_time(time: &str) -> Result<i64, Failure> {
 }
 
 fn bad(message: &str) -> Failure {
-    Failure { error: "BADQUERY".to_owned(), message: message.to_owned() }
+    Failure::new(ErrorCode::BadQuery, message.to_owned())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
 
-use crate::api::Failure;
+use crate::api::{ErrorCode, Failure};
 use crate::peers;
 use crate::route::Shared;
 
@@ -16,7 +16,7 @@ pub(crate) async fn names(State(shared): State<Shared>, RawQuery(query): RawQuer
         }
         Ok(_) => {
             let message = "unknown parameter; expected node=".to_owned();
-            peers::respond(Err(Failure { error: "BADQUERY".to_owned(), message }))
+            peers::respond(Err(Failure::new(ErrorCode::BadQuery, message)))
         }
         Err(refused) => peers::respond(Err(refused)),
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tracing::Level;
 
 use super::Position;
-use crate::api::Failure;
+use crate::api::{ErrorCode, Failure};
 use crate::show::decoded;
 
 /// The default number of lines per response.
@@ -140,7 +140,7 @@ impl Query {
 }
 
 fn bad(message: &str) -> Failure {
-    Failure { error: "BADQUERY".to_owned(), message: message.to_owned() }
+    Failure::new(ErrorCode::BadQuery, message.to_owned())
 }
 
 #[cfg(test)]

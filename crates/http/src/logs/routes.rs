@@ -9,7 +9,7 @@ use axum::response::Response;
 use super::NodeLines;
 use super::filter::{Filter, Query};
 use super::merge::{Reply, merge};
-use crate::api::{Failure, Logs, MissingNode};
+use crate::api::{ErrorCode, Failure, Logs, MissingNode};
 use crate::monitored_node::MonitoredNode;
 use crate::peers::{self, NodeReply};
 use crate::route::{Shared, json};
@@ -23,7 +23,7 @@ pub(crate) fn answer(node: &dyn MonitoredNode, question: &str) -> Result<String,
         return Err(Failure { error: "NOLOGS".to_owned(), message });
     };
     let filter: Filter = serde_json::from_str(question)
-        .map_err(|cause| Failure { error: "BADQUERY".to_owned(), message: cause.to_string() })?;
+        .map_err(|cause| Failure::new(ErrorCode::BadQuery, cause.to_string()))?;
     // Serialising numbers, strings and lists cannot fail.
     Ok(serde_json::to_string(&log.find(&filter)).unwrap_or_default())
 }
@@ -36,7 +36,7 @@ pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery
     };
     match found {
         Ok(logs) => json(StatusCode::OK, &logs),
-        Err(failure) if failure.error == "NONODE" => json(StatusCode::NOT_FOUND, &failure),
+        Err(failure) if failure.code() == Some(ErrorCode::NoNode) => json(StatusCode::NOT_FOUND, &failure),
         Err(failure) => json(StatusCode::BAD_REQUEST, &failure),
     }
 }
@@ -57,7 +57,7 @@ async fn collect(node: Arc<dyn MonitoredNode>, query: Query) -> Result<Logs, Fai
     if let Some(wanted) = &query.node {
         if !names.contains(wanted) {
             let message = format!("there is no node {wanted:?}; the nodes are: {}", names.join(", "));
-            return Err(Failure { error: "NONODE".to_owned(), message });
+            return Err(Failure::new(ErrorCode::NoNode, message));
         }
         names.retain(|name| name == wanted);
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_http::api::Failure;
+use mnemon_http::api::{ErrorCode, Failure};
 use mnemon_replica::{RaftReplica, Status};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -33,14 +33,17 @@ fn joining() -> Failure {
 }
 
 fn partitions_moving(count: usize) -> Failure {
-    refused("MOVING", format!("{count} partitions are still moving to other nodes; retry shortly"))
+    refused(
+        ErrorCode::Moving.as_str(),
+        format!("{count} partitions are still moving to other nodes; retry shortly"),
+    )
 }
 
 fn not_ready(cause: NotReady) -> Failure {
     match cause {
         NotReady::Partitions(count) => partitions_moving(count),
         NotReady::Loading(nodes) => refused(
-            "MOVING",
+            ErrorCode::Moving.as_str(),
             format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
         ),
         NotReady::Unrecorded(cause) => refused(
@@ -174,7 +177,7 @@ impl ClusterStatus {
                     "the rows of {} are still moving to other nodes; retry shortly",
                     tables.join(", ")
                 );
-                return Err(refused("MOVING", message));
+                return Err(refused(ErrorCode::Moving.as_str(), message));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -211,7 +214,7 @@ impl ClusterStatus {
         let Some(found) = now.members.iter().find(|member| member.name == name) else {
             let names: Vec<&str> = now.members.iter().map(|member| member.name.as_str()).collect();
             let message = format!("the cluster has no node {name:?}; its nodes are {}", names.join(", "));
-            return Err(refused("NONODE", message));
+            return Err(refused(ErrorCode::NoNode.as_str(), message));
         };
         if found.number == member.membership().member || self.peers.is_connected(found.number) {
             let message =

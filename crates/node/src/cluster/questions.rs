@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_cluster::{Class, NodeId};
-use mnemon_http::api::Failure;
+use mnemon_http::api::{ErrorCode, Failure};
 use mnemon_http::{MonitoredNode, peers};
 
 use super::peers::Peers;
@@ -40,13 +40,14 @@ impl ClusterStatus {
             let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
             let message =
                 format!("there is no node {name:?} in the cluster; its nodes are: {}", names.join(", "));
-            return Err(failure("NONODE", message));
+            return Err(failure(ErrorCode::NoNode.as_str(), message));
         };
         let request = encode(&Request::Question(question));
         let links = self.peers.links();
         let reply = links.call_on(NodeId(member.node), Class::Bulk, request, ANSWER_WITHIN).await;
-        let reply =
-            reply.map_err(|cause| failure("UNREACHABLE", format!("node {name} does not answer: {cause}")))?;
+        let reply = reply.map_err(|cause| {
+            failure(ErrorCode::Unreachable.as_str(), format!("node {name} does not answer: {cause}"))
+        })?;
         match decode(&reply) {
             Some(Reply::Ran(answer)) => decode(&answer).unwrap_or_else(|| {
                 Err(failure(
@@ -54,7 +55,9 @@ impl ClusterStatus {
                     format!("cannot decode the reply from {name}; check that it runs the same version"),
                 ))
             }),
-            Some(Reply::Later(cause)) => Err(failure("UNREACHABLE", format!("{name}: {cause}"))),
+            Some(Reply::Later(cause)) => {
+                Err(failure(ErrorCode::Unreachable.as_str(), format!("{name}: {cause}")))
+            }
             _ => Err(failure(
                 "UNSUPPORTED",
                 format!("{name} runs a version that does not support remote queries; upgrade it"),
