@@ -3,7 +3,8 @@
 //! A node subscribes to all databases, wherever they are stored, and notifies its own subscribers of each commit's
 //! changes. An event therefore arrives once on each node, regardless of which node received the command. Events are
 //! named after the change, not the command: every new string value is `set`. Where events may be missing, for
-//! example after a move, an empty message is published on `__keyevent@N__:lagged`.
+//! example after a move, an empty message is published on `__keyevent@N__:lagged`. A subscription that starts after
+//! events were enabled, as that of a remote database always does, begins with this message.
 
 mod classes;
 mod naming;
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_table::{Detail, Event, Subscription, SubscriptionStart};
+use mnemon_table::{Detail, Event, Subscription};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -51,7 +52,8 @@ struct Follower {
     database: usize,
     epoch: u64,
     subscription: Subscription,
-    start: Option<SubscriptionStart>,
+    /// Whether events were already enabled before the subscription was created.
+    is_late: bool,
 }
 
 impl Keyspace {
@@ -66,23 +68,23 @@ impl Keyspace {
 }
 
 impl Host {
-    /// Sets the enabled events. Applies to every write that starts after this call.
+    /// Sets the enabled events. Every later write produces its events, or is followed by `lagged`.
     pub(crate) fn set_keyspace_events(&self, events: KeyspaceEvents) {
         let mut following = self.keyspace.following.lock();
-        if events.is_any() != following.events.is_any() {
+        let was_enabled = following.events.is_any();
+        if events.is_any() != was_enabled {
             following.epoch += 1;
             following.databases.clear();
             following.new.clear();
         }
         following.events = events;
+        self.follow_databases(&mut following, was_enabled);
         drop(following);
-        self.follow_databases();
         self.keyspace.changed.notify_one();
     }
 
     /// Subscribes to all databases, if any events are enabled.
-    fn follow_databases(&self) {
-        let mut following = self.keyspace.following.lock();
+    fn follow_databases(&self, following: &mut Following, is_late: bool) {
         let epoch = following.epoch;
         for database in 0..mnemon_table::DATABASES {
             if !following.events.is_any() || following.databases.contains(&database) {
@@ -90,11 +92,9 @@ impl Host {
             }
             let table = self.catalog.table_as_whole(&format!("db{database}"));
             // If subscribing fails, it is retried later.
-            if let Ok((subscription, start)) =
-                table.and_then(|table| table.subscribe_with_start(Detail::Detailed, Some(QUEUE)))
-            {
+            if let Ok(subscription) = table.and_then(|table| table.subscribe(Detail::Detailed, Some(QUEUE))) {
                 following.databases.insert(database);
-                following.new.push(Follower { database, epoch, subscription, start });
+                following.new.push(Follower { database, epoch, subscription, is_late });
             }
         }
     }
@@ -124,18 +124,17 @@ impl Host {
 
 /// Subscribes to databases and publishes their events while enabled. Runs until the server stops.
 pub(crate) async fn run_publisher(host: Arc<Host>) {
-    // If this process was restarted, its earlier subscriptions have ended, so clear the record of them.
+    // If this process was restarted, the subscriptions that it had taken have ended, so clear the record of them.
     let mut epoch = {
         let mut following = host.keyspace.following.lock();
-        following.databases.clear();
-        following.new.clear();
+        following.databases = following.new.iter().map(|follower| follower.database).collect();
         following.epoch
     };
     let mut followers = JoinSet::new();
     loop {
-        host.follow_databases();
         let new = {
             let mut following = host.keyspace.following.lock();
+            host.follow_databases(&mut following, true);
             if std::mem::replace(&mut epoch, following.epoch) != following.epoch {
                 followers.abort_all();
             }
@@ -155,9 +154,8 @@ pub(crate) async fn run_publisher(host: Arc<Host>) {
 impl Follower {
     /// Publishes a database's events until its table is removed or events are disabled.
     async fn run(mut self, host: Arc<Host>) {
-        if let Some(start) = self.start.take() {
-            // Waiting for the start keeps it from being reported as a gap.
-            drop(start.await);
+        if self.is_late {
+            host.publish_keyspace_event(host.keyspace.events(), self.database, &Event::Lagged);
         }
         while let Some(event) = self.subscription.recv().await {
             // Yield regularly: `recv` does not yield while events are queued, and this thread also serves
