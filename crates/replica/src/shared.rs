@@ -131,6 +131,9 @@ impl Shared {
         self.closed.send_replace(Some(failure));
         self.proposals.lock().close();
         self.readers.lock().clear();
+        for copy in self.store.copies() {
+            copy.dismiss_waiters();
+        }
     }
 }
 

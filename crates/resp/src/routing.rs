@@ -5,6 +5,7 @@
 //! scripts are checked on the replica, which receives the user's grants for that.
 
 mod call;
+mod first_replica;
 mod keys;
 mod merge;
 mod outbox;

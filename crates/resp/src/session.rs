@@ -3,6 +3,7 @@
 //! Invariants: a single-operation command outside `MULTI` allocates nothing but its row. Inside `MULTI` nothing runs before
 //! `EXEC`, which is one commit. Nothing here blocks; work that must wait is returned as a future.
 
+mod arrival;
 mod aside;
 mod authorization;
 mod backpressure;
@@ -293,8 +294,13 @@ impl Session {
         if has_many_bytes && let Some(execution) = self.run_on_blocking_thread(command, args) {
             return execution;
         }
-        if command.waits != 0 && self.may_wait {
-            return self.run_waiting(command, args);
+        if command.waits != 0 {
+            if self.may_wait {
+                return self.run_waiting(command, args);
+            }
+            if self.defers_forwarded(command, args) {
+                return Execution::Done(Answer::NULL);
+            }
         }
         self.run_anywhere(command, args)
     }

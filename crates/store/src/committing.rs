@@ -476,6 +476,7 @@ impl LockSet<'_, '_> {
             cleared.push(ClearedShard::of_index(rows));
         }
         copy.clear_damage();
+        copy.arrivals.notify_all_keys();
         if context.report_all || copy.is_subscribed() {
             context.changes.push(Change::Cleared { table: copy.id() });
         }

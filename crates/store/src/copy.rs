@@ -110,7 +110,7 @@ pub struct TableReplica {
     /// The counter that numbers key leases.
     pub(crate) leases_taken: AtomicU64,
     /// Clients that block until an element is added under a key.
-    pub(crate) arrivals: Arc<KeyWaiters>,
+    pub(crate) arrivals: KeyWaiters,
     /// The on-disk rows of a disk-only table.
     pub(crate) disc_table: Option<Box<DiscOnlyTable>>,
 }
@@ -161,7 +161,7 @@ impl TableReplica {
             long_commits: AtomicUsize::new(0),
             swaps: Swaps::default(),
             leases_taken: AtomicU64::new(0),
-            arrivals: Arc::default(),
+            arrivals: KeyWaiters::default(),
             disc_table: None,
         }
     }

@@ -182,6 +182,7 @@ impl TableReplica {
         if known.is_none() {
             *known = Some(Arc::new(damage));
             self.gate.set(DAMAGED);
+            self.arrivals.notify_all_keys();
         }
     }
 
@@ -214,6 +215,8 @@ impl TableReplica {
 
     pub(crate) fn end_load(&self) {
         self.gate.unset(LOADING | SEALED);
+        // The rows of a Raft snapshot arrive without commits.
+        self.arrivals.notify_all_keys();
     }
 }
 

@@ -110,7 +110,7 @@ pub use group::{Conflict, Conflicts, Group, Holders, NewTable, Occupied, SchemaW
 pub use group_snapshot::GroupSnapshot;
 pub use guarded_change::{Fence, GuardedChange};
 pub use index::entry_keys;
-pub use key_waiters::KeyWaiter;
+pub use key_waiters::{Awaited, Demand, KeyWaiter};
 pub use kind::Kind;
 pub use lease::Lease;
 pub use mnemon_disc::Synced;

@@ -88,12 +88,8 @@ impl RowSlot for RowGuard<'_, '_> {
         self.shard.leases.end(self.at.key, op);
     }
 
-    fn wake_one(&self) {
-        self.copy.arrivals.arrived(self.at.key);
-    }
-
-    fn wake_all(&self) {
-        self.copy.arrivals.notify_all_for_key(self.at.key);
+    fn wake(&self) {
+        self.copy.arrivals.notify_key(self.at.key);
     }
 
     fn expire(&mut self) {
@@ -167,6 +163,7 @@ impl RowSlot for RowGuard<'_, '_> {
         let before = self.shard.bytes();
         let old = self.shard.put(self.at, row, self.context.keeping);
         self.count(i64::from(old.is_none()), before);
+        self.wake_consumers(old.as_ref());
         if let Some(new) = watched {
             self.reindex(old.as_ref(), Some(&new));
             self.report(Cause::Write, old.as_ref(), Some(new));
@@ -178,6 +175,7 @@ impl RowSlot for RowGuard<'_, '_> {
         let before = self.shard.bytes();
         let old = self.shard.remove(self.at, self.context.keeping, self.context.version)?;
         self.count(-1, before);
+        self.wake_consumers(Some(&old));
         self.reindex(Some(&old), None);
         self.report(cause, Some(&old), None);
         Some(old)
@@ -254,6 +252,14 @@ impl RowSlot for RowGuard<'_, '_> {
 }
 
 impl RowGuard<'_, '_> {
+    /// Wakes the blocked consumers of a stream that was removed or replaced, because their groups are gone.
+    #[inline]
+    fn wake_consumers(&self, old: Option<&Row>) {
+        if old.and_then(Row::as_collection).is_some_and(|old| matches!(**old, Collection::Stream(_))) {
+            self.wake();
+        }
+    }
+
     fn count(&self, entries: i64, bytes_before: usize) {
         self.copy.count(entries, self.shard.bytes() as i64 - bytes_before as i64);
     }

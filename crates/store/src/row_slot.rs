@@ -102,9 +102,6 @@ pub(crate) trait RowSlot {
     /// Ends the leases on the key that this operation invalidates.
     fn end_leases(&mut self, _op: &Op<'_>) {}
 
-    /// Wakes the first client that waits for elements under the key.
-    fn wake_one(&self) {}
-
-    /// Wakes all clients that wait for the key.
-    fn wake_all(&self) {}
+    /// Wakes the clients that are next in line for the key.
+    fn wake(&self) {}
 }

@@ -7,18 +7,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_store::{KeyWaiter, TableReplica};
-use serde_bytes::ByteBuf;
-use tokio::sync::Mutex;
+use mnemon_store::{Awaited, KeyWaiter};
 use tokio::time::{sleep, timeout};
 
+use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::remote::{RemoteSession, Reply, Request};
+use crate::router::Destination;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// How long one request waits for an element.
-const WAIT: Duration = Duration::from_secs(3);
+/// How long one request waits for the client's turn. The next request renews the session.
+const RENEW_AFTER: Duration = Duration::from_secs(3);
 /// How long a replica keeps the place of a silent client. The clients behind it wait that long if its node dies.
 const IDLE_LIMIT: Duration = Duration::from_secs(6);
 /// The pause after a failure to join the queue.
@@ -27,15 +27,13 @@ const REJOIN_AFTER: Duration = Duration::from_millis(200);
 /// A place in the queue. Dropping it lets the next client take its turn.
 pub struct QueuePlace {
     table: Arc<Table>,
-    keys: Vec<Box<[u8]>>,
+    awaited: Awaited,
     place: Option<Place>,
-    /// Whether the next request must pass the last notification on.
-    passes_on: bool,
 }
 
 enum Place {
     /// In the queue of a table that no other node uses.
-    Here(KeyWaiter, Arc<TableReplica>),
+    Here(KeyWaiter),
     Routed(RemoteSession),
 }
 
@@ -43,76 +41,100 @@ impl QueuePlace {
     /// Creates a place for keys of one partition. The queue of a local table is joined at once. Other queues are
     /// joined by [`wait`](Self::wait), so a command that finds an element immediately sends no request.
     #[must_use]
-    pub fn new(table: Arc<Table>, keys: Vec<Box<[u8]>>) -> Self {
-        let mut this = Self { table, keys, place: None, passes_on: false };
+    pub fn new(table: Arc<Table>, awaited: Awaited) -> Self {
+        let mut this = Self { table, awaited, place: None };
         this.place = this.join_here();
         this
     }
 
-    fn is_routed(&self) -> bool {
-        self.table.router.catalog().is_some_and(|catalog| {
-            self.table.is_shared() || catalog.group_of(self.table.schema().name()).is_some()
-        })
-    }
-
     fn join_here(&self) -> Option<Place> {
+        if self.table.routing_catalog().is_some() {
+            return None;
+        }
         let rows = self.table.shared_copy();
-        (!self.is_routed()).then(|| Place::Here(rows.expect(self.keys.clone()), rows.clone()))
+        let waiter = rows.expect(self.awaited.clone());
+        // A move may have dismissed the waiters just before this one joined.
+        let is_current =
+            Arc::ptr_eq(rows, self.table.shared_copy()) && self.table.routing_catalog().is_none();
+        is_current.then_some(Place::Here(waiter))
     }
 
-    /// Returns when an element may have arrived, or the caller may have missed one. The caller then tries to
-    /// take it, and calls this again if it finds none.
+    /// Returns when it is the caller's turn to try its command, and is called again if that finds nothing. Also
+    /// returns if no queue is reachable, so that the command reports the cause.
     pub async fn wait(&mut self) {
-        // Both kinds of wait also end after `WAIT`, because rows can be replaced without a notification, for
-        // example by a Raft snapshot.
-        match self.place.take() {
-            Some(Place::Here(mut waiter, rows)) => {
-                drop(timeout(WAIT, waiter.arrived()).await);
-                let is_current = Arc::ptr_eq(&rows, self.table.shared_copy()) && !self.is_routed();
-                self.place = if is_current { Some(Place::Here(waiter, rows)) } else { self.join_here() };
+        while !self.await_turn().await {
+            // Release the old place first, so that the new one is not behind it.
+            self.place = None;
+            self.place = self.join().await;
+            if self.place.is_none() {
+                return sleep(REJOIN_AFTER).await;
             }
-            Some(Place::Routed(session)) => {
-                let passes_on = std::mem::take(&mut self.passes_on);
-                match session.ask(Request::AwaitElement { session: session.id, passes_on }).await {
-                    Ok(Reply::Flag(_)) => self.place = Some(Place::Routed(session)),
-                    _ => self.join().await,
-                }
-            }
-            None => self.join().await,
         }
     }
 
-    async fn join(&mut self) {
-        self.place = self.join_here();
-        if self.place.is_some() {
-            return;
-        }
-        let keys = self.keys.iter().map(|key| ByteBuf::from(key.to_vec())).collect();
-        let schema = Arc::clone(&self.table.schema());
-        match self.table.route(Request::JoinQueue(keys), schema).await {
-            Ok((Some(to), Reply::Session { id, .. })) => {
-                self.place = Some(Place::Routed(RemoteSession::new(&self.table, to, id)));
-            }
-            _ => sleep(REJOIN_AFTER).await,
-        }
-    }
-
-    /// Passes the last notification to the next client, because this one cannot use what has arrived.
-    pub fn pass_on(&mut self) {
+    /// Waits for the caller's turn. Returns `false` if it has no place, or has lost it.
+    async fn await_turn(&self) -> bool {
         match &self.place {
-            Some(Place::Here(waiter, _)) => waiter.pass_on(),
-            _ => self.passes_on = true,
+            Some(Place::Here(waiter)) => waiter.turn().await,
+            Some(Place::Routed(session)) => loop {
+                match session.ask(Request::AwaitElement { session: session.id }).await {
+                    Ok(Reply::Flag(false)) => {}
+                    reply => return matches!(reply, Ok(Reply::Flag(true))),
+                }
+            },
+            None => false,
         }
+    }
+
+    async fn join(&self) -> Option<Place> {
+        if let Some(place) = self.join_here() {
+            return Some(place);
+        }
+        let (table, request) = (self.table.clone(), Request::JoinQueue(self.awaited.clone()));
+        // The task closes the session even if the client leaves before the reply. An abandoned place would delay
+        // the clients behind it.
+        let joining = tokio::spawn(async move {
+            let schema = Arc::clone(&table.schema());
+            let joined = table.route(request, schema).await;
+            let Ok((Some(to), Reply::Session { id, .. })) = joined else { return None };
+            Some(RemoteSession::new(&table, to, id))
+        });
+        joining.await.ok().flatten().map(Place::Routed)
     }
 }
 
 impl std::fmt::Debug for QueuePlace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("QueuePlace").field("keys", &self.keys).finish_non_exhaustive()
+        f.debug_struct("QueuePlace").field("awaited", &self.awaited).finish_non_exhaustive()
     }
 }
 
 impl TableVersion {
+    /// The catalog, if other nodes use this table too.
+    fn routing_catalog(&self) -> Option<Arc<Catalog>> {
+        let catalog = self.router.catalog()?;
+        let is_routed = self.id().is_shared() || catalog.group_of(self.schema().name()).is_some();
+        is_routed.then_some(catalog)
+    }
+
+    /// The replica that has the queue for a key, if it is on this node.
+    #[must_use]
+    pub fn queue_replica(&self, key: &[u8]) -> Option<Arc<Table>> {
+        let Some(catalog) = self.routing_catalog() else { return Some(self.owner()) };
+        let name = self.name();
+        let to = match catalog.partitions_of(&name) {
+            Some(of) => of.destination(of.of_row(key)),
+            None => Destination::whole(name),
+        };
+        catalog.first_replica_here(&to)
+    }
+
+    /// Whether a new client could overtake one that is blocked in this replica's queue.
+    #[must_use]
+    pub fn must_queue(&self, awaited: &Awaited) -> bool {
+        self.copy().must_queue(awaited)
+    }
+
     /// The number of clients, on any node, that are waiting for an element in this replica's queue.
     #[must_use]
     pub fn waiting_clients(&self) -> usize {
@@ -120,23 +142,20 @@ impl TableVersion {
     }
 
     /// Opens a session that holds a place in this replica's queue.
-    pub(crate) async fn join_queue(&self, keys: &[ByteBuf]) -> Result<Reply, TableError> {
+    pub(crate) async fn join_queue(&self, awaited: &Awaited) -> Result<Reply, TableError> {
         self.read_barrier().await?;
-        let waiter = self.copy().expect(keys.iter().map(|key| Box::from(&key[..])).collect());
-        self.open_session(Mutex::new(waiter), IDLE_LIMIT).map(Reply::opened)
+        self.open_session(self.shared_copy().expect(awaited.clone()), IDLE_LIMIT).map(Reply::opened)
     }
 
-    /// Waits for a notification, and replies whether one has come.
-    pub(crate) async fn await_element(&self, session: u64, passes_on: bool) -> Result<Reply, TableError> {
-        let Some(waiter) = self.session::<Mutex<KeyWaiter>>(session) else { return Ok(Reply::NoSession) };
-        let mut waiter = waiter.lock().await;
-        if passes_on {
-            waiter.pass_on();
+    /// Waits for a client's turn, and replies whether it has come.
+    pub(crate) async fn await_element(&self, session: u64) -> Result<Reply, TableError> {
+        let Some(waiter) = self.session::<KeyWaiter>(session) else { return Ok(Reply::NoSession) };
+        let turn = timeout(RENEW_AFTER, waiter.turn()).await;
+        match turn {
+            Ok(true) => Ok(Reply::Flag(true)),
+            Ok(false) => Ok(Reply::NoSession),
+            // A replica that is cut off from its group sees no elements either, so fail instead of hiding that.
+            Err(_) => self.read_barrier().await.map(|()| Reply::Flag(false)),
         }
-        if timeout(WAIT, waiter.arrived()).await.is_ok() {
-            return Ok(Reply::Flag(true));
-        }
-        // A replica that is cut off from its group sees no elements either, so fail instead of hiding that.
-        self.read_barrier().await.map(|()| Reply::Flag(false))
     }
 }

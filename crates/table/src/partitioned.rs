@@ -46,8 +46,8 @@ impl TableVersion {
             Request::Read(Read::Lookup(key)) | Request::TakeLease(key) => {
                 (vec![of.of_key_bytes(&self.key(key))], Merge::First)
             }
-            Request::JoinQueue(keys) => {
-                (Vec::from_iter(keys.first().map(|key| of.of_row(key))), Merge::First)
+            Request::JoinQueue(awaited) => {
+                (Vec::from_iter(awaited.keys.first().map(|key| of.of_row(key))), Merge::First)
             }
             Request::Read(Read::Step(step, _)) if self.kind() == Kind::OrderedSet => {
                 (all(), Merge::OutermostKey(*step))

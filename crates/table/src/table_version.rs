@@ -336,7 +336,7 @@ impl TableVersion {
     /// Sends the clients that use or wait for these rows to the table's new location, if it has one.
     pub(crate) fn end_sessions(&self) {
         self.router.sessions.close_all_on(&self.copy);
-        self.copy.wake_waiters();
+        self.copy.dismiss_waiters();
     }
 
     pub(crate) fn is_dropped(&self) -> bool {

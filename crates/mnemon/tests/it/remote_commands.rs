@@ -77,7 +77,9 @@ async fn commands_work_from_a_node_without_a_replica() {
     assert!(far.catalog().remote_group("db1").is_some());
     a_restricted_users_script_reaches_only_its_own_databases(near, far).await;
     multi_runs_session_commands_and_checks_watches(near, far).await;
-    blocked_clients_on_three_nodes_are_served_in_arrival_order(&nodes).await;
+    for newcomer in 0..nodes.len() {
+        blocked_clients_on_three_nodes_are_served_in_arrival_order(&nodes, newcomer).await;
+    }
     a_pipeline_keeps_the_order_of_each_key(far).await;
     keyspace_events_follow_a_move_or_report_a_gap(near, far).await;
     stop(nodes).await;
@@ -117,13 +119,14 @@ async fn multi_runs_session_commands_and_checks_watches(near: &Node, far: &Node)
     other.check(&[("GET k", "6")]).await;
 }
 
-async fn blocked_clients_on_three_nodes_are_served_in_arrival_order(nodes: &[Node]) {
+async fn blocked_clients_on_three_nodes_are_served_in_arrival_order(nodes: &[Node], newcomer: usize) {
+    let key = format!("jobs{newcomer}");
     let replicas = [&nodes[0], &nodes[1]].map(|node| node.catalog().table("db1").unwrap());
     let mut clients = Vec::new();
     // The clients that are furthest from the queue arrive first, so they would lose a race for the elements.
     for node in nodes.iter().rev() {
         let mut client = Client::connect(node, 1).await;
-        client.send("BLPOP jobs 0").await;
+        client.send(&format!("BLPOP {key} 0")).await;
         clients.push(client);
         let queued = async {
             while replicas.iter().map(|replica| replica.waiting_clients()).sum::<usize>() < clients.len() {
@@ -132,9 +135,11 @@ async fn blocked_clients_on_three_nodes_are_served_in_arrival_order(nodes: &[Nod
         };
         timeout(LIMIT, queued).await.expect("the client joins the queue");
     }
-    Client::connect(&nodes[0], 1).await.check(&[("RPUSH jobs a b c", "3")]).await;
-    for (client, expected) in clients.iter_mut().zip(["jobs a", "jobs b", "jobs c"]) {
-        assert_eq!(client.reply().await, expected);
+    let mut last = Client::connect(&nodes[newcomer], 1).await;
+    assert_eq!(last.ask(&format!("RPUSH {key} a b c d\r\nBLPOP {key} 0")).await, "4");
+    clients.push(last);
+    for (client, element) in clients.iter_mut().zip(["a", "b", "c", "d"]) {
+        assert_eq!(client.reply().await, format!("{key} {element}"));
     }
 }
 
@@ -175,12 +180,15 @@ async fn set_until_notified(writer: &mut Client, subscriber: &mut Client, key: &
 async fn keyspace_events_follow_a_move_or_report_a_gap(near: &Node, far: &Node) {
     let (mut writer, mut subscriber) = (Client::connect(near, 4).await, Client::connect(far, 0).await);
     let subscribe = [
-        ("CONFIG SET notify-keyspace-events E$", "OK"),
         ("SUBSCRIBE __keyevent@4__:set", "subscribe __keyevent@4__:set 1"),
         ("SUBSCRIBE __keyevent@4__:lagged", "subscribe __keyevent@4__:lagged 2"),
     ];
     subscriber.check(&subscribe).await;
-    set_until_notified(&mut writer, &mut subscriber, "before").await;
+    Client::connect(far, 0).await.check(&[("CONFIG SET notify-keyspace-events E$", "OK")]).await;
+    // The events of a remote database start after the reply, so the gap is reported. No later write is missed.
+    assert_eq!(subscriber.reply().await, "message __keyevent@4__:lagged ");
+    writer.check(&[("SET before v", "OK")]).await;
+    assert_eq!(subscriber.reply().await, "message __keyevent@4__:set before");
 
     writer.check(&[("T.PLACE db4 COPIES n1,n2", "OK"), ("T.PLACE db4 COPIES n2", "OK")]).await;
     let mut written = 0;

@@ -164,6 +164,13 @@ mod tests {
         assert_eq!(answers, "+OK\r\n:2\r\n$1\r\n2\r\n+OK\r\n+OK\r\n:6\r\n*2\r\n$-1\r\n$1\r\n6\r\n");
     }
 
+    #[tokio::test]
+    async fn a_blocking_command_is_not_submitted_as_an_ordinary_write() {
+        let (catalog, _late) = Late::catalog(clock());
+        let answers = talk(catalog, &["SET a 1\r\nBLPOP q never\r\n".to_owned()]).await;
+        assert_eq!(answers, "+OK\r\n-ERR timeout is not a float or out of range\r\n");
+    }
+
     fn command(random: &mut Random) -> &'static str {
         const COMMANDS: [&str; 24] = [
             "SET a 1",

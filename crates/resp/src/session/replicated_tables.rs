@@ -14,7 +14,7 @@ use std::sync::Arc;
 use mnemon_store::{CommitResult, Op, Outcome};
 use mnemon_table::{Table, TableError, epoch_checks};
 
-use super::{Execution, Session, context, settle_many, settle_one};
+use super::{Execution, Session, blocking_timeout, context, settle_many, settle_one};
 use crate::command::{Command, Found, Plan, Run, Target};
 use crate::error_reply;
 use crate::protocol::Args;
@@ -70,6 +70,10 @@ impl Session {
     pub(crate) fn execute_pipelined(&mut self, found: Found, args: Args<'_>) -> Option<Execution> {
         let (place, command) = found?;
         if self.reply_mode.is_muted() || !command.takes(args.len()) || !matches!(command.run, Run::Data(_)) {
+            return None;
+        }
+        if command.waits != 0 && !blocking_timeout(command, args).is_ok_and(|wait| wait.is_zero()) {
+            // Submitting a blocking command here would bypass the queue, and reply with null instead of waiting.
             return None;
         }
         let may_route = self.may_route();

@@ -1,17 +1,19 @@
 //! Blocking commands such as `BLPOP`, which wait for an element.
 //!
-//! A blocking command is tried immediately, and again whenever an element may have arrived at its keys. The
-//! longest waiter is notified first. Inside `MULTI`, in scripts and in sessions without a client, it is tried
-//! only once.
+//! A blocking command is tried immediately unless other clients are blocked on its keys (see `arrival.rs`), and
+//! again whenever it has its turn in their queue. Inside `MULTI`, in scripts and in sessions without a client, it is
+//! tried only once.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use mnemon_store::{Awaited, Demand};
 use mnemon_table::QueuePlace;
 use mnemon_table::router::{Outcome, Rejected};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::arrival::awaited_by;
 use super::{Execution, PendingReply, Session};
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
@@ -31,15 +33,21 @@ const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 /// # Errors
 /// Returns an error reply for an invalid timeout, even where the command would not block.
 pub(crate) fn blocking_timeout(command: &Command, args: Args<'_>) -> Result<Duration, Answer> {
+    match timeout_index(command, args) {
+        None => Ok(Duration::ZERO),
+        Some(place) if command.waits == i16::MAX => milliseconds(arg(args, place)),
+        Some(place) => seconds(arg(args, place)),
+    }
+}
+
+/// The index of a command's timeout; `None` if it does not block.
+pub(super) fn timeout_index(command: &Command, args: Args<'_>) -> Option<usize> {
     let place = usize::from(command.waits.unsigned_abs());
     match command.waits {
-        0 => Ok(Duration::ZERO),
-        i16::MAX => match read::timeout_index(args) {
-            None => Ok(Duration::ZERO),
-            Some(place) => milliseconds(arg(args, place)),
-        },
-        ..0 => seconds(arg(args, args.len().saturating_sub(place))),
-        _ => seconds(arg(args, place)),
+        0 => None,
+        i16::MAX => read::timeout_index(args),
+        ..0 => Some(args.len().saturating_sub(place)),
+        _ => Some(place),
     }
 }
 
@@ -72,6 +80,8 @@ struct Waiting {
     command: &'static Command,
     request: ArgsBuf,
     place: QueuePlace,
+    /// Whether the client keeps waiting after a `WRONGTYPE` error.
+    ignores_wrong_type: bool,
     client_handle: Arc<ClientHandle>,
 }
 
@@ -112,7 +122,7 @@ impl Session {
         args: Args<'_>,
         wait: Duration,
     ) -> Execution {
-        let mut waiting = self.waiting(command, args);
+        let mut waiting = self.waiting(command, args, awaited_by(command, args));
         Execution::Waiting(Box::pin(async move {
             let until = Instant::now() + wait;
             let ids = ids.await;
@@ -126,9 +136,8 @@ impl Session {
     }
 
     fn try_then_wait(&mut self, command: &'static Command, args: Args<'_>, wait: Duration) -> Execution {
-        // Take the place before the first attempt, so that no later element is missed.
-        let waiting = self.waiting(command, args);
-        let first: PendingReply = match self.run_anywhere(command, args) {
+        let awaited = awaited_by(command, args);
+        let first: PendingReply = match self.first_attempt(command, args, &awaited) {
             Execution::Done(answer) if !answer.is_null() && !is_locked(&answer) => {
                 return Execution::Done(answer);
             }
@@ -136,6 +145,7 @@ impl Session {
             Execution::Later(answering) => answering,
             other => return other,
         };
+        let waiting = self.waiting(command, args, awaited);
         Execution::Waiting(Box::pin(async move {
             let until = Instant::now() + wait;
             let first = first.await;
@@ -143,16 +153,21 @@ impl Session {
         }))
     }
 
-    fn waiting(&self, command: &'static Command, args: Args<'_>) -> Waiting {
-        // For commands such as `BLMOVE`, wait only on the source key, not on the destination.
-        let sources = if command.keys == (1, 2, 1) { 1 } else { usize::MAX };
-        let keys = command.key_indexes(args).take(sources).map(|place| arg(args, place).into());
+    fn waiting(&self, command: &'static Command, args: Args<'_>, awaited: Awaited) -> Waiting {
+        let ignores_wrong_type = match awaited.demand {
+            Demand::StreamEntry => true,
+            // The command may already have taken entries from its other streams.
+            Demand::GroupEntry(_) => false,
+            // If another key causes the error, waiting would keep the element from the clients behind this one.
+            Demand::ListElement | Demand::SortedSetMember => command.key_indexes(args).count() == 1,
+        };
         self.client_handle.can_unblock.store(false, Relaxed);
         Waiting {
             caller: self.caller(),
             command,
             request: args.to_buf(),
-            place: QueuePlace::new(self.database.clone(), keys.collect()),
+            place: QueuePlace::new(self.database.clone(), awaited),
+            ignores_wrong_type,
             client_handle: self.client_handle.clone(),
         }
     }
@@ -164,11 +179,8 @@ impl Waiting {
         Routed::new(self.caller.clone(), self.command, self.request.as_args()).run(None)
     }
 
-    /// Tries the command again whenever an element may have arrived, until it has a result or the deadline passes.
+    /// Tries the command again at each of its turns, until it has a result or the deadline passes.
     async fn finish(mut self, mut answer: Answer, until: Instant) -> Answer {
-        // `XREADGROUP` cannot ignore a `WRONGTYPE` error, because it may already have taken entries from its other
-        // streams.
-        let ignores_wrong_type = self.command.name != "xreadgroup";
         while answer.is_null() || is_locked(&answer) {
             self.client_handle.can_unblock.store(true, Relaxed);
             if is_locked(&answer) {
@@ -182,8 +194,7 @@ impl Waiting {
             self.client_handle.can_unblock.store(false, Relaxed);
             answer = self.attempt().await;
             // A blocked client ignores a value of another type that was written while it waited.
-            if ignores_wrong_type && matches!(answer, Answer::WrongType) {
-                self.place.pass_on();
+            if self.ignores_wrong_type && matches!(answer, Answer::WrongType) {
                 answer = Answer::NULL;
             }
         }

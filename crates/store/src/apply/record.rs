@@ -61,8 +61,7 @@ pub(super) fn put_collection(
     let old = slot.put(Row::collection(slot.version(), expires_at, slot.key(), collection.clone()));
     slot.free(old);
     match **collection {
-        Collection::List(_) | Collection::SortedSet(_) => slot.wake_one(),
-        Collection::Stream(_) => slot.wake_all(),
+        Collection::List(_) | Collection::SortedSet(_) | Collection::Stream(_) => slot.wake(),
         Collection::Hash(_) | Collection::Bag(_) | Collection::Set(_) => {}
     }
     Outcome::Put { stored: true, old: None }

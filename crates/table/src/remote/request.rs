@@ -1,9 +1,8 @@
 //! The requests that a table handle sends to a replica, and their replies.
 
-use mnemon_store::{Durability, Fence, Row, StoreError};
+use mnemon_store::{Awaited, Durability, Fence, Row, StoreError};
 use mnemon_term::{Record, Term};
 use serde::{Deserialize, Serialize};
-use serde_bytes::ByteBuf;
 
 use super::RemoteError;
 use crate::catalog::CopyChange;
@@ -70,10 +69,9 @@ pub(crate) enum Request {
         ttl_ms: Option<u64>,
     },
     /// Joins the queue of clients that wait for elements under these keys: see `key_queue.rs`.
-    JoinQueue(Vec<ByteBuf>),
+    JoinQueue(Awaited),
     AwaitElement {
         session: u64,
-        passes_on: bool,
     },
     /// One step of a transaction: see `transaction/remote.rs`.
     Transaction(TransactionStep),

@@ -97,8 +97,8 @@ impl TableVersion {
             Request::Fill { session, record, ttl_ms } => {
                 self.fill_leased(*session, record, *ttl_ms, epoch).await
             }
-            Request::JoinQueue(keys) => self.join_queue(keys).await,
-            Request::AwaitElement { session, passes_on } => self.await_element(*session, *passes_on).await,
+            Request::JoinQueue(awaited) => self.join_queue(awaited).await,
+            Request::AwaitElement { session } => self.await_element(*session).await,
             Request::Transaction(step) => self.run_transaction_step(step, epoch).await,
             Request::Close { session } => {
                 Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })

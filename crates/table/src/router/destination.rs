@@ -168,6 +168,13 @@ impl Catalog {
         }
     }
 
+    /// This node's replica of a destination, if it is the one that all nodes choose first.
+    pub(crate) fn first_replica_here(&self, to: &Destination) -> Option<Arc<Table>> {
+        let Location::Here { table, group } = self.locate(to) else { return None };
+        let Some((group, transport)) = group.zip(self.router().transport()) else { return Some(table) };
+        transport.replicas(group).first().is_none_or(|first| *first == transport.own_node()).then_some(table)
+    }
+
     /// The replica on which to run a call from another node. Returns `None` if this node has no replica, or
     /// disagrees with the caller about the table's layout or group.
     #[must_use]

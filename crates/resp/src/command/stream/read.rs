@@ -30,6 +30,13 @@ pub(crate) fn timeout_index(args: Args<'_>) -> Option<usize> {
     args.first(streams).iter().position(|word| is("BLOCK", word)).map(|place| place + 1)
 }
 
+/// The group of an `XREADGROUP` that reads only new entries. Any other read either consumes nothing or never blocks.
+pub(crate) fn consuming_group(args: Args<'_>) -> Option<&[u8]> {
+    let reading = XreadArgs::parse(args, true).ok()?;
+    let (group, _) = reading.group?;
+    reading.ids.iter().all(|id| id == b">").then_some(group)
+}
+
 impl<'a> XreadArgs<'a> {
     fn parse(args: Args<'a>, of_group: bool) -> Result<Self, Answer> {
         let mut reading = Self {

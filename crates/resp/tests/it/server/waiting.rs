@@ -54,6 +54,34 @@ fn the_longest_waiter_is_served_first() {
 }
 
 #[test]
+fn a_new_client_does_not_overtake_a_blocked_one() {
+    let server = serve(|config| config.threads = 1);
+    let mut other = Client::connect(server.local_addr());
+    let mut clients = waiting(&server, &mut other, &["BLPOP q 0"]);
+    assert_eq!(other.say("BLMOVE q done UP DOWN 0"), Reply::error("ERR syntax error"));
+    // The server runs both commands before the blocked client can act on its notification.
+    other.send_bytes(b"RPUSH q 1 2\r\nBLPOP q 0\r\n");
+    assert_eq!(other.receive().0, Reply::Int(2));
+    assert_eq!(other.receive().0, array(&["q", "2"]));
+    assert_eq!(clients[0].receive().0, array(&["q", "1"]));
+}
+
+#[test]
+fn deleting_a_stream_unblocks_its_consumers() {
+    let server = serve(|config| config.threads = 1);
+    let mut other = Client::connect(server.local_addr());
+    for command in ["DEL s", "FLUSHDB", "SET s x"] {
+        assert_eq!(other.say("XGROUP CREATE s g $ MKSTREAM"), Reply::OK);
+        let reads = ["XREADGROUP GROUP g a BLOCK 0 STREAMS s >", "XREADGROUP GROUP g b BLOCK 0 STREAMS s >"];
+        let clients = waiting(&server, &mut other, &reads);
+        other.say(command);
+        for mut client in clients {
+            assert!(matches!(client.receive().0, Reply::Error(_)), "{command}");
+        }
+    }
+}
+
+#[test]
 fn a_client_that_waits_for_another_type_holds_up_nobody() {
     let server = serve(|config| config.threads = 2);
     let mut other = Client::connect(server.local_addr());

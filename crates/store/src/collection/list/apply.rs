@@ -17,7 +17,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Out
                 elements.iter().for_each(|element| list.push(*end, element));
                 list.len()
             });
-            slot.wake_one();
+            slot.wake();
             number(len)
         }
         ListStep::Pop { end, count } => {
@@ -46,7 +46,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Out
                 list.insert_beside(pivot, *before, element);
                 list.len()
             });
-            slot.wake_one();
+            slot.wake();
             number(len)
         }
         ListStep::Remove { count, element } => {

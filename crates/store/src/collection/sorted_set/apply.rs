@@ -103,6 +103,6 @@ fn add(slot: &mut impl RowSlot, members: &Scores<'_>, when: When, score: ScoreWh
 fn put(slot: &mut impl RowSlot, change: impl FnOnce(&mut SortedSet) -> usize) {
     let added = change_elements(slot, change);
     if added > 0 {
-        slot.wake_one();
+        slot.wake();
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<O
                     stream.trim(*trim);
                 }
             });
-            slot.wake_all();
+            slot.wake();
             Outcome::Id(Some(id))
         }
         StreamStep::Delete(ids) => {
@@ -95,7 +95,7 @@ fn change_group(
         if is_there {
             change_elements(slot, |stream: &mut Stream| stream.remove_group(name));
             // Wake blocked readers so that they see that the group is gone.
-            slot.wake_all();
+            slot.wake();
         }
         return if slot.row().is_none() { Err(OpError::Missing) } else { Ok(Outcome::Changed(is_there)) };
     }
@@ -125,6 +125,10 @@ fn change_group(
     let outcome = change_elements(slot, |stream: &mut Stream| {
         stream.change_group(name, |group, entries| run(group, entries, step, now_ms))
     });
+    if matches!(step, GroupStep::SetLast(_)) {
+        // Entries that were already delivered may be new to the group again.
+        slot.wake();
+    }
     outcome.ok_or(OpError::NoGroup)
 }
 
