@@ -3,11 +3,15 @@
 //! A cursor (a "place") is a key's hash truncated to 53 bits, so that every client can represent it as a
 //! number. It needs no server state and stays valid as the table grows or shrinks, and on every store with the
 //! same hash seed. Rows that exist throughout a scan are always returned.
+//!
+//! The lowest bits of a returned cursor are zero, so that the scan of a partitioned database can add the partition's
+//! number without losing any part of the position.
 
 use std::ops::Bound;
 
 use mnemon_store::{Before, Row, Snapshot, Source};
 
+use crate::catalog::PARTITIONS_MAX;
 use crate::error::TableError;
 use crate::search::MidCommit;
 use crate::table::{Table, TableVersionRef};
@@ -16,6 +20,8 @@ use crate::view::{SnapshotView, Span, View, Walk, walk_pages};
 
 /// Number of hash bits omitted from a cursor.
 const OMITTED_HASH_BITS: u32 = 11;
+/// Number of low bits that are zero in a returned cursor.
+const SPARE_BITS: u32 = PARTITIONS_MAX.next_power_of_two().trailing_zeros();
 const HASH_LEN: usize = 8;
 
 /// Which state of the rows a scan sees.
@@ -133,7 +139,7 @@ impl TableVersion {
     pub fn place_of(&self, key: &[u8]) -> u64 {
         let position = self.copy().position(key);
         let hash = position.first_chunk::<HASH_LEN>().copied().map_or(0, u64::from_be_bytes);
-        hash >> OMITTED_HASH_BITS
+        (hash >> (OMITTED_HASH_BITS + SPARE_BITS)) << SPARE_BITS
     }
 }
 

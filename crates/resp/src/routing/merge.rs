@@ -123,7 +123,7 @@ impl ScanPosition {
         (bits, CURSOR_BITS - bits)
     }
 
-    /// Replaces the cursor in a partition's page with the database's.
+    /// Replaces the cursor in a partition's page with the database's. The low bits that it drops are always zero.
     fn continue_from(self, answer: Answer) -> Answer {
         let Reply::Array(mut page) = decoded(&answer) else { return answer };
         let Some(Reply::Bulk(cursor)) = page.first_mut() else { return answer };
@@ -179,6 +179,23 @@ mod tests {
                 String::from_utf8(answer.to_bytes(Version::Resp2)).unwrap().contains(parts),
                 "{answer:?}"
             );
+        }
+    }
+
+    /// A cursor that is rounded down can return to the start of its page, so that the scan never ends.
+    #[test]
+    fn a_cursor_keeps_its_exact_position_among_the_most_partitions() {
+        let (catalog, count) = (Catalog::local(Box::new(SystemClock)), mnemon_table::PARTITIONS_MAX as usize);
+        for key in 0..=u8::MAX {
+            let inner = catalog.database(0).place_of(&[key]);
+            let page =
+                Reply::Array(vec![Reply::Bulk(inner.to_string().into_bytes()), Reply::Array(Vec::new())]);
+            let page = decoded(&ScanPosition { partition: count - 1, count }.continue_from(page.into()));
+            let Reply::Array(page) = page else { panic!("a page is an array") };
+            let Some(Reply::Bulk(cursor)) = page.first() else { panic!("a page starts with its cursor") };
+            let (position, resumed) =
+                ScanPosition::of(std::str::from_utf8(cursor).unwrap().parse().unwrap(), count);
+            assert_eq!((position.partition, resumed), (count - 1, inner));
         }
     }
 }
