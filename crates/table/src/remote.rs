@@ -24,7 +24,7 @@ use crate::router::{Destination, Router};
 use crate::schema::Schema;
 use crate::table::{Shared, Table};
 use crate::table_version::TableVersion;
-pub(crate) use call::TableCall;
+pub(crate) use call::{Holder, Node, TableCall};
 pub(crate) use error::{Causes, RemoteError};
 pub(crate) use request::{Alteration, Read, Reply, Request, Write};
 pub(crate) use sessions::{RemoteSession, Sessions};
@@ -125,12 +125,12 @@ impl TableVersion {
         Box::pin(async move { router.call(call).await.map_err(TableError::after_routing) })
     }
 
-    /// Runs a request that was prepared for `schema`. Also returns the destination of its first part.
+    /// Runs a request that was prepared for `schema`. Also returns where its first part ran.
     pub(crate) async fn route(
         &self,
         request: Request,
         schema: Arc<Schema>,
-    ) -> Result<(Option<Destination>, Reply), TableError> {
+    ) -> Result<(Option<Holder>, Reply), TableError> {
         let request = Arc::new(request);
         let split = || {
             let table = self.current();
@@ -142,8 +142,8 @@ impl TableVersion {
             Ok::<_, TableError>((parts.into_iter().map(call).collect(), merge))
         };
         let (parts, merge) = self.router.route(split).await?;
-        let parts: Vec<_> = parts.into_iter().map(TableCall::finish).collect();
-        let first = parts.first().map(|(to, _)| to.clone());
+        let first = parts.first().map(|(call, _)| call.holder());
+        let parts = parts.into_iter().map(TableCall::finish).collect();
         Ok((first, self.merge(merge, parts)?))
     }
 

@@ -24,6 +24,8 @@ use crate::table_version::TableVersion;
 const PAGE_BYTES: usize = 256 << 10;
 /// How long a snapshot is kept for a reader on another node.
 const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
+/// How long a scan is kept after its reader has stopped or lost its connection.
+const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// Number of pages fetched ahead of the reader.
 const PAGES_AHEAD: usize = 4;
 
@@ -45,7 +47,7 @@ impl TableVersion {
         let snapshot = self.store().snapshot(SNAPSHOT_TTL_MS);
         let reply = Box::new(Reply::of_count(snapshot.clock()));
         let scan = OpenScan { snapshot, scan: Scan::all(), pages: 0, last: Vec::new(), is_done: false };
-        let id = self.open_session(Mutex::new(scan), Duration::from_millis(SNAPSHOT_TTL_MS))?;
+        let id = self.open_session(Mutex::new(scan), IDLE_LIMIT)?;
         Ok(Reply::Session { id, reply })
     }
 
@@ -149,7 +151,7 @@ pub(crate) struct RemoteScan {
 impl RemoteScan {
     pub(crate) async fn open(table: &TableVersion, to: Destination) -> Result<Self, TableError> {
         let (session, clock) = RemoteSession::open(table, to, Request::OpenScan).await?;
-        Ok(Self { session, clock: clock.size()?, page: 0 })
+        Ok(Self { session: session.kept_alive(IDLE_LIMIT), clock: clock.size()?, page: 0 })
     }
 
     /// The next rows, or `None` at the end.
@@ -255,4 +257,25 @@ pub(crate) fn rows_of_page(mut bytes: &[u8]) -> Result<Vec<Row>, TableError> {
         bytes = rest;
     }
     Ok(rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::SystemClock;
+
+    use super::*;
+    use crate::catalog::Catalog;
+    use crate::schema::Schema;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_scan_outlasts_the_idle_limit_only_while_its_reader_exists() {
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+        let mut slow = RemoteScan::open(&table, Destination::whole("t")).await.unwrap();
+        let Ok(Reply::Session { id: abandoned, .. }) = table.open_scan().await else { panic!("no session") };
+        tokio::time::sleep(IDLE_LIMIT * 2).await;
+        catalog.end_subscriptions();
+        assert!(matches!(table.page_of_scan(abandoned, 0), Ok(Reply::NoSession)));
+        assert!(slow.next_page().await.unwrap().is_none());
+    }
 }

@@ -318,12 +318,16 @@ impl Placer for ClusterTables {
     }
 
     fn has_stopped(&self, node: &str) -> bool {
-        let GroupController { peers, copies, .. } = &self.controller;
-        copies.node_named(node).is_some_and(|node| match peers.links().reachability_of(node) {
+        self.controller.copies.node_named(node).is_some_and(|node| self.has_peer_stopped(node.0))
+    }
+
+    fn has_peer_stopped(&self, node: u128) -> bool {
+        let (peers, node) = (&self.controller.peers, NodeId(node));
+        match peers.links().reachability_of(node) {
             Some(Reachability::Stopped) => true,
             Some(Reachability::Unused) => peers.absence(node).is_some_and(|absence| absence.is_stopped()),
             _ => false,
-        })
+        }
     }
 
     fn nodes(&self, group: u32) -> Vec<String> {

@@ -49,6 +49,9 @@ pub trait Placer: Send + Sync {
     /// still be running.
     fn has_stopped(&self, node: &str) -> bool;
 
+    /// Like [`has_stopped`](Self::has_stopped), for a node's ID.
+    fn has_peer_stopped(&self, node: u128) -> bool;
+
     /// The names of the nodes that have the group.
     fn nodes(&self, group: u32) -> Vec<String>;
 

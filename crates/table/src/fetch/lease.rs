@@ -31,8 +31,8 @@ impl KeyLease {
         }
         let schema = Arc::clone(&version.schema());
         match version.route(Request::TakeLease(key.clone()), schema).await? {
-            (Some(to), Reply::Session { id, .. }) => {
-                Ok(Ok(Self::Remote(RemoteSession::new(version, to, id))))
+            (Some(holder), Reply::Session { id, .. }) => {
+                Ok(Ok(Self::Remote(RemoteSession::new(version, holder, id))))
             }
             (_, found) => found.objects()?.pop().map(Err).ok_or_else(|| Reply::NoSession.unexpected()),
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use mnemon_store::StoreError;
 use mnemon_term::{RecordRef, from_record, to_record};
+use parking_lot::Mutex;
 
 use super::request::{Envelope, undecodable};
 use super::{Reply, Request};
@@ -11,6 +12,20 @@ use crate::error::TableError;
 use crate::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected};
 use crate::schema::Schema;
 use crate::table::Table;
+
+/// A node that runs a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Node {
+    Own,
+    Other(u128),
+}
+
+/// The replica that ran a call, and therefore holds any session that the call opened.
+#[derive(Clone, Debug)]
+pub(crate) struct Holder {
+    pub(super) to: Destination,
+    pub(super) node: Node,
+}
 
 /// A request for one partition of a table.
 pub(crate) struct TableCall {
@@ -20,6 +35,10 @@ pub(crate) struct TableCall {
     request: Arc<Request>,
     /// The schema that the request was prepared for.
     schema: Arc<Schema>,
+    /// The node that holds the request's session. No other node is tried.
+    pinned_to: Option<Node>,
+    /// The node of the latest attempt.
+    last_node: Mutex<Node>,
 }
 
 impl TableCall {
@@ -29,7 +48,29 @@ impl TableCall {
         request: Arc<Request>,
         schema: Arc<Schema>,
     ) -> Self {
-        Self { table, to, request, schema }
+        Self { table, to, request, schema, pinned_to: None, last_node: Mutex::new(Node::Own) }
+    }
+
+    /// Restricts the call to one node, if `node` is set.
+    pub(crate) fn pin_to(self, node: Option<Node>) -> Self {
+        Self { pinned_to: node, ..self }
+    }
+
+    pub(super) fn holder(&self) -> Holder {
+        Holder { to: self.to.clone(), node: *self.last_node.lock() }
+    }
+
+    /// The result of offering a pinned call to another node than `holder`. `None` makes the router wait for
+    /// `holder`, which is pointless if the session is known to be lost.
+    fn decline(&self, holder: Node) -> Option<Result<Reply, TableError>> {
+        let is_lost = match holder {
+            // The router has already tried this node's replica, or there is none any more.
+            Node::Own => true,
+            Node::Other(node) => {
+                self.table.router.placer().is_some_and(|placer| placer.has_peer_stopped(node))
+            }
+        };
+        is_lost.then_some(Ok(Reply::NoSession))
     }
 
     /// The destination and the final result of a call that the router has finished.
@@ -71,7 +112,9 @@ impl TableCall {
     }
 
     async fn send(&self, peer: Peer, address: Address) -> Result<Option<Reply>, TableError> {
-        let envelope = Envelope { address, schema: self.schema_version()?, request: &*self.request };
+        *self.last_node.lock() = Node::Other(peer.node());
+        let (schema, is_in_session) = (self.schema_version()?, self.pinned_to.is_some());
+        let envelope = Envelope { address, schema, is_in_session, request: &*self.request };
         let request = to_record(&envelope)?.into_bytes();
         let Some(reply) = peer.send(Protocol::Operation, request).await? else { return Ok(None) };
         let (reply,) = RecordRef::parse(&reply).and_then(from_record).map_err(|_| undecodable())?;
@@ -96,7 +139,14 @@ impl Call for TableCall {
         }
         let is_elsewhere = table.is_remote() || self.to.is_partition();
         match table.router.catalog() {
-            Some(catalog) if is_elsewhere || table.is_shared() => catalog.locate(&self.to),
+            Some(catalog) if is_elsewhere || table.is_shared() => {
+                match (catalog.locate(&self.to), self.pinned_to) {
+                    (Location::Here { group: Some(group), .. }, Some(Node::Other(_))) => {
+                        Location::Remote { group }
+                    }
+                    (location, _) => location,
+                }
+            }
             _ if is_elsewhere => Location::Missing(StoreError::Closed.into()),
             _ => Location::Here { table, group: None },
         }
@@ -111,10 +161,16 @@ impl Call for TableCall {
     }
 
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply> {
+        *self.last_node.lock() = Node::Own;
         Box::pin(async move { self.receive(table.serve(self.schema_version()?, &self.request).await) })
     }
 
     fn run_on(&self, peer: Peer, address: Address) -> Attempting<'_, Option<Self::Reply>> {
+        if let Some(holder) = self.pinned_to
+            && holder != Node::Other(peer.node())
+        {
+            return Box::pin(std::future::ready(self.decline(holder)));
+        }
         Box::pin(async move { Some(self.receive(self.send(peer, address).await.transpose()?)) })
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Envelope<R> {
     pub(super) address: Address,
     /// The schema version that the request was prepared for, or `None` for a partition.
     pub(super) schema: Option<u64>,
+    /// Whether the request continues a session on the receiving node.
+    pub(super) is_in_session: bool,
     pub(super) request: R,
 }
 
@@ -75,6 +77,10 @@ pub(crate) enum Request {
     },
     /// One step of a transaction: see `transaction/remote.rs`.
     Transaction(TransactionStep),
+    /// Resets a session's idle time.
+    KeepAlive {
+        session: u64,
+    },
     Close {
         session: u64,
     },
@@ -141,7 +147,7 @@ impl Request {
             Self::Write(_) | Self::Clear | Self::Commit(_) | Self::Alter(_) | Self::Fill { .. } => false,
             // The lost reply may have carried events or a notification.
             Self::Events { .. } | Self::AwaitElement { .. } => false,
-            Self::Transaction(step) => step.is_first(),
+            Self::Transaction(step) => step.is_repeatable(),
             Self::Schema
             | Self::Size
             | Self::Info
@@ -154,6 +160,7 @@ impl Request {
             | Self::TakeLease(_)
             | Self::CheckLease { .. }
             | Self::JoinQueue(_)
+            | Self::KeepAlive { .. }
             | Self::Close { .. } => true,
         }
     }
@@ -169,6 +176,7 @@ impl Request {
                 | Self::CheckLease { .. }
                 | Self::JoinQueue(_)
                 | Self::AwaitElement { .. }
+                | Self::KeepAlive { .. }
                 | Self::Close { .. }
         )
     }
@@ -254,7 +262,7 @@ impl Reply {
     pub(crate) fn unexpected(&self) -> TableError {
         match self {
             Self::NoSession => StoreError::SnapshotExpired(
-                "the node that stores the table has closed the snapshot, or the table has moved",
+                "the node that has the snapshot is unreachable or has closed it, or the table has moved",
             )
             .into(),
             Self::OtherSchema { .. } => {

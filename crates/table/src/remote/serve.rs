@@ -18,8 +18,12 @@ impl Catalog {
     /// any effect, if this node has no replica. A reply that would exceed `max_bytes` is replaced by an error.
     pub async fn serve(&self, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
-        let table = self.admit(&envelope.address)?;
-        let reply = table.serve(envelope.schema, &envelope.request).await;
+        let reply = match self.admit(&envelope.address) {
+            Some(table) => table.serve(envelope.schema, &envelope.request).await,
+            // The session has ended with its replica. Without a reply, the caller would wait for this node.
+            None if envelope.is_in_session => Ok(Reply::NoSession),
+            None => return None,
+        };
         let session = if let Ok(Reply::Session { id, .. }) = &reply { Some(*id) } else { None };
         let encode = |reply: Reply| to_record(&(reply,)).map(Record::into_bytes);
         let cause = match encode(reply.unwrap_or_else(|refused| Reply::Refused(refused.into()))) {
@@ -100,6 +104,7 @@ impl TableVersion {
             Request::JoinQueue(awaited) => self.join_queue(awaited).await,
             Request::AwaitElement { session } => self.await_element(*session).await,
             Request::Transaction(step) => self.run_transaction_step(step, epoch).await,
+            Request::KeepAlive { session } => Ok(Reply::Flag(self.router.sessions.keep_alive(*session))),
             Request::Close { session } => {
                 Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })
             }

@@ -2,8 +2,11 @@
 //! transaction.
 //!
 //! The replica chooses a session's ID, so a request that was repeated on two replicas cannot mix their states.
-//! A caller finds its session by trying the replicas in turn. A session is lost when its replica stops or moves,
-//! or when the caller has been silent for too long.
+//! Later requests go only to the node that holds the session, and wait for it until the router's deadline.
+//!
+//! A session is lost when its replica stops or moves, or when the caller has been silent for too long. The idle
+//! limit is the only way in which a holder detects a lost caller, so a session that is costly to hold has a short
+//! limit, and its caller sends keep-alive requests.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -12,9 +15,11 @@ use std::time::Duration;
 
 use mnemon_store::TableReplica;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
-use super::{Reply, Request};
+use super::{Holder, Node, Reply, Request, TableCall};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::router::Destination;
@@ -24,6 +29,8 @@ use crate::table_version::TableVersion;
 
 /// The maximum number of sessions on one node.
 const SESSIONS_MAX: usize = 1 << 18;
+/// The number of keep-alive requests per idle limit.
+const KEEP_ALIVES_PER_LIMIT: u32 = 4;
 
 /// The sessions of this node's replicas, by ID.
 #[derive(Default)]
@@ -44,6 +51,14 @@ impl Sessions {
         let session = sessions.get_mut(&id)?;
         session.last_used = Instant::now();
         session.state.clone().downcast().ok()
+    }
+
+    /// Resets a session's idle time, and returns whether it exists.
+    pub(super) fn keep_alive(&self, id: u64) -> bool {
+        let mut sessions = self.0.lock();
+        let Some(session) = sessions.get_mut(&id) else { return false };
+        session.last_used = Instant::now();
+        true
     }
 
     /// Closes a session, and returns whether it existed.
@@ -97,19 +112,43 @@ impl TableVersion {
         let replica = self.router.sessions.0.lock().get(&id)?.replica.clone();
         self.router.sessions.get(id).filter(|_| replica.as_ptr() == Arc::as_ptr(self.shared_copy()))
     }
+
+    /// Runs a request in a session on `node`, or a request that opens one on any replica if `node` is `None`. The
+    /// reply is `NoSession` if `node` is unreachable or has no quorum until the deadline.
+    pub(crate) fn ask_holder(
+        &self,
+        to: Destination,
+        node: Option<Node>,
+        request: Request,
+    ) -> Boxed<'static, (Holder, Reply)> {
+        let call = TableCall::new(self.owner(), to, Arc::new(request), Arc::clone(&self.schema()));
+        let (table, mut calls) = (self.owner(), Some(vec![call.pin_to(node)]));
+        Box::pin(async move {
+            let moved = || TableError::Transforming(table.name());
+            let split_once = || calls.take().map(|calls| (calls, ())).ok_or_else(moved);
+            let (mut replies, ()) = table.router.route(split_once).await?;
+            match replies.pop().ok_or_else(moved)? {
+                (call, Err(TableError::NoQuorum(_))) if node.is_some() => {
+                    Ok((call.holder(), Reply::NoSession))
+                }
+                (call, reply) => Ok((call.holder(), reply?)),
+            }
+        })
+    }
 }
 
 /// The caller's handle of a session. Dropping it closes the session.
 pub(crate) struct RemoteSession {
     table: Arc<Table>,
-    to: Destination,
+    holder: Holder,
     pub(crate) id: u64,
     is_open: bool,
+    keep_alive_task: Option<JoinHandle<()>>,
 }
 
 impl RemoteSession {
-    pub(crate) fn new(table: &TableVersion, to: Destination, id: u64) -> Self {
-        Self { table: table.owner(), to, id, is_open: true }
+    pub(crate) fn new(table: &TableVersion, holder: Holder, id: u64) -> Self {
+        Self { table: table.owner(), holder, id, is_open: true, keep_alive_task: None }
     }
 
     /// Sends a request that opens a session to one partition. Returns the session and the request's own reply.
@@ -118,15 +157,35 @@ impl RemoteSession {
         to: Destination,
         request: Request,
     ) -> Result<(Self, Reply), TableError> {
-        match table.ask_at(to.clone(), request).await? {
-            Reply::Session { id, reply } => Ok((Self::new(table, to, id), *reply)),
-            other => Err(other.unexpected()),
+        match table.ask_holder(to, None, request).await? {
+            (holder, Reply::Session { id, reply }) => Ok((Self::new(table, holder, id), *reply)),
+            (_, other) => Err(other.unexpected()),
         }
+    }
+
+    /// Keeps the session open between requests, however far apart they are. `idle_limit` is the limit with which
+    /// it was opened. The holder still closes it if this node stops or stays disconnected.
+    pub(crate) fn kept_alive(mut self, idle_limit: Duration) -> Self {
+        let (table, Holder { to, node }, session) = (self.table.clone(), self.holder.clone(), self.id);
+        let keep_alive = async move {
+            loop {
+                sleep(idle_limit / KEEP_ALIVES_PER_LIMIT).await;
+                drop(table.ask_holder(to.clone(), Some(node), Request::KeepAlive { session }).await);
+            }
+        };
+        self.keep_alive_task = Handle::try_current().ok().map(|runtime| runtime.spawn(keep_alive));
+        self
+    }
+
+    /// The node that holds the session.
+    pub(crate) fn node(&self) -> Node {
+        self.holder.node
     }
 
     /// Sends a request to the replica that has the session. The reply is `NoSession` if the session is lost.
     pub(crate) fn ask(&self, request: Request) -> Boxed<'static, Reply> {
-        self.table.ask_at(self.to.clone(), request)
+        let asked = self.table.ask_holder(self.holder.to.clone(), Some(self.node()), request);
+        Box::pin(async move { Ok(asked.await?.1) })
     }
 
     /// Sends a request that ends the session.
@@ -138,11 +197,14 @@ impl RemoteSession {
 
 impl Drop for RemoteSession {
     fn drop(&mut self) {
+        if let Some(task) = &self.keep_alive_task {
+            task.abort();
+        }
         if !self.is_open || self.table.router.sessions.close(self.id) {
             return;
         }
         // If the request cannot be delivered, the session is closed after its idle limit.
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+        if let Ok(runtime) = Handle::try_current() {
             drop(runtime.spawn(self.ask(Request::Close { session: self.id })));
         }
     }

@@ -4,6 +4,8 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::catalog::Placing;
+use crate::remote::{Node, Request, TableCall};
+use crate::schema::Schema;
 use crate::table::Table;
 
 const QUORUM_WAIT: Duration = Duration::from_secs(5);
@@ -25,7 +27,7 @@ impl Transport for TwoReplicas {
     }
 
     fn send(&self, _: u128, _: Protocol, _: Vec<u8>) -> Placing<Option<Vec<u8>>> {
-        Box::pin(async { Ok(None) })
+        Box::pin(async { Err(StoreError::OutcomeUnknown("the connection was lost".to_owned()).into()) })
     }
 
     fn quorum_wait(&self) -> Duration {
@@ -133,5 +135,23 @@ async fn one_deadline_covers_all_layouts_and_retries() {
         let started = Instant::now();
         assert_eq!(route(layouts).await[0].0, outcome);
         assert!(started.elapsed().abs_diff(limit) <= PAUSES[1], "{outcome:?}: {:?}", started.elapsed());
+    }
+}
+
+#[tokio::test]
+async fn a_call_in_a_session_is_sent_only_to_its_holder() {
+    let catalog = Catalog::local(Box::new(mnemon_store::SystemClock));
+    let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+    let (to, request) = (Destination::whole("t"), Arc::new(Request::Page { session: 1, page: 0 }));
+    let (sent, lost) = (Some(Outcome::Unknown), Some(Outcome::Rejected(Rejected::Unavailable)));
+    // Without a reply from any node, the router keeps trying until its deadline.
+    for (holder, expected) in [(Node::Other(2), [None, sent]), (Node::Own, [lost, lost])] {
+        let call = TableCall::new(table.clone(), to.clone(), request.clone(), Arc::clone(&table.schema()));
+        let call = call.pin_to(Some(holder));
+        for (node, expected) in [1, 2].into_iter().zip(expected) {
+            let reply =
+                call.run_on(Peer::new(Arc::new(TwoReplicas), node), Address::new(to.clone(), 1)).await;
+            assert_eq!(reply.as_ref().map(TableCall::outcome), expected, "{holder:?} on node {node}");
+        }
     }
 }

@@ -14,11 +14,12 @@ use serde::{Deserialize, Serialize};
 use super::retry::Touched;
 use super::retry_queues::ContestedRow;
 use super::run::TRANSFORMATION_PAUSE;
+use super::serve::IDLE_LIMIT;
 use super::{Attempt, Phase, Transaction};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::prepared::Prepared;
-use crate::remote::{Read, RemoteSession, Reply, Request, Write};
+use crate::remote::{Holder, Node, Read, RemoteSession, Reply, Request, Write};
 use crate::router::Destination;
 use crate::table::Table;
 use crate::table_version::TableVersion;
@@ -33,9 +34,10 @@ pub(crate) struct TransactionStep {
 }
 
 impl TransactionStep {
-    /// Whether the step opens a session. It is then repeatable, because each repetition opens a new session.
-    pub(crate) fn is_first(&self) -> bool {
+    /// Whether the step is safe to repeat: it opens a new session each time, or it only reads.
+    pub(crate) fn is_repeatable(&self) -> bool {
         matches!(self.session, StepSession::New { .. })
+            || matches!(self.action, Action::Read(_)) && self.marks.is_empty()
     }
 }
 
@@ -164,13 +166,13 @@ impl Transaction {
             let to = version.destination_of(&action)?;
             let turn = self.0.attempt.lock().bind(table, version, &to)?;
             let _turn = turn.lock().await;
-            let step = self.begin_step(version, Prepared::new(schema_epoch, action))?;
+            let (step, node) = self.begin_step(version, Prepared::new(schema_epoch, action))?;
             let marks = step.marks.len();
-            let reply = version.ask_at(to.clone(), Request::Transaction(step)).await;
+            let reply = version.ask_holder(to, node, Request::Transaction(step)).await;
             if version.is_dropped() {
                 return Err(TableError::NoTable(version.name()));
             }
-            let answer = self.0.attempt.lock().end_step(version, to, marks, reply);
+            let answer = self.0.attempt.lock().end_step(version, marks, reply);
             if matches!(answer, Err(TableError::Conflict)) {
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
             }
@@ -178,11 +180,12 @@ impl Transaction {
         })
     }
 
+    /// Returns the step, and the node that holds its session, if it is open.
     fn begin_step(
         &self,
         table: &TableVersion,
         action: Prepared<Action>,
-    ) -> Result<TransactionStep, TableError> {
+    ) -> Result<(TransactionStep, Option<Node>), TableError> {
         let mut attempt = self.0.attempt.lock();
         attempt.check_running()?;
         let is_outdated = table.copy().check_epoch(action.schema_epoch).is_err();
@@ -204,7 +207,8 @@ impl Transaction {
             deadline_ms: self.0.deadline_ms.min(u64::MAX >> 2),
         };
         let session = remote.session.as_ref().map_or(new, |session| StepSession::Open(session.id));
-        Ok(TransactionStep { session, marks: remote.marks.clone(), action: action.value })
+        let step = TransactionStep { session, marks: remote.marks.clone(), action: action.value };
+        Ok((step, remote.session.as_ref().map(RemoteSession::node)))
     }
 
     /// The error for a table outside the transaction's replication group: `CrossGroup`, or `Conflict` if the
@@ -259,15 +263,18 @@ impl Attempt {
     fn end_step(
         &mut self,
         table: &TableVersion,
-        to: Destination,
         marks: usize,
-        reply: Result<Reply, TableError>,
+        reply: Result<(Holder, Reply), TableError>,
     ) -> Result<Reply, TableError> {
+        let is_read_only = self.is_read_only();
         let Some(remote) = &mut self.remote else { return Err(TableError::NoTransaction) };
         remote.is_in_flight = false;
         let answer = match reply {
-            Ok(Reply::Session { id, reply }) => {
-                remote.session.get_or_insert_with(|| RemoteSession::new(table, to, id));
+            Ok((holder, Reply::Session { id, reply })) => {
+                remote.session.get_or_insert_with(|| {
+                    let session = RemoteSession::new(table, holder, id);
+                    if is_read_only { session.kept_alive(IDLE_LIMIT) } else { session }
+                });
                 remote.marks.drain(..marks.min(remote.marks.len()));
                 match *reply {
                     Reply::Refused(refusal) => Err(refusal.into_error(table.name(), &table.router.causes)),

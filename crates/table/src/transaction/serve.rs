@@ -13,8 +13,9 @@ use crate::remote::{Reply, Write};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// How long an attempt is kept between steps. After a longer pause, the caller runs its closure again.
-const IDLE_LIMIT: Duration = Duration::from_secs(60);
+/// How long an attempt is kept between steps. After a longer pause, the caller runs its closure again. The caller
+/// of a read-only attempt keeps it alive.
+pub(super) const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// The session of an attempt.
 struct ServedAttempt {
@@ -38,9 +39,7 @@ impl TableVersion {
                 let transaction = Transaction::begin(catalog.store(), read_only, deadline_ms);
                 transaction.join_group(&table).await?;
                 self.check_exists()?;
-                let idle_limit =
-                    IDLE_LIMIT.max(Duration::from_millis(if read_only { deadline_ms } else { 0 }));
-                self.open_session(ServedAttempt { transaction, savepoints: Mutex::default() }, idle_limit)?
+                self.open_session(ServedAttempt { transaction, savepoints: Mutex::default() }, IDLE_LIMIT)?
             }
         };
         // The step may be for another table of the group than the one that opened the session.
