@@ -10,6 +10,7 @@ mod consistent;
 mod contender;
 mod operations;
 mod remote;
+mod remote_turn;
 mod retry;
 mod retry_queues;
 mod run;
@@ -29,6 +30,7 @@ use attempt::Savepoint;
 pub(crate) use attempt::{Attempt, Phase};
 pub use contender::Contender;
 pub(crate) use remote::TransactionStep;
+pub(crate) use remote_turn::TurnRequest;
 use retry::Touched;
 pub(crate) use retry_queues::RetryQueues;
 pub use run::TransactionOptions;
@@ -95,7 +97,7 @@ impl Transaction {
         if let Some(remote) = &mut attempt.remote {
             return remote.touched();
         }
-        Touched { conflicted_on: attempt.conflicted_on.take(), all: attempt.touched() }
+        Touched { conflicted_on: attempt.conflicted_on.take(), all: attempt.touched(), site: None }
     }
 
     /// Locks the attempt, and returns it together with the table version that it reads. Fails if the attempt

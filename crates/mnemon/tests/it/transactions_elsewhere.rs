@@ -1,6 +1,7 @@
 //! Transactions from a node that has no replica of their tables.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use mnemon::{Error, Kind, Node, Placement, Table, TransactionOptions};
 use tokio::time::timeout;
@@ -27,6 +28,7 @@ async fn transactions_work_from_a_node_without_a_replica() {
     }
     concurrent_transfers_lose_nothing(near, far).await;
     a_read_only_transaction_sees_one_snapshot(near, far).await;
+    a_steady_writer_does_not_starve_a_transaction(far).await;
     a_search_in_a_partitioned_transaction_needs_a_hash_tag(&nodes).await;
     stop(nodes).await;
 }
@@ -111,6 +113,21 @@ async fn a_read_only_transaction_sees_one_snapshot(near: &Node, far: &Node) {
         tx.range(&accounts, ..).await
     });
     assert_eq!((seen.await, runs.get()), (Ok(before), 1));
+}
+
+async fn a_steady_writer_does_not_starve_a_transaction(far: &Node) {
+    let accounts = open(far, "accounts").await;
+    let options = TransactionOptions { deadline_ms: 30_000, ..TransactionOptions::default() };
+    let committed = far.transaction_with(options, async |tx| {
+        tx.read(&accounts, &7).await?;
+        // This write makes every attempt conflict, until the transaction's turn blocks it.
+        if let Ok(written) = timeout(Duration::from_millis(200), accounts.write(&(7, 0))).await {
+            written?;
+        }
+        tx.write(&accounts, &(7, 1)).await?;
+        tx.write(&accounts, &(8, 1)).await
+    });
+    assert_eq!((committed.await, accounts.read(&8).await), (Ok(()), Ok(Some((8, 1)))));
 }
 
 async fn a_search_in_a_partitioned_transaction_needs_a_hash_tag(nodes: &[Node]) {

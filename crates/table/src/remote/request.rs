@@ -15,7 +15,7 @@ use crate::router::Address;
 use crate::row_transfer::rows_of_page;
 use crate::schema::{AccessMode, Placement, Storage};
 use crate::table_version::TableInfo;
-use crate::transaction::TransactionStep;
+use crate::transaction::{TransactionStep, TurnRequest};
 use crate::transform::Column;
 
 /// A request as it travels to another node.
@@ -77,6 +77,8 @@ pub(crate) enum Request {
     },
     /// One step of a transaction: see `transaction/remote.rs`.
     Transaction(TransactionStep),
+    /// Blocks other writers of a transaction's rows: see `transaction/remote_turn.rs`.
+    TakeTurn(TurnRequest),
     /// Resets a session's idle time.
     KeepAlive {
         session: u64,
@@ -160,6 +162,7 @@ impl Request {
             | Self::TakeLease(_)
             | Self::CheckLease { .. }
             | Self::JoinQueue(_)
+            | Self::TakeTurn(_)
             | Self::KeepAlive { .. }
             | Self::Close { .. } => true,
         }
@@ -176,6 +179,7 @@ impl Request {
                 | Self::CheckLease { .. }
                 | Self::JoinQueue(_)
                 | Self::AwaitElement { .. }
+                | Self::TakeTurn(_)
                 | Self::KeepAlive { .. }
                 | Self::Close { .. }
         )

@@ -104,6 +104,7 @@ impl TableVersion {
             Request::JoinQueue(awaited) => self.join_queue(awaited).await,
             Request::AwaitElement { session } => self.await_element(*session).await,
             Request::Transaction(step) => self.run_transaction_step(step, epoch).await,
+            Request::TakeTurn(turn) => self.catalog()?.open_turn(self, turn).await,
             Request::KeepAlive { session } => Ok(Reply::Flag(self.router.sessions.keep_alive(*session))),
             Request::Close { session } => {
                 Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })

@@ -6,11 +6,14 @@
 //! again. A transaction uses exactly one partition, even if several happen to be on the same node, so that it keeps
 //! working after partitions move.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use mnemon_store::TableId;
 use mnemon_store::group::GROUPS_MAX;
 use serde::{Deserialize, Serialize};
 
+use super::remote_turn::AttemptSite;
 use super::retry::Touched;
 use super::retry_queues::ContestedRow;
 use super::run::TRANSFORMATION_PAUSE;
@@ -58,7 +61,10 @@ pub(super) enum Mark {
 pub(super) enum Action {
     Read(Read),
     Write(Write),
-    Commit,
+    /// `turn` is the session of the transaction's turn in the retry queues, if it has one.
+    Commit {
+        turn: Option<u64>,
+    },
 }
 
 /// Builds an action, which is needed only if the table is remote.
@@ -73,6 +79,8 @@ pub(crate) struct RemoteAttempt {
     session: Option<RemoteSession>,
     pub(super) marks: Vec<Mark>,
     touched: Vec<ContestedRow>,
+    /// See [`AttemptSite::names`].
+    names: BTreeMap<TableId, String>,
     has_writes: bool,
     /// Whether a step has been sent and has no reply. It stays set if the closure drops the step's future.
     is_in_flight: bool,
@@ -93,6 +101,7 @@ impl RemoteAttempt {
             session: None,
             marks: vec![Mark::Begin; depth],
             touched: Vec::new(),
+            names: BTreeMap::new(),
             has_writes: false,
             is_in_flight: false,
             turn: Arc::default(),
@@ -114,12 +123,14 @@ impl RemoteAttempt {
 
     /// The rows that the attempt has used. The replica does not report which of them has changed.
     pub(super) fn touched(&mut self) -> Touched {
-        Touched { conflicted_on: self.touched.first().cloned(), all: std::mem::take(&mut self.touched) }
+        let (all, names) = (std::mem::take(&mut self.touched), std::mem::take(&mut self.names));
+        let site = AttemptSite { table: self.table.clone(), to: self.to.clone(), names };
+        Touched { conflicted_on: all.first().cloned(), all, site: Some(site) }
     }
 
     /// Closes the session, after committing its writes if `commits` is set. Returns the commit, if there is one.
     /// Its result is `false` if the attempt must be repeated.
-    pub(super) fn end(&mut self, commits: bool) -> Option<Boxed<'static, bool>> {
+    pub(super) fn end(&mut self, commits: bool, turn: Option<u64>) -> Option<Boxed<'static, bool>> {
         let session = self.session.take();
         if !commits || !self.has_writes {
             return None;
@@ -128,7 +139,11 @@ impl RemoteAttempt {
             return Some(Box::pin(std::future::ready(Ok(false))));
         }
         let (session, marks) = (session?, std::mem::take(&mut self.marks));
-        let step = TransactionStep { session: StepSession::Open(session.id), marks, action: Action::Commit };
+        let step = TransactionStep {
+            session: StepSession::Open(session.id),
+            marks,
+            action: Action::Commit { turn },
+        };
         let committed = session.finish(Request::Transaction(step));
         Some(Box::pin(async move {
             match committed.await {
@@ -196,7 +211,7 @@ impl Transaction {
         let key = match &action.value {
             Action::Read(Read::Lookup(key)) => Some(table.key_bytes(key)),
             Action::Write(write) => Some(table.key_of(write)),
-            Action::Read(_) | Action::Commit => None,
+            Action::Read(_) | Action::Commit { .. } => None,
         };
         remote.touched.push((table.id(), key.map(Into::into)));
         remote.has_writes |= matches!(action.value, Action::Write(_));
@@ -235,7 +250,7 @@ impl TableVersion {
         Ok(of.destination(match action {
             Action::Read(read) => self.partition_of_read(of, read)?,
             Action::Write(write) => of.of_key_bytes(&self.key_of(write)),
-            Action::Commit => 0,
+            Action::Commit { .. } => 0,
         }))
     }
 }
@@ -253,8 +268,11 @@ impl Attempt {
         if self.is_unused() {
             self.remote = Some(Box::new(RemoteAttempt::new(version, to.clone(), self.depth)));
         }
-        match &self.remote {
-            Some(remote) if remote.covers(version, to) => Ok(remote.turn.clone()),
+        match &mut self.remote {
+            Some(remote) if remote.covers(version, to) => {
+                remote.names.entry(version.id()).or_insert_with(|| to.name().to_owned());
+                Ok(remote.turn.clone())
+            }
             _ => Err(self.refuse_other_place(table)),
         }
     }

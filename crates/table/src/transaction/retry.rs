@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::TableError;
+use crate::remote::RemoteSession;
 use crate::transaction::Attempt;
+use crate::transaction::remote_turn::AttemptSite;
 use crate::transaction::retry_queues::{ContestedRow, RetryQueues, RetryTurn, with_timeout};
 
 /// Number of conflicts after which a transaction queues for the rows it conflicted on.
@@ -28,18 +30,43 @@ pub(super) struct Retry<'c> {
     conflicts: u32,
     rows: BTreeSet<ContestedRow>,
     turn: Option<RetryTurn>,
+    /// The turn on the node that runs the attempts of a remote transaction. It is held only together with `turn`.
+    remote_turn: Option<Box<RemoteSession>>,
 }
 
 impl<'c> Retry<'c> {
     #[inline]
     pub(super) fn new(retry_queues: &'c Arc<RetryQueues>, deadline_ms: u64) -> Self {
         let (first_ms, rows, turn) = (None, BTreeSet::new(), None);
-        Self { retry_queues, deadline_ms, first_ms, waited_ms: 0, conflicts: 0, rows, turn }
+        Self {
+            retry_queues,
+            deadline_ms,
+            first_ms,
+            waited_ms: 0,
+            conflicts: 0,
+            rows,
+            turn,
+            remote_turn: None,
+        }
     }
 
     /// Whether this transaction is at the head of the retry queues of its rows.
     pub(super) fn has_turn(&self) -> bool {
         self.turn.is_some()
+    }
+
+    /// The session that holds the turn of a remote transaction.
+    pub(super) fn remote_turn(&self) -> Option<u64> {
+        self.remote_turn.as_ref().map(|session| session.id)
+    }
+
+    /// Records that a session holds this transaction's turn on `rows`.
+    pub(super) fn assume_turn(&mut self, rows: BTreeSet<ContestedRow>) {
+        (self.rows, self.turn) = (rows, Some(RetryTurn::default()));
+    }
+
+    fn release_turn(&mut self) {
+        (self.remote_turn, self.turn) = (None, None);
     }
 
     /// Runs one attempt to completion. If the deadline passes first, the transaction gives up its turn in
@@ -49,7 +76,7 @@ impl<'c> Retry<'c> {
         match with_timeout(self.left(), body.as_mut()).await {
             Some(answer) => answer,
             None => {
-                self.turn = None;
+                self.release_turn();
                 body.await
             }
         }
@@ -87,6 +114,10 @@ impl<'c> Retry<'c> {
             && let Some(turn) = &mut self.turn
         {
             turn.close();
+            if let Some(site) = touched.site {
+                let (held, wait) = (self.remote_turn.take(), self.left());
+                self.remote_turn = site.take_turn(held, &self.rows, wait).await;
+            }
         }
         Ok(())
     }
@@ -96,7 +127,7 @@ impl<'c> Retry<'c> {
     pub(super) async fn queue_for(&mut self, rows: BTreeSet<ContestedRow>) {
         // Release all rows and reacquire them in order. Waiting for one row while holding another could
         // deadlock.
-        self.turn = None;
+        self.release_turn();
         self.rows.extend(rows);
         if self.rows.len() > ROWS_MAX {
             self.rows = self.rows.iter().map(|(table, _)| (*table, None)).collect();
@@ -128,4 +159,6 @@ pub(super) struct Touched {
     pub(super) conflicted_on: Option<ContestedRow>,
     /// Everything that the attempt read or wrote.
     pub(super) all: Vec<ContestedRow>,
+    /// Set if the attempt was remote.
+    pub(super) site: Option<AttemptSite>,
 }

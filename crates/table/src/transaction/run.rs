@@ -9,6 +9,7 @@ use mnemon_store::{Applied, CommitResult, StoreError};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::transaction::remote_turn::HeldTurn;
 use crate::transaction::retry::Retry;
 use crate::transaction::retry_queues::ContestedRow;
 use crate::transaction::{Phase, Transaction};
@@ -96,12 +97,26 @@ impl Catalog {
     }
 
     /// Commits an attempt that this node has run for another node. Returns `false` if it must be retried.
-    pub(super) async fn commit_attempt(&self, handle: &Transaction) -> Result<bool, TableError> {
+    /// `turn` is the session that holds the transaction's turn.
+    pub(super) async fn commit_attempt(
+        &self,
+        handle: &Transaction,
+        turn: Option<u64>,
+    ) -> Result<bool, TableError> {
         let mut retry = Retry::new(&self.retry_queues, handle.0.deadline_ms);
+        if let Some(held) = turn.and_then(|turn| self.router.sessions.get::<HeldTurn>(turn)) {
+            retry.assume_turn(held.rows.clone());
+        }
         match self.end_attempt(handle, true, &retry) {
             AttemptEnd::Done => Ok(true),
             AttemptEnd::Conflicted => Ok(false),
-            AttemptEnd::Open(submitted) => self.settle(handle, *submitted, &mut retry).await,
+            AttemptEnd::Open(submitted) => {
+                // Waiting for other rows while holding these could deadlock.
+                if let (Submitted::Closed(_), Some(turn)) = (&*submitted, turn) {
+                    self.router.sessions.close(turn);
+                }
+                self.settle(handle, *submitted, &mut retry).await
+            }
         }
     }
 
@@ -111,7 +126,7 @@ impl Catalog {
         let has_conflicted = std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Conflicted;
         let open = |submitted| AttemptEnd::Open(Box::new(submitted));
         if let Some(remote) = &mut attempt.remote
-            && let Some(commit) = remote.end(has_succeeded && !has_conflicted)
+            && let Some(commit) = remote.end(has_succeeded && !has_conflicted, retry.remote_turn())
         {
             return open(Submitted::Elsewhere(commit));
         }

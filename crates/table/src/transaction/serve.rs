@@ -48,10 +48,10 @@ impl TableVersion {
         let answer = match &step.action {
             Action::Read(read) => served.transaction.reading(&table, |view, table| read.run(view, table)),
             Action::Write(write) => served.write(&table, write, epoch).await,
-            Action::Commit if self.router.sessions.close(id) => {
-                return catalog.commit_attempt(&served.transaction).await.map(Reply::Flag);
+            Action::Commit { turn } if self.router.sessions.close(id) => {
+                return catalog.commit_attempt(&served.transaction, *turn).await.map(Reply::Flag);
             }
-            Action::Commit => return Ok(Reply::NoSession),
+            Action::Commit { .. } => return Ok(Reply::NoSession),
         };
         let reply = match answer {
             // The caller has checked the group, so a table has moved during the attempt.
