@@ -24,25 +24,30 @@ impl Catalog {
             None if envelope.is_in_session => Ok(Reply::NoSession),
             None => return None,
         };
-        let session = if let Ok(Reply::Session { id, .. }) = &reply { Some(*id) } else { None };
-        let encode = |reply: Reply| to_record(&(reply,)).map(Record::into_bytes);
-        let cause = match encode(reply.unwrap_or_else(|refused| Reply::Refused(refused.into()))) {
-            Ok(bytes) if bytes.len() <= max_bytes => return Some(bytes),
-            Ok(bytes) => format!(
-                "the reply has {} bytes, but the limit between nodes is {max_bytes}; request less data, or use \
-                 a node that has the table",
-                bytes.len()
-            ),
-            Err(cause) => cause.to_string(),
-        };
-        let mut refusal = Reply::Refused(RemoteError::Other(cause));
-        if let Some(id) = session {
-            // The caller must still learn that the step has run.
-            refusal = Reply::Session { id, reply: Box::new(refusal) };
-        }
-        // A message of this length always fits in a record.
-        Some(encode(refusal).unwrap_or_default())
+        Some(encode_reply(reply, max_bytes))
     }
+}
+
+/// Encodes a reply, or an error if the reply would exceed `max_bytes`.
+fn encode_reply(reply: Result<Reply, TableError>, max_bytes: usize) -> Vec<u8> {
+    let session = if let Ok(Reply::Session { id, .. }) = &reply { Some(*id) } else { None };
+    let encode = |reply: Reply| to_record(&(reply,)).map(Record::into_bytes);
+    let cause = match encode(reply.unwrap_or_else(|refused| Reply::Refused(refused.into()))) {
+        Ok(bytes) if bytes.len() <= max_bytes => return bytes,
+        Ok(bytes) => format!(
+            "the reply has {} bytes, but the limit between nodes is {max_bytes}; request less data, or use \
+             a node that has the table",
+            bytes.len()
+        ),
+        Err(cause) => cause.to_string(),
+    };
+    let mut refusal = Reply::Refused(RemoteError::Other(cause));
+    if let Some(id) = session {
+        // The caller must still learn that the step has run.
+        refusal = Reply::Session { id, reply: Box::new(refusal) };
+    }
+    // A message of this length always fits in a record.
+    encode(refusal).unwrap_or_default()
 }
 
 impl Table {
@@ -145,3 +150,6 @@ impl Read {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;
