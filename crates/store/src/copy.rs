@@ -88,9 +88,11 @@ pub struct TableReplica {
     /// Whether the replica is loading, damaged or write-locked.
     pub(crate) gate: Gate,
     /// The row count, maintained only for tables with size limits. Other tables sum their shards on demand.
-    entries: AtomicI64,
+    pub(crate) entries: AtomicI64,
     /// The total size of the rows, maintained only for tables with size limits.
     bytes: AtomicI64,
+    /// The number of shards that eviction has sampled, from which it derives the next sample.
+    pub(crate) shards_sampled: AtomicU64,
     /// The buffer that reports reads to other replicas. `None` for a local or unbounded table.
     pub(crate) read_hints: Option<Arc<HintBuffer>>,
     /// Cached totals over all shards.
@@ -155,6 +157,7 @@ impl TableReplica {
             gate: Gate::new(counters.closed.clone()),
             entries: AtomicI64::new(0),
             bytes: AtomicI64::new(0),
+            shards_sampled: AtomicU64::new(0),
             totals: CachedTotals::new(counters.clone()),
             definition: ArcSwap::default(),
             last_logged: AtomicU64::new(0),
@@ -390,25 +393,6 @@ impl TableReplica {
             })
         };
         over(&self.entries, self.spec.max_entries, rows) || over(&self.bytes, self.spec.max_bytes, bytes)
-    }
-
-    /// Picks a row to evict after the key `near` was written, from that key's shard or the next non-empty
-    /// one. Picks `near` itself only if there is no other row. A caller that does not remove the row must
-    /// call [`TableReplica::keep`].
-    #[must_use]
-    pub fn victim(&self, near: &[u8]) -> Option<Row> {
-        let near = self.at(near);
-        let first = self.shard_of(near);
-        let mut shards = (0..self.shards.len()).map(|step| &self.shards[(first + step) % self.shards.len()]);
-        shards
-            .find_map(|shard| shard.write().victim(Some(near)))
-            .or_else(|| self.shards[first].write().victim(None))
-    }
-
-    /// Notifies the eviction policy that a victim was not removed.
-    pub fn keep(&self, key: &[u8]) {
-        let at = self.at(key);
-        self.shard(at).write().keep(at);
     }
 
     /// Returns the rows of one shard that have expired at `now_ms`, earliest first.

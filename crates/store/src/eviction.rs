@@ -1,6 +1,7 @@
 //! Eviction from full tables. The only policy is [`S3Fifo`], which runs per shard of a bounded table.
 
 mod s3fifo;
+mod victim;
 
 pub(crate) use s3fifo::{Probe, S3Fifo};
 

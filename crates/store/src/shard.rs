@@ -18,6 +18,9 @@ pub(crate) struct Shard {
     pub(crate) rows: Versioned,
     expiry: ExpiryQueue,
     policy: Option<Policy>,
+    /// The number of victims that have not been removed or kept yet. Any removal decrements it, so it may be
+    /// too low, but a victim whose removal was lost does not count forever.
+    pending_victims: usize,
     pub(crate) leases: Leases,
     /// Bytes of the rows, as [`Row::memory`] counts them.
     bytes: usize,
@@ -47,14 +50,14 @@ impl ClearedShard {
 impl Shard {
     pub(crate) fn new(rows: Rows, policy: Option<Policy>) -> Self {
         let (expiry, leases) = (ExpiryQueue::default(), Leases::default());
-        Self { rows: Versioned::new(rows), expiry, policy, leases, bytes: 0 }
+        Self { rows: Versioned::new(rows), expiry, policy, pending_victims: 0, leases, bytes: 0 }
     }
 
     /// Creates the single shard of a disk-only table from its rows, expiry queue and size.
     pub(crate) fn disc_table(rows: DiscOnlyRows, expiry: DiscOnlyRows, bytes: usize) -> Self {
         let rows = Versioned::new(Rows::DiscOnly(Box::new(rows)));
         let expiry = ExpiryQueue::DiscOnly(Box::new(expiry));
-        Self { rows, expiry, policy: None, leases: Leases::default(), bytes }
+        Self { rows, expiry, policy: None, pending_victims: 0, leases: Leases::default(), bytes }
     }
 
     /// Returns the row map and the expiry map of a disk-only shard.
@@ -82,6 +85,11 @@ impl Shard {
 
     pub(crate) fn len(&self) -> usize {
         self.rows.rows.len()
+    }
+
+    /// The number of rows that will remain once the pending victims are removed.
+    pub(crate) fn len_after_evictions(&self) -> usize {
+        self.len().saturating_sub(self.pending_victims)
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -162,6 +170,7 @@ impl Shard {
         let old = self.rows.remove(at, keeping, version)?;
         self.bytes = self.bytes.saturating_sub(old.memory());
         self.expiry.remove(&old);
+        self.pending_victims = self.pending_victims.saturating_sub(1);
         let rows = &self.rows.rows;
         match &mut self.policy {
             Some(Policy::Hashed(queues)) => queues.prune(rows.len(), |hash| find_hash(rows, *hash).is_some()),
@@ -192,6 +201,7 @@ impl Shard {
         }
         if let Some(policy) = &mut self.policy {
             policy.clear();
+            self.pending_victims = 0;
         }
         ClearedShard { rows: self.rows.clear(keeping, version, bytes), expiry: self.expiry.take() }
     }
@@ -224,7 +234,7 @@ impl Shard {
             (Some(row), Some(spared)) if row.key() == spared.key => Probe::Protected,
             (Some(row), _) => Probe::Heat(row.heat()),
         };
-        match self.policy.as_mut()? {
+        let victim = match self.policy.as_mut()? {
             Policy::Hashed(queues) => {
                 let hash = queues.victim(
                     |hash| probe(find_hash(rows, *hash)),
@@ -237,7 +247,9 @@ impl Shard {
                     .victim(|key| probe(find_key(rows, key)), |key, heat| cool(find_key(rows, key), heat))?;
                 find_key(rows, &key).cloned()
             }
-        }
+        }?;
+        self.pending_victims += 1;
+        Some(victim)
     }
 
     /// Returns a row to the eviction queue after it was selected for eviction but not removed.
@@ -246,6 +258,7 @@ impl Shard {
             && let Some(policy) = &mut self.policy
         {
             policy.inserted(at);
+            self.pending_victims = self.pending_victims.saturating_sub(1);
         }
     }
 }
