@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mnemon::backup::{Mode, RestorePlan};
 use mnemon::query::{Pattern, Slot};
-use mnemon::{Durability, Error, Event, Kind, Load, Node, Placement, Subscription, Table, Term};
+use mnemon::{Consistency, Durability, Error, Event, Kind, Load, Node, Placement, Subscription, Table, Term};
 use mnemon_table::schema::{AttributeType, Schema, Storage};
 use mnemon_table::{CopyChange, Reshape};
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::cluster::{cluster, stop};
-use crate::processes::LIMIT;
+use crate::processes::{LIMIT, all_up};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Cart {
@@ -155,6 +155,61 @@ async fn a_remote_fetch_shares_one_load_and_drops_it_after_a_delete() {
     finish_fresh.send(cart(2, "fresh", 1)).unwrap();
     assert_eq!(fresh.await.unwrap(), Ok(cart(2, "fresh", 1)));
     assert_eq!(near.read(&2).await, Ok(Some(cart(2, "fresh", 1))));
+    stop(nodes).await;
+}
+
+/// Waits until each of the `copies` replicas of an eventual table or partition has the others' changes.
+async fn converge(nodes: &[Node], name: &str, copies: usize) {
+    for catalog in nodes.iter().map(Node::catalog) {
+        if catalog.remote_group(name).is_none() {
+            let replica = catalog.table(name).unwrap();
+            assert_eq!(catalog.wait_for_copies(&replica, copies - 1, Some(LIMIT)).await, copies - 1);
+        }
+    }
+}
+
+/// Loads keys on each node of an eventual table while each other node changes them.
+async fn check_eventual_loads(nodes: &[Node], tables: &[Table<Cart>], name: &str, copies: usize) {
+    let pairs = [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)];
+    let changes = [(false, false), (false, true), (true, false), (true, true)];
+    let cases = pairs.into_iter().flat_map(|pair| changes.map(|change| (pair, change)));
+    for (id, ((loader, writer), (writes, deletes))) in (0..).zip(cases) {
+        let (finish, fetch) = start_load(&tables[loader], id).await;
+        let mut expected = Some(cart(id, "loaded", 1));
+        if writes {
+            tables[writer].write(&cart(id, "written", 1)).await.unwrap();
+            converge(nodes, name, copies).await;
+            expected = Some(cart(id, "written", 1));
+        }
+        if deletes {
+            tables[writer].delete(&id).await.unwrap();
+            converge(nodes, name, copies).await;
+            expected = None;
+        }
+        finish.send(cart(id, "loaded", 1)).unwrap();
+        fetch.await.unwrap().unwrap();
+        converge(nodes, name, copies).await;
+        for table in tables {
+            let case = (name, loader, writer, writes, deletes);
+            assert_eq!(table.read(&id).await.unwrap(), expected, "{case:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_eventual_table_drops_a_load_after_a_change_on_another_node() {
+    let nodes = cluster("eventual_fetch", 3).await;
+    all_up(&nodes).await;
+    let (mut whole, mut partitioned) = (Vec::new(), Vec::new());
+    for node in &nodes {
+        let open = |name: &str| node.open_or_create::<Cart>(name).consistency(Consistency::Eventual);
+        whole.push(open("whole").await.unwrap());
+        // One node has no replica of the partition.
+        partitioned.push(open("partitioned").partitioned(1).copies(Placement::Count(2)).await.unwrap());
+    }
+    check_eventual_loads(&nodes, &whole, "whole", 3).await;
+    let partition = nodes[0].catalog().partitions_of("partitioned").unwrap().destination(0);
+    check_eventual_loads(&nodes, &partitioned, partition.name(), 2).await;
     stop(nodes).await;
 }
 
