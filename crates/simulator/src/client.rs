@@ -1,5 +1,6 @@
-//! Clients for a node's Redis and HTTP ports. They run on the node's machine.
+//! Clients for a node's Redis port, HTTP port and table handles. They run on the node's machine.
 
+pub(crate) mod embedded;
 pub(crate) mod http;
 mod resp;
 

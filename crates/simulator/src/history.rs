@@ -46,6 +46,12 @@ pub(crate) enum Action {
     Expire(u64),
     /// Checks whether a row with a TTL exists.
     Exists(bool),
+    /// Returns a cached or a loaded value.
+    Fetch(u64),
+    /// Loads this value for a fetch. The call starts when the loader does.
+    Load(u64),
+    /// Overwrites or deletes a cached value.
+    Invalidate,
 }
 
 /// A part of a transaction, with the number of its list.

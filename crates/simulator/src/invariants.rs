@@ -8,6 +8,7 @@ mod counters;
 pub(crate) mod durability;
 pub(crate) mod events;
 mod expiry;
+mod fetches;
 pub(crate) mod leftovers;
 mod linearizability;
 pub(crate) mod no_crashes;
@@ -40,6 +41,8 @@ pub enum Invariant {
     Queues,
     /// A row exists until its TTL has passed, and no longer.
     Expiry,
+    /// A value whose load began before an acknowledged write or delete of its key is not cached.
+    Fetches,
     /// A subscriber receives every change, unless it is told that it has lagged. Only a drop ends its
     /// subscription.
     Events,
@@ -93,6 +96,7 @@ pub(crate) fn check_history(cluster: &Cluster) {
         (Invariant::Counters, counters::check),
         (Invariant::Serializability, serializability::check),
         (Invariant::Queues, queues::check),
+        (Invariant::Fetches, fetches::check),
     ];
     for table in &cluster.tables {
         for calls in cluster.history.by_key(table, false) {

@@ -43,7 +43,11 @@ pub const ALL: &[Known] = &[
 /// has expired early.
 fn table_with_wrong_rows(violation: &Violation) -> Option<&str> {
     let has_wrong_rows = match violation.invariant {
-        Invariant::Linearizability | Invariant::Durability | Invariant::Counters => true,
+        Invariant::Linearizability
+        | Invariant::Durability
+        | Invariant::Counters
+        | Invariant::Serializability
+        | Invariant::Fetches => true,
         Invariant::Expiry => violation.message.contains("Exists(false)"),
         _ => false,
     };

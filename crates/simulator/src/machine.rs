@@ -13,7 +13,7 @@ pub(crate) mod socket;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use clock::Clocks;
@@ -22,6 +22,7 @@ use network::Network;
 use process::Process;
 use tokio::sync::oneshot;
 
+use crate::client::embedded::ProgramSlot;
 use crate::node::{self, Exit, Launch};
 
 /// One machine of the cluster.
@@ -29,6 +30,7 @@ pub(crate) struct Machine {
     pub(crate) index: usize,
     pub(crate) disk: Rc<Disk>,
     pub(crate) clocks: Arc<Clocks>,
+    pub(crate) program: ProgramSlot,
     network: Rc<Network>,
     process: RefCell<Option<Process>>,
     /// Asks the process to shut down.
@@ -50,6 +52,7 @@ impl Machine {
             index,
             disk: Rc::new(disk),
             clocks: Arc::default(),
+            program: Arc::default(),
             network,
             process: RefCell::default(),
             terminate: Cell::default(),
@@ -71,9 +74,23 @@ impl Machine {
     pub(crate) fn start(&self, launch: Launch) {
         let (terminate, terminated) = oneshot::channel();
         self.terminate.set(Some(terminate));
-        let main = node::main(launch, self.clocks.clone(), terminated);
+        let main = node::main(launch, self.clocks.clone(), self.program.clone(), terminated);
         let process = Process::start(self.index, self.network.clone(), &self.disk, &self.clocks, main);
         *self.process.borrow_mut() = Some(process);
+    }
+
+    /// Runs `work` as a task of the process. Returns `None` if there is no process, or if it ends first.
+    pub(crate) async fn execute<F>(&self, work: F) -> Option<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        let (task, mut lifetime) = self.process.borrow().as_ref()?.spawn(work);
+        tokio::select! {
+            biased;
+            output = task => output.ok(),
+            _ = lifetime.changed() => None,
+        }
     }
 
     /// Sends the equivalent of SIGTERM.
@@ -88,6 +105,7 @@ impl Machine {
     pub(crate) fn kill(&self) {
         if let Some(process) = self.process.take() {
             process.abandon();
+            *self.program.lock() = Weak::new();
             self.network.close_sockets(self.index);
             self.disk.unlock_all();
         }

@@ -1,7 +1,7 @@
 //! The program that each machine runs: a node with the same life cycle as `mnemon serve`.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_node::{Durability, Node, NodeError};
@@ -9,6 +9,7 @@ use mnemon_table::schema::{Consistency, Placement, parse_attributes};
 use mnemon_table::{Catalog, TableError};
 use tokio::sync::oneshot;
 
+use crate::client::embedded::{Program, ProgramSlot};
 use crate::machine::clock::Clocks;
 use crate::scenario::{Settings, Storage, TableSpec};
 use crate::workloads::ATTRIBUTES;
@@ -44,7 +45,12 @@ pub(crate) enum Exit {
 }
 
 /// Runs a node until it fails, leaves its cluster or is terminated.
-pub(crate) async fn main(launch: Launch, clocks: Arc<Clocks>, terminated: oneshot::Receiver<()>) -> Exit {
+pub(crate) async fn main(
+    launch: Launch,
+    clocks: Arc<Clocks>,
+    slot: ProgramSlot,
+    terminated: oneshot::Receiver<()>,
+) -> Exit {
     let create = launch.create.clone();
     let node = match start(launch, clocks).await {
         Ok(node) => node,
@@ -53,12 +59,16 @@ pub(crate) async fn main(launch: Launch, clocks: Arc<Clocks>, terminated: onesho
     for table in create {
         tokio::spawn(create_table(node.catalog().clone(), table));
     }
+    let program = Arc::new(Program::new(node.catalog().clone()));
+    *slot.lock() = Arc::downgrade(&program);
     let exit = tokio::select! {
         Err(cause) = node.loaded() => Exit::Failed(cause.to_string()),
         cause = node.failed() => Exit::Failed(cause),
         () = node.left() => Exit::Left,
         _ = terminated => Exit::Stopped,
     };
+    *slot.lock() = Weak::new();
+    drop(program);
     node.shutdown().await;
     exit
 }

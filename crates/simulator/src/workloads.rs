@@ -1,6 +1,7 @@
 //! Client workloads. Each table has one client on each node, which picks a workload for every call.
 
 mod counters;
+mod handles;
 mod lists;
 mod rows;
 pub(crate) mod subscriptions;
@@ -39,6 +40,12 @@ pub enum Workload {
     Expiry,
     /// Subscribes to the changes of a table.
     Subscriptions,
+    /// Reads and overwrites the registers through a table handle in the node's process.
+    HandleRegisters,
+    /// Appends to and reads several lists in a closure transaction on such a handle.
+    ClosureTransactions,
+    /// Fetches, overwrites and deletes a cached key through such a handle.
+    Fetches,
 }
 
 impl Workload {
@@ -51,6 +58,9 @@ impl Workload {
         Self::BlockingPops,
         Self::Expiry,
         Self::Subscriptions,
+        Self::HandleRegisters,
+        Self::ClosureTransactions,
+        Self::Fetches,
     ];
 
     /// Whether a [`TableClient`] can run this on the table.
@@ -60,6 +70,8 @@ impl Workload {
             Self::Transactions | Self::Scripts | Self::BlockingPops => {
                 table.database().is_some() && !table.is_eventual()
             }
+            Self::HandleRegisters | Self::Fetches => table.database().is_none(),
+            Self::ClosureTransactions => table.database().is_none() && !table.is_eventual(),
             Self::Subscriptions => false,
         }
     }
@@ -119,12 +131,15 @@ impl TableClient {
             Workload::Registers => self.read_register(number).await.map(drop),
             Workload::Counters if is_write => self.increment(number).await,
             Workload::Counters => self.read_counter(number).await.map(drop),
-            Workload::Transactions => self.random_transaction(false).await,
+            Workload::Transactions | Workload::ClosureTransactions => self.random_transaction(false).await,
             Workload::Scripts => self.random_transaction(true).await,
             Workload::BlockingPops if is_write => self.push().await,
             Workload::BlockingPops => self.pop().await,
             Workload::Expiry if is_write => self.write_expiring().await,
             Workload::Expiry => self.check_expiring().await,
+            Workload::HandleRegisters => self.access_register(number, is_write).await,
+            Workload::Fetches if is_write => self.invalidate().await,
+            Workload::Fetches => self.fetch().await,
             Workload::Subscriptions => Ok(()),
         }
     }
@@ -137,7 +152,10 @@ impl TableClient {
             values.push(self.read_register(number).await?);
             values.push(Some(self.read_counter(number).await?));
         }
-        if Workload::Transactions.suits(self.table()) {
+        if Workload::BlockingPops.suits(self.table()) {
+            self.read_queue().await?;
+        }
+        if !self.table().is_eventual() {
             self.read_all_lists().await?;
         }
         Ok(values)

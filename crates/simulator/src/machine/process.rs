@@ -10,7 +10,8 @@ use std::time::Duration;
 use mnemon_disc::volume;
 use mnemon_platform::simulation::{self, BoxFuture, Connection, Listener, Simulation};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
 
 use super::clock::Clocks;
 use super::disk::Disk;
@@ -25,6 +26,8 @@ pub(super) struct Process {
     exit: oneshot::Receiver<Exit>,
     /// How long the process has been paused.
     behind: Duration,
+    /// Closed when the process ends. The tasks of an abandoned runtime never report that themselves.
+    lifetime: watch::Sender<()>,
 }
 
 /// The system calls of a process.
@@ -51,7 +54,16 @@ impl Process {
         let (exited, exit) = oneshot::channel();
         runtime.spawn(async move { exited.send(main.await) });
         let system = Rc::new(System { machine, network, disk: disk.clone(), clocks: clocks.clone() });
-        Self { runtime, system, exit, behind: Duration::ZERO }
+        Self { runtime, system, exit, behind: Duration::ZERO, lifetime: watch::Sender::new(()) }
+    }
+
+    /// Adds a task. Also returns a channel that is closed when the process ends.
+    pub(super) fn spawn<F>(&self, work: F) -> (JoinHandle<F::Output>, watch::Receiver<()>)
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        (self.runtime.spawn(work), self.lifetime.subscribe())
     }
 
     /// Runs the process for one tick, and returns the reason if it has exited.

@@ -42,6 +42,9 @@ impl TableClient {
         mut accesses: Vec<ListAccess>,
         is_script: bool,
     ) -> Result<(), Failure> {
+        if self.table().database().is_none() {
+            return self.closure_transaction(call, accesses).await;
+        }
         let (keys, values): (Vec<String>, Vec<String>) = accesses
             .iter()
             .map(|access| match access {
@@ -86,12 +89,15 @@ impl TableClient {
         self.record(call, result.map(|reply| numbers(&reply).pop()), Action::Pop).map(drop)
     }
 
-    /// Reads the queue, and every list that transactions have used in the current era.
-    pub(super) async fn read_all_lists(&mut self) -> Result<(), Failure> {
+    pub(super) async fn read_queue(&mut self) -> Result<(), Failure> {
         let call = self.begin("queue");
-        let era = call.era;
         let result = self.client.call(&format!("LRANGE {} 0 -1", call.key)).await;
-        self.record(call, result.map(|reply| numbers(&reply)), Action::Remainder)?;
+        self.record(call, result.map(|reply| numbers(&reply)), Action::Remainder).map(drop)
+    }
+
+    /// Reads every list that transactions have used in the current era.
+    pub(super) async fn read_all_lists(&mut self) -> Result<(), Failure> {
+        let era = self.table().era();
         let keys: BTreeSet<String> = (self.cluster.history.calls().iter())
             .filter(|call| call.table == self.table().name && call.era == era)
             .filter(|call| matches!(call.action, Action::Transaction(_)))
