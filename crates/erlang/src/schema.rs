@@ -190,10 +190,10 @@ fn parse_unsigned(term: &Term, what: &str) -> Result<u64, ErrorReply> {
 /// The equivalent of `mnesia:table_info`, as a map. The sizes cover the whole table.
 ///
 /// # Errors
-/// `NoTable`, `NoQuorum`, `Loading`.
+/// `NoTable` or `NoQuorum` for a remote or partitioned table.
 pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, TableError> {
     let table = catalog.open_anywhere(name).await?;
-    let info = table.current_info().await?;
+    let info = table.info_anywhere().await?;
     let schema = table.schema();
     let atoms = |names: Vec<&str>| Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()));
     let word = |word: String| Term::try_atom(word).unwrap_or(Term::nil());

@@ -110,8 +110,8 @@ impl TableVersion {
         self.info_cache.lock().latest.as_ref().map_or(TableInfo::EMPTY, |(_, info)| info.clone())
     }
 
-    /// Like [`info`](Self::info), for the whole table on whichever nodes store it. Each replica first catches up,
-    /// as for a read. Sends one request per partition, and updates the cached statistics.
+    /// Like [`info_anywhere`](Self::info_anywhere), but a local replica first catches up, as for a read. Also
+    /// updates the cached statistics.
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`, `Loading`.

@@ -17,7 +17,7 @@ use crate::object::Object;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
 use crate::remote::{Read, Request};
-use crate::table_version::TableVersion;
+use crate::table_version::{TableInfo, TableVersion};
 use crate::view::SnapshotView;
 use mnemon_store::Kind;
 
@@ -36,6 +36,15 @@ impl TableVersion {
         }
         self.check_exists()?;
         Ok(self.size() as u64)
+    }
+
+    /// Like [`info`](Self::info), for the whole table on whichever nodes store it. Sends one request per
+    /// partition.
+    ///
+    /// # Errors
+    /// `NoTable`, `NoQuorum`.
+    pub async fn info_anywhere(&self) -> Result<TableInfo, TableError> {
+        if self.is_remote() { self.ask(Request::Info).await?.info() } else { Ok(self.info()) }
     }
 
     /// The record under a key; in a bag, its first.
