@@ -191,12 +191,10 @@ impl Fetch {
                     let cache = settings.store(StoreKind::Disc).open(&node).await.map_err(refused)?;
                     return Ok((cache, Some(node)));
                 }
-                Err(StartError::DataInUse(_)) => {
-                    output::note(&format!(
-                        "responses will not be saved: another `mnemon fetch` is using {}; concurrent commands can share a node with --connect",
-                        directory.display()
-                    ));
-                }
+                Err(cause @ StartError::Data(_)) => output::note(&format!(
+                    "responses will not be saved: {cause} (if another `mnemon fetch` is using it, both can share a \
+                     node with --connect)"
+                )),
                 Err(cause) => {
                     output::note(&format!("responses will not be saved: {cause}"));
                 }

@@ -102,7 +102,7 @@ impl Disc {
     /// [`Disc::load`]. Blocks.
     ///
     /// # Errors
-    /// `DataInUse`: another node is using the directory. `Data`: it is damaged, or an I/O error occurred.
+    /// `Data`: the directory is in use by another node or is damaged, or an I/O error occurred.
     pub(crate) fn open(
         path: &Path,
         config: StoreConfig,
@@ -378,10 +378,7 @@ fn log_emptied_tables(catalog: &Catalog) {
 }
 
 fn data(cause: DiscError) -> NodeError {
-    match cause {
-        locked @ DiscError::Locked(_) => NodeError::DataInUse(locked.to_string()),
-        other => NodeError::Data(other.to_string()),
-    }
+    NodeError::Data(cause.to_string())
 }
 
 /// Returns random bytes derived from the standard library's `RandomState` keys.

@@ -17,9 +17,6 @@ pub enum NodeError {
     /// The data directory cannot be used.
     #[error("cannot use the data directory: {0}")]
     Data(String),
-    /// Another node is using the data directory.
-    #[error("cannot use the data directory: {0}")]
-    DataInUse(String),
     /// A pending restore failed during startup.
     #[error(
         "the pending restore failed: {0}; to start without it, remove the file restore-pending from the \
