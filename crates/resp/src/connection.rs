@@ -201,6 +201,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let Some(answer) = self.wait_while_connected(answering).await? else {
                         return self.close_gracefully().await;
                     };
+                    self.session.require_fresh_rows();
                     let Some(first) = self.deliver(answer).await? else { return self.overflow() };
                     self.session.touch_rows();
                     if !self.wait_until_durable(first).await? {
@@ -228,6 +229,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                             return self.close_gracefully().await;
                         }
                     }
+                    self.session.replies_arrived();
                 }
                 BatchEnd::Long(answer) => {
                     // No further disk sync is needed: the batch's sync already covered the data in this reply.

@@ -10,6 +10,7 @@ mod backpressure;
 mod cached_clock;
 mod exec;
 mod following;
+mod freshness;
 mod guard;
 mod listening;
 mod lookahead;
@@ -34,6 +35,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::task::Waker;
 
+use futures_util::future::Either;
 use mnemon_store::{CommitResult, Op, Outcome};
 use mnemon_table::{SubscriptionStart, Table, epoch_checks};
 
@@ -53,14 +55,14 @@ use cached_clock::CachedClock;
 use exec::Queue;
 use following::TableSubscription;
 pub(crate) use following::{NewSubscription, table_of_channel};
+pub use freshness::CatchUpFuture;
+use freshness::Freshness;
 use guard::Decider;
 pub(crate) use guard::{TOO_MANY_CONFLICTS, origin};
 use listening::Listening;
 use lookups::Lookups;
 use partition_pipeline::InFlight;
 use rejected_commands::check_subcommand;
-pub use replicated_tables::CatchUpFuture;
-use replicated_tables::Freshness;
 pub(crate) use reply_mode::ReplyMode;
 pub(crate) use scripts::ScriptContext;
 use settling::{settle_many, settle_one};
@@ -69,6 +71,9 @@ use watching::Watches;
 
 /// A pending reply. It does not borrow the session.
 pub type PendingReply = Pin<Box<dyn Future<Output = Answer> + Send>>;
+
+/// The reply of a command that has started, which may be ready.
+pub(crate) type Started = Either<std::future::Ready<Answer>, PendingReply>;
 
 /// The result of executing a command.
 pub enum Execution {
@@ -242,15 +247,24 @@ impl Session {
 
     /// Runs one command, and waits for its answer.
     pub(crate) async fn answer(&mut self, args: Args<'_>) -> Answer {
-        self.answer_with(|session| session.execute(args)).await
+        let answer = self.start(args).await.await;
+        self.require_fresh_rows();
+        answer
     }
 
-    /// Calls `execute`, again after each catch-up that it needs, and waits for its answer.
-    async fn answer_with(&mut self, mut execute: impl FnMut(&mut Self) -> Execution) -> Answer {
+    /// Starts one command. The session can start another while the reply is pending.
+    pub(crate) async fn start(&mut self, args: Args<'_>) -> Started {
+        self.start_with(|session| session.execute(args)).await
+    }
+
+    /// Calls `execute`, again after each catch-up that it needs, and returns the command's reply.
+    async fn start_with(&mut self, mut execute: impl FnMut(&mut Self) -> Execution) -> Started {
         loop {
             match execute(self) {
-                Execution::Done(answer) => return answer,
-                Execution::Later(answering) | Execution::Waiting(answering) => return answering.await,
+                Execution::Done(answer) => return Either::Left(std::future::ready(answer)),
+                Execution::Later(answering) | Execution::Waiting(answering) => {
+                    return Either::Right(answering);
+                }
                 Execution::Behind(caught_up) => {
                     let caught_up = caught_up.await;
                     self.caught_up(caught_up);

@@ -3,11 +3,12 @@
 //! Invariants: the number of entries is bounded, as are the arguments and bytes per entry. Passwords are
 //! never logged.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-use crate::protocol::{Args, Reply};
+use crate::protocol::{Args, ArgsBuf, Reply};
 
 /// Maximum number of arguments per entry. The last may state how many were omitted.
 const MAX_ARGS: usize = 32;
@@ -91,27 +92,26 @@ impl SlowLog {
 }
 
 /// Abbreviates and redacts a command's arguments for an entry.
-pub(crate) fn shorten(args: Args<'_>) -> Vec<Vec<u8>> {
+pub(crate) fn shorten(args: Args<'_>) -> ArgsBuf {
     let secret_from = secret_from(args);
     let shown = if args.len() > MAX_ARGS { MAX_ARGS - 1 } else { args.len() };
-    let mut kept: Vec<Vec<u8>> = args
-        .iter()
+    let redact =
+        |(place, arg)| if place >= secret_from { Cow::Borrowed(&b"(redacted)"[..]) } else { cut(arg) };
+    let omitted = (args.len() > shown).then(|| format!("... ({} more arguments)", args.len() - shown));
+    args.iter()
         .enumerate()
         .take(shown)
-        .map(|(place, arg)| if place >= secret_from { b"(redacted)".to_vec() } else { cut(arg) })
-        .collect();
-    if args.len() > shown {
-        kept.push(format!("... ({} more arguments)", args.len() - shown).into_bytes());
-    }
-    kept
+        .map(redact)
+        .chain(omitted.map(|text| text.into_bytes().into()))
+        .collect()
 }
 
-fn cut(arg: &[u8]) -> Vec<u8> {
+fn cut(arg: &[u8]) -> Cow<'_, [u8]> {
     match arg.split_at_checked(MAX_ARG_LEN) {
         Some((head, rest)) if !rest.is_empty() => {
-            [head, format!("... ({} more bytes)", rest.len()).as_bytes()].concat()
+            [head, format!("... ({} more bytes)", rest.len()).as_bytes()].concat().into()
         }
-        _ => arg.to_vec(),
+        _ => arg.into(),
     }
 }
 
@@ -130,11 +130,10 @@ fn secret_from(args: Args<'_>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::ArgsBuf;
 
     fn shortened(words: &[&str]) -> Vec<String> {
         let args: ArgsBuf = words.iter().collect();
-        shorten(args.as_args()).into_iter().map(|arg| String::from_utf8(arg).unwrap()).collect()
+        shorten(args.as_args()).as_args().iter().map(|arg| String::from_utf8(arg.to_vec()).unwrap()).collect()
     }
 
     #[test]

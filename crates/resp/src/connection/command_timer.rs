@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::command::{COMMANDS, Found, flag};
-use crate::protocol::Args;
+use crate::protocol::{Args, ArgsBuf};
 use crate::session::{Execution, Session};
 use crate::slowlog;
 use crate::stats::ThreadStats;
@@ -37,7 +37,7 @@ pub(super) struct PendingTiming {
     /// The command's index in the command table, saved because other commands may run before this one
     /// completes.
     place: usize,
-    args: Vec<Vec<u8>>,
+    args: ArgsBuf,
 }
 
 /// The command timer of one connection.
@@ -123,7 +123,7 @@ fn note(
     (session, place): (&Session, usize),
     stats: &ThreadStats,
     bounds: &Bounds,
-    args: impl FnOnce() -> Vec<Vec<u8>>,
+    args: impl FnOnce() -> ArgsBuf,
 ) {
     if let Some(command) = COMMANDS.get(place) {
         stats.latencies.record(command.family, took, timing.weight);
@@ -137,7 +137,7 @@ fn note(
         let client_handle = session.client_handle();
         let (host, name) = (session.host(), client_handle.name());
         host.slowlog.add(
-            args(),
+            args().as_args().iter().map(<[u8]>::to_vec).collect(),
             took_us,
             host.now_ms(),
             (&client_handle.peer, &name),

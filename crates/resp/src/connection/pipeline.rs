@@ -16,7 +16,7 @@ use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
 use crate::command;
 use crate::protocol::Progress;
-use crate::session::{Execution, PendingReply};
+use crate::session::{CatchUpFuture, Execution, PendingReply};
 use crate::stats::ThreadStats;
 
 /// A pending reply.
@@ -25,37 +25,57 @@ pub(super) struct InFlightReply {
     pub(super) slow: Option<PendingTiming>,
 }
 
+/// Why no further command was started.
+enum Stop {
+    /// The next command is incomplete. Holds a hint for how many bytes to read.
+    NeedsInput(usize),
+    /// The next command can run once the local replica has caught up.
+    Behind(CatchUpFuture),
+    /// The next command must wait for the pending replies.
+    NeedsReplies,
+}
+
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Runs received commands until one must wait for earlier replies. That command is parsed again later.
     pub(super) async fn run_pipelined(&mut self, answers: &mut VecDeque<InFlightReply>) -> io::Result<()> {
         let mut unshared = 0;
-        while unshared < TURN_BYTES
-            && let Some(hint) = self.run_buffered(answers)
-            && let Poll::Ready(count) = poll_fn(|context| Poll::Ready(self.poll_read(context, hint))).await
-        {
-            match count? {
-                // End of stream. The main loop detects it again on its next read.
-                0 => break,
-                count => unshared += count,
+        while unshared < TURN_BYTES {
+            match self.run_buffered(answers) {
+                Stop::NeedsInput(hint) => {
+                    match poll_fn(|context| Poll::Ready(self.poll_read(context, hint))).await? {
+                        // The main loop detects the end of the stream again on its next read.
+                        Poll::Pending | Poll::Ready(0) => break,
+                        Poll::Ready(count) => unshared += count,
+                    }
+                }
+                Stop::Behind(caught_up) => {
+                    let caught_up = self.wait_while_flushing(caught_up).await?;
+                    let has_failed = caught_up.is_err();
+                    self.session.caught_up(caught_up);
+                    if has_failed {
+                        // Do not delay the earlier replies by another timeout.
+                        break;
+                    }
+                }
+                Stop::NeedsReplies => break,
             }
         }
         Ok(())
     }
 
-    /// Runs the commands in the read buffer until one must wait for earlier replies. If the input runs out
-    /// first, returns a hint for how many bytes to read.
-    fn run_buffered(&mut self, answers: &mut VecDeque<InFlightReply>) -> Option<usize> {
+    /// Runs the commands in the read buffer until one must wait.
+    fn run_buffered(&mut self, answers: &mut VecDeque<InFlightReply>) -> Stop {
         let Self { session, parser, input, host, place, timer, bounds, .. } = self;
         let stats = place.stats();
         let ahead = answers.len();
-        let mut starved = None;
+        let mut stop = Stop::NeedsReplies;
         while (answers.len() as u64) < bounds.batch_commands {
             let unread = input.unread();
             let consumed = match parser.advance(unread) {
                 Ok(Progress::Command { consumed }) => consumed,
                 Ok(Progress::Incomplete { consumed, hint }) => {
                     input.consume(consumed);
-                    starved = Some(hint);
+                    stop = Stop::NeedsInput(hint);
                     break;
                 }
                 Err(_) => break,
@@ -71,8 +91,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let answering = match execution {
                 Execution::Later(answering) => answering,
                 Execution::Done(answer) => Box::pin(std::future::ready(answer)),
-                // This command must wait for the earlier ones.
-                Execution::Waiting(_) | Execution::Behind(_) => break,
+                Execution::Behind(caught_up) => {
+                    stop = Stop::Behind(caught_up);
+                    break;
+                }
+                Execution::Waiting(_) => break,
             };
             input.consume(consumed);
             answers.push_back(InFlightReply { answering, slow });
@@ -80,7 +103,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // Clear the session's flag for in-flight commits, because their replies are already in `answers`.
         session.take_proposed();
         ThreadStats::count(&stats.commands, (answers.len() - ahead) as u64);
-        starved
+        stop
     }
 
     /// Moves replies that are already complete to the output. Returns `false` if the output limit is

@@ -96,7 +96,7 @@ impl<'a> Args<'a> {
         Self { source: self.source, spans: self.spans.get(..count).unwrap_or(self.spans) }
     }
 
-    /// A copy that owns its bytes: two allocations, O(bytes).
+    /// A copy that owns its bytes: at most two allocations, O(bytes).
     #[must_use]
     pub fn to_buf(&self) -> ArgsBuf {
         let mut buf = ArgsBuf::default();
@@ -174,8 +174,9 @@ impl fmt::Debug for ArgsIter<'_> {
 /// ```
 #[derive(Clone, Default)]
 pub struct ArgsBuf {
-    bytes: Vec<u8>,
-    spans: Vec<Span>,
+    // A replicated write is copied several times while its reply is pending. Most fit without an allocation.
+    bytes: SmallVec<[u8; 112]>,
+    spans: SmallVec<[Span; 4]>,
 }
 
 impl ArgsBuf {

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-use mnemon_table::router::Address;
+use futures_util::future::{Either, OptionFuture, join_all};
 use mnemon_table::{Table, TableError};
 
 use super::call::CommandCall;
@@ -13,7 +12,7 @@ use crate::command::{Command, START_IDS, find};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::Args;
-use crate::session::Session;
+use crate::session::{Session, Started};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
 const ERRORS_BYTES: usize = 64 << 10;
@@ -23,9 +22,13 @@ impl Host {
     /// Returns `None`, without running anything, if the request is malformed.
     pub async fn serve_commands(self: Arc<Self>, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         let calls = wire::decode_calls(&self, request)?;
-        let mut running = Vec::with_capacity(calls.len());
+        // The calls arrived together, so they can share a session and its read barriers.
+        let (mut session, mut running) = (Session::serving(&self), Vec::with_capacity(calls.len()));
         for (call, address) in &calls {
-            running.push(run_if_admitted(call, address));
+            running.push(OptionFuture::from(match self.catalog.admit(address) {
+                Some(table) => Some(start(call, table, &mut session).await),
+                None => None,
+            }));
         }
         let (mut message, limit) = (Vec::new(), max_bytes.saturating_sub(ERRORS_BYTES));
         for (answer, (call, _)) in join_all(running).await.into_iter().zip(&calls) {
@@ -52,46 +55,65 @@ fn too_large(call: &CommandCall, bytes: usize, limit: usize) -> Answer {
     ))
 }
 
-async fn run_if_admitted(call: &CommandCall, address: &Address) -> Option<Answer> {
-    let table = call.caller.host.catalog.admit(address)?;
-    Some(run(call, table).await)
-}
-
 /// Runs a call on `table`, which is this node's replica of its destination.
 pub(super) async fn run(call: &CommandCall, table: Arc<Table>) -> Answer {
-    let catalog = &call.caller.host.catalog;
-    let partition = (call.to.is_partition() && table.is_database()).then(|| table.clone());
-    let mut session = Session::serving(&call.caller, partition);
-    let moved = || Answer::refused(&TableError::Transforming(call.to.table().to_owned()));
-    let mut answer = Answer::OK;
-    for args in &call.commands {
+    let mut session = Session::serving(&call.caller.host);
+    start(call, table, &mut session).await.await
+}
+
+/// Starts a call, and returns its pending reply.
+async fn start<'c>(
+    call: &'c CommandCall,
+    table: Arc<Table>,
+    session: &mut Session,
+) -> impl Future<Output = Answer> + use<'c> {
+    session.begin_call(&call.caller, (call.to.is_partition() && table.is_database()).then(|| table.clone()));
+    let started = start_commands(call, session).await;
+    async move {
+        let answer = started.await;
+        if call.only_reads && table.is_remote() {
+            // The rows left this node during the read, so the result may be stale.
+            return moved(call);
+        }
+        if !table.is_shared()
+            && table.is_synced()
+            && let Err(refused) = call.caller.host.catalog.own_is_synced().await
+        {
+            return Answer::refused(&refused);
+        }
+        answer
+    }
+}
+
+/// Runs the commands of a call, but only starts the last one.
+async fn start_commands(call: &CommandCall, session: &mut Session) -> Started {
+    let done = |answer| Either::Left(std::future::ready(answer));
+    for (index, args) in call.commands.iter().enumerate() {
         let args = args.as_args();
         let is_internal = args.name() == START_IDS.name.as_bytes();
         let command = if is_internal { Some(&START_IDS) } else { find(args.name()) };
-        if command.is_some_and(|command| !has_all_tables(call, &session, command, args)) {
-            return moved();
+        if command.is_some_and(|command| !has_all_tables(call, session, command, args)) {
+            return done(moved(call));
         }
-        answer = if is_internal {
-            session.answer_internal(&START_IDS, args).await
+        let started = if is_internal {
+            session.start_internal(&START_IDS, args).await
         } else {
-            session.answer(args).await
+            session.start(args).await
         };
+        if index + 1 == call.commands.len() {
+            return started;
+        }
+        let answer = started.await;
         if answer.is_error() {
             // Return this error instead of the less specific `EXECABORT`.
-            break;
+            return done(answer);
         }
     }
-    if call.only_reads && table.is_remote() {
-        // The rows left this node during the read, so the result may be stale.
-        return moved();
-    }
-    if !table.is_shared()
-        && table.is_synced()
-        && let Err(refused) = catalog.own_is_synced().await
-    {
-        return Answer::refused(&refused);
-    }
-    answer
+    done(Answer::OK)
+}
+
+fn moved(call: &CommandCall) -> Answer {
+    Answer::refused(&TableError::Transforming(call.to.table().to_owned()))
 }
 
 /// Whether all tables of a command are on this node, in the group of the call's destination.

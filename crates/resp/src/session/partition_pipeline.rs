@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::aside::LARGE_WRITE_BYTES;
 use super::routing::{OnPartition, is_rejected_by_move};
 use super::{Execution, PendingReply, Session};
 use crate::command::{Run, flag};
@@ -24,7 +25,8 @@ enum Pending {
     /// Proposed to the local replica. The flag records whether another write on its slot was proposed after
     /// it.
     Proposed(Arc<AtomicBool>),
-    Forwarded,
+    /// No other command on its slot may start, for example because this one was forwarded.
+    Exclusive,
 }
 
 /// A client's commands whose replies are pending.
@@ -46,7 +48,7 @@ impl InFlight {
     /// Starts a command through the router, and returns its pending reply.
     fn forward(&mut self, slots: &[u16], command: Routed) -> PendingReply {
         self.forwarded += 1;
-        self.add(slots, &Pending::Forwarded);
+        self.add(slots, &Pending::Exclusive);
         let outbox = self.outbox.get_or_insert_default();
         outbox.start(command.run(Some(outbox.clone())))
     }
@@ -95,36 +97,58 @@ impl Session {
     /// Awaits a locally started command when no other is in flight.
     pub(super) fn await_first(&mut self, on: &OnPartition<'_>, answering: PendingReply) -> Execution {
         self.in_flight.clear();
-        let again = self.routed(on.command, on.args);
-        Execution::Later(self.in_flight.proposed(&on.slots, answering, again))
+        self.await_pipelined(on, answering)
     }
 
     /// Starts a command while others are in flight. Returns `None` if it must wait for them.
     pub(super) fn begin_pipelined(&mut self, on: &OnPartition<'_>) -> Option<Execution> {
         let replica = self.host.catalog.partition_here(on.name());
-        let is_here = replica.is_some();
-        if let Some(replica) =
-            replica.filter(|_| on.command.has(flag::WRITE) && self.in_flight.may_follow(&on.slots))
+        if let Some(replica) = &replica
+            && on.command.has(flag::WRITE)
+            && self.in_flight.may_follow(&on.slots)
         {
-            let answering: Option<PendingReply> =
-                match self.with_replica(on, replica, |session, args| session.propose(on.command, args)) {
-                    Some(Execution::Later(answering)) => Some(answering),
-                    Some(Execution::Done(answer)) => Some(Box::pin(std::future::ready(answer))),
-                    _ => None,
-                };
-            if let Some(answering) = answering {
-                let again = self.routed(on.command, on.args);
-                return Some(Execution::Later(self.in_flight.proposed(&on.slots, answering, again)));
+            match self.with_replica(on, replica.clone(), |session, args| session.propose(on.command, args)) {
+                Some(Execution::Later(answering)) => return Some(self.await_pipelined(on, answering)),
+                Some(Execution::Done(answer)) => {
+                    return Some(self.await_pipelined(on, Box::pin(std::future::ready(answer))));
+                }
+                _ => {}
             }
         }
-        let is_free = on.slots.iter().all(|slot| !self.in_flight.slots.contains_key(slot));
-        // `READONLY` reads and Redis Cluster redirections are not forwarded. They run normally once the
-        // earlier commands have completed.
-        let is_direct = if is_here { self.allows_stale_reads } else { self.speaks_cluster };
-        if !is_free || is_direct || on.command.waits != 0 || self.in_flight.forwarded >= FORWARDED_MAX {
+        if on.command.waits != 0 || on.slots.iter().any(|slot| self.in_flight.slots.contains_key(slot)) {
             return None;
         }
-        let routed = self.routed(on.command, on.args);
-        Some(Execution::Later(self.in_flight.forward(&on.slots, routed)))
+        let Some(replica) = replica else {
+            // A Redis Cluster client is redirected once the earlier commands have completed.
+            return if self.speaks_cluster { None } else { self.route_pipelined(on) };
+        };
+        if on.args.extent() >= LARGE_WRITE_BYTES {
+            return None;
+        }
+        if let Some(behind) = self.await_turn(on.command, on.args) {
+            return Some(behind);
+        }
+        match self.try_replica(on, &replica) {
+            None => self.route_pipelined(on),
+            Some(Execution::Later(answering)) => {
+                let execution = self.await_pipelined(on, answering);
+                // The command may read its rows again, so no other may follow it.
+                self.in_flight.add(&on.slots, &Pending::Exclusive);
+                Some(execution)
+            }
+            other => other,
+        }
+    }
+
+    fn await_pipelined(&mut self, on: &OnPartition<'_>, answering: PendingReply) -> Execution {
+        let again = self.routed(on.command, on.args);
+        Execution::Later(self.in_flight.proposed(&on.slots, answering, again))
+    }
+
+    fn route_pipelined(&mut self, on: &OnPartition<'_>) -> Option<Execution> {
+        (self.in_flight.forwarded < FORWARDED_MAX).then(|| {
+            let routed = self.routed(on.command, on.args);
+            Execution::Later(self.in_flight.forward(&on.slots, routed))
+        })
     }
 }

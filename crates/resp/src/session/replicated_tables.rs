@@ -3,59 +3,18 @@
 //!
 //! Invariants: writes are applied in command order. A command that reads rows, depends on them, or may have
 //! to yield to a transaction therefore waits for all earlier replies.
-//!
-//! Before a command reads rows, the local replica has caught up with everything that was committed when the
-//! command arrived. This is checked once per group for all commands that arrived together. A database may
-//! move to another group during the check.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
 use mnemon_store::{CommitResult, Op, Outcome};
-use mnemon_table::{Table, TableError, epoch_checks};
+use mnemon_table::{Table, epoch_checks};
 
 use super::{Execution, Session, blocking_timeout, context, settle_many, settle_one};
 use crate::command::{Command, Found, Plan, Run, Target};
 use crate::error_reply;
 use crate::protocol::Args;
 
-/// Completes when this node has caught up.
-pub type CatchUpFuture = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send>>;
-
-/// Identifies a catch-up check: the table's replication group, and whether the main group must also confirm
-/// that the table has not moved.
-type Source = (Option<u32>, bool);
-
-/// Whether the local replicas have caught up since the current commands arrived.
-#[derive(Debug, Default)]
-pub(super) enum Freshness {
-    /// No catch-up check has been made since the commands arrived.
-    #[default]
-    Unknown,
-    /// The local replica of this group is catching up.
-    Asked(Source),
-    /// This group's replica has everything committed before the commands arrived.
-    Fresh(Source),
-    /// The local replica could not catch up.
-    Failed(TableError),
-}
-
 impl Session {
-    /// Called when more commands arrive. Commits since the last check may be missing locally.
-    #[inline]
-    pub(crate) fn begin_arrival(&mut self) {
-        self.freshness = Freshness::Unknown;
-    }
-
-    /// Records the result of waiting for [`Execution::Behind`]. The caller must then run the command again.
-    pub fn caught_up(&mut self, answer: Result<(), TableError>) {
-        self.freshness = match (answer, &self.freshness) {
-            (Ok(()), Freshness::Asked(group)) => Freshness::Fresh(*group),
-            (Ok(()), _) => Freshness::Unknown,
-            (Err(error), _) => Freshness::Failed(error),
-        };
-    }
-
     /// Sets whether reads use the local replica without catching up first.
     pub(crate) fn read_here(&mut self, allows_stale_reads: bool) {
         self.allows_stale_reads = allows_stale_reads;
@@ -142,29 +101,6 @@ impl Session {
             }
             other => Err(other),
         }
-    }
-
-    /// The wait that a command needs before it reads a strongly consistent table; `None` if it can read now.
-    pub(super) fn catch_up(&mut self, table: &Table) -> Option<Execution> {
-        let group = (table.id().group(), table.may_have_moved());
-        match std::mem::take(&mut self.freshness) {
-            _ if self.allows_stale_reads => {}
-            Freshness::Fresh(fresh) if fresh == group => {}
-            Freshness::Failed(error) => return Some(Execution::Done(error_reply::from_table_error(&error))),
-            _ => match table.catch_up() {
-                CommitResult::Later(caught_up) => {
-                    self.freshness = Freshness::Asked(group);
-                    return Some(Execution::Behind(caught_up));
-                }
-                other => {
-                    if let Some(Err(error)) = other.ready() {
-                        return Some(Execution::Done(error_reply::from_table_error(&error)));
-                    }
-                }
-            },
-        }
-        self.freshness = Freshness::Fresh(group);
-        None
     }
 
     /// Submits writes behind those in flight. Returns the plan unsubmitted if it may have to wait for a

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mnemon_table::router::{Outcome, Rejected};
 use mnemon_table::{Partitioned, Table, TableError, check_whole};
 
-use super::{Execution, Session};
+use super::{Execution, Session, Started};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, flag};
@@ -95,12 +95,27 @@ impl Session {
         let Some(replica) = self.host.catalog.partition_here(on.name()) else {
             return self.redirection(on).map_or_else(|| self.route_first(on), Execution::Done);
         };
+        match self.try_replica(on, &replica) {
+            None => self.route_first(on),
+            Some(Execution::Later(answering)) => self.await_first(on, answering),
+            Some(other) => other,
+        }
+    }
+
+    /// Runs a command on this node's replica of its partition. Returns `None` if the router must run it instead.
+    pub(super) fn try_replica(&mut self, on: &OnPartition<'_>, replica: &Arc<Table>) -> Option<Execution> {
         match self.with_replica(on, replica.clone(), |session, args| session.run_here(on.command, args)) {
             // The partition left this node during the read.
-            _ if replica.is_remote() && on.command.has(flag::READONLY) => self.route_first(on),
-            Execution::Done(answer) if is_rejected_by_move(&answer) => self.route_first(on),
-            Execution::Later(answering) => self.await_first(on, answering),
-            done => done,
+            _ if replica.is_remote() && on.command.has(flag::READONLY) => None,
+            Execution::Done(answer) if is_rejected_by_move(&answer) => None,
+            other => Some(other),
+        }
+    }
+
+    /// Called when the pending replies have arrived. Some of their commands may have run on other nodes.
+    pub(crate) fn replies_arrived(&mut self) {
+        if self.may_route() {
+            self.require_fresh_rows();
         }
     }
 
@@ -144,12 +159,13 @@ impl Session {
         check_whole(name).err().map(|refused| Answer::refused(&refused))
     }
 
-    /// Runs a command that only nodes send, and waits for its reply.
-    pub(crate) async fn answer_internal(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
-        if let Err(refused) = self.database.check_open() {
-            return Answer::refused(&refused);
-        }
-        self.answer_with(|session| session.run_anywhere(command, args)).await
+    /// Starts a command that only nodes send.
+    pub(crate) async fn start_internal(&mut self, command: &'static Command, args: Args<'_>) -> Started {
+        self.start_with(|session| match session.database.check_open() {
+            Ok(()) => session.run_anywhere(command, args),
+            Err(refused) => Execution::Done(Answer::refused(&refused)),
+        })
+        .await
     }
 }
 

@@ -25,15 +25,24 @@ impl Session {
         session
     }
 
-    /// A session for the commands of a router's call. `partition` replaces the selected database.
-    pub(crate) fn serving(caller: &Caller, partition: Option<Arc<Table>>) -> Self {
-        let mut session = Self::forwarded(&caller.host, caller.database, caller.version);
-        (session.serves_node, session.script_user) = (true, Some(caller.user.clone()));
-        if let Some(partition) = partition {
-            session.commits_asynchronously = !partition.answers_at_once();
-            session.database = partition;
-        }
+    /// A session for the commands of routers' calls.
+    pub(crate) fn serving(host: &Arc<Host>) -> Self {
+        let mut session = Self::forwarded(host, 0, Version::default());
+        session.serves_node = true;
         session
+    }
+
+    /// Prepares for a call of `caller`. `partition` replaces the selected database.
+    pub(crate) fn begin_call(&mut self, caller: &Caller, partition: Option<Arc<Table>>) {
+        if self.version != caller.version {
+            self.set_version(caller.version);
+        }
+        self.select(caller.database.min(DATABASES - 1));
+        self.script_user = Some(caller.user.clone());
+        if let Some(partition) = partition {
+            self.commits_asynchronously = !partition.answers_at_once();
+            self.database = partition;
+        }
     }
 
     /// Enables Redis Cluster behaviour: there is one database, and clients are redirected for remote keys.

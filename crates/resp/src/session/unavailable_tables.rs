@@ -19,19 +19,22 @@ impl Session {
         if !self.host.catalog.has_closed_tables() || !needs_rows || command.family == Family::Table {
             return None;
         }
-        self.loading(command).or_else(|| self.damaged(command))
-    }
-
-    fn loading(&self, command: &Command) -> Option<Answer> {
         // These commands may access other databases. Check all databases instead of parsing each command's
         // arguments.
         let goes_across = matches!(command.name, "copy" | "move" | "swapdb" | "flushall");
+        if !goes_across && !self.serves_node && self.host.catalog.partitioned(self.number).is_some() {
+            // Each partition checks its own rows.
+            return None;
+        }
+        self.loading(goes_across).or_else(|| self.damaged(command))
+    }
+
+    fn loading(&self, goes_across: bool) -> Option<Answer> {
         let databases = self.host.catalog.databases().map(|(_, table)| table);
         // Remote databases are checked by the nodes that host them.
         let is_here = |table: &&Arc<Table>| self.host.catalog.remote_group(&table.name()).is_none();
-        let databases = databases.filter(is_here);
-        let mut needed = databases.filter(|table| goes_across || table.id() == self.database.id());
-        needed.find_map(|table| match table.check_open() {
+        let needed = databases.filter(|table| goes_across || table.id() == self.database.id());
+        needed.filter(is_here).find_map(|table| match table.check_open() {
             Err(TableError::Loading { table: name, percent }) => Some(Answer::failed(
                 Failure::Rejected(Rejected::Loading),
                 format!(
@@ -46,10 +49,9 @@ impl Session {
     /// damage is permanent and must not block unrelated commands. Flushing stays allowed, because discarding
     /// all rows is the way to recover.
     fn damaged(&self, command: &Command) -> Option<Answer> {
-        let is_remote = || self.host.catalog.remote_group(&self.database.name()).is_some();
-        if matches!(command.name, "flushdb" | "flushall") || is_remote() {
-            return None;
-        }
-        self.database.check_open().err().map(|refused| error_reply::from_table_error(&refused))
+        let refused = self.database.check_open().err()?;
+        let is_remote = self.host.catalog.remote_group(&self.database.name()).is_some();
+        let is_allowed = is_remote || matches!(command.name, "flushdb" | "flushall");
+        (!is_allowed).then(|| error_reply::from_table_error(&refused))
     }
 }

@@ -1,0 +1,72 @@
+//! Read barriers. Before a command reads rows, the local replica has caught up with everything that was
+//! committed when the command arrived.
+//!
+//! This is checked once per group for all commands that arrived together. A database may move to another group
+//! during the check.
+
+use std::pin::Pin;
+
+use mnemon_store::CommitResult;
+use mnemon_table::{Table, TableError};
+
+use super::{Execution, Session};
+use crate::error_reply;
+
+/// Completes when this node has caught up.
+pub type CatchUpFuture = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send>>;
+
+/// Identifies a check: the table's replication group, and whether the main group must also confirm that the
+/// table has not moved.
+type Source = (Option<u32>, bool);
+
+/// The checks that were made since the current commands arrived.
+#[derive(Debug, Default)]
+pub(super) struct Freshness {
+    running: Option<Source>,
+    finished: Vec<(Source, Result<(), TableError>)>,
+}
+
+impl Session {
+    /// Discards the results of earlier checks, because the next commands must see later commits. That is so when
+    /// more commands arrive, and when a command has run on another node.
+    #[inline]
+    pub(crate) fn require_fresh_rows(&mut self) {
+        self.freshness.running = None;
+        self.freshness.finished.clear();
+    }
+
+    /// Records the result of waiting for [`Execution::Behind`]. The caller must then run the command again.
+    pub fn caught_up(&mut self, answer: Result<(), TableError>) {
+        if let Some(source) = self.freshness.running.take() {
+            self.freshness.finished.push((source, answer));
+        }
+    }
+
+    /// The wait that a command needs before it reads a strongly consistent table; `None` if it can read now.
+    pub(super) fn catch_up(&mut self, table: &Table) -> Option<Execution> {
+        if self.allows_stale_reads {
+            return None;
+        }
+        let (source, finished) = ((table.id().group(), table.may_have_moved()), &mut self.freshness.finished);
+        let index = match finished.iter().position(|(checked, _)| *checked == source) {
+            Some(index) => index,
+            None => match table.catch_up() {
+                CommitResult::Later(caught_up) => {
+                    self.freshness.running = Some(source);
+                    return Some(Execution::Behind(caught_up));
+                }
+                other => {
+                    finished.push((source, other.ready().unwrap_or(Ok(()))));
+                    finished.len() - 1
+                }
+            },
+        };
+        let error = finished[index].1.as_ref().err()?;
+        let answer = error_reply::from_table_error(error);
+        // The other commands share the wait for a quorum. Any other error may concern only this table.
+        if !matches!(error, TableError::NoQuorum(_)) {
+            drop(finished.swap_remove(index));
+        }
+        Some(Execution::Done(answer))
+    }
+}
