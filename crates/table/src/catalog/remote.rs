@@ -175,12 +175,13 @@ impl Catalog {
 
     /// Removes a table's local replica from the catalog. Existing handles continue as remote handles.
     pub(super) fn let_go(&self, table: &Arc<Table>) {
-        let name = table.name();
+        let (name, id) = (table.name(), table.id());
         self.show(|tables| tables.remove(&name));
-        self.feed.close(table.id());
         // If there is no placeholder, the table was dropped.
         if let Ok(remote) = self.remote_table(&name, Some(table)) {
             table.newest_handle().redirect_without_locking(remote);
         }
+        // Close the feed last, so that a subscription that is created too late to be closed sees the redirect.
+        self.feed.close(id);
     }
 }

@@ -7,6 +7,7 @@ use mnemon_store::{
 use parking_lot::Mutex;
 
 use super::*;
+use crate::feed::Detail;
 use crate::schema::Schema;
 use crate::table::Shared;
 
@@ -84,6 +85,15 @@ async fn a_read_follows_a_table_whose_replica_closes_during_the_barrier() {
     assert_eq!(version.has_left().await, Err(TableError::Store(StoreError::Closed)));
     table.redirect_without_locking(replicated_table().0);
     assert_eq!(version.has_left().await, Ok(true));
+}
+
+#[test]
+fn a_replica_that_was_removed_accepts_no_subscription() {
+    let (table, _) = replicated_table();
+    let version: &TableVersion = &table;
+    assert!(version.subscribe_here(Detail::Simple, None).unwrap().is_some());
+    table.redirect_without_locking(replicated_table().0);
+    assert!(version.subscribe_here(Detail::Simple, None).unwrap().is_none());
 }
 
 #[test]
