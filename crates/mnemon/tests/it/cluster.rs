@@ -7,6 +7,8 @@ use mnemon::backup::{Mode, RestorePlan};
 use mnemon::{Error, Node, NodeBuilder, Placement, Table, Term};
 use serde::{Deserialize, Serialize};
 
+use crate::remote_commands::Client;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Order {
     id: u32,
@@ -222,15 +224,31 @@ async fn a_backup_brings_back_a_table_on_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_without_a_quorum_fails_after_the_quorum_wait() {
-    let mut nodes = cluster_with("quorum_wait", 2, |node| node.quorum_wait(Duration::from_secs(2))).await;
+async fn a_write_or_a_pipeline_of_reads_without_a_quorum_fails_after_the_quorum_wait() {
+    let mut nodes = cluster_with("quorum_wait", 2, |node| {
+        node.quorum_wait(Duration::from_secs(2)).resp(([127, 0, 0, 1], 0).into()).password("operator")
+    })
+    .await;
     let orders = orders::<Order>(&nodes[0]).await;
+    let mut client = Client::connect(&nodes[0], 0).await;
+    client.check(&[("T.PLACE db1 COPIES all", "OK"), ("SELECT 1", "OK"), ("GET k", "nil")]).await;
     nodes.pop().unwrap().shutdown().await;
     let order = Order { id: 1, what: "nuts".into() };
     // The default wait is five seconds.
     let answered = tokio::time::timeout(Duration::from_secs(5), orders.write(&order)).await;
     let refused = answered.expect("it is refused in time").unwrap_err();
     assert!(matches!(refused, Error::NoQuorum(_) | Error::OutcomeUnknown(_)), "{refused}");
+
+    // The leader's lease has expired by now. With one wait each, these reads would take 40 seconds.
+    let reads = ["GET k"; 20];
+    client.send(&reads.join("\r\n")).await;
+    let replies = async {
+        for _ in reads {
+            let reply = client.reply().await;
+            assert!(reply.starts_with("NOQUORUM "), "{reply}");
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(15), replies).await.expect("the reads share one wait");
     stop(nodes).await;
 }
 

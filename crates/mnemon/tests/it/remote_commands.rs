@@ -9,17 +9,17 @@ use crate::cluster::{cluster_with, stop};
 use crate::processes::LIMIT;
 
 /// A client that sends inline commands.
-struct Client(BufReader<TcpStream>);
+pub(crate) struct Client(BufReader<TcpStream>);
 
 impl Client {
-    async fn connect(node: &Node, database: usize) -> Self {
+    pub(crate) async fn connect(node: &Node, database: usize) -> Self {
         let stream = TcpStream::connect(node.resp_addr().unwrap()).await.unwrap();
         let mut client = Self(BufReader::new(stream));
         client.check(&[("AUTH operator", "OK"), (format!("SELECT {database}").as_str(), "OK")]).await;
         client
     }
 
-    async fn send(&mut self, commands: &str) {
+    pub(crate) async fn send(&mut self, commands: &str) {
         self.0.write_all(format!("{commands}\r\n").as_bytes()).await.unwrap();
     }
 
@@ -30,7 +30,7 @@ impl Client {
     }
 
     /// Reads one reply, and returns its values separated by spaces.
-    async fn reply(&mut self) -> String {
+    pub(crate) async fn reply(&mut self) -> String {
         let (mut values, mut missing) = (Vec::new(), 1);
         while missing > 0 {
             missing -= 1;
@@ -51,7 +51,7 @@ impl Client {
     }
 
     /// Runs commands in turn, and compares each reply with the expected one.
-    async fn check(&mut self, steps: &[(&str, &str)]) {
+    pub(crate) async fn check(&mut self, steps: &[(&str, &str)]) {
         for (command, expected) in steps {
             assert_eq!(self.ask(command).await, *expected, "{command}");
         }
@@ -81,6 +81,10 @@ async fn commands_work_from_a_node_without_a_replica() {
         blocked_clients_on_three_nodes_are_served_in_arrival_order(&nodes, newcomer).await;
     }
     a_pipeline_keeps_the_order_of_each_key(far).await;
+    for node in &nodes {
+        a_pipelined_read_sees_the_blocking_pop_before_it(node).await;
+    }
+    a_pipeline_on_local_and_remote_partitions_gets_the_replies_of_a_local_database(far).await;
     keyspace_events_follow_a_move_or_report_a_gap(near, far).await;
     stop(nodes).await;
 }
@@ -158,6 +162,38 @@ async fn a_pipeline_keeps_the_order_of_each_key(node: &Node) {
         for (command, expected) in commands.iter().zip(&replies) {
             assert_eq!(client.reply().await, *expected, "{command} in db{database}");
         }
+    }
+}
+
+/// On a follower that does not have the queue, the pop runs on another node.
+async fn a_pipelined_read_sees_the_blocking_pop_before_it(node: &Node) {
+    let mut client = Client::connect(node, 1).await;
+    for _ in 0..10 {
+        client.check(&[("RPUSH popped a", "1")]).await;
+        client.send("LLEN popped\r\nBLPOP popped 1\r\nLLEN popped").await;
+        for expected in ["1", "popped a", "0"] {
+            assert_eq!(client.reply().await, expected, "on {}", node.name());
+        }
+    }
+}
+
+async fn a_pipeline_on_local_and_remote_partitions_gets_the_replies_of_a_local_database(node: &Node) {
+    let keys: Vec<String> = (0..13).map(|number| format!("m{number}")).collect();
+    let of = node.catalog().partitioned(3).unwrap();
+    let is_local =
+        |key: &String| node.catalog().partition_here(&of.names()[of.of_key(key.as_bytes())]).is_some();
+    assert!(keys.iter().any(is_local) && !keys.iter().all(is_local));
+    // Squares repeat the keys at varying distances, including twice in a row.
+    let command = |step: usize| {
+        let key = &keys[(step * step + step / 26) % keys.len()];
+        if step % 5 < 3 { format!("SET {key} {step}") } else { format!("GET {key}") }
+    };
+    let commands: Vec<String> = (0..130).map(command).collect();
+    let (mut partitioned, mut local) = (Client::connect(node, 3).await, Client::connect(node, 5).await);
+    partitioned.send(&commands.join("\r\n")).await;
+    local.send(&commands.join("\r\n")).await;
+    for (step, command) in commands.iter().enumerate() {
+        assert_eq!(partitioned.reply().await, local.reply().await, "step {step}: {command}");
     }
 }
 
