@@ -26,6 +26,15 @@ pub(super) struct Freshness {
     finished: Vec<(Source, Result<(), TableError>)>,
 }
 
+impl Freshness {
+    /// Discards the results of earlier checks, except for the groups that had no quorum. Checking those again
+    /// would cost the remaining commands another timeout.
+    pub(super) fn keep_only_outages(&mut self) {
+        self.running = None;
+        self.finished.retain(|(_, result)| matches!(result, Err(TableError::NoQuorum(_))));
+    }
+}
+
 impl Session {
     /// Discards the results of earlier checks, because the next commands must see later commits. That is so when
     /// more commands arrive, and when a command has run on another node.
@@ -68,5 +77,23 @@ impl Session {
             drop(finished.swap_remove(index));
         }
         Some(Execution::Done(answer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::StoreError;
+
+    use super::*;
+
+    #[test]
+    fn only_a_missing_quorum_is_remembered_after_a_forwarded_command() {
+        let no_quorum = TableError::from(StoreError::NoQuorum("n2 is down".to_owned()));
+        let outage = ((Some(1), false), Err(no_quorum));
+        let loading = TableError::Loading { table: "t".to_owned(), percent: 0 };
+        let finished = vec![((Some(2), false), Ok(())), outage.clone(), ((Some(3), false), Err(loading))];
+        let mut freshness = Freshness { running: None, finished };
+        freshness.keep_only_outages();
+        assert_eq!(freshness.finished, [outage]);
     }
 }

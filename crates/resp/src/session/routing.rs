@@ -115,7 +115,7 @@ impl Session {
     /// Called when the pending replies have arrived. Some of their commands may have run on other nodes.
     pub(crate) fn replies_arrived(&mut self) {
         if self.may_route() {
-            self.require_fresh_rows();
+            self.freshness.keep_only_outages();
         }
     }
 
