@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::aside::LARGE_WRITE_BYTES;
 use super::routing::{OnPartition, is_rejected_by_move};
 use super::{Execution, PendingReply, Session};
-use crate::command::{Run, flag};
+use crate::command::argument::arg;
+use crate::command::{Command, Family, Run, flag};
+use crate::protocol::Args;
 use crate::routing::{Outbox, Routed};
 
 /// Maximum number of forwarded commands in flight per client. Their replies are buffered in memory,
@@ -34,15 +36,29 @@ enum Pending {
 pub(super) struct InFlight {
     /// The last command on each slot.
     slots: BTreeMap<u16, Pending>,
+    /// The partitioned tables that the commands name.
+    tables: Vec<Box<[u8]>>,
     forwarded: usize,
     /// Created for the first command on a partition.
     outbox: Option<Arc<Outbox>>,
 }
 
 impl InFlight {
-    fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.slots.clear();
+        self.tables.clear();
         self.forwarded = 0;
+    }
+
+    /// Whether a command names a table that was partitioned when a pending command on it started.
+    pub(super) fn has_table_of(&self, command: &Command, args: Args<'_>) -> bool {
+        command.family == Family::Table && self.tables.iter().any(|table| **table == *arg(args, 1))
+    }
+
+    fn add_table_of(&mut self, command: &Command, args: Args<'_>) {
+        if command.family == Family::Table && !self.has_table_of(command, args) {
+            self.tables.push(arg(args, 1).into());
+        }
     }
 
     /// Starts a command through the router, and returns its pending reply.
@@ -90,6 +106,7 @@ impl Session {
         self.in_flight.clear();
         // Do not pipeline other commands after a script, because it may access keys that it does not declare.
         self.proposed = matches!(on.command.run, Run::Data(_));
+        self.in_flight.add_table_of(on.command, on.args);
         let routed = self.routed(on.command, on.args);
         Execution::Later(self.in_flight.forward(&on.slots, routed))
     }
@@ -97,11 +114,13 @@ impl Session {
     /// Awaits a locally started command when no other is in flight.
     pub(super) fn await_first(&mut self, on: &OnPartition<'_>, answering: PendingReply) -> Execution {
         self.in_flight.clear();
+        self.in_flight.add_table_of(on.command, on.args);
         self.await_pipelined(on, answering)
     }
 
     /// Starts a command while others are in flight. Returns `None` if it must wait for them.
     pub(super) fn begin_pipelined(&mut self, on: &OnPartition<'_>) -> Option<Execution> {
+        self.in_flight.add_table_of(on.command, on.args);
         let replica = self.host.catalog.partition_here(on.name());
         if let Some(replica) = &replica
             && on.command.has(flag::WRITE)
@@ -150,5 +169,30 @@ impl Session {
             let routed = self.routed(on.command, on.args);
             Execution::Later(self.in_flight.forward(&on.slots, routed))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::Late;
+    use mnemon_store::SystemClock;
+
+    use super::*;
+    use crate::command::find_with_index;
+    use crate::host::{Host, Settings};
+    use crate::protocol::ArgsBuf;
+
+    #[tokio::test]
+    async fn a_write_to_a_merged_table_waits_for_the_writes_to_its_partitions() {
+        let (catalog, _late) = Late::catalog(Box::new(SystemClock));
+        let mut session = Session::new(Arc::new(Host::new(catalog, Settings::default())), "a test");
+        let create: ArgsBuf = "T.CREATE t ATTRS id,v".split(' ').collect();
+        assert!(!session.answer(create.as_args()).await.is_error());
+        let write: ArgsBuf = "T.WRITE t [1,2]".split(' ').collect();
+        let (found, args) = (find_with_index(b"T.WRITE"), write.as_args());
+        session.in_flight.add_table_of(found.unwrap().1, args);
+        assert!(session.execute_pipelined(found, args).is_none());
+        session.replies_arrived();
+        assert!(session.execute_pipelined(found, args).is_some());
     }
 }

@@ -50,6 +50,8 @@ impl Session {
         }
         match on_partition {
             Some(on) => self.begin_pipelined(&on),
+            // The table's partitions have been merged, and an earlier write may still be retried on it.
+            None if self.in_flight.has_table_of(command, args) => None,
             None => self.propose(command, args),
         }
     }
