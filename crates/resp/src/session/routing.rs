@@ -104,6 +104,8 @@ impl Session {
 
     /// Runs a command on this node's replica of its partition. Returns `None` if the router must run it instead.
     pub(super) fn try_replica(&mut self, on: &OnPartition<'_>, replica: &Arc<Table>) -> Option<Execution> {
+        // A replica that is loading or damaged would report its keys as missing.
+        replica.check_open().ok()?;
         match self.with_replica(on, replica.clone(), |session, args| session.run_here(on.command, args)) {
             // The partition left this node during the read.
             _ if replica.is_remote() && on.command.has(flag::READONLY) => None,
