@@ -108,7 +108,11 @@ impl Session {
         replica.check_open().ok()?;
         match self.with_replica(on, replica.clone(), |session, args| session.run_here(on.command, args)) {
             // The partition left this node during the read.
-            _ if replica.is_remote() && on.command.has(flag::READONLY) => None,
+            _ if replica.is_remote() && on.command.has(flag::READONLY) => {
+                // This may drop a read barrier, which the end of an unrelated wait must not mark as passed.
+                self.freshness.keep_only_outages();
+                None
+            }
             Execution::Done(answer) if is_rejected_by_move(&answer) => None,
             other => Some(other),
         }
