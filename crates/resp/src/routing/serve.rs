@@ -1,9 +1,12 @@
 //! Runs a call once, on this node's replica. Retries are left to the caller's router.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{Either, OptionFuture, join_all};
+use mnemon_table::router::Address;
 use mnemon_table::{Table, TableError};
+use parking_lot::Mutex;
 
 use super::call::CommandCall;
 use super::{tables_to_reach, wire};
@@ -22,16 +25,19 @@ impl Host {
     /// Returns `None`, without running anything, if the request is malformed.
     pub async fn serve_commands(self: Arc<Self>, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         let calls = wire::decode_calls(&self, request)?;
-        // The calls arrived together, so they can share a session and its read barriers.
-        let (mut session, mut running) = (Session::serving(&self), Vec::with_capacity(calls.len()));
-        for (call, address) in &calls {
-            running.push(OptionFuture::from(match self.catalog.admit(address) {
-                Some(table) => Some(start(call, table, &mut session).await),
-                None => None,
-            }));
+        let mut by_group = BTreeMap::<u32, Vec<usize>>::new();
+        for (index, (_, address)) in calls.iter().enumerate() {
+            by_group.entry(address.group).or_default().push(index);
         }
+        // Groups run concurrently, so that one without a quorum does not delay the calls of the others.
+        let (spare, mut groups) = (Mutex::new(None), Vec::with_capacity(by_group.len()));
+        for indexes in by_group.into_values() {
+            groups.push(run_group(&self, &calls, indexes, &spare));
+        }
+        let mut answers: Vec<_> = join_all(groups).await.into_iter().flatten().collect();
+        answers.sort_unstable_by_key(|(index, _)| *index);
         let (mut message, limit) = (Vec::new(), max_bytes.saturating_sub(ERRORS_BYTES));
-        for (answer, (call, _)) in join_all(running).await.into_iter().zip(&calls) {
+        for ((_, answer), (call, _)) in answers.into_iter().zip(&calls) {
             let mut reply = wire::encode_reply(answer.as_ref(), call.caller.version);
             if message.len() + reply.len() > limit {
                 reply = wire::encode_reply(Some(&too_large(call, reply.len(), limit)), call.caller.version);
@@ -40,6 +46,28 @@ impl Host {
         }
         Some(message)
     }
+}
+
+/// Runs the calls at `indexes`, and returns each index with its reply. The calls arrived together, so they can
+/// share a session and its read barriers. `spare` passes the session on to the next group, if this one did not wait.
+async fn run_group(
+    host: &Arc<Host>,
+    calls: &[(CommandCall, Address)],
+    indexes: Vec<usize>,
+    spare: &Mutex<Option<Session>>,
+) -> Vec<(usize, Option<Answer>)> {
+    let mut session = spare.lock().take().unwrap_or_else(|| Session::serving(host));
+    let mut running = Vec::with_capacity(indexes.len());
+    for index in &indexes {
+        let (call, address) = &calls[*index];
+        running.push(OptionFuture::from(match host.catalog.admit(address) {
+            Some(table) => Some(start(call, table, &mut session).await),
+            None => None,
+        }));
+    }
+    *spare.lock() = Some(session);
+    let answers = join_all(running).await;
+    indexes.into_iter().zip(answers).collect()
 }
 
 /// The error for a reply that does not fit in its message. If it would fit in a separate one, a read is repeated.

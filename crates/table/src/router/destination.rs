@@ -97,7 +97,8 @@ impl Partitioned {
 pub struct Address {
     /// The table or partition.
     pub to: Destination,
-    group: u32,
+    /// The replication group.
+    pub group: u32,
 }
 
 impl Address {
