@@ -163,13 +163,16 @@ impl RemoteScan {
     }
 }
 
-type PageSender = channel::Sender<Result<Vec<Row>, TableError>>;
+/// A page of rows, or `None` after the last one.
+type NextPage = Result<Option<Vec<Row>>, TableError>;
+type PageSender = channel::Sender<NextPage>;
 
 /// A blocking iterator over the rows of a remote table, one partition at a time.
 pub(crate) struct RemotePages {
-    pages: channel::Receiver<Result<Vec<Row>, TableError>>,
+    pages: channel::Receiver<NextPage>,
     /// How many pages may be fetched ahead.
     ahead: Arc<Semaphore>,
+    has_ended: bool,
 }
 
 impl RemotePages {
@@ -181,14 +184,13 @@ impl RemotePages {
             Ok(runtime) => {
                 let ahead = ahead.clone();
                 runtime.spawn(async move {
-                    if let Err(cause) = send_pages(&of, &send, &ahead).await {
-                        drop(send.send(Err(cause)));
-                    }
+                    let end = send_pages(&of, &send, &ahead).await;
+                    drop(send.send(end.map(|()| None)));
                 });
             }
             Err(none) => drop(send.send(Err(TableError::Aborted(none.to_string())))),
         }
-        Self { pages, ahead }
+        Self { pages, ahead, has_ended: false }
     }
 }
 
@@ -196,9 +198,14 @@ impl Iterator for RemotePages {
     type Item = Result<Vec<Row>, TableError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let page = self.pages.recv().ok();
+        if self.has_ended {
+            return None;
+        }
+        // The channel closes early if the runtime shuts down and drops the sending task.
+        let page = self.pages.recv().unwrap_or_else(|_| Err(StoreError::Closed.into()));
+        self.has_ended = !matches!(page, Ok(Some(_)));
         self.ahead.add_permits(1);
-        page
+        page.transpose()
     }
 }
 
@@ -221,7 +228,7 @@ async fn send_pages(of: &TableSnapshot, send: &PageSender, ahead: &Semaphore) ->
         while let Some(rows) = scan.next_page().await? {
             let Ok(permit) = ahead.acquire().await else { return Ok(()) };
             permit.forget();
-            drop(send.send(Ok(rows)));
+            drop(send.send(Ok(Some(rows))));
         }
     }
     Ok(())
@@ -277,5 +284,19 @@ mod tests {
         catalog.end_subscriptions();
         assert!(matches!(table.page_of_scan(abandoned, 0), Ok(Reply::NoSession)));
         assert!(slow.next_page().await.unwrap().is_none());
+    }
+
+    #[test]
+    fn reading_pages_fails_if_the_runtime_shuts_down() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let table = runtime.block_on(catalog.create(Schema::builder("t").build().unwrap())).unwrap();
+        let schema = Arc::clone(&table.schema());
+        let entered = runtime.enter();
+        let mut pages = RemotePages::read(TableSnapshot { table, schema });
+        drop(entered);
+        drop(runtime);
+        assert!(matches!(pages.next(), Some(Err(TableError::Store(StoreError::Closed)))));
+        assert!(pages.next().is_none());
     }
 }
