@@ -48,10 +48,9 @@ impl Catalog {
     /// The handles of all tables except partitions, wherever their rows are. A table whose replica is still
     /// arriving on this node has an error instead.
     pub(super) fn tables_as_wholes(&self) -> BTreeMap<String, Result<Arc<Table>, TableError>> {
-        // Remote tables are listed twice, so that a table is not missed while it moves to or from this node.
-        let mut remote = self.remote_tables();
-        let mut here = self.tables_here();
-        remote.extend(self.remote_tables());
+        // While a move is being applied, its table may be in neither list.
+        let _following = self.following.lock();
+        let (mut remote, mut here) = (self.remote_tables(), self.tables_here());
         remote.retain(|name| !self.is_partition(name));
         remote.extend(self.everything_partitioned().into_iter().map(|(name, _)| name));
         here.retain(|table| {
@@ -183,5 +182,30 @@ impl Catalog {
         }
         // Close the feed last, so that a subscription that is created too late to be closed sees the redirect.
         self.feed.close(id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::SystemClock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_table_is_listed_while_its_move_is_being_applied() {
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
+        std::thread::scope(|scope| {
+            let mover = scope.spawn(|| {
+                for _ in 0..1_000 {
+                    let _following = catalog.following.lock();
+                    catalog.show(|tables| tables.remove("t"));
+                    catalog.show(|tables| tables.insert("t".to_owned(), table.clone()));
+                }
+            });
+            while !mover.is_finished() {
+                assert!(catalog.tables_as_wholes().contains_key("t"));
+            }
+        });
     }
 }
