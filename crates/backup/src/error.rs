@@ -91,9 +91,9 @@ pub enum BackupError {
         cause: String,
         /// The tables that were restored.
         done: Vec<String>,
-        /// Whether the table is partially restored. It then rejects writes until it is restored again, which
-        /// a node with a data directory does automatically for a local table at its next start. Otherwise the
-        /// table is unchanged.
+        /// Whether the table may be partially restored. Otherwise it is unchanged. Unless it is remote,
+        /// partitioned or eventual, it rejects writes until it is restored again, which a node with a data
+        /// directory does automatically for a local table at its next start.
         sealed: bool,
     },
     /// A line of an import is invalid.
@@ -115,7 +115,7 @@ fn in_table(table: &Option<String>) -> String {
 
 fn state(sealed: &bool) -> &'static str {
     if *sealed {
-        "the failed table rejects writes until it is restored again (a node with a data directory does this at its next start if the table is local)"
+        "the failed table may be partly restored and may reject writes until it is restored again (a node with a data directory does this at its next start if the table is local)"
     } else {
         "the failed table is unchanged"
     }

@@ -200,7 +200,9 @@ pub(crate) async fn restore_noting<R: Read + Send>(
         let cause = "the backup was replaced while it was being verified; retry the restore";
         return Err(BackupError::Unsupported(cause.to_owned()));
     }
-    let mut run = Run { catalog, epoch, reader, plan, progress, notes, restored: Restored::default() };
+    let restored = Restored::default();
+    let mut run =
+        Run { catalog, epoch, reader, plan, progress, notes, restored, is_filling_elsewhere: false };
     loop {
         match run.next_table().await {
             Ok(true) => {}
@@ -351,6 +353,9 @@ struct Run<'r, R> {
     progress: &'r Progress,
     notes: &'r dyn RestoreJournal,
     restored: Restored,
+    /// Whether the current table is being changed by ordinary commits. No write lock marks such a table as partly
+    /// restored.
+    is_filling_elsewhere: bool,
 }
 
 impl<R: Read> Run<'_, R> {
@@ -375,7 +380,9 @@ impl<R: Read> Run<'_, R> {
             Action::InPlace { clear, .. } => (self.fill_in_place(&table, &action, *clear).await, false),
         };
         let is_write_locked = || self.catalog.table(&name).is_ok_and(|table| table.is_write_locked());
-        let rows = filled.map_err(|cause| stop(&name, cause, is_write_locked()))?;
+        let rows =
+            filled.map_err(|cause| stop(&name, cause, self.is_filling_elsewhere || is_write_locked()))?;
+        self.is_filling_elsewhere = false;
         self.restored.tables.push(RestoredTable { mode: self.plan.mode_of(&name), name, made, rows });
         Ok(true)
     }
@@ -415,6 +422,7 @@ impl<R: Read> Run<'_, R> {
         let is_own = !bulk_load.is_elsewhere() && !bulk_load.table().is_shared();
         let notes: &dyn RestoreJournal = if is_own { self.notes } else { &NoJournal };
         notes.begin(self.reader.header().id, table.name(), self.plan.mode_of(table.name()))?;
+        self.is_filling_elsewhere = bulk_load.is_elsewhere();
         if clear {
             bulk_load.clear().await?;
         }
