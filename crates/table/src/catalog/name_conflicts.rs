@@ -93,7 +93,8 @@ impl Catalog {
             return;
         }
         self.reserved.lock().remove(name);
-        if let Some(of) = name.strip_suffix(ASIDE) {
+        // A data group's reservation was for a transformation, and a move may still be running.
+        if let Some(of) = name.strip_suffix(ASIDE).filter(|_| self.belongs_to_main_group(store)) {
             self.places.lock().beside.remove(of);
             self.router.moves.end(of);
         }
@@ -235,5 +236,20 @@ impl Catalog {
         let shared = self.tables().into_iter().filter(|table| table.is_shared()).map(|table| table.name());
         let shared = shared.chain(self.remote_tables());
         shared.chain(self.reserved.lock().iter().cloned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::SystemClock;
+
+    use super::*;
+
+    #[test]
+    fn a_reservation_outside_the_main_group_does_not_end_a_move() {
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let _moving = catalog.moving("t");
+        catalog.take_back_way(catalog.store(), "t~");
+        assert!(catalog.is_moving("t"));
     }
 }

@@ -279,10 +279,13 @@ impl Catalog {
             return self.follow(store, new);
         };
         let Some((group, copy)) = self.group_of_store(store).zip(store.copy(new).ok()) else { return };
-        if !self.belongs_to_main_group(store) {
+        if self.belongs_to_main_group(store) {
+            self.end_aside(&own.name());
+        } else {
             self.note_opened(&own.name(), new, None);
+            // The main group may already have reserved a move, which must stay marked.
+            self.reserved.lock().remove(&aside(&own.name()));
         }
-        self.end_aside(&own.name());
         match serde_json::from_slice::<Schema>(&copy.definition()) {
             Ok(schema) => {
                 let (created_at_clock, shape) = (copy.created_at_clock(), schema.clone());
