@@ -300,6 +300,7 @@ async fn a_node_without_a_copy_backs_up_restores_and_changes_a_table() {
     let partitioned = catalog.table_anywhere("carts").unwrap();
     assert!(partitioned.partitions().is_some());
     assert_eq!(partitioned.count_rows().await.unwrap(), 1);
+    assert!(catalog.partitioned_out_of_reach().await.is_empty());
     stop(nodes).await;
 }
 

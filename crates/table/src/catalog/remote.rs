@@ -65,6 +65,21 @@ impl Catalog {
         tables
     }
 
+    /// The partitioned tables and databases that currently have an unreachable partition.
+    pub async fn partitioned_out_of_reach(&self) -> Vec<String> {
+        let mut missing = Vec::new();
+        for (name, _) in self.everything_partitioned() {
+            let counted = match self.table_as_whole(&name) {
+                Ok(table) => table.count_rows().await,
+                Err(cause) => Err(cause),
+            };
+            if counted.is_err() {
+                missing.push(name);
+            }
+        }
+        missing
+    }
+
     /// Returns a table handle for programs that embed Mnemon. Its operations work whether the table is local or
     /// remote, except for the `dirty_` ones.
     ///
