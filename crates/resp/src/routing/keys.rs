@@ -11,7 +11,7 @@ use crate::command::entry::MovableKeys;
 use crate::command::{Command, Family, Plan, Run, record, script, sort};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
-use crate::session::context;
+use crate::session::{context, tables_of};
 
 /// The hash slot of each key or record of a command, in argument order.
 pub(crate) type Slots = SmallVec<[u16; 4]>;
@@ -30,9 +30,16 @@ pub(crate) fn partitioning(
         return catalog.partitioned_table(std::str::from_utf8(arg(args, 1)).ok().filter(|_| is_on_keys)?);
     }
     let is_on_keys = matches!(command.run, Run::Data(_)) || command.run.has_steps();
-    // These commands also access other databases.
-    let is_wider = || matches!(command.name, "flushall" | "swapdb" | "move");
-    catalog.partitioned(database).filter(|_| is_on_keys && !is_wider())
+    catalog.partitioned(database).filter(|_| is_on_keys && !uses_other_database(command, args, database))
+}
+
+/// Whether a command accesses a database other than the selected one.
+fn uses_other_database(command: &Command, args: Args<'_>, selected: usize) -> bool {
+    match command.name {
+        "flushall" | "swapdb" => true,
+        "copy" | "move" => tables_of(command, args, selected).windows(2).any(|pair| pair[0] != pair[1]),
+        _ => false,
+    }
 }
 
 /// The slots of a command for which [`partitioning`] has returned a value.

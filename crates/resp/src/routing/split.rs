@@ -24,6 +24,10 @@ const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT the command's keys are in different partitions; put the same hash tag, such \
      as {tag}, in each key name",
 );
+const TWO_DATABASES: Answer = Answer::error(
+    "CROSSSLOT a command cannot use a partitioned database together with another database; read the keys \
+     from one database and write them to the other",
+);
 
 /// The calls of a command and how to merge their replies. The error is the reply of a command that needs no calls.
 type Split = Result<(Vec<CommandCall>, Merge), PendingReply>;
@@ -47,6 +51,9 @@ pub(super) fn split(caller: &Caller, command: &Command, args: Args<'_>) -> Split
     }
     let tables = tables_to_reach(command, args, caller.database);
     if let Some((name, of)) = tables.iter().find_map(|name| Some((name, catalog.partitions_of(name)?))) {
+        if matches!(command.name, "copy" | "move" | "swapdb") {
+            return Err(ready(TWO_DATABASES));
+        }
         return splitter.on_all_partitions(name, &of);
     }
     check_same_group(catalog, &tables).map_err(|cause| refused(&cause))?;

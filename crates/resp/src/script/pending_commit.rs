@@ -18,7 +18,7 @@ use crate::protocol::Args;
 use crate::session::origin;
 
 const CROSS_PARTITION: Answer = Answer::error(
-    "CROSSSLOT the script used keys in different partitions; put the same hash tag, such as \
+    "CROSSSLOT the script or SORT command used keys in different partitions; put the same hash tag, such as \
      {tag}, in each key name",
 );
 

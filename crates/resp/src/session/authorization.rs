@@ -146,7 +146,8 @@ impl Session {
 /// The tables that a command accesses if database `selected` is selected.
 pub(crate) fn tables_of(command: &Command, args: Args<'_>, selected: usize) -> Vec<Vec<u8>> {
     let database = |number: usize| format!("db{number}").into_bytes();
-    let numbered = |text: &[u8]| integer(text).and_then(|number| usize::try_from(number).ok());
+    // The command itself reports an invalid database number.
+    let numbered = |text: &[u8]| usize::try_from(integer(text)?).ok().filter(|number| *number < DATABASES);
     if command.family == Family::Table {
         let named = !matches!(command.name, "t.list" | "t.changes" | "t.unsubscribe");
         let place = if command.name == "t.copy" { 2 } else { 1 };

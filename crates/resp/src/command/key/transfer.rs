@@ -104,11 +104,17 @@ fn replaces(args: Args<'_>) -> bool {
     args.skip(3).iter().any(|option| is("REPLACE", option))
 }
 
+/// Whether the destination key exists. A row in another group than the source's is ignored, because its replica
+/// may be stale. The commit then fails with `CROSSGROUP`.
+fn is_occupied(from: &Table, to: &Table, destination: Option<&Row>) -> bool {
+    destination.is_some() && from.id().group() == to.id().group()
+}
+
 fn decide_copy<'a>(places: &[TableKey<'a>], args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {
-    let ([Some(row), there], [_, (to, _)]) = (rows, places) else {
+    let ([Some(row), there], [(from, _), (to, _)]) = (rows, places) else {
         return Decision::Answered(Answer::ZERO);
     };
-    if there.is_some() && !replaces(args) {
+    if is_occupied(from, to, there.as_ref()) && !replaces(args) {
         return Decision::Answered(Answer::ZERO);
     }
     let ops = vec![TableOp { table: to.id(), op: copy_op(row, arg(args, 2)) }];
@@ -126,9 +132,12 @@ pub(in crate::command) fn move_key<'a>(context: &Context<'_>, args: Args<'a>) ->
     }
     let key = arg(args, 1);
     Plan::Across(vec![(context.database.clone(), key.into()), (to, key.into())], |places, args, rows| {
-        let ([Some(row), None], [(from, _), (to, _)]) = (rows, places) else {
+        let ([Some(row), there], [(from, _), (to, _)]) = (rows, places) else {
             return Decision::Answered(Answer::ZERO);
         };
+        if is_occupied(from, to, there.as_ref()) {
+            return Decision::Answered(Answer::ZERO);
+        }
         let key = arg(args, 1);
         let ops = vec![
             TableOp {

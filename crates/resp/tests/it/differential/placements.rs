@@ -108,6 +108,9 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
         check_refused_script_command_writes_nothing(client);
         check_scripts_stay_in_their_partition(client);
         check_syntax_errors_precede_cross_slot(client);
+        for (addr, _) in members {
+            check_keys_stay_in_their_group(&mut Client::connect(*addr));
+        }
         check_flushall_clears_every_placement(client);
     });
 }
@@ -185,6 +188,28 @@ fn check_scripts_stay_in_their_partition(client: &mut Client) {
     assert_eq!(client.say("SELECT 15"), Reply::OK);
     check_error(client, &script("SWAPDB 15 8"), "CROSSSLOT ");
     check_error(client, &script("FLUSHALL"), "CROSS");
+}
+
+/// Database 2 is on all nodes, 4 is on two, 8 and 9 are partitioned, and 15 is local. The refusal must not depend on
+/// whether the destination key exists.
+fn check_keys_stay_in_their_group(client: &mut Client) {
+    let databases = [2, 4, 8, 9, 15];
+    for database in databases {
+        assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
+        assert_eq!(client.say("SET stays v"), Reply::OK);
+    }
+    for from in databases {
+        assert_eq!(client.say(&format!("SELECT {from}")), Reply::OK);
+        for to in databases.into_iter().filter(|to| *to != from) {
+            let is_partitioned = matches!((from, to), (8 | 9, _) | (_, 8 | 9));
+            let code = if is_partitioned { "CROSSSLOT " } else { "CROSSGROUP " };
+            check_error(client, &format!("COPY stays stays DB {to}"), code);
+            check_error(client, &format!("MOVE stays {to}"), code);
+        }
+        check_error(client, &format!("MOVE stays {from}"), "ERR source and destination");
+        check_error(client, "MOVE stays 16", "ERR DB index is out of range");
+    }
+    check_error(client, "SWAPDB 15 8", "CROSSSLOT ");
 }
 
 fn check_syntax_errors_precede_cross_slot(client: &mut Client) {
