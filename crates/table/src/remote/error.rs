@@ -6,17 +6,9 @@ use mnemon_store::{OpError, StoreError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::NOT_IN_PARTITIONS;
 use crate::error::TableError;
 
 impl TableError {
-    /// Whether the operation was refused because the table is partitioned. Nothing was applied.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn needs_unpartitioned_table(&self) -> bool {
-        matches!(self, Self::Unsupported { cause: NOT_IN_PARTITIONS, .. })
-    }
-
     /// Converts the last error of a request that works on any node. Such a request finds no replica only while
     /// the rows move, so `NoCopy` becomes the retryable `Transforming`.
     #[doc(hidden)]

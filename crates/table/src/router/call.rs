@@ -73,6 +73,9 @@ pub enum Rejected {
     StaleSchema,
     /// This replica will never run the call, because it is closed or damaged, or lacks the call's session.
     Unavailable,
+    /// The table does not support the call. This is final unless the table has moved, or was partitioned, after
+    /// the caller had looked it up.
+    Unsupported,
 }
 
 impl Outcome {
@@ -89,8 +92,7 @@ impl Outcome {
             TableError::Damaged { .. }
             | TableError::NotLoaded { .. }
             | TableError::Store(StoreError::Closed) => Rejected::Unavailable,
-            // The table was partitioned after the caller had looked it up.
-            other if other.needs_unpartitioned_table() => Rejected::NoReplica,
+            TableError::Unsupported { .. } => Rejected::Unsupported,
             _ => return Self::Done,
         })
     }
@@ -98,11 +100,27 @@ impl Outcome {
     /// Whether another replica should be tried at once.
     pub(super) fn allows_failover(self, only_reads: bool) -> bool {
         match self {
-            Self::Done | Self::Rejected(Rejected::Locked | Rejected::NoTable | Rejected::StaleSchema) => {
-                false
-            }
+            Self::Done
+            | Self::Rejected(
+                Rejected::Locked | Rejected::NoTable | Rejected::StaleSchema | Rejected::Unsupported,
+            ) => false,
             Self::Rejected(_) => true,
             Self::Unknown => only_reads,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::NOT_IN_PARTITIONS;
+
+    #[test]
+    fn the_outcome_of_an_unsupported_call_does_not_depend_on_its_message() {
+        for cause in [NOT_IN_PARTITIONS, "bags cannot hold counters"] {
+            let outcome = Outcome::of(&TableError::Unsupported { table: "t".to_owned(), cause });
+            assert_eq!(outcome, Outcome::Rejected(Rejected::Unsupported));
+            assert!(!outcome.allows_failover(true));
         }
     }
 }
