@@ -52,6 +52,7 @@ pub use loading::{TableDamage, TableLoading};
 pub use object::Object;
 pub use prepared::Prepared;
 pub use reading::KeyRange;
+pub use remote::RemoteError;
 pub use remote_events::SubscriptionStart;
 pub use search::Search;
 pub use table::Table;

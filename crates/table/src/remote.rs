@@ -25,7 +25,8 @@ use crate::schema::Schema;
 use crate::table::{Shared, Table};
 use crate::table_version::TableVersion;
 pub(crate) use call::{Holder, Node, TableCall};
-pub(crate) use error::{Causes, RemoteError};
+pub(crate) use error::Causes;
+pub use error::RemoteError;
 pub(crate) use request::{Alteration, Read, Reply, Request, Write};
 pub(crate) use sessions::{RemoteSession, Sessions};
 

@@ -175,8 +175,9 @@ impl GroupController {
             match self.peers.links().call(node, request.clone(), MOVE_WITHIN).await {
                 Ok(reply) => match decode(&reply) {
                     Some(Reply::Taken) => return Ok(()),
-                    Some(Reply::Refused(cause) | Reply::Later(cause) | Reply::OutcomeUnknown(cause)) => {
-                        last = cause
+                    Some(Reply::Refused(cause) | Reply::Later(cause)) => last = cause,
+                    Some(Reply::Failed(error)) => {
+                        last = self.catalog.router().restore_error(error, partition).to_string();
                     }
                     _ => {}
                 },

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mnemon_cluster::{NodeId, Reachability};
 use mnemon_replica::{Member, Placed};
 use mnemon_store::{Group as _, Replica as _, StoreError};
-use mnemon_table::router::Transport as _;
+use mnemon_table::router::{Router, Transport as _};
 use mnemon_table::schema::{Placement, Schema};
 use mnemon_table::{Catalog, GroupPlace, Placer, Placing, TableError};
 use tokio::time::{Instant, sleep, timeout};
@@ -55,6 +55,30 @@ impl ClusterTables {
         self.replicas(group).into_iter().filter(|node| *node != self.own_node()).map(NodeId).collect()
     }
 
+    /// Sends a change of a table to each node in turn, until one runs it. Returns `None` if none has.
+    async fn delegate(
+        &self,
+        nodes: Vec<NodeId>,
+        table: &str,
+        request: &Request,
+        within: Duration,
+    ) -> Option<Result<(), TableError>> {
+        for node in nodes {
+            match self.controller.peers.links().call(node, encode(request), within).await {
+                Ok(reply) => {
+                    if let Some(outcome) = outcome_of(&reply, self.controller.catalog.router(), table) {
+                        return Some(outcome);
+                    }
+                }
+                Err(cause) if cause.is_outcome_unknown() => {
+                    return Some(Err(StoreError::OutcomeUnknown(cause.to_string()).into()));
+                }
+                Err(_) => {}
+            }
+        }
+        None
+    }
+
     pub(super) fn refusal(&self, group: u32) -> String {
         if self.controller.nodes_of(group).is_none() {
             // The table has just been partitioned, or this node has not seen its group yet.
@@ -72,6 +96,17 @@ impl ClusterTables {
             nodes.join(", ")
         )
     }
+}
+
+/// The result of a table change on another node. Returns `None` if that node was not ready to run it.
+fn outcome_of(reply: &[u8], router: &Router, table: &str) -> Option<Result<(), TableError>> {
+    Some(match decode(reply) {
+        Some(Reply::Later(_)) => return None,
+        Some(Reply::Taken) => Ok(()),
+        Some(Reply::Failed(error)) => Err(router.restore_error(error, table)),
+        Some(Reply::Refused(cause)) => Err(TableError::Elsewhere(cause)),
+        _ => Err(StoreError::OutcomeUnknown("unexpected reply from the other node".to_owned()).into()),
+    })
 }
 
 /// The replica count that means one replica on every node, including nodes that join later.
@@ -188,30 +223,13 @@ impl Placer for ClusterTables {
     }
 
     fn create(&self, group: u32, schema: Schema) -> Placing<()> {
-        let (links, nodes, refusal) =
-            (self.controller.peers.links().clone(), self.reachable(group), self.refusal(group));
+        let this = Self { controller: self.controller.clone() };
         Box::pin(async move {
-            let name = schema.name().to_owned();
-            let schema =
+            let encoded =
                 serde_json::to_vec(&schema).map_err(|cause| TableError::BadSchema(cause.to_string()))?;
-            for node in nodes {
-                match links.call(node, encode(&Request::CreateTable(schema.clone())), CREATE_WITHIN).await {
-                    Ok(reply) => match decode(&reply) {
-                        Some(Reply::Taken) => return Ok(()),
-                        Some(Reply::TableExists) => return Err(TableError::TableExists(name)),
-                        Some(Reply::Refused(cause)) => return Err(TableError::Elsewhere(cause)),
-                        Some(Reply::OutcomeUnknown(cause)) => {
-                            return Err(StoreError::OutcomeUnknown(cause).into());
-                        }
-                        _ => {}
-                    },
-                    Err(cause) if cause.is_outcome_unknown() => {
-                        return Err(StoreError::OutcomeUnknown(cause.to_string()).into());
-                    }
-                    Err(_) => {}
-                }
-            }
-            Err(StoreError::NoQuorum(refusal).into())
+            let request = Request::CreateTable(encoded);
+            let outcome = this.delegate(this.reachable(group), schema.name(), &request, CREATE_WITHIN).await;
+            outcome.unwrap_or_else(|| Err(StoreError::NoQuorum(this.refusal(group)).into()))
         })
     }
 
@@ -278,22 +296,17 @@ impl Placer for ClusterTables {
             .into_iter()
             .filter(|node| from == MAIN || has(from).is_some_and(|nodes| nodes.contains(&node.0)))
             .collect();
-        let (links, table, placement) =
-            (self.controller.peers.links().clone(), table.to_owned(), placement.to_string());
+        let this = Self { controller: self.controller.clone() };
+        let (table, placement) = (table.to_owned(), placement.to_string());
         Box::pin(async move {
-            let Some(node) = both.first() else {
-                let cause = "none of the new nodes has a copy of the table; first add a copy on one of them by \
-                     calling `Node::place_table` with both the old and the new nodes (command: T.COPY ADD)";
-                return Err(TableError::Unsupported { table, cause });
-            };
-            let request = encode(&Request::PlaceTable { table, placement });
-            match links.call(*node, request, RUN_WITHIN).await.map(|reply| decode(&reply)) {
-                Ok(Some(Reply::Taken)) => Ok(()),
-                Ok(Some(Reply::Refused(cause))) => Err(TableError::Elsewhere(cause)),
-                Ok(Some(Reply::OutcomeUnknown(cause))) => Err(StoreError::OutcomeUnknown(cause).into()),
-                Ok(_) => Err(TableError::Elsewhere("unexpected reply from the other node".to_owned())),
-                Err(cause) => Err(StoreError::OutcomeUnknown(cause.to_string()).into()),
-            }
+            let request = Request::PlaceTable { table: table.clone(), placement };
+            this.delegate(both, &table, &request, RUN_WITHIN).await.unwrap_or_else(|| {
+                let cause = format!(
+                    "no node that has table {table:?} and belongs to its new placement can be reached; start \
+                     one of them or check the network"
+                );
+                Err(StoreError::NoQuorum(cause).into())
+            })
         })
     }
 
@@ -371,6 +384,22 @@ mod tests {
         let refused = |placement| choose(placement, &placed, 10).unwrap_err().to_string();
         assert!(refused("5").contains("the cluster has 4"));
         assert!(refused("n4,n9").contains("no node \"n9\"; its nodes are n1, n2, n3, n4"));
+    }
+
+    #[test]
+    fn a_change_on_another_node_fails_with_its_own_error() {
+        let router = Router::default();
+        for error in [
+            TableError::TableExists("t".to_owned()),
+            TableError::Transforming("t".to_owned()),
+            StoreError::NoQuorum("n2 is down".to_owned()).into(),
+            StoreError::OutcomeUnknown("the leader has changed".to_owned()).into(),
+        ] {
+            let reply = encode(&Reply::Failed(error.clone().into()));
+            assert_eq!(outcome_of(&reply, &router, "t"), Some(Err(error)));
+        }
+        assert_eq!(outcome_of(&encode(&Reply::Later(String::new())), &router, "t"), None);
+        assert!(matches!(outcome_of(&[], &router, "t"), Some(Err(TableError::OutcomeUnknown(_)))));
     }
 
     #[test]

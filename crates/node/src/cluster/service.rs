@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use mnemon_cluster::{BoxFuture, Handler, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica};
-use mnemon_store::{Replica as _, StoreError};
+use mnemon_store::Replica as _;
 use mnemon_table::router::Protocol;
-use mnemon_table::{Catalog, TableError};
+use mnemon_table::{Catalog, RemoteError, TableError};
 use serde::{Deserialize, Serialize};
 
 use super::alarms::receive_alarms;
@@ -112,8 +112,8 @@ pub(super) enum Reply {
     Joined { cluster: u128, number: u64, members: Vec<Member> },
     /// The request failed permanently.
     Refused(String),
-    /// The change may or may not have been applied.
-    OutcomeUnknown(String),
+    /// Creating or moving a table failed with this error.
+    Failed(RemoteError),
     /// The request failed temporarily and may be retried.
     Later(String),
     /// The request succeeded.
@@ -126,8 +126,6 @@ pub(super) enum Reply {
     Member,
     /// The node has no copy of the group, or not yet.
     NoCopy,
-    /// A table with that name already exists.
-    TableExists,
     /// Term and index of the last entry.
     LastEntry { term: u64, number: u64 },
     /// The reply for the client or program.
@@ -336,16 +334,9 @@ async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
                 .to_owned(),
         );
     };
-    match catalog.try_create(schema).await {
-        Ok(_) => Reply::Taken,
-        Err(TableError::TableExists(_)) => Reply::TableExists,
-        Err(refused) => failed_change(refused),
-    }
+    catalog.try_create(schema).await.map_or_else(failed_change, |_| Reply::Taken)
 }
 
 fn failed_change(error: TableError) -> Reply {
-    match error {
-        TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Reply::OutcomeUnknown(cause),
-        refused => Reply::Refused(refused.to_string()),
-    }
+    Reply::Failed(error.after_routing().into())
 }

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::error::TableError;
+use crate::router::Router;
 
 impl TableError {
     /// Converts the last error of a request that works on any node. Such a request finds no replica only while
@@ -56,7 +57,8 @@ impl Causes {
 /// An error without its table's name, which the receiver knows. Errors that table operations do not return, and
 /// internal errors of the store, are sent as text.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum RemoteError {
+#[doc(hidden)]
+pub enum RemoteError {
     NoTable,
     NoCopy(String),
     BadSchema(String),
@@ -85,6 +87,9 @@ pub(crate) enum RemoteError {
     OutcomeUnknown(String),
     NoQuorum(String),
     Other(String),
+    TableExists,
+    Occupied { node: String, keys: Option<u64> },
+    Disc(String),
 }
 
 impl From<TableError> for RemoteError {
@@ -119,6 +124,9 @@ impl From<TableError> for RemoteError {
             TableError::Store(StoreError::Closed) => Self::Closed,
             TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Self::OutcomeUnknown(cause),
             TableError::NoQuorum(StoreError::NoQuorum(cause)) => Self::NoQuorum(cause),
+            TableError::TableExists(_) => Self::TableExists,
+            TableError::Occupied { node, keys, .. } => Self::Occupied { node, keys },
+            TableError::Store(StoreError::Disc(cause)) => Self::Disc(cause),
             other => Self::Other(other.to_string()),
         }
     }
@@ -155,7 +163,18 @@ impl RemoteError {
             Self::OutcomeUnknown(cause) => StoreError::OutcomeUnknown(cause).into(),
             Self::NoQuorum(cause) => StoreError::NoQuorum(cause).into(),
             Self::Other(cause) => TableError::Elsewhere(cause),
+            Self::TableExists => TableError::TableExists(table),
+            Self::Occupied { node, keys } => TableError::Occupied { table, node, keys },
+            Self::Disc(cause) => StoreError::Disc(cause).into(),
         }
+    }
+}
+
+impl Router {
+    /// Restores an error that another node has reported for `table`.
+    #[must_use]
+    pub fn restore_error(&self, error: RemoteError, table: &str) -> TableError {
+        error.into_error(table.to_owned(), &self.causes)
     }
 }
 
@@ -178,6 +197,9 @@ mod tests {
         for error in [
             TableError::Unsupported { table: table(), cause: "bags cannot hold counters" },
             TableError::IndexExists { table: table(), attribute: "a".to_owned() },
+            TableError::TableExists(table()),
+            TableError::Occupied { table: table(), node: "n2".to_owned(), keys: Some(3) },
+            StoreError::Disc("the device is gone".to_owned()).into(),
             TableError::TooLarge(10_000),
             TableError::ReadOnlyTransaction,
             StoreError::SnapshotExpired("it is too old").into(),
