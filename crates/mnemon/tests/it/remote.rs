@@ -106,6 +106,13 @@ async fn single_operations_reach_a_table_from_a_node_without_a_copy() {
 
     let taken = nodes[2].create_table::<Cart>("carts").await.unwrap_err();
     assert!(matches!(taken, Error::TableExists(_)), "{taken}");
+
+    // A table that shares its group can move to nodes that have no replica of it.
+    let moved = nodes[0].create_table::<Cart>("moved").copies(on(&["n1", "n2"])).await.unwrap();
+    moved.write(&cart(1, "nuts", 3)).await.unwrap();
+    nodes[0].place_table("moved", on(&["n3"])).await.unwrap();
+    assert_eq!(moved.read(&1).await.unwrap(), Some(cart(1, "nuts", 3)));
+
     nodes[0].drop_table("carts").await.unwrap();
     assert!(matches!(far.read(&1).await, Err(Error::NoTable(_))));
     stop(nodes).await;

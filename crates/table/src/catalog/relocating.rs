@@ -152,8 +152,7 @@ impl Catalog {
             return Err(TableError::Unsupported { table: name, cause });
         }
         if place.here.is_none() {
-            // Delegate the copy to a node that is in both the old and the new group.
-            return placer.place(place.number, own_group, &name, &placement).await;
+            return self.move_without_replica(&name, (own_group, place.number), placement).await;
         }
         let catalog = self.clone();
         let moved = tokio::spawn(async move {
@@ -161,6 +160,28 @@ impl Catalog {
             listed.end(catalog.copy_to_group(&handle, schema, place, &listed).await)
         });
         moved.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+    }
+
+    /// Delegates a move to a node that is in both the old and the new group. If there is none, first adds a replica
+    /// on one of the new nodes.
+    async fn move_without_replica(
+        self: &Arc<Self>,
+        name: &str,
+        (from, to): (u32, u32),
+        placement: Placement,
+    ) -> Result<(), TableError> {
+        let placer = self.placer(name)?;
+        let (mut nodes, new, up) = (placer.nodes(from), placer.nodes(to), placer.nodes_up());
+        let is_disjoint = from != MAIN && !nodes.is_empty() && !new.iter().any(|node| nodes.contains(node));
+        let Some(added) = new.into_iter().find(|node| is_disjoint && up.contains(node)) else {
+            return placer.place(to, from, name, &placement).await;
+        };
+        let done = format!("node {added:?} has received a copy");
+        // The first node founds the group, so it must be running.
+        nodes.sort_by_key(|node| !up.contains(node));
+        nodes.push(added);
+        self.place_any(name, Placement::Nodes(nodes)).await?;
+        self.place_any(name, placement).await.map_err(|cause| cause.after_partial(&done))
     }
 
     async fn note_placement(&self, table: &TableVersion, placement: Placement) -> Result<(), TableError> {
