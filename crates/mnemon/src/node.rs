@@ -142,7 +142,8 @@ impl Node {
     /// named after the fields of `T`.
     ///
     /// # Errors
-    /// When awaited: [`Error::TableExists`], also for `db0`…`db15`; [`Error::BadSchema`].
+    /// When awaited: [`Error::TableExists`], also for `db0`…`db15` and the names of their partitions, such as
+    /// `db1:20`; [`Error::BadSchema`].
     pub fn create_table<T: Serialize + DeserializeOwned>(&self, name: impl Into<String>) -> TableBuilder<T> {
         TableBuilder::new(self.0.catalog.clone(), name.into())
     }

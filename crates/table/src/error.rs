@@ -2,7 +2,7 @@
 
 use mnemon_store::{Occupied, OpError, StoreError, TableId};
 
-use crate::catalog::database_number;
+use crate::catalog::{database_number, partition_number};
 
 /// The prefix of "the table with ID 7", which an error shows when the table's name is unknown.
 const UNNAMED: &str = "the table with ID ";
@@ -219,6 +219,9 @@ pub(crate) fn describe_stored_table(id: TableId, definition: &[u8]) -> String {
 fn table_exists_advice(name: &str) -> &'static str {
     match database_number(name) {
         Some(_) => "the numbered databases always exist; choose another name",
+        None if partition_number(name).is_some() => {
+            "names of this form are reserved for the partitions of databases; choose another name"
+        }
         None => "use the existing table (in Rust, `open_or_create`), or choose another name",
     }
 }

@@ -261,6 +261,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
             let schema = schema?;
             let name = schema.name().to_owned();
             loop {
+                let opens = opens && !catalog.is_partition(&name);
                 if opens && catalog.table_anywhere(&name).is_ok() {
                     match open::<T>(&catalog, &schema, wanted).await {
                         // Another node is applying the same schema change.
@@ -271,7 +272,9 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                 }
                 match create(&catalog, schema.clone()).await {
                     // Another caller, here or on another node, has created the table or is still creating it.
-                    Err(Error::TableExists(_) | Error::Transforming(_)) if opens => {
+                    Err(Error::TableExists(_) | Error::Transforming(_))
+                        if opens && !schema.has_reserved_name() =>
+                    {
                         tokio::time::sleep(RETRY_INTERVAL).await;
                     }
                     created => return Table::created(created?),

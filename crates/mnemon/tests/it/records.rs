@@ -207,6 +207,8 @@ async fn a_type_must_fit_its_table() {
     assert!(bad(node.create_table::<User>("other").attributes("id, name, age, nick").await.unwrap_err()));
     assert!(bad(node.create_table::<User>("other").attributes("id, nick").await.unwrap_err()));
     assert!(matches!(node.create_table::<User>("users").await, Err(Error::TableExists(_))));
+    let reserved = node.open_or_create::<User>("db1:20").await.unwrap_err().to_string();
+    assert!(reserved.contains("reserved for the partitions"), "{reserved}");
     assert!(matches!(node.table::<(u8, u8)>("db0"), Err(Error::Unsupported { .. })));
     assert!(matches!(node.table::<User>("nobody"), Err(Error::NoTable(_))));
     assert_eq!(node.table_names(), ["users"]);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use mnemon_store::group::EVENTUAL_GROUP;
 use tokio::time::{Instant, sleep};
 
-use super::{Catalog, database_number, table_of_partition};
+use super::Catalog;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::Schema;
@@ -47,10 +47,7 @@ impl Catalog {
         within: Duration,
     ) -> Result<Option<Arc<Table>>, TableError> {
         let name = schema.name().to_owned();
-        if database_number(&name).is_some()
-            || table_of_partition(&name).is_some()
-            || schema.is_reserved_for_partition()
-        {
+        if schema.has_reserved_name() {
             return self.try_create(schema).await;
         }
         let until = Instant::now() + within;

@@ -9,6 +9,15 @@ use crate::schema::{Placement, Schema};
 const FIRST_SHARED_NUMBER: u32 = 256;
 
 impl Schema {
+    /// Whether the name belongs to a database or a partition, so that no user table with this schema can be created.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_reserved_name(&self) -> bool {
+        database_number(self.name()).is_some()
+            || table_of_partition(self.name()).is_some()
+            || self.is_reserved_for_partition()
+    }
+
     /// Whether only a partition of a database can have this name and placement.
     pub(super) fn is_reserved_for_partition(&self) -> bool {
         let is_eventual_subset =
