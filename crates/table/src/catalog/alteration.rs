@@ -9,6 +9,7 @@ use std::sync::Arc;
 use mnemon_store::{SchemaJob, StoreError};
 
 use super::{Catalog, check_whole};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::{Alteration, Reply, Request};
 use crate::schema::{AccessMode, Schema, SchemaBuilder};
@@ -24,14 +25,29 @@ impl Catalog {
     /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
     /// added in these cases.
     pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::AddIndex(attribute.to_owned())).await;
-        }
-        self.add_index_in_background(name, attribute).await
+        let here = Box::pin(self.add_index_in_background(name, attribute));
+        self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned()), here).await
     }
 
     pub(crate) fn is_altered_elsewhere(&self, name: &str) -> bool {
         check_whole(name).is_ok() && matches!(self.absence(name), TableError::NoCopy { .. })
+    }
+
+    /// Changes a table by awaiting `here`. Forwards `alteration` instead if this node has no replica, or loses it
+    /// before the change takes effect.
+    pub(super) async fn alter_anywhere(
+        &self,
+        name: &str,
+        alteration: Alteration,
+        here: Boxed<'_, ()>,
+    ) -> Result<(), TableError> {
+        if !self.is_altered_elsewhere(name) {
+            match here.await {
+                Err(TableError::NoCopy { .. }) => {}
+                done => return done,
+            }
+        }
+        self.alter_elsewhere(name, alteration).await
     }
 
     /// Changes a table on a node that has a replica.
@@ -131,10 +147,8 @@ impl Catalog {
     /// # Errors
     /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
     pub async fn del_table_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::DropIndex(attribute.to_owned())).await;
-        }
-        self.remove_index(name, attribute).await
+        let here = Box::pin(self.remove_index(name, attribute));
+        self.alter_anywhere(name, Alteration::DropIndex(attribute.to_owned()), here).await
     }
 
     async fn remove_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
@@ -154,10 +168,8 @@ impl Catalog {
     /// # Errors
     /// `NoTable`; `BadSchema` for 0.
     pub async fn change_table_ttl(&self, name: &str, ttl_ms: Option<u64>) -> Result<(), TableError> {
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::TimeToLive { ttl_ms }).await;
-        }
-        self.change_setting(name, |schema| schema.ttl_ms(ttl_ms)).await
+        let here = Box::pin(self.change_setting(name, |schema| schema.ttl_ms(ttl_ms)));
+        self.alter_anywhere(name, Alteration::TimeToLive { ttl_ms }, here).await
     }
 
     /// Makes a table read-only, or writable again.
@@ -165,16 +177,14 @@ impl Catalog {
     /// # Errors
     /// `NoTable`; `DiscFull`, `Store`: the mode is unchanged.
     pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::Access(access)).await;
-        }
-        self.change_setting(name, |schema| schema.access(access)).await
+        let here = Box::pin(self.change_setting(name, |schema| schema.access(access)));
+        self.alter_anywhere(name, Alteration::Access(access), here).await
     }
 
     async fn change_setting(
         &self,
         name: &str,
-        change: impl FnOnce(SchemaBuilder) -> SchemaBuilder,
+        change: impl FnOnce(SchemaBuilder) -> SchemaBuilder + Send,
     ) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         let table: &TableVersion = &*self.user_table(name)?;
@@ -185,4 +195,21 @@ impl Catalog {
 
 fn parse_schema(json: &str) -> Result<Schema, TableError> {
     serde_json::from_str(json).map_err(|cause| TableError::BadSchema(cause.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::SystemClock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_change_that_loses_its_replica_is_forwarded() {
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let lost = TableError::NoCopy { table: "t".to_owned(), nodes: "n2".to_owned() };
+        let here = Box::pin(std::future::ready(Err(lost)));
+        let forwarded = catalog.alter_anywhere("t", Alteration::TimeToLive { ttl_ms: None }, here).await;
+        // Forwarding starts by looking up the table, which this catalog does not have.
+        assert_eq!(forwarded, Err(TableError::NoTable("t".to_owned())));
+    }
 }

@@ -313,7 +313,7 @@ impl BulkLoad<'_> {
         self.complete(&Arc::default()).await?;
         match self.way {
             // The catalog creates its own handle for a replicated table, as on every other node.
-            LoadMode::Reserved { .. } => self.catalog.table(&self.table.name()),
+            LoadMode::Reserved { .. } => self.catalog.table_anywhere(&self.table.name()),
             _ => Ok(self.table.clone()),
         }
     }

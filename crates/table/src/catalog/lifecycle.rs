@@ -133,7 +133,7 @@ impl Catalog {
         }
         // Partitions may exist if a node has started to partition the table.
         let partitions = self.partition_placeholders(name);
-        self.drop_unpartitioned(name).await?;
+        self.drop_unpartitioned(name).await.map_err(TableError::after_routing)?;
         self.drop_placeholders(name, partitions).await;
         Ok(())
     }

@@ -55,9 +55,17 @@ impl Catalog {
         copies: u16,
         storage: Option<Storage>,
     ) -> Result<(), TableError> {
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::Partition { count, copies, storage }).await;
-        }
+        let here = Box::pin(self.partition_local_replica(name, count, copies, storage));
+        self.alter_anywhere(name, Alteration::Partition { count, copies, storage }, here).await
+    }
+
+    async fn partition_local_replica(
+        self: &Arc<Self>,
+        name: &str,
+        count: u32,
+        copies: u16,
+        storage: Option<Storage>,
+    ) -> Result<(), TableError> {
         self.check_placeable(name)?;
         if self.partitioned_table(name).is_some() {
             let cause = "the table is already partitioned; to merge its partitions, use `Node::place_table` \

@@ -189,7 +189,11 @@ impl Catalog {
             }
         };
         bulk_load.complete(&Arc::default()).await?;
-        self.table(&name).map(Some)
+        match self.table(&name) {
+            // The group has already moved to other nodes.
+            Err(TableError::NoCopy { .. }) => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     /// Assigns a database to a group, or partitions it. It must be empty on every node.

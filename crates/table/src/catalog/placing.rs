@@ -70,11 +70,12 @@ impl Catalog {
     /// `Unsupported` outside a cluster, for a `disc_only` table, for making a replicated table local, and for
     /// a partition; `NoTable`, `Loading`, `Cancelled`: nothing was changed.
     pub async fn place_table(self: &Arc<Self>, name: &str, placement: Placement) -> Result<(), TableError> {
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::Place(placement)).await;
-        }
-        self.check_placeable(name)?;
-        self.place_any(name, placement).await
+        let alteration = Alteration::Place(placement.clone());
+        let here = Box::pin(async move {
+            self.check_placeable(name)?;
+            self.place_any(name, placement).await
+        });
+        self.alter_anywhere(name, alteration, here).await
     }
 
     /// Like `place_table`, but also accepts partitions. For internal use by the cluster.
@@ -176,7 +177,7 @@ impl Catalog {
         // it on rejoining.
         let mut bulk_load = self.reserve(changing, schema, None, false).await?;
         bulk_load.complete(&Arc::default()).await?;
-        self.table(&name)
+        self.table_anywhere(&name)
     }
 
     /// Waits until all reachable nodes have applied the current set of tables.

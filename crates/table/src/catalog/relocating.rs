@@ -81,10 +81,12 @@ impl Catalog {
         if let Ok(main) = self.main_group(name) {
             main.read().await?;
         }
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::Copies(change)).await;
-        }
-        let table = self.table(name)?;
+        let table = match self.table(name) {
+            Err(TableError::NoCopy { .. }) => {
+                return self.alter_elsewhere(name, Alteration::Copies(change)).await;
+            }
+            found => found?,
+        };
         let Some(holders) = self.holders(&table) else {
             let cause = "the table exists only on this node; replicate it first with `Node::place_table` (command: T.PLACE table COPIES n)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });

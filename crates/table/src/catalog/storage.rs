@@ -72,9 +72,16 @@ impl Catalog {
         storage: Storage,
         durability: Durability,
     ) -> Result<(), TableError> {
-        if self.is_altered_elsewhere(name) {
-            return self.alter_elsewhere(name, Alteration::Storage { storage, durability }).await;
-        }
+        let here = Box::pin(self.change_storage_here(name, storage, durability));
+        self.alter_anywhere(name, Alteration::Storage { storage, durability }, here).await
+    }
+
+    async fn change_storage_here(
+        self: &Arc<Self>,
+        name: &str,
+        storage: Storage,
+        durability: Durability,
+    ) -> Result<(), TableError> {
         let table = self.user_table(name)?;
         if table.is_shared() {
             if storage == Storage::DiscOnly {

@@ -56,7 +56,13 @@ impl Catalog {
         reshape: Reshape,
     ) -> Result<u64, TableError> {
         if !self.is_altered_elsewhere(source.name()) {
-            return self.transform_from(source, schema, move |record| reshape.apply(record)).await;
+            let local = reshape.clone();
+            match self.transform_from(source.clone(), schema.clone(), move |record| local.apply(record)).await
+            {
+                // The replica has left this node in the meantime.
+                Err(TableError::NoCopy { .. }) => {}
+                done => return done,
+            }
         }
         let json = |schema: &Schema| {
             serde_json::to_string(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))
