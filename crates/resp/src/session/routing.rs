@@ -179,5 +179,6 @@ impl Session {
 /// Whether the local replica has rejected a command that the router may be able to run. After `NoQuorum` it
 /// cannot, because the replica has already waited for one. All replicas of a partition support the same commands.
 pub(super) fn is_rejected_by_move(answer: &Answer) -> bool {
-    matches!(answer.outcome(), Outcome::Rejected(rejected) if !matches!(rejected, Rejected::NoQuorum | Rejected::Unsupported))
+    let Outcome::Rejected(rejected) = answer.outcome() else { return false };
+    !matches!(rejected, Rejected::NoQuorum | Rejected::Unsupported)
 }
