@@ -280,7 +280,10 @@ mod tests {
         let table = catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
         let mut slow = RemoteScan::open(&table, Destination::whole("t")).await.unwrap();
         let Ok(Reply::Session { id: abandoned, .. }) = table.open_scan().await else { panic!("no session") };
-        tokio::time::sleep(IDLE_LIMIT * 2).await;
+        for _ in 0..(IDLE_LIMIT * 2).as_secs() {
+            tokio::time::advance(Duration::from_secs(1)).await;
+            tokio::task::yield_now().await;
+        }
         catalog.end_subscriptions();
         assert!(matches!(table.page_of_scan(abandoned, 0), Ok(Reply::NoSession)));
         assert!(slow.next_page().await.unwrap().is_none());

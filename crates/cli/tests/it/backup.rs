@@ -271,7 +271,8 @@ fn a_restore_is_atomic_when_the_node_is_killed() {
     }
     done(&node, &["ctl", "backup", "create", "all", "--tables", "db0"]);
     let (mut old, mut new) = (0, 0);
-    for wait_ms in [0, 20, 40, 60, 90, 130, 200, 400] {
+    // The last round waits for the restore, however slow the machine is.
+    for wait_ms in [0, 20, 40, 60, 90, 130, 200].map(Some).into_iter().chain([None]) {
         client.ask("FLUSHDB", "+OK\r\n");
         client.ask("SET only one", "+OK\r\n");
         client.ask("T.BACKUP", "*8\r\n");
@@ -281,7 +282,10 @@ fn a_restore_is_atomic_when_the_node_is_killed() {
             .stderr(std::process::Stdio::null())
             .spawn()
             .expect("the binary can be started");
-        node.idle_for_ms(wait_ms);
+        match wait_ms {
+            Some(wait_ms) => node.idle_for_ms(wait_ms),
+            None => assert!(restoring.wait().expect("the restore ends").success()),
+        }
         node.signal("KILL");
         node.end();
         restoring.wait().expect("it ends when the node does");
@@ -293,7 +297,7 @@ fn a_restore_is_atomic_when_the_node_is_killed() {
             // `FLUSHDB` and `SET` survive the kill, because the earlier backup made them durable.
             Some(1) => old += 1,
             Some(rows) if rows == ROWS as u64 => new += 1,
-            other => panic!("after {wait_ms} ms: {other:?} rows"),
+            other => panic!("after {wait_ms:?} ms: {other:?} rows"),
         }
         assert!(!data.join("restore-pending").exists());
         client.ask("SET again works", "+OK\r\n");
