@@ -129,7 +129,7 @@ impl Subscription {
     /// Continues on other nodes after the local replica has ended the subscription. The next event is `Lagged`.
     /// Returns `None` if the table was dropped.
     fn follow_elsewhere(&mut self) -> Option<()> {
-        (self.events, _) = self.follower.take()?.spawn().ok()?;
+        self.events = self.follower.take()?.spawn(None).ok()?;
         self.gate = None;
         Some(())
     }

@@ -130,18 +130,18 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Starts a task that forwards the table's events until the receiver is dropped.
+    /// Starts a task that forwards the table's events until the receiver is dropped. The task reports its start
+    /// to `started`. Without that, the subscription begins with `Lagged`.
     ///
     /// # Errors
     /// `NoTable`; `Aborted` outside of a tokio runtime.
-    pub(crate) fn spawn(self) -> Result<(mpsc::Receiver<Vec<Event>>, SubscriptionStart), TableError> {
+    pub(crate) fn spawn(self, started: Option<oneshot::Sender<()>>) -> Result<mpsc::Receiver<Vec<Event>>, TableError> {
         if self.destinations().is_none() {
             return Err(TableError::NoTable(self.table.name()));
         }
         let runtime = tokio::runtime::Handle::try_current();
         let runtime = runtime.map_err(|none| TableError::Aborted(none.to_string()))?;
         let (send, events) = mpsc::channel(self.queue.max(1));
-        let (started, start) = oneshot::channel();
         runtime.spawn(async move {
             tokio::select! {
                 biased;
@@ -149,7 +149,7 @@ impl Follower {
                 () = self.follow_layouts(&send, started) => {}
             }
         });
-        Ok((events, start))
+        Ok(events)
     }
 
     /// The table's current partitions, or `None` if it was dropped or this node has stopped.
@@ -161,8 +161,7 @@ impl Follower {
     }
 
     /// Follows the table's partitions, and starts again whenever they are replaced.
-    async fn follow_layouts(&self, send: &mpsc::Sender<Vec<Event>>, started: oneshot::Sender<()>) {
-        let mut started = Some(started);
+    async fn follow_layouts(&self, send: &mpsc::Sender<Vec<Event>>, mut started: Option<oneshot::Sender<()>>) {
         while let Some(layout) = self.destinations() {
             let until = Instant::now() + START_WITHIN;
             // Each partition drops its sender once it is subscribed, so the channel closes after the last one.

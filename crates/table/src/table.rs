@@ -221,7 +221,8 @@ impl Table {
         loop {
             let version: &TableVersion = self;
             if version.is_remote() {
-                let (events, start) = follower.spawn()?;
+                let (started, start) = tokio::sync::oneshot::channel();
+                let events = follower.spawn(Some(started))?;
                 return Ok((Subscription::from_queue(events), Some(start)));
             }
             if let Some(subscription) = version.subscribe_here(detail, queue)? {

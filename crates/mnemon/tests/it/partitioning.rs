@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::cluster::{cluster, stop};
+use crate::processes::LIMIT;
 
 type Hook = Box<dyn FnOnce() + Send>;
 
@@ -43,8 +44,8 @@ async fn a_write_in_the_middle_of_the_switch_to_partitions_waits() {
         let first_poll = write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         drop(sender.send((first_poll, write)));
     };
-    // The switch to partitions closes the local event queue after removing the old rows and before redirecting
-    // the handles. A subscription's waker therefore starts the write in exactly that window.
+    // The switch to partitions closes the local event queue before it has finished. A subscription's waker
+    // therefore starts the write during the switch.
     let waker = Waker::from(Arc::new(OnWake(Mutex::new(Some(Box::new(start_write))))));
     let mut subscription = table.subscribe().unwrap();
     let mut closed = pin!(tokio::task::coop::unconstrained(subscription.recv()));
@@ -55,7 +56,8 @@ async fn a_write_in_the_middle_of_the_switch_to_partitions_waits() {
     assert_eq!(first_poll, Poll::Pending);
     write.await.unwrap();
     assert_eq!(table.read(&1).await.unwrap(), Some((Key(1), 11)));
-    assert_eq!(closed.await, Ok(Some(Event::Lagged)), "the subscription continues on the partitions");
+    let event = tokio::time::timeout(LIMIT, closed).await.expect("the gap is reported");
+    assert_eq!(event, Ok(Some(Event::Lagged)), "the subscription continues on the partitions");
     stop(nodes).await;
 }
 
