@@ -17,6 +17,10 @@ pub(super) fn is_documented(placement: Placement, commands: &[&Command], reply: 
     if is_cross_slot && spans_partitions(placement, commands) {
         return true;
     }
+    if placement.is_eventual() && text.starts_with("TOOLARGE ") {
+        // An eventual table replicates the resulting value, and checks its size first.
+        return any(|command| is_one_of(command, &["SETRANGE", "SETBIT"]));
+    }
     if placement.is_eventual() && is_unsupported {
         if text.contains("cannot merge concurrent writes") {
             return any(has_no_merge_rule);

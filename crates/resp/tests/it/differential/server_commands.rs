@@ -98,6 +98,9 @@ const CONFIGURATION: Script = &[
     (1, "CONFIG RESETSTAT x"),
     (1, "CONFIG RESETSTAT"),
     (1, "CONFIG FOO"),
+    // On a busy machine, an earlier command may have been slow.
+    (1, "CONFIG SET slowlog-log-slower-than -1"),
+    (1, "SLOWLOG RESET"),
     (1, "SLOWLOG GET"),
     (1, "SLOWLOG GET x"),
     (1, "SLOWLOG GET -2"),
