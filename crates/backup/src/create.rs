@@ -62,8 +62,8 @@ impl Progress {
 /// so call it where blocking is acceptable.
 ///
 /// # Errors
-/// `Table` if a table does not exist or is unreachable, if the snapshot was closed because writers replaced too many rows, or
-/// if the disk failed before the backup's commits were synced; `Io`.
+/// `Table` if a table does not exist or is unreachable, if the snapshot was closed because writers replaced
+/// too many rows, or if the disk failed before the backup's commits were synced; `Io`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -263,7 +263,8 @@ impl Node {
         self.0.catalog.add_table_index(table, attribute).await
     }
 
-    /// Returns the running and queued table changes, with their progress.
+    /// Returns the table changes that are running or queued on this node, with their progress. A change of a
+    /// remote table runs on a node that has a replica.
     #[must_use]
     pub fn changes(&self) -> Vec<TableChange> {
         self.0.catalog.changes()
@@ -296,11 +297,11 @@ impl Node {
     }
 
     /// Replicates a local table, with all its records, to the nodes of `placement`. During the move, reads
-    /// continue and writes wait. They fail with [`Error::Transforming`] after ten seconds. Handles and
-    /// subscriptions remain valid.
+    /// continue and writes wait. Writes fail with [`Error::Transforming`] after ten seconds, or after the
+    /// node's `quorum_wait` if that is longer. Handles and subscriptions remain valid.
     ///
     /// This call also moves a replicated table to other nodes, and merges the partitions of a partitioned
-    /// table.
+    /// table. Neither needs a replica on this node.
     ///
     /// # Errors
     /// [`Error::Occupied`] if another node has a table with this name, or has keys in the database with this

@@ -12,12 +12,12 @@ use std::fmt;
 pub use front_ends::FrontEnd;
 pub use placements::Placement;
 
-/// Why a feature has not given its normal result.
+/// How a feature's result differs from the expected one.
 #[derive(Debug)]
 pub enum Deviation {
     /// An error, with its code and its message.
     Error(String, String),
-    /// Another result.
+    /// An unexpected result that is not an error.
     Wrong(String),
 }
 
@@ -30,7 +30,7 @@ impl fmt::Display for Deviation {
     }
 }
 
-/// Something that a user can do through one front end.
+/// An operation that one front end offers.
 pub struct Feature<C> {
     /// The front end.
     pub front_end: FrontEnd,

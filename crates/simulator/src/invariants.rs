@@ -43,7 +43,7 @@ pub enum Invariant {
     Expiry,
     /// A value whose load began before an acknowledged write or delete of its key is not cached.
     Fetches,
-    /// A subscriber receives every change, unless it is told that it has lagged. Only a drop ends its
+    /// A subscriber receives every change, unless it receives `lagged`. Only a drop ends its
     /// subscription.
     Events,
     /// All nodes return the same rows once writes have stopped.

@@ -22,7 +22,7 @@ use crate::workloads::{TableClient, Workload, subscriptions};
 /// How long the clients keep working after the last operation or fault.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
-/// What the clients of a run do.
+/// The work that the clients of a run perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// The scenario's workloads, during its operations and faults.

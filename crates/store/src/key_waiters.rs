@@ -4,8 +4,8 @@
 //! the next one after it has left. A turn is not a guarantee, because a non-blocking command may take the element.
 //! The client then keeps its place.
 //!
-//! A new client must join a line only while the line has a *blocked* client, which is one that was in the line
-//! when the key had nothing to take. Otherwise a line on a long list would never end, and would serialize all pops.
+//! A new client must join a line only while the line has a *blocked* client, meaning a client that was in the line
+//! while the key had no element. Otherwise the line of a long list would never empty, and would serialize all pops.
 //!
 //! Invariant: every change that can end a wait notifies or dismisses the waiters, because they never poll.
 

@@ -18,8 +18,8 @@ pub(crate) struct Shard {
     pub(crate) rows: Versioned,
     expiry: ExpiryQueue,
     policy: Option<Policy>,
-    /// The number of victims that have not been removed or kept yet. Any removal decrements it, so it may be
-    /// too low, but a victim whose removal was lost does not count forever.
+    /// The number of victims that have not been removed or kept yet. Every removal decrements it, so that a
+    /// victim whose removal was lost is not counted forever. It may therefore be too low.
     pending_victims: usize,
     pub(crate) leases: Leases,
     /// Bytes of the rows, as [`Row::memory`] counts them.

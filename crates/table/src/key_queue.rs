@@ -59,8 +59,8 @@ impl QueuePlace {
         is_current.then_some(Place::Here(waiter))
     }
 
-    /// Returns when it is the caller's turn to try its command, and is called again if that finds nothing. Also
-    /// returns if no queue is reachable, so that the command reports the cause.
+    /// Waits for the caller's turn to try its command. Call this again if the command finds no element. Also
+    /// returns if no queue is reachable, so that the command can report the cause.
     pub async fn wait(&mut self) {
         while !self.await_turn().await {
             // Release the old place first, so that the new one is not behind it.
@@ -154,7 +154,7 @@ impl TableVersion {
         match turn {
             Ok(true) => Ok(Reply::Flag(true)),
             Ok(false) => Ok(Reply::NoSession),
-            // A replica that is cut off from its group sees no elements either, so fail instead of hiding that.
+            // A replica that is cut off from its group receives no elements, so report the missing quorum.
             Err(_) => self.read_barrier().await.map(|()| Reply::Flag(false)),
         }
     }

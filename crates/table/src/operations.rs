@@ -250,7 +250,7 @@ impl TableVersion {
         let id: TableId = self.id();
         let queue = queue.unwrap_or(DEFAULT_QUEUE);
         let subscription = self.feed.subscribe(id, detail, queue, || self.store().clock());
-        // If the replica was removed meanwhile, its feed may already be closed, and nothing would end this
+        // If the replica has just been removed, its feed may already be closed, and nothing would end this
         // subscription.
         if self.has_gone_on() {
             return Ok(None);

@@ -131,7 +131,7 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Starts a task that forwards the table's events until the receiver is dropped. The task reports its start
-    /// to `started`. Without that, the subscription begins with `Lagged`.
+    /// to `started`. If that is `None`, the subscription begins with `Lagged`.
     ///
     /// # Errors
     /// `NoTable`; `Aborted` outside of a tokio runtime.

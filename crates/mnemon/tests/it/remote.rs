@@ -369,7 +369,7 @@ async fn handles_survive_replica_moves_and_schema_changes() {
     stop(nodes).await;
 }
 
-/// Places a table through `mover`, and checks that no write fails or is lost meanwhile.
+/// Places a table through `mover`, and checks that no write fails or is lost during the move.
 async fn writes_wait_for_a_move(
     mover: &Node,
     name: &str,

@@ -32,7 +32,7 @@ impl Context<'_> {
         self.database.now_ms()
     }
 
-    /// The database with a number. On a partition, the number of its own database refers to the partition.
+    /// Looks up a database by number. If the command runs on a partition of that database, returns the partition.
     pub(crate) fn numbered(&self, number: usize) -> Arc<Table> {
         let is_own = partition_number(&self.database.name()).is_some_and(|(database, _)| database == number);
         Arc::clone(if is_own { self.database } else { self.catalog.database(number) })
@@ -84,7 +84,7 @@ pub(crate) enum Plan<'a> {
     Query(Box<Request>),
 }
 
-/// What a `Guarded` or `Across` plan does once its rows have been read.
+/// The next step of a `Guarded` or `Across` plan, once its rows have been read.
 pub(crate) enum Decision<'a> {
     /// No operation; the reply is already known.
     Answered(Answer),

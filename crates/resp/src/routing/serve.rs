@@ -49,7 +49,7 @@ impl Host {
 }
 
 /// Runs the calls at `indexes`, and returns each index with its reply. The calls arrived together, so they can
-/// share a session and its read barriers. `spare` passes the session on to the next group, if this one did not wait.
+/// share a session and its read barriers. The next group reuses the session from `spare` if it is free.
 async fn run_group(
     host: &Arc<Host>,
     calls: &[(CommandCall, Address)],

@@ -1,6 +1,6 @@
 //! Rejects a script's commands that need rows outside the partition or the node on which the script runs.
 //!
-//! Invariant: a command either covers all the rows that it covers outside a script, or fails without effect.
+//! Invariant: a command either uses the same rows as it would outside a script, or fails without effect.
 
 use mnemon_table::{Catalog, TableError, database_number};
 

@@ -67,7 +67,7 @@ impl Session {
         Execution::Later(self.routed(command, marked.as_args()).run_on_first_replica())
     }
 
-    /// Whether a router's command is a first attempt that must wait for its turn.
+    /// Whether a forwarded command is a first attempt that must wait for its turn.
     #[cold]
     pub(super) fn defers_forwarded(&self, command: &'static Command, args: Args<'_>) -> bool {
         self.serves_node
@@ -75,7 +75,7 @@ impl Session {
             && self.must_queue(&self.database, command, args, &awaited_by(command, args))
     }
 
-    /// Whether a command must wait for its turn. An invalid one must not, so that it fails immediately.
+    /// Whether a command must wait for its turn. An invalid command does not wait, so it fails immediately.
     fn must_queue(
         &self,
         replica: &Table,

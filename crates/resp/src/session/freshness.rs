@@ -36,8 +36,8 @@ impl Freshness {
 }
 
 impl Session {
-    /// Discards the results of earlier checks, because the next commands must see later commits. That is so when
-    /// more commands arrive, and when a command has run on another node.
+    /// Discards the results of earlier checks, because the next commands must see later commits. Called when
+    /// more commands arrive, and after a command has run on another node.
     #[inline]
     pub(crate) fn require_fresh_rows(&mut self) {
         self.freshness.running = None;

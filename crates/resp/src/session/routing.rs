@@ -109,7 +109,7 @@ impl Session {
         match self.with_replica(on, replica.clone(), |session, args| session.run_here(on.command, args)) {
             // The partition left this node during the read.
             _ if replica.is_remote() && on.command.has(flag::READONLY) => {
-                // This may drop a read barrier, which the end of an unrelated wait must not mark as passed.
+                // A read barrier may be dropped here. Unregister it, or an unrelated wait would mark it as passed.
                 self.freshness.keep_only_outages();
                 None
             }

@@ -25,7 +25,7 @@ impl Session {
         session
     }
 
-    /// A session for the commands of routers' calls.
+    /// A session that runs the commands of routed calls.
     pub(crate) fn serving(host: &Arc<Host>) -> Self {
         let mut session = Self::forwarded(host, 0, Version::default());
         session.serves_node = true;

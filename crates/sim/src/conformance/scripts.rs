@@ -26,7 +26,7 @@ pub type Script = &'static str;
 pub struct Step {
     /// The name of the client.
     pub client: char,
-    /// What the client does.
+    /// The client's action.
     pub action: Action,
     /// The request, or the pattern of the reply.
     pub text: String,
@@ -44,7 +44,7 @@ pub enum Action {
 }
 
 impl Step {
-    /// Whether the client uses another node than the one under test.
+    /// Whether the client uses a node other than the one under test.
     #[must_use]
     pub fn uses_other_node(&self) -> bool {
         self.client == 'z'

@@ -115,7 +115,7 @@ impl Client {
         Ok(message)
     }
 
-    /// Waits for the next reply for as long as `patience` allows.
+    /// Waits for the next reply, for at most `patience`.
     pub(crate) async fn receive_in_time(&mut self) -> Result<Reply, Failure> {
         within(self.patience, self.receive()).await
     }

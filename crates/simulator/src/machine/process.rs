@@ -26,7 +26,7 @@ pub(super) struct Process {
     exit: oneshot::Receiver<Exit>,
     /// How long the process has been paused.
     behind: Duration,
-    /// Closed when the process ends. The tasks of an abandoned runtime never report that themselves.
+    /// Closed when the process ends. The tasks of an abandoned runtime cannot report its end.
     lifetime: watch::Sender<()>,
 }
 

@@ -1,5 +1,5 @@
-//! Schema changes that do not rewrite records: indexes, time to live and access mode. Also forwards
-//! every kind of change from a node without a replica.
+//! Schema changes that do not rewrite records: indexes, time to live and access mode. On a node without a
+//! replica, this module forwards all changes of schema, storage and placement.
 //!
 //! Each change resolves the table handle only once, so that all its steps work on the same rows even if the
 //! table moves during the change.

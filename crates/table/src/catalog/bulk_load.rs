@@ -248,7 +248,7 @@ impl BulkLoad<'_> {
     /// # Errors
     /// Same as [`BulkLoad::put`].
     pub async fn clear(&mut self) -> Result<(), TableError> {
-        // An unpartitioned table gets a commit, which also clears it if it is read-only.
+        // An unpartitioned remote table is cleared by the commit below, which also works if it is read-only.
         if self.is_elsewhere() && (self.table.partitions().is_some() || !self.table.is_remote()) {
             return self.table.clear().await.map(drop);
         }

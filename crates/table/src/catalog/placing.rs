@@ -62,8 +62,8 @@ pub(super) fn reservation_refused(name: &str, refused: StoreError) -> TableError
 impl Catalog {
     /// Replicates a local table or numbered database, with all its rows, to the nodes of `placement`, like
     /// Mnesia's `add_table_copy` for each of them. While the rows are copied, reads continue and writes wait.
-    /// They fail with `Transforming` after ten seconds. Handles and subscriptions stay valid. The change
-    /// continues if the future is dropped. Must be called inside a tokio runtime.
+    /// Writes fail with `Transforming` at the router's deadline. Handles and subscriptions stay valid. The
+    /// change continues if the future is dropped. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// `Occupied` if another node has local data under the name; `NoQuorum` if a node does not respond;

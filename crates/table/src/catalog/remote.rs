@@ -161,7 +161,7 @@ impl Catalog {
         let _following = self.following.lock();
         if !leaving {
             self.places.lock().leaving.remove(&group);
-            // Tables may have been dropped, moved or replaced in the meantime, so restore only those that
+            // Tables may have been dropped, moved or replaced in the meantime, so restore only tables that
             // still have a placeholder.
             for name in self.tables_of_group(group) {
                 self.take_in_opened(&name, group);
@@ -195,7 +195,7 @@ impl Catalog {
         if let Ok(remote) = self.remote_table(&name, Some(table)) {
             table.newest_handle().redirect_without_locking(remote);
         }
-        // Close the feed last, so that a subscription that is created too late to be closed sees the redirect.
+        // Close the feed last, so that a subscription created after the close sees the redirect.
         self.feed.close(id);
     }
 }

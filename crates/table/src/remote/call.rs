@@ -60,8 +60,8 @@ impl TableCall {
         Holder { to: self.to.clone(), node: *self.last_node.lock() }
     }
 
-    /// The result of offering a pinned call to another node than `holder`. `None` makes the router wait for
-    /// `holder`, which is pointless if the session is known to be lost.
+    /// The result of a pinned call on a node other than `holder`: `NoSession` if the session is known to be lost,
+    /// and otherwise `None`, which makes the router wait for `holder`.
     fn decline(&self, holder: Node) -> Option<Result<Reply, TableError>> {
         let is_lost = match holder {
             // The router has already tried this node's replica, or there is none any more.

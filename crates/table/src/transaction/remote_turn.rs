@@ -1,6 +1,6 @@
 //! The turn of a remote transaction in the retry queues of the node that runs its attempts.
 //!
-//! The turn has a session of its own, because it must last for several attempts: a write that was submitted before
+//! The turn has a separate session, because it must last for several attempts: a write that was submitted before
 //! the rows were closed can still make the next attempt conflict. The caller keeps the session alive, so a lost
 //! caller blocks writers only until the idle limit.
 

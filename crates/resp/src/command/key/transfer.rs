@@ -104,7 +104,7 @@ fn replaces(args: Args<'_>) -> bool {
     args.skip(3).iter().any(|option| is("REPLACE", option))
 }
 
-/// Whether the destination key exists. A row in another group than the source's is ignored, because its replica
+/// Whether the destination key exists. A row outside the source's group is ignored, because its replica
 /// may be stale. The commit then fails with `CROSSGROUP`.
 fn is_occupied(from: &Table, to: &Table, destination: Option<&Row>) -> bool {
     destination.is_some() && from.id().group() == to.id().group()
