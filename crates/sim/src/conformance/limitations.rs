@@ -127,7 +127,7 @@ pub const ALL: &[Limitation] = &[
     },
     Limitation {
         title: "Needs a local replica",
-        reason: "These operations read the node's own replica. They fail with `NOCOPY`, which lists the nodes that\n\
+        reason: "These operations read the node's own replica. They fail with `NoCopy`, which lists the nodes that\n\
                  have one. Use one of those nodes, or add a replica with `T.COPY ADD`.",
         placements: SUBSET,
         is_on_all_nodes: false,
