@@ -58,8 +58,8 @@ pub(crate) async fn details(
             let name = node.unwrap_or_else(|| shared.node.name().to_owned());
             peers::respond(peers::ask(shared.node, &name, format!("{word}?{pid}")).await)
         }
-        Ok(_) => peers::respond(Err(failure(
-            ErrorCode::BadQuery.as_str(),
+        Ok(_) => peers::respond(Err(Failure::new(
+            ErrorCode::BadQuery,
             "unknown parameter; expected node=".to_owned(),
         ))),
         Err(refused) => peers::respond(Err(refused)),
@@ -118,8 +118,8 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
         "handled" => |of| of.handled,
         "memory" => |of| of.memory as u64,
         _ => {
-            return Err(failure(
-                ErrorCode::BadQuery.as_str(),
+            return Err(Failure::new(
+                ErrorCode::BadQuery,
                 "sort= must be busy, mailbox, handled or memory".to_owned(),
             ));
         }
@@ -202,12 +202,11 @@ fn system(node: &dyn MonitoredNode) -> Result<&System, Failure> {
 }
 
 fn find(system: &System, pid: &str) -> Result<ProcessInfo, Failure> {
-    let found = pid
-        .parse::<Pid>()
-        .map_err(|cause| failure(ErrorCode::BadQuery.as_str(), format!("{pid:?}: {cause}")))?;
+    let found =
+        pid.parse::<Pid>().map_err(|cause| Failure::new(ErrorCode::BadQuery, format!("{pid:?}: {cause}")))?;
     system
         .info(found)
-        .ok_or_else(|| failure(ErrorCode::NoProcess.as_str(), format!("the process {pid} has exited")))
+        .ok_or_else(|| Failure::new(ErrorCode::NoProcess, format!("the process {pid} has exited")))
 }
 
 fn name(system: &System, pid: Pid) -> ProcessName {

@@ -5,7 +5,6 @@
 //! scripts are checked on the replica, which receives the user's grants for that.
 
 mod call;
-mod first_replica;
 mod keys;
 mod merge;
 mod outbox;
@@ -44,21 +43,29 @@ pub(crate) struct Routed {
     caller: Caller,
     command: &'static Command,
     args: ArgsBuf,
+    needs_first_replica: bool,
 }
 
 impl Routed {
     pub(crate) fn new(caller: Caller, command: &'static Command, args: Args<'_>) -> Self {
         let (command, args) = with_script_source(&caller.host, command, args);
-        Self { caller, command, args }
+        Self { caller, command, args, needs_first_replica: false }
+    }
+
+    /// Runs the command on the replica that all nodes choose first, which has the queue of blocked clients.
+    pub(crate) fn on_first_replica(self) -> Self {
+        Self { needs_first_replica: true, ..self }
     }
 
     /// Runs the command once the returned future is polled. With an outbox, it may travel in a batch.
     pub(crate) fn run(self, outbox: Option<Arc<Outbox>>) -> PendingReply {
         Box::pin(async move {
-            let Self { caller, command, args } = &self;
+            let Self { caller, command, args, needs_first_replica } = &self;
             let split = || {
                 let (mut calls, merge) = split::split(caller, command, args.as_args())?;
-                calls.iter_mut().for_each(|call| call.outbox.clone_from(&outbox));
+                for call in &mut calls {
+                    (call.outbox, call.needs_first_replica) = (outbox.clone(), *needs_first_replica);
+                }
                 Ok::<_, PendingReply>((calls, merge))
             };
             match caller.host.catalog.router().route(split).await {

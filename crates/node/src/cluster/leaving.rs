@@ -33,8 +33,8 @@ fn joining() -> Failure {
 }
 
 fn partitions_moving(count: usize) -> Failure {
-    refused(
-        ErrorCode::Moving.as_str(),
+    Failure::new(
+        ErrorCode::Moving,
         format!("{count} partitions are still moving to other nodes; retry shortly"),
     )
 }
@@ -42,8 +42,8 @@ fn partitions_moving(count: usize) -> Failure {
 fn not_ready(cause: NotReady) -> Failure {
     match cause {
         NotReady::Partitions(count) => partitions_moving(count),
-        NotReady::Loading(nodes) => refused(
-            ErrorCode::Moving.as_str(),
+        NotReady::Loading(nodes) => Failure::new(
+            ErrorCode::Moving,
             format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
         ),
         NotReady::Unrecorded(cause) => refused(
@@ -177,7 +177,7 @@ impl ClusterStatus {
                     "the rows of {} are still moving to other nodes; retry shortly",
                     tables.join(", ")
                 );
-                return Err(refused(ErrorCode::Moving.as_str(), message));
+                return Err(Failure::new(ErrorCode::Moving, message));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -214,7 +214,7 @@ impl ClusterStatus {
         let Some(found) = now.members.iter().find(|member| member.name == name) else {
             let names: Vec<&str> = now.members.iter().map(|member| member.name.as_str()).collect();
             let message = format!("the cluster has no node {name:?}; its nodes are {}", names.join(", "));
-            return Err(refused(ErrorCode::NoNode.as_str(), message));
+            return Err(Failure::new(ErrorCode::NoNode, message));
         };
         if found.number == member.membership().member || self.peers.is_connected(found.number) {
             let message =

@@ -40,13 +40,13 @@ impl ClusterStatus {
             let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
             let message =
                 format!("there is no node {name:?} in the cluster; its nodes are: {}", names.join(", "));
-            return Err(failure(ErrorCode::NoNode.as_str(), message));
+            return Err(Failure::new(ErrorCode::NoNode, message));
         };
         let request = encode(&Request::Question(question));
         let links = self.peers.links();
         let reply = links.call_on(NodeId(member.node), Class::Bulk, request, ANSWER_WITHIN).await;
         let reply = reply.map_err(|cause| {
-            failure(ErrorCode::Unreachable.as_str(), format!("node {name} does not answer: {cause}"))
+            Failure::new(ErrorCode::Unreachable, format!("node {name} does not answer: {cause}"))
         })?;
         match decode(&reply) {
             Some(Reply::Ran(answer)) => decode(&answer).unwrap_or_else(|| {
@@ -56,7 +56,7 @@ impl ClusterStatus {
                 ))
             }),
             Some(Reply::Later(cause)) => {
-                Err(failure(ErrorCode::Unreachable.as_str(), format!("{name}: {cause}")))
+                Err(Failure::new(ErrorCode::Unreachable, format!("{name}: {cause}")))
             }
             _ => Err(failure(
                 "UNSUPPORTED",

@@ -15,12 +15,13 @@ pub(super) struct CommandCall {
     pub(super) to: Destination,
     pub(super) commands: Vec<ArgsBuf>,
     pub(super) only_reads: bool,
+    pub(super) needs_first_replica: bool,
     pub(super) outbox: Option<Arc<Outbox>>,
 }
 
 impl CommandCall {
     pub(super) fn new(caller: &Caller, to: Destination, commands: Vec<ArgsBuf>, only_reads: bool) -> Self {
-        Self { caller: caller.clone(), to, commands, only_reads, outbox: None }
+        Self { caller: caller.clone(), to, commands, only_reads, needs_first_replica: false, outbox: None }
     }
 }
 
@@ -37,6 +38,10 @@ impl Call for CommandCall {
 
     fn only_reads(&self) -> bool {
         self.only_reads
+    }
+
+    fn needs_first_replica(&self) -> bool {
+        self.needs_first_replica
     }
 
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Answer> {

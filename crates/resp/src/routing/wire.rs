@@ -71,7 +71,14 @@ pub(super) fn decode_calls(host: &Arc<Host>, mut message: &[u8]) -> Option<Vec<(
         let caller = Caller { host: host.clone(), user, database, version, speaks_cluster: false };
         let commands = commands.iter().map(|words| words.iter().map(|word| &word[..]).collect()).collect();
         calls.push((
-            CommandCall { caller, to: address.to.clone(), commands, only_reads, outbox: None },
+            CommandCall {
+                caller,
+                to: address.to.clone(),
+                commands,
+                only_reads,
+                needs_first_replica: false,
+                outbox: None,
+            },
             address,
         ));
     }
