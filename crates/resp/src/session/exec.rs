@@ -69,7 +69,7 @@ impl Session {
         if self.queue.is_some() {
             return false;
         }
-        let site = self.watches.routed.as_ref().map(|watches| watches.site.clone()).unwrap_or_default();
+        let site = self.watched_site();
         self.queue = Some(Box::new(Queue { site, ..Queue::default() }));
         self.refresh_state();
         true

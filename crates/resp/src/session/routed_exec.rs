@@ -17,11 +17,9 @@ use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::routing::{self, RoutedTransaction, Site, Tokens};
 
-/// The keys that a client has watched through the router.
+/// The keys that a client has watched through the router. They are added once a replica has accepted them.
 #[derive(Debug, Default)]
 pub(super) struct RoutedWatches {
-    pub(super) site: Site,
-    /// Filled in as replies arrive.
     pub(super) tokens: Arc<Mutex<Tokens>>,
 }
 
@@ -48,6 +46,18 @@ impl Queue {
 }
 
 impl Session {
+    /// The site of the keys that were watched through the router. Any one of them determines it.
+    pub(super) fn watched_site(&self) -> Site {
+        let mut site = Site::default();
+        if let Some(watches) = &self.watches.routed
+            && let Some((database, key)) = watches.tokens.lock().keys().next()
+        {
+            // An empty site accepts any key.
+            drop(site.add_key(&self.host.catalog, *database, key));
+        }
+        site
+    }
+
     /// Runs `WATCH` through the router, or for another node's router. Returns `None` if it is local.
     pub(crate) fn watch_routed(&mut self, args: Args<'_>) -> Option<Execution> {
         if self.serves_node {
@@ -58,16 +68,14 @@ impl Session {
         if !is_remote && self.watches.routed.is_none() {
             return None;
         }
-        let mut site = self.watches.routed.as_ref().map(|watches| watches.site.clone()).unwrap_or_default();
+        let mut site = self.watched_site();
         if let Err(refusal) =
             args.skip(1).iter().try_for_each(|key| site.add_key(catalog, self.number, key).map(drop))
         {
             return Some(Execution::Done(refusal));
         }
         let (caller, args) = (self.caller(), args.to_buf());
-        let watches = self.watches.routed.get_or_insert_default();
-        watches.site = site;
-        let tokens = watches.tokens.clone();
+        let tokens = self.watches.routed.get_or_insert_default().tokens.clone();
         Some(Execution::Later(Box::pin(async move {
             match routing::watch(&caller, args.as_args().skip(1)).await {
                 Ok(mut new) => {

@@ -108,6 +108,7 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
         check_refused_script_command_writes_nothing(client);
         check_scripts_stay_in_their_partition(client);
         check_syntax_errors_precede_cross_slot(client);
+        check_refused_watch_selects_no_partition(client);
         for (addr, _) in members {
             check_keys_stay_in_their_group(&mut Client::connect(*addr));
         }
@@ -227,6 +228,15 @@ fn check_syntax_errors_precede_cross_slot(client: &mut Client) {
         assert!(!client.say(command).is_error(), "{command}");
         assert_eq!(client.say("EXEC"), Reply::Array(vec![error]), "{command}");
     }
+}
+
+/// Database 12 is eventual, so it refuses `WATCH`.
+fn check_refused_watch_selects_no_partition(client: &mut Client) {
+    assert_eq!(client.say("SELECT 12"), Reply::OK);
+    check_error(client, "WATCH k{b}", "ERR ");
+    assert_eq!(client.say("MULTI"), Reply::OK);
+    assert_eq!(client.say("SET k{a} v"), Reply::simple("QUEUED"));
+    assert_eq!(client.say("EXEC"), Reply::Array(vec![Reply::OK]));
 }
 
 /// The concurrent runs cannot send `FLUSHALL`.
