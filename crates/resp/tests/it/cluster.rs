@@ -26,7 +26,7 @@ pub(crate) fn on_three_nodes(directory: &str, replicates_all: bool, test: impl F
         let any = ([127, 0, 0, 1], 0).into();
         let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
         let node = Node::builder().name(name).data(directory.join(name)).secret("of this test").resp(any);
-        let node = node.cluster(any).join(founder);
+        let node = node.http(any).cluster(any).join(founder);
         let node = if replicates_all { node.default_copies(Placement::All) } else { node };
         nodes.push(runtime.block_on(node.start()).unwrap());
     }

@@ -2,7 +2,8 @@
 //!
 //! The placements share one cluster and run concurrently. Each has two databases and its own Redis.
 
-use std::net::SocketAddr;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -98,6 +99,7 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
                 assert_eq!(client.say(&format!("T.PLACE db{database} {options}")), Reply::OK, "{options}");
             }
         }
+        nodes.iter().for_each(|node| wait_until_balanced(node.http_addr().unwrap()));
         std::thread::scope(|scope| {
             for ((placement, first, _), redis) in
                 PLACEMENTS.into_iter().zip(peers.iter().map(|peer| peer.addr))
@@ -130,7 +132,22 @@ fn compare_placement(
     }
 }
 
-/// Selects a node with or without a replica. A new partition may still be loading or moving.
+/// Waits until a node plans no further moves, because a watched key counts as changed when its partition moves.
+fn wait_until_balanced(http: SocketAddr) {
+    let deadline = Instant::now() + PLACEMENT_TIMEOUT;
+    loop {
+        let (mut stream, mut placement) = (TcpStream::connect(http).unwrap(), String::new());
+        write!(stream, "GET /api/v1/placement HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n")
+            .unwrap();
+        stream.read_to_string(&mut placement).unwrap();
+        if placement.contains(r#""moving":{}"#) && !placement.contains(r#""moving":{""#) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "partitions are still moving: {placement}");
+    }
+}
+
+/// Selects a node with or without a replica. A new partition may still be loading.
 fn wait_for_node(members: &[Member], first: usize, has_replica: bool) -> SocketAddr {
     let deadline = Instant::now() + PLACEMENT_TIMEOUT;
     loop {
