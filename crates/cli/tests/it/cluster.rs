@@ -8,6 +8,7 @@ use redis::{Connection, RedisResult, Value, cmd};
 
 use crate::crash::connect;
 use crate::data::place;
+use crate::http::try_request;
 use crate::operator::post;
 use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
 
@@ -167,8 +168,9 @@ pub(crate) fn cluster_address(node: &Running) -> String {
     line.expect("the banner has the address").trim().to_owned()
 }
 
+/// Whether `/readyz` passes. Tests poll this, so it does not start `mnemon check ready`.
 pub(crate) fn is_ready(node: &Running) -> bool {
-    finished(binary().args(["check", "ready", "--connect", &node.http()])).status.success()
+    try_request(node, "GET /readyz").is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
 }
 
 pub(crate) fn ask<T: redis::FromRedisValue>(client: &mut Connection, words: &[&str]) -> RedisResult<T> {

@@ -15,12 +15,21 @@ pub(crate) fn request(node: &Running, first: &str, lines: &[String], body: &str)
 
 /// Like `request`, but the caller supplies the `Host` header.
 pub(crate) fn raw_request(node: &Running, first: &str, lines: &str, body: &str) -> String {
-    let mut stream = TcpStream::connect(node.http().replace("http://", "")).expect("it listens");
-    stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a deadline can be set");
+    exchange(node, first, lines, body).expect("the node responds")
+}
+
+/// Sends a request without a body to a node that may not be serving yet.
+pub(crate) fn try_request(node: &Running, first: &str) -> std::io::Result<String> {
+    exchange(node, first, &format!("host: {}\r\n", node.http().replace("http://", "")), "")
+}
+
+fn exchange(node: &Running, first: &str, lines: &str, body: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(node.http().replace("http://", ""))?;
+    stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     let content = format!("content-type: application/json\r\ncontent-length: {}\r\n", body.len());
     let head = format!("{first} HTTP/1.1\r\nconnection: close\r\n{content}{lines}\r\n");
-    stream.write_all((head + body).as_bytes()).expect("it reads");
+    stream.write_all((head + body).as_bytes())?;
     let mut text = String::new();
-    stream.read_to_string(&mut text).expect("it answers and hangs up");
-    text
+    stream.read_to_string(&mut text)?;
+    Ok(text)
 }

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use redis::{Connection, Value};
 
 use crate::cluster::{Cluster, ask, refusal};
-use crate::process::{binary, finished, wait_until};
+use crate::operator::get;
+use crate::process::wait_until;
 
 const ROWS: usize = 300;
 
@@ -36,11 +37,10 @@ pub(crate) fn size(client: &mut Connection, table: &str) -> Option<usize> {
 
 /// How many partitions of a table each node has.
 pub(crate) fn loads(cluster: &Cluster, asked: usize, table: &str) -> BTreeMap<String, usize> {
-    let target = cluster.node(asked).http();
-    let shown = finished(binary().args(["ctl", "placement", "-o", "json", "--connect", &target]));
-    let groups: serde_json::Value = serde_json::from_slice(&shown.stdout).expect("it is JSON");
+    let body = get(cluster.node(asked), "/api/v1/placement");
+    let placement: serde_json::Value = serde_json::from_str(&body).expect("it is JSON");
     let mut loads = BTreeMap::new();
-    for group in groups.as_array().expect("a list") {
+    for group in placement["groups"].as_array().expect("a list") {
         let names = group["tables"].as_array().expect("a list").iter().filter_map(|name| name.as_str());
         let own = names.filter(|name| name.starts_with(&format!("{table}~"))).count();
         for node in group["nodes"].as_array().expect("a list").iter().filter(|_| own > 0) {

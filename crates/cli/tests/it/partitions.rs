@@ -6,6 +6,7 @@ use std::time::Duration;
 use redis::{Connection, Value};
 
 use crate::cluster::{Cluster, ask, refusal};
+use crate::operator::get;
 use crate::process::{binary, finished, wait_until};
 
 const KEYS: usize = 600;
@@ -19,11 +20,10 @@ fn client(cluster: &Cluster, at: usize) -> Connection {
 
 /// How many partitions each node has.
 fn loads(cluster: &Cluster, asked: usize) -> Vec<usize> {
-    let target = cluster.node(asked).http();
-    let shown = finished(binary().args(["ctl", "placement", "-o", "json", "--connect", &target]));
-    let groups: serde_json::Value = serde_json::from_slice(&shown.stdout).expect("it is JSON");
+    let body = get(cluster.node(asked), "/api/v1/placement");
+    let placement: serde_json::Value = serde_json::from_str(&body).expect("it is JSON");
     let mut loads = vec![0; 5];
-    for group in groups.as_array().expect("a list") {
+    for group in placement["groups"].as_array().expect("a list") {
         let partitions = group["tables"].as_array().expect("a list").iter();
         let partitions =
             partitions.filter(|table| table.as_str().is_some_and(|name| name.starts_with("db1:")));
@@ -185,6 +185,8 @@ fn a_rolling_restart_under_load_empties_no_cache_with_one_copy() {
             while !restart.is_finished() {
                 // A write with an unknown outcome is retried.
                 written += usize::from(ask::<()>(&mut writer, &["SET", &written.to_string(), "v"]).is_ok());
+                // Leave CPU time for the nodes.
+                std::thread::park_timeout(Duration::from_millis(2));
             }
         });
     }

@@ -21,6 +21,8 @@ async function main() {
     } catch (refused) {
       console.error('refused:', refused.message);
     }
+    // Leave CPU time for the nodes.
+    if (!ended) await new Promise((resolve) => setTimeout(resolve, 10));
   }
   for (let number = 0; number < written; number += 1) {
     assert.equal(await client.get(`js:${number}`), String(number));

@@ -30,6 +30,8 @@ while not ended.is_set() or written < 500:
     except RedisError as refused:
         # A node has gone, and another one has not taken its place yet.
         print('refused:', type(refused).__name__, refused, file=sys.stderr)
+    # Leave CPU time for the nodes.
+    ended.wait(0.01)
 for number in range(written):
     found = client.get(f'key:{number}')
     assert found == str(number), (number, found)

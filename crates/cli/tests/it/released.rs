@@ -10,7 +10,7 @@ use redis::{Connection, Value};
 use crate::backup::{done, start};
 use crate::crash::connect;
 use crate::data::place;
-use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
+use crate::process::{DEADLINE, Running, binary_on, wait_until};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const PHASES: [u64; 2] = [1, 2];
@@ -228,9 +228,7 @@ fn start_cluster(place: &Path) -> Vec<Running> {
         nodes.push(node);
     }
     for node in &nodes {
-        wait_until(|| {
-            finished(binary().args(["check", "ready", "--connect", &node.http()])).status.success()
-        });
+        wait_until(|| crate::cluster::is_ready(node));
     }
     nodes
 }

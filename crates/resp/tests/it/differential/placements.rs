@@ -141,7 +141,7 @@ fn wait_for_node(members: &[Member], first: usize, has_replica: bool) -> SocketA
             return *addr;
         }
         assert!(Instant::now() < deadline, "no node has has_replica = {has_replica} for db{first}");
-        std::thread::yield_now();
+        std::thread::park_timeout(Duration::from_millis(10));
     }
 }
 
