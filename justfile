@@ -8,10 +8,11 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, but with a fresh seed, and what takes too long for it.
-all: _verify-fresh (verify "docs" "package" "benchmarks" "release") (differential "20000") (crash "200") (nemesis "200") (sim "600")
+all: _verify-long (differential "20000") (crash "200") (nemesis "200") (sim "600")
 
-_verify-fresh:
-    MNEMON_SEED="$(date +%s)" bash .ci/run
+_verify-long:
+    MNEMON_LONG_TESTS=1 MNEMON_SEED="$(date +%s)" bash .ci/run
+    MNEMON_LONG_TESTS=1 bash .ci/run docs package benchmarks release
 
 # Format, and apply the lints' own suggestions.
 fix:
@@ -43,7 +44,7 @@ crash ROUNDS="20":
 nemesis ROUNDS="20":
     cargo build --release -p mnemon-cli
     MNEMON_BINARY="${CARGO_TARGET_DIR:-$PWD/target}/release/mnemon" MNEMON_NEMESIS_ROUNDS={{ ROUNDS }} \
-        cargo test -p mnemon-cli --test it nemesis -- --nocapture
+        MNEMON_LONG_TESTS=1 cargo test -p mnemon-cli --test it nemesis -- --nocapture
 
 # Runs fresh seeds of the cluster simulator on all cores: `just sim 600`.
 sim SECONDS="60" *ARGS:

@@ -346,7 +346,7 @@ impl Cluster {
 fn copies_become_equal_whatever_was_lost_on_the_way() {
     let seed = Seed::of("copies_become_equal_whatever_was_lost_on_the_way");
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let rounds = number("MNEMON_ROUNDS").unwrap_or(300);
+    let rounds = number("MNEMON_ROUNDS").unwrap_or(mnemon_sim::scaled(100, 300));
     for round in number("MNEMON_ROUND").unwrap_or(0)..rounds {
         let mut cluster = Cluster::new(3, seed.random(round));
         // Run short histories first, because their failures are easier to understand.

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mnemon_disc::testing::Fate;
-use mnemon_sim::{Random, Seed, TableState};
+use mnemon_sim::{Random, Seed, TableState, scaled};
 use mnemon_store::{
     Commit, Kind, ManualClock, NewTable, Op, Replica, SchemaChange, Store, StoreError, TableId, TableOp,
     TableOptions, Value,
@@ -445,9 +445,9 @@ fn another_member_leads_when_the_disc_of_the_leader_is_full() {
 #[test]
 fn one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged() {
     let seed = Seed::of("one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged");
-    let cases = u64::from(mnemon_sim::cases(10));
+    let cases = u64::from(mnemon_sim::cases(scaled(3, 10)));
     let (mut survivals, mut acknowledged) = (0, 0);
-    for number in 0..20 * cases {
+    for number in 0..20 * cases.max(10) {
         let mut storm = Storm::new(2, seed.random(number));
         for _ in 0..STEPS {
             storm.step();
@@ -465,10 +465,10 @@ fn one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged() {
 #[test]
 fn nothing_acknowledged_is_lost_or_done_twice_whatever_crashes() {
     let seed = Seed::of("nothing_acknowledged_is_lost_or_done_twice_whatever_crashes");
-    let cases = u64::from(mnemon_sim::cases(10));
+    let cases = u64::from(mnemon_sim::cases(scaled(3, 10)));
     let (mut last_member, mut leases, mut acknowledged, mut changes) = (None, 0, 0, 0);
     // Run seeds until every kind of event has occurred.
-    for number in 0..20 * cases {
+    for number in 0..20 * cases.max(10) {
         let mut storm = Storm::new(3, seed.random(number));
         for _ in 0..STEPS {
             storm.step();

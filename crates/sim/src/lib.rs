@@ -11,6 +11,7 @@
 //! - [`conformance`] defines the conformance suite.
 //! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
 //! - [`Pause`] runs a callback while a writer's thread is paused.
+//! - [`scaled`] selects the repetition count or data size for a short or a long test run.
 //! - [`Seed`] provides random choices. A failing test prints its seed, and `MNEMON_SEED` replays it.
 //!
 //! For tests only: a failed check panics with a description.
@@ -21,6 +22,7 @@ pub mod history;
 mod late;
 mod machine_clock;
 mod pause;
+mod scale;
 mod seed;
 pub mod serializability;
 mod state;
@@ -31,6 +33,7 @@ pub use history::History;
 pub use late::{Late, block_on};
 pub use machine_clock::MachineClock;
 pub use pause::Pause;
+pub use scale::scaled;
 pub use seed::{Random, Seed, cases};
 pub use state::TableState;
 pub use suites::{catalog, is_late, run_again_late};

@@ -135,7 +135,10 @@ impl Follower {
     ///
     /// # Errors
     /// `NoTable`; `Aborted` outside of a tokio runtime.
-    pub(crate) fn spawn(self, started: Option<oneshot::Sender<()>>) -> Result<mpsc::Receiver<Vec<Event>>, TableError> {
+    pub(crate) fn spawn(
+        self,
+        started: Option<oneshot::Sender<()>>,
+    ) -> Result<mpsc::Receiver<Vec<Event>>, TableError> {
         if self.destinations().is_none() {
             return Err(TableError::NoTable(self.table.name()));
         }
@@ -161,7 +164,11 @@ impl Follower {
     }
 
     /// Follows the table's partitions, and starts again whenever they are replaced.
-    async fn follow_layouts(&self, send: &mpsc::Sender<Vec<Event>>, mut started: Option<oneshot::Sender<()>>) {
+    async fn follow_layouts(
+        &self,
+        send: &mpsc::Sender<Vec<Event>>,
+        mut started: Option<oneshot::Sender<()>>,
+    ) {
         while let Some(layout) = self.destinations() {
             let until = Instant::now() + START_WITHIN;
             // Each partition drops its sender once it is subscribed, so the channel closes after the last one.

@@ -2,6 +2,8 @@
 
 use std::process::Output;
 
+use mnemon_sim::scaled;
+
 use crate::data::place;
 use crate::process::{Running, binary, binary_on, finished};
 
@@ -132,17 +134,18 @@ fn a_table_survives_export_and_import() {
     let node = start(&data);
     let mut client = node.connect();
     client.ask("T.CREATE users ATTRS id:int,name:string,tags", "+OK\r\n");
-    for id in 0..3_000 {
+    let rows: usize = scaled(1_200, 3_000);
+    for id in 0..rows {
         client.ask(&format!(r#"T.WRITE users '{{"id":{id},"name":"a, b","tags":[{id},null]}}'"#), "+OK\r\n");
     }
     let streamed = done(&node, &["ctl", "export", "users", "-"]);
-    assert!(streamed.lines().count() == 3_000 && streamed.starts_with('{'), "{streamed:.200}");
+    assert!(streamed.lines().count() == rows && streamed.starts_with('{'), "{streamed:.200}");
     for format in ["jsonl", "csv"] {
         let file = data.join(format!("users.{format}"));
         let file = file.to_str().expect("UTF-8");
         done(&node, &["ctl", "export", "users", file]);
-        client.ask("T.CLEAR users", ":3000\r\n");
-        assert!(done(&node, &["ctl", "import", "users", file]).contains("3000 records"));
+        client.ask("T.CLEAR users", &format!(":{rows}\r\n"));
+        assert!(done(&node, &["ctl", "import", "users", file]).contains(&format!("{rows} records")));
         client.ask("T.READ users 7", "*1\r\n$38\r\n{\"id\":7,\"name\":\"a, b\",\"tags\":[7,null]}\r\n");
     }
     for (name, words, first) in [
@@ -272,7 +275,7 @@ fn a_restore_is_atomic_when_the_node_is_killed() {
     done(&node, &["ctl", "backup", "create", "all", "--tables", "db0"]);
     let (mut old, mut new) = (0, 0);
     // The last round waits for the restore, however slow the machine is.
-    for wait_ms in [0, 20, 40, 60, 90, 130, 200].map(Some).into_iter().chain([None]) {
+    for wait_ms in [0, 20, 40, 60, 90, 130, 200].map(Some).into_iter().step_by(scaled(3, 1)).chain([None]) {
         client.ask("FLUSHDB", "+OK\r\n");
         client.ask("SET only one", "+OK\r\n");
         client.ask("T.BACKUP", "*8\r\n");

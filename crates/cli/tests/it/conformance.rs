@@ -11,6 +11,7 @@ mod rust_api;
 mod scripts;
 
 use mnemon_sim::conformance::{Deviation, FrontEnd, Placement};
+use mnemon_sim::scaled;
 
 use nodes::{Nodes, Site};
 
@@ -29,10 +30,18 @@ fn features() -> Vec<Feature> {
         .collect()
 }
 
+/// Whether this run checks a front end on a placement. The simulator runs the RESP scripts on every placement,
+/// so a short run repeats them over real sockets on only one.
+fn is_selected(front_end: FrontEnd, placement: Placement) -> bool {
+    let is_simulated = matches!(front_end, FrontEnd::Redis | FrontEnd::Tables);
+    scaled(!is_simulated || matches!(placement, Placement::Partitioned), true)
+}
+
 /// Checks all features on one placement, and describes each result that `limitations.rs` does not predict.
 fn surprises(nodes: &Nodes, placement: Placement, features: &[Feature]) -> Vec<String> {
     let (mut found, tables) = (Vec::new(), nodes.create_tables(placement));
-    for feature in features.iter().filter(|feature| nodes.serves(feature.front_end)) {
+    let selected = features.iter().filter(|feature| is_selected(feature.front_end, placement));
+    for feature in selected.filter(|feature| nodes.serves(feature.front_end)) {
         for &has_replica in placement.replica_cases() {
             let own_table = feature.alters_table.then(|| nodes.create_table(placement));
             let table = own_table.as_deref().unwrap_or(tables.of(feature.front_end));

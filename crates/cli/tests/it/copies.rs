@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use mnemon_sim::scaled;
 use redis::{Connection, Value};
 
 use crate::cluster::{Cluster, ask, refusal};
@@ -90,7 +91,7 @@ fn a_table_with_two_copies_survives_the_loss_of_either() {
         ask::<()>(client, &["T.WRITE", "carts", &format!(r#"{{"id":{id}}}"#)])
     };
     ask::<()>(&mut cluster.client(0), &["T.PLACE", "db0", "COPIES", "n1,n2"]).unwrap();
-    for (round, killed) in [0, 1, 0].into_iter().enumerate() {
+    for (round, killed) in [0, 1, 0].into_iter().take(scaled(2, 3)).enumerate() {
         let ids = [4 * round, 4 * round + 1, 4 * round + 2, 4 * round + 3];
         write(&mut cluster.client(2), ids[0]).unwrap();
         write(&mut cluster.client(killed), ids[1]).unwrap();
@@ -274,7 +275,7 @@ fn consecutive_replica_changes_work_through_different_nodes() {
     cluster.join();
     cluster.join();
     let (mut second, mut third) = (cluster.client(1), cluster.client(2));
-    for round in 0..5 {
+    for round in 0..scaled(2, 5) {
         let table = format!("t{round}");
         ask::<()>(&mut second, &["T.CREATE", &table, "ATTRS", "id:int", "COPIES", "n1,n2"]).unwrap();
         ask::<()>(&mut second, &["T.WRITE", &table, r#"{"id":1}"#]).unwrap();

@@ -1,7 +1,7 @@
 //! Repeated `kill -9` under load: acknowledged writes survive, rejected writes are absent, and no write is partial.
 //!
-//! `MNEMON_CRASH_ROUNDS` sets the number of rounds (12 by default; `just crash N`), and `MNEMON_SEED`
-//! repeats a run's choices.
+//! `MNEMON_CRASH_ROUNDS` sets the number of rounds (`just crash N`). The default is 6, or 12 with
+//! `MNEMON_LONG_TESTS`. `MNEMON_SEED` repeats a run's choices.
 
 mod load;
 mod world;
@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 
 pub(crate) use load::connect;
 use load::{Known, Load, Moves};
+use mnemon_sim::scaled;
 use redis::cmd;
 use world::{ROWS, TAGS, World, record, row_id};
 
@@ -209,7 +210,7 @@ fn kill_while_starting(data: &Path, wait_ms: u64) {
 
 #[test]
 fn nothing_acknowledged_is_lost_however_often_the_node_is_killed() {
-    let rounds = setting("MNEMON_CRASH_ROUNDS").unwrap_or(12);
+    let rounds = setting("MNEMON_CRASH_ROUNDS").unwrap_or(scaled(6, 12));
     let seed = setting("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
     println!("MNEMON_CRASH_ROUNDS={rounds} MNEMON_SEED={seed}");
     let mut rng = RandomSource(seed);

@@ -2,6 +2,7 @@
 
 use std::thread::{JoinHandle, spawn};
 
+use mnemon_sim::scaled;
 use redis::{Connection, RedisResult};
 
 use crate::cluster::{Cluster, ask, refusal};
@@ -69,6 +70,7 @@ fn wait_for_size(cluster: &Cluster, nodes: usize, table: &str, rows: usize) {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_cut_while_a_copy_is_added_keeps_the_rows() {
     let cluster = cluster("cut_copy_add", 3);
     create(&cluster, "orders", &["COPIES", "n1,n2"]);
@@ -99,7 +101,7 @@ fn a_table_accepts_writes_while_its_mover_is_cut_off_and_can_be_moved_afterwards
         ("all", &["COPIES", "all"], &["T.PLACE", "all", "COPIES", "n1,n2"]),
         ("parts", &["PARTITIONS", "2", "COPIES", "3"], &["T.PLACE", "parts", "COPIES", "all"]),
     ];
-    for (table, options, place) in placements {
+    for (table, options, place) in placements.into_iter().take(scaled(1, 3)) {
         create(&cluster, table, options);
         fill(&cluster, table, 10_000, 200);
         let moving = begin(&cluster, place);

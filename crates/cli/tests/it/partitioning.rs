@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use mnemon_sim::scaled;
 use redis::Connection;
 
 use crate::cluster::{Cluster, ask, refusal};
@@ -72,7 +73,8 @@ fn a_table_with_records_is_partitioned_while_clients_of_all_nodes_use_it() {
     let mut cluster = Cluster::found("partitioned_by_clients", &[]);
     cluster.join();
     cluster.join();
-    for (name, options) in [("all", &["COPIES", "all"][..]), ("two", &["COPIES", "2"]), ("own", &[])] {
+    let placements = [("all", &["COPIES", "all"][..]), ("two", &["COPIES", "2"]), ("own", &[])];
+    for (name, options) in placements.into_iter().skip(scaled(1, 0)) {
         table(&cluster, name, options);
         let (end, users) = (AtomicBool::new(false), if name == "own" { 1 } else { 3 });
         let left: usize = std::thread::scope(|scope| {

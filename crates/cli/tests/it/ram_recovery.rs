@@ -59,6 +59,7 @@ fn wait_for_voters(cluster: &Cluster, at: usize, table: &str, names: &[&str]) {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_ram_table_has_one_history_after_three_of_five_nodes_restart() {
     let mut cluster = cluster_of("ram_three_of_five", 5);
     let tables = [("a", "all"), ("b", "5"), ("c", "n1,n2,n3,n4,n5")];
@@ -102,6 +103,7 @@ fn a_ram_table_does_not_continue_from_a_removed_replica() {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_ram_table_continues_from_a_learner_that_is_ahead_of_the_last_voter() {
     let mut cluster = cluster_of("ram_learner_ahead", 5);
     create(&cluster, 0, "t", "all");

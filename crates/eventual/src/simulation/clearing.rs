@@ -95,7 +95,10 @@ impl History {
 #[test]
 fn writes_of_all_types_survive_an_earlier_clear_restore_or_deletion() {
     let seed = Seed::of("writes_of_all_types_survive_an_earlier_clear");
-    let rounds = std::env::var("MNEMON_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(200);
+    let rounds = std::env::var("MNEMON_ROUNDS")
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(mnemon_sim::scaled(100, 200));
     for round in 0..rounds {
         let cluster = Cluster::new(3, seed.random(round));
         cluster.settle();

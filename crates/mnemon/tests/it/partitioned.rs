@@ -110,12 +110,13 @@ async fn use_table(table: Table<Visit>, first: u32, end: Arc<AtomicBool>) -> u32
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
     let nodes = cluster("partitioned_in_use", 3).await;
+    let rows: u32 = mnemon_sim::scaled(1_000, 3_000);
     for (name, placement) in
         [("of_all", Placement::All), ("of_two", Placement::Count(2)), ("of_one", Placement::Local)]
     {
         let is_shared = placement != Placement::Local;
         let made = nodes[0].open_or_create::<Visit>(name).index("page").copies(placement).await.unwrap();
-        for id in 0..3_000 {
+        for id in 0..rows {
             made.write(&visit(id)).await.unwrap();
         }
         let end = Arc::new(AtomicBool::new(false));
@@ -128,7 +129,7 @@ async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
         nodes[0].partition_table(name, 8, 2).await.unwrap();
         end.store(true, Ordering::SeqCst);
         // Every fifth record of each writer, starting with the second, is in the index.
-        let (mut count, mut indexed) = (3_000, 600);
+        let (mut count, mut indexed) = (u64::from(rows), rows as usize / 5);
         for task in tasks {
             let written = u64::from(task.await.unwrap());
             (count, indexed) = (count + written, indexed + (written as usize + 3) / 5);
@@ -136,7 +137,7 @@ async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
         for node in &nodes {
             let table = node.table::<Visit>(name).unwrap();
             assert_eq!(table.count().await.unwrap(), count, "{name}");
-            assert_eq!(table.read(&2_999).await.unwrap(), Some(visit(2_999)));
+            assert_eq!(table.read(&(rows - 1)).await.unwrap(), Some(visit(rows - 1)));
             assert_eq!(table.index_read("page", "p1").await.unwrap().len(), indexed);
         }
         let again = nodes[1].partition_table(name, 8, 2).await.unwrap_err();
@@ -268,10 +269,11 @@ async fn every_node_hears_the_changes_of_all_partitions() {
 async fn a_partitioned_table_is_merged_while_in_use() {
     let nodes = cluster("united", 3).await;
     let table = visits(&nodes[0], Kind::OrderedSet).await;
-    for id in 0..2_000 {
+    let rows: u32 = mnemon_sim::scaled(600, 2_000);
+    for id in 0..rows {
         table.write(&visit(id)).await.unwrap();
     }
-    let mut count = 2_000;
+    let mut count = u64::from(rows);
     for (placement, first) in [(Placement::All, 10_000), (Placement::Count(2), 200_000)] {
         let end = Arc::new(AtomicBool::new(false));
         let mut tasks = Vec::new();

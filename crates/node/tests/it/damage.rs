@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use mnemon_backup::{Mode, RestorePlan};
 use mnemon_node::{Durability, Node, repair};
+use mnemon_sim::scaled;
 use mnemon_table::schema::{AttributeType, Schema, Storage};
 use mnemon_table::{Table, TableError};
 use mnemon_term::{Record, Term};
@@ -133,9 +134,10 @@ fn is_subset_of(found: &Rows, whole: &Rows) -> bool {
 async fn every_flip_is_found(name: &str, closed: bool) {
     let (data, broken) = (place(name), place(&format!("{name}-broken")));
     let whole = fill(&data, closed).await;
-    let flips = 12;
+    let flips: u64 = 12;
     for (file, written) in files(&data) {
-        for step in 0..flips {
+        // A short run flips the first byte, and one in the middle that is then repaired.
+        for step in (0..flips).step_by(scaled(7, 1)) {
             let at = written * step / flips;
             copy(&data, &broken);
             flip(&broken.join(&file), at);

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
 use mnemon_node::{Node, repair};
+use mnemon_sim::scaled;
 use mnemon_store::Durability;
 use mnemon_table::schema::{AttributeType, Kind, Schema, Storage};
 use mnemon_table::{KeyRange, Table, TableError};
@@ -253,7 +254,7 @@ fn runs(data: &Path, table: u32) -> Vec<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compaction_stops_with_the_node() {
     let data = place("disc-only-ended");
-    for round in 0..10 {
+    for round in 0..scaled(4, 10) {
         let node = start(&data).await;
         let table = match node.catalog().table("t") {
             Ok(table) => table,
@@ -410,13 +411,14 @@ async fn a_key_that_is_too_long_for_the_disc_is_refused_with_the_tables_name() {
 /// damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_oversized_key_is_absent_for_every_kind_of_read() {
+    let rows = scaled(600, ROWS);
     let data = place("disc-only-absent-key");
     let node = start(&data).await;
     for kind in [Kind::OrderedSet, Kind::Set, Kind::Bag] {
         let builder = Schema::builder("t").kind(kind).attribute("id", AttributeType::Any);
         let builder = builder.attribute("tag", AttributeType::Any).index("tag").storage(Storage::DiscOnly);
         let table = node.catalog().create(builder.build().expect("a schema")).await.expect("a table");
-        for id in 0..ROWS {
+        for id in 0..rows {
             let note = format!("{id}{}", "n".repeat(100));
             let record = Record::new(&[Term::from(id), Term::from(note)]).expect("a record");
             table.write(record.as_ref()).await.expect("a write");
@@ -433,7 +435,7 @@ async fn an_oversized_key_is_absent_for_every_kind_of_read() {
         let looked = node.catalog().transaction(async |tx| {
             let found = tx.read(&table, &long).await?;
             tx.delete(&table, &long).await?;
-            let record = Record::new(&[Term::from(ROWS), Term::from(0)])?;
+            let record = Record::new(&[Term::from(rows), Term::from(0)])?;
             tx.write(&table, record.as_ref()).await.map(|()| found)
         });
         assert!(looked.await.expect("it is committed").is_none());
@@ -443,10 +445,10 @@ async fn an_oversized_key_is_absent_for_every_kind_of_read() {
                 let from = KeyRange { from: Bound::Included(long.clone()), reverse, ..KeyRange::default() };
                 assert_eq!(table.range(&from).await.expect("a read").len(), 0);
                 let to = KeyRange { to: Bound::Excluded(long.clone()), reverse, ..KeyRange::default() };
-                assert_eq!(table.range(&to).await.expect("a read").len(), ROWS as usize + 1);
+                assert_eq!(table.range(&to).await.expect("a read").len(), rows as usize + 1);
             }
         }
-        assert_eq!(count(&table).await, ROWS as usize + 1, "the table is as healthy as before");
+        assert_eq!(count(&table).await, rows as usize + 1, "the table is as healthy as before");
         node.catalog().drop_table("t").await.expect("it goes");
     }
     node.shutdown().await;

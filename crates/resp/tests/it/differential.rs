@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 
 use mnemon_resp::protocol::Reply;
 use mnemon_resp::{Server, ServerConfig};
-use mnemon_sim::Late;
+use mnemon_sim::{Late, scaled};
 use mnemon_store::SystemClock;
 
 use crate::client::serve;
@@ -25,8 +25,6 @@ use pair::Pair;
 use placements::{Placement, Target};
 use redis::Redis;
 
-/// Number of commands per run, across both protocol versions.
-const COMMANDS: usize = 10_000;
 /// How many more commands a short run may send until it has compared a transaction.
 const EXTRA_COMMANDS: usize = 2_000;
 
@@ -118,6 +116,11 @@ fn sorted(reply: &Reply) -> Vec<String> {
     parts
 }
 
+/// Number of commands per run, across both protocol versions.
+fn command_count() -> usize {
+    scaled(2_500, 10_000)
+}
+
 fn from_env<T: std::str::FromStr>(name: &str) -> Option<T> {
     std::env::var(name).ok()?.parse().ok()
 }
@@ -131,20 +134,24 @@ fn seed() -> u64 {
 
 #[test]
 fn random_commands_get_the_replies_of_redis() {
-    compare_whole_server(serve(|_| {}).local_addr(), Placement::Local, COMMANDS);
+    compare_whole_server(serve(|_| {}).local_addr(), Placement::Local, command_count());
 }
 
 #[test]
 fn random_commands_get_the_replies_of_redis_where_commits_are_answered_later() {
     let config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), ..ServerConfig::default() };
     let (catalog, _) = Late::catalog(Box::new(SystemClock));
-    compare_whole_server(Server::bind(config, catalog).unwrap().local_addr(), Placement::Local, COMMANDS / 2);
+    compare_whole_server(
+        Server::bind(config, catalog).unwrap().local_addr(),
+        Placement::Local,
+        command_count() / 2,
+    );
 }
 
 #[test]
 fn random_commands_get_the_replies_of_redis_from_a_follower_of_three_nodes() {
     on_a_follower("differential-cluster", |follower| {
-        compare_whole_server(follower, Placement::AllNodes, COMMANDS / 5);
+        compare_whole_server(follower, Placement::AllNodes, command_count() / 5);
     });
 }
 

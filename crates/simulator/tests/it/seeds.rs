@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mnemon_sim::scaled;
 use mnemon_simulator::scenario::Sweep;
 use mnemon_simulator::{Fault, Operation, Scenario, Summary};
 
@@ -10,21 +11,28 @@ use crate::{assert_no_failures, runner};
 #[test]
 fn the_first_seeds_violate_no_invariant() {
     let mut summary = Summary::default();
-    runner().run_all((1..=24).map(Scenario::from_seed), |scenario, report| summary.add(scenario, report));
+    let seeds = 1..=scaled(12, 24);
+    runner().run_all(seeds.map(Scenario::from_seed), |scenario, report| summary.add(scenario, report));
     assert_no_failures(&summary);
-    // The invariants would also hold if the nodes refused everything.
+    // The invariants would also hold if the nodes refused everything. In a short run, a single long
+    // fault can affect most calls of a workload.
     for (kind, (succeeded, attempted)) in &summary.successes {
-        assert!(Operation::KINDS.contains(&kind.as_str()) || succeeded * 2 > *attempted, "{summary}");
+        assert!(
+            Operation::KINDS.contains(&kind.as_str()) || succeeded * scaled(4, 2) > *attempted,
+            "{summary}"
+        );
     }
     let has_succeeded = |kind: &&&str| summary.successes.get(**kind).is_some_and(|(count, _)| *count > 0);
-    assert!(Operation::KINDS.iter().filter(has_succeeded).count() > 12, "{summary}");
+    assert!(Operation::KINDS.iter().filter(has_succeeded).count() > scaled(6, 12), "{summary}");
 }
 
 #[test]
 fn a_seed_replays_the_same_trace() {
+    let count = scaled(2, 3);
     // Elections, scripts, partitions, eventual tables and slow links each have their own randomness.
-    let scenarios =
-        || [("rolling-restart", "slow-net"), ("partition", "cut"), ("leave", "power")].into_iter();
+    let scenarios = || {
+        [("rolling-restart", "slow-net"), ("partition", "cut"), ("leave", "power")].into_iter().take(count)
+    };
     let scenarios = || {
         let point = |(seed, (operation, fault))| {
             Sweep::draw(seed, operation, fault).point(2, mnemon_simulator::scenario::Target::Leader)
@@ -41,7 +49,7 @@ fn a_seed_replays_the_same_trace() {
         let difference = runs[0].2.iter().zip(&runs[1].2).find(|(first, second)| first != second);
         assert_eq!((runs[0].1, difference), (runs[1].1, None), "seed {}", runs[0].0);
     }
-    assert_eq!(traces.iter().map(|(_, digest, _)| digest).collect::<BTreeSet<_>>().len(), 3);
+    assert_eq!(traces.iter().map(|(_, digest, _)| digest).collect::<BTreeSet<_>>().len(), count);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use mnemon_sim::{Random, Seed, TableState, Triple};
+use mnemon_sim::{Random, Seed, TableState, Triple, scaled};
 use mnemon_store::{
     Batch, Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Sink, Source,
     Store, StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
@@ -256,7 +256,7 @@ fn commits_of_many_threads_are_equivalent_to_the_order_of_their_clocks() {
     let _alone = CORES.write();
     let seed = Seed::of("commits_of_many_threads_are_equivalent_to_the_order_of_their_clocks");
     for kind in [Kind::Set, Kind::OrderedSet, Kind::Bag] {
-        for watched in [false, true, false, true] {
+        for watched in [false, true].repeat(scaled(1, 2)) {
             race(kind, watched, &seed);
         }
     }
@@ -287,7 +287,9 @@ fn tick(store: &Store, copy: &TableReplica) -> Vec<u64> {
                         .map(|number| Op::Increment { key: key(writer * 16 + number).into(), by: 1 })
                         .collect();
                     let commit = |at: usize| store.commit_one(copy, 1_000, &ops[at % ops.len()]);
-                    (0..200_000).map(|at| commit(at).expect("the table is there").0).collect::<Vec<u64>>()
+                    (0..scaled(50_000, 200_000))
+                        .map(|at| commit(at).expect("the table is there").0)
+                        .collect::<Vec<u64>>()
                 })
             })
             .collect();

@@ -25,7 +25,7 @@ mod walk;
 mod watcher;
 
 use machine::{Machine, Shape};
-use mnemon_sim::cases;
+use mnemon_sim::{cases, scaled};
 use mnemon_store::Kind;
 use parking_lot::RwLock;
 use proptest::collection::vec;
@@ -36,7 +36,9 @@ use step::{Content, step};
 /// tests take a shared lock.
 static CORES: RwLock<()> = RwLock::new(());
 
+/// Runs `count` cases in a long run, and a fifth of them in a short one.
 fn config(count: u32) -> ProptestConfig {
+    let count = scaled(count / 5, count);
     ProptestConfig { cases: cases(count), failure_persistence: None, ..ProptestConfig::default() }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use mnemon_sim::history::{Attempt, Cell, Read};
 use mnemon_sim::serializability::{State, Summary, check};
-use mnemon_sim::{History, Random, Seed, Triple};
+use mnemon_sim::{History, Random, Seed, Triple, scaled};
 use mnemon_store::{Kind, ManualClock, StoreConfig};
 use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
@@ -345,7 +345,7 @@ fn run(make: fn(StoreConfig) -> Triple, seed: &Seed, round: u64, transactions: u
 
 fn rounds(name: &'static str, make: fn(StoreConfig) -> Triple) {
     let seed = Seed::of(name);
-    for round in 0..24 {
+    for round in 0..scaled(6, 24) {
         let summary = run(make, &seed, round, 60);
         let expected = (THREADS * TASKS * 60 / 5) as usize;
         assert!(summary.writers > expected && summary.others > expected, "{summary:?}");

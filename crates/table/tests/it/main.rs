@@ -24,7 +24,7 @@ mod turns;
 mod unsure;
 
 use machine::{Machine, Shape};
-use mnemon_sim::cases;
+use mnemon_sim::{cases, scaled};
 use parking_lot::RwLock;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -47,7 +47,7 @@ fn shape() -> impl Strategy<Value = Shape> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: cases(300),
+        cases: cases(scaled(60, 300)),
         failure_persistence: None,
         ..ProptestConfig::default()
     })]

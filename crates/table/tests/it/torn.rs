@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mnemon_sim::Triple;
+use mnemon_sim::{Triple, scaled};
 use mnemon_store::{Cause, Clock, Expiry, Kind, ManualClock, Op, TableOp, When};
 use mnemon_table::query::Query;
 use mnemon_table::schema::Schema;
@@ -15,8 +15,6 @@ use mnemon_term::{Record, Term, TermRef};
 use parking_lot::Mutex;
 
 use crate::CORES;
-
-const READS: usize = 8_000;
 
 fn record(key: i64, value: i64) -> Record {
     Record::new(&[Term::Int(key), Term::Int(value)]).expect("flat")
@@ -116,7 +114,7 @@ fn a_scan_sees_all_or_nothing_of_a_commit() {
             );
             assert_eq!(retry_queues.len(), expected, "half of a commit: {retry_queues:?}");
         };
-        race(READS, write, read);
+        race(scaled(2_000, 8_000), write, read);
         triple.assert_equal();
     }
 }
@@ -165,9 +163,8 @@ fn keys_absent_at_different_times_are_not_both_seen_as_absent() {
             let (holders, witness) = answer.expect("the reads end some time");
             assert_eq!(holders, witness.unwrap_or(0) as usize, "keys that are there, and how many should be");
         };
-        // This writer disturbs most reads, which then need dozens of attempts, so a quarter of the reads is
-        // enough.
-        race(READS / 4, write, read);
+        // This writer disturbs most reads, which then need dozens of attempts, so fewer reads are enough.
+        race(scaled(500, 2_000), write, read);
         triple.assert_equal();
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use mnemon_sim::{Random, Seed, Triple};
+use mnemon_sim::{Random, Seed, Triple, scaled};
 use mnemon_store::{Kind, ManualClock, StoreConfig};
 use mnemon_table::query::Query;
 use mnemon_table::schema::{AttributeType, Schema};
@@ -15,7 +15,6 @@ use crate::CORES;
 const ACCOUNTS: u64 = 60;
 const BALANCE: i64 = 100;
 const TOTAL: i64 = ACCOUNTS as i64 * BALANCE;
-const TRANSFERS: u64 = 1_500;
 /// Accounts of one branch are found through an index.
 const BRANCHES: u64 = 4;
 
@@ -80,7 +79,7 @@ impl Bank {
     }
 
     async fn move_money(&self, mut random: Random) {
-        for turn in 0..TRANSFERS {
+        for turn in 0..scaled(500_u64, 1_500) {
             let from = random.below(ACCOUNTS);
             let to = (from + 1 + random.below(ACCOUNTS - 1)) % ACCOUNTS;
             let amount = if random.chance(30) { BALANCE } else { random.below(50) as i64 };
@@ -216,7 +215,7 @@ fn pass_token(kind: Kind, seed: &Seed) {
     let token = |number: u64| account(5_000 + number, 0, 0);
     bank.table.dirty_write(token(0).as_ref()).unwrap();
     let mover = |mut random: Random| async move {
-        for _ in 0..4_000 {
+        for _ in 0..scaled(1_000, 4_000) {
             let (to, slow) = (random.below(PLACES), random.chance(10));
             let answer: Result<(), TableError> = bank
                 .catalog

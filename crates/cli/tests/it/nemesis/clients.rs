@@ -1,5 +1,6 @@
 //! The clients: one writer for each register, and readers that check all registers.
 
+use mnemon_sim::scaled;
 use redis::{Connection, Value};
 
 use super::nodes::{NODES, Nodes, name};
@@ -9,7 +10,7 @@ use super::requests::Failure;
 use super::schedule::Phase;
 use crate::cluster::ask;
 
-/// The pauses between calls, which leave most of the CPU time to the nodes.
+/// The pauses between calls, which leave most of the CPU time to the nodes. A short run doubles them.
 const WRITE_PAUSE_MS: u64 = 60;
 const READ_PAUSE_MS: u64 = 10;
 /// A client switches to another node after this many calls, or after an error.
@@ -80,7 +81,7 @@ impl<'a> Clients<'a> {
         pause_ms: u64,
         mut call: impl FnMut(&mut Connection, usize) -> Result<(), Failure>,
     ) {
-        let schedule = self.nodes.schedule;
+        let (schedule, pause_ms) = (self.nodes.schedule, scaled(2 * pause_ms, pause_ms));
         for node in turns.take_while(|_| !schedule.has_reached(Phase::Over)) {
             if let Ok(mut client) = self.nodes.endpoint(node).and_then(|endpoint| endpoint.connect()) {
                 for _ in 0..CALLS_PER_NODE {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mnemon_sim::scaled;
 use proptest::prelude::*;
 
 use super::*;
@@ -96,7 +97,7 @@ fn run<R: Rank>(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(scaled(12, 64)))]
 
     #[test]
     fn pages_are_a_map(steps in steps()) {
