@@ -61,6 +61,7 @@ impl SnapshotMeta {
         let in_ram: BTreeSet<u32> = registries.keys().copied().collect();
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
         bytes.extend(encode(&(registries, &self.machine.guards))?);
+        bytes.extend(encode(&self.machine.recent_writes)?);
         Ok(bytes)
     }
 
@@ -73,10 +74,13 @@ impl SnapshotMeta {
         if !added.is_empty() {
             let ((claims, in_ram, zones), added): ((_, BTreeSet<u32>, _), _) =
                 postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?;
-            let (mut registries, guards): (BTreeMap<u32, ReplicaRegistry>, _) = match added {
+            let ((mut registries, guards), added): ((BTreeMap<u32, ReplicaRegistry>, _), _) = match added {
                 [] => Default::default(),
-                _ => decode(added).map_err(|cause| damaged(cause.to_string()))?,
+                _ => postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?,
             };
+            if !added.is_empty() {
+                snapshot.machine.recent_writes = decode(added).map_err(|cause| damaged(cause.to_string()))?;
+            }
             snapshot.machine.guards = guards;
             (snapshot.machine.claims, snapshot.machine.zones) = (claims, zones);
             for (group, placed) in &mut snapshot.machine.groups.placed {

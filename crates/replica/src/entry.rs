@@ -38,9 +38,9 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    /// Whether its body is [`Body::Commit`], the first variant.
+    /// Whether its body is [`Body::Commit`] or [`Body::Fill`]. The first byte is the variant's position.
     pub(crate) fn is_commit(&self) -> bool {
-        self.body.first() == Some(&0)
+        matches!(self.body.first(), Some(0 | 12))
     }
 }
 
@@ -82,6 +82,8 @@ pub(crate) enum Body<'a> {
         change: GroupChange,
         as_of: u64,
     },
+    /// A commit that is rejected if its keys may have been written after [`Proposal::made_at`].
+    Fill(#[serde(borrow)] Commit<'a>),
 }
 
 impl Body<'_> {
@@ -160,7 +162,7 @@ impl<'a> DecodedEntry<'a> {
             )
         };
         self.proposals.iter().all(|(_, body)| match body {
-            Body::Commit(Commit { checks, ops, .. }) => {
+            Body::Commit(Commit { checks, ops, .. }) | Body::Fill(Commit { checks, ops, .. }) => {
                 ops.iter().all(|op| is_simple(&op.op))
                     && !checks.iter().any(|check| matches!(check, Check::Scan { .. }))
             }

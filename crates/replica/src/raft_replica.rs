@@ -11,7 +11,7 @@ use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
 use mnemon_store::{
-    Applied, Check, Commit, CommitResult, GuardedChange, Op, OpResult, Precondition, Replica, SchemaChange,
+    Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica, SchemaChange,
     Store, StoreError, TableOp, TableReplica,
 };
 use parking_lot::Mutex;
@@ -317,7 +317,11 @@ impl RaftReplica {
         }
     }
 
-    fn propose_commit(&self, mut commit: Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
+    fn propose_commit(
+        &self,
+        mut commit: Commit<'_>,
+        lease: Option<&Lease>,
+    ) -> CommitResult<Result<Applied, StoreError>> {
         let made_at = self.applied();
         // Schema epochs are local to each replica, so check them before proposing. The log entry carries the
         // applied index `made_at` instead.
@@ -329,7 +333,13 @@ impl RaftReplica {
             }
         }
         commit.checks.retain(|check| !matches!(check, Check::SchemaEpoch { .. }));
-        match self.propose(made_at, &Body::Commit(commit)) {
+        // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
+        let body = match lease.map(Lease::check) {
+            None => Body::Commit(commit),
+            Some(Ok(())) => Body::Fill(commit),
+            Some(Err(conflict)) => return CommitResult::Ready(Err(conflict)),
+        };
+        match self.propose(made_at, &body) {
             Ok(answer) => CommitResult::Later(Box::pin(async move {
                 match answer.await {
                     Ok(Answer::Commit(answer)) => answer,
@@ -374,7 +384,7 @@ impl Replica for RaftReplica {
     }
 
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        self.propose_commit(commit.clone())
+        self.propose_commit(commit.clone(), None)
     }
 
     fn commit_prepared(
@@ -385,16 +395,9 @@ impl Replica for RaftReplica {
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
         let table = copy.id();
-        let mut checks = vec![Check::SchemaEpoch { table, epoch: given.schema_epoch }];
-        if let Some(lease) = given.lease {
-            let key = op.key().unwrap_or_default();
-            if !lease.holds() {
-                return CommitResult::Ready(Err(StoreError::Conflict { table, key: Some(key.into()) }));
-            }
-            checks.push(Check::Key { table, key: key.to_vec().into(), version: 0 });
-        }
+        let checks = vec![Check::SchemaEpoch { table, epoch: given.schema_epoch }];
         let ops = vec![TableOp { table, op: op.clone() }];
-        let committed = self.propose_commit(Commit { time_ms, checks, ops, with_before: false });
+        let committed = self.propose_commit(Commit { time_ms, checks, ops, with_before: false }, given.lease);
         CommitResult::Later(Box::pin(async move {
             let mut applied = committed.await?;
             let outcome = applied.outcomes.pop().ok_or_else(ended)?;

@@ -1,11 +1,12 @@
 //! The replicated state machine. An entry's effect depends only on the entries before it.
 
 mod guards;
+mod recent_writes;
 
 use std::collections::BTreeMap;
 
 use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
-use mnemon_store::{Check, Commit, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
+use mnemon_store::{Applied, Check, Commit, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -17,6 +18,7 @@ use crate::placement::Groups;
 use crate::proposals::{Answer, Proposals};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
+use recent_writes::RecentWrites;
 
 /// Number of proposals whose rows are prefetched together.
 const PREFETCHED: usize = 16;
@@ -58,6 +60,9 @@ pub(crate) struct StateMachine {
     /// The fences and creation indexes of tables. Snapshots store them after the zones.
     #[serde(skip)]
     pub(crate) guards: Guards,
+    /// When keys were last written. Snapshots store this after the guards.
+    #[serde(skip)]
+    pub(crate) recent_writes: RecentWrites,
 }
 
 /// A table that is reserved but not yet open.
@@ -235,15 +240,11 @@ impl StateMachine {
             Body::Guarded(change) => {
                 Answer::Schema(self.change_guarded(to, index, change, proposal.proposer))
             }
-            Body::Commit(mut commit) => {
-                commit.time_ms = self.time_ms;
-                // Only the proposer's caller needs the previous values.
-                commit.with_before &= is_own;
-                Answer::Commit(match self.outdated(&commit, proposal.made_at) {
-                    Some(table) => Err(StoreError::WriteLocked(table)),
-                    None => to.store.commit_agreed(&commit),
-                })
-            }
+            Body::Commit(commit) => Answer::Commit(self.commit(to, index, proposal, commit, is_own)),
+            Body::Fill(commit) => Answer::Commit(
+                self.check_fill(&commit, proposal.made_at)
+                    .and_then(|()| self.commit(to, index, proposal, commit, is_own)),
+            ),
             Body::Table(table) => Answer::Table(self.reserve(to, index, table, proposal.proposer)),
             Body::Withdraw { name, as_of } => {
                 Answer::Schema(self.withdraw(to, index, (&name, as_of), proposal.proposer))
@@ -264,6 +265,31 @@ impl StateMachine {
             }
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
+    }
+
+    fn commit(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        proposal: &ProposalHead,
+        mut commit: Commit<'_>,
+        is_own: bool,
+    ) -> Result<Applied, StoreError> {
+        if let Some(table) = self.outdated(&commit, proposal.made_at) {
+            return Err(StoreError::WriteLocked(table));
+        }
+        commit.time_ms = self.time_ms;
+        // Only the proposer's caller needs the previous values.
+        commit.with_before &= is_own;
+        self.recent_writes.record(&commit, index);
+        to.store.commit_agreed(&commit)
+    }
+
+    /// Rejects a fill whose key may have been written after the entries that its proposer had applied.
+    fn check_fill(&self, commit: &Commit<'_>, made_at: u64) -> Result<(), StoreError> {
+        let mut keys = commit.ops.iter().filter_map(|op| Some((op.table, op.op.key()?)));
+        keys.find(|(table, key)| self.recent_writes.may_have_changed(*table, key, made_at))
+            .map_or(Ok(()), |(table, key)| Err(StoreError::Conflict { table, key: Some(key.into()) }))
     }
 
     /// A table in the commit whose schema was transformed after the commit was proposed, if any.

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::StoreError;
 use crate::copy::TableReplica;
 use crate::event::Cause;
 use crate::op::Op;
@@ -80,6 +81,15 @@ impl Lease {
     pub fn holds(&self) -> bool {
         self.copy.shard(self.copy.at(&self.key)).read().leases.holds(self)
     }
+
+    /// Like [`holds`](Self::holds), but returns an error.
+    ///
+    /// # Errors
+    /// `Conflict` if the lease is no longer valid.
+    pub fn check(&self) -> Result<(), StoreError> {
+        let conflict = || StoreError::Conflict { table: self.copy.id(), key: Some(self.key.clone()) };
+        self.holds().then_some(()).ok_or_else(conflict)
+    }
 }
 
 impl Drop for Lease {
@@ -96,7 +106,7 @@ mod tests {
     use super::*;
     use crate::copy::TableOptions;
     use crate::kind::Kind;
-    use crate::{Expiry, ManualClock, Precondition, Store, StoreConfig, StoreError, TableId, When};
+    use crate::{Expiry, ManualClock, Precondition, Store, StoreConfig, TableId, When};
 
     fn put(body: &'static [u8], expiry: Expiry) -> Op<'static> {
         Op::Put {

@@ -40,8 +40,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// inside a tokio runtime.
     ///
     /// A write, delete or clear of the key during the load takes precedence: the loaded record is not cached,
-    /// and later callers do not wait for that load. On a replicated table, a delete that is committed just as the
-    /// load ends can be missed, so give cached records a time to live.
+    /// and later callers do not wait for that load.
     ///
     /// # Errors
     /// [`Error::LoadFailed`] if the loader fails, panics or returns a different key, and the errors of

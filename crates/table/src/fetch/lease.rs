@@ -15,6 +15,7 @@ use crate::table_version::TableVersion;
 
 /// How long a replica keeps a lease for another node. The record of a slower load is not cached.
 const IDLE_LIMIT: Duration = Duration::from_secs(600);
+const FILL_ATTEMPTS: usize = 4;
 
 /// The right to store a loaded record.
 pub(super) enum KeyLease {
@@ -83,10 +84,14 @@ impl TableVersion {
         ttl_ms: Option<u64>,
     ) -> Result<bool, TableError> {
         let expiry = ttl_ms.map_or_else(|| self.default_expiry(), |ttl_ms| self.expiry_in(ttl_ms));
-        match self.fill(lease, record, expiry).await {
-            Err(TableError::Conflict) => Ok(false),
-            filled => filled.map(|()| true),
+        // A replicated table can mistake a concurrent write of another key for a conflict.
+        for _ in (0..FILL_ATTEMPTS).take_while(|_| lease.holds()) {
+            match self.fill(lease, record, expiry).await {
+                Err(TableError::Conflict) => {}
+                filled => return filled.map(|()| true),
+            }
         }
+        Ok(false)
     }
 
     /// Replies with the key's record, or opens a session that holds its lease.

@@ -1,9 +1,9 @@
-//! Delayed and repeated steps of a move, applied to one state machine.
+//! Delayed and repeated proposals, applied to one state machine.
 
-use mnemon_store::{Kind, ManualClock, NewTable, Store, StoreConfig, TableOptions};
+use mnemon_store::{Cause, Commit, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp, TableOptions};
 
 use super::*;
-use crate::entry::{Body, DecodedEntry, ProposalHead};
+use crate::entry::{Body, DecodedEntry, Proposal, ProposalHead};
 use crate::members::MemberChange;
 use crate::proposals::Answer;
 use crate::shared::Shared;
@@ -156,5 +156,28 @@ fn a_delayed_drop_spares_a_newer_table_with_the_same_id() {
     for delayed in [drop, GuardedChange::Release(table), GuardedChange::Revoke(table)] {
         group.guarded(MOVER, delayed).unwrap();
         assert!(group.has(table));
+    }
+}
+
+#[test]
+fn a_fill_is_rejected_after_a_delete_that_its_proposer_had_not_applied() {
+    let commit = |table, op| Commit {
+        time_ms: 1,
+        checks: Vec::new(),
+        ops: vec![TableOp { table, op }],
+        with_before: false,
+    };
+    let delete = |key: &'static [u8]| Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 };
+    for (earlier, is_outdated) in [(delete(b"k"), true), (Op::Clear, true), (delete(b"other"), false)] {
+        let (mut group, table) = Group::with_table();
+        let head = ProposalHead { proposer: MOVER, number: 0, made_at: group.index };
+        group.apply(OTHER, Body::Commit(commit(table, earlier)));
+        let fill = Body::Fill(commit(table, Op::Increment { key: b"k"[..].into(), by: 1 }));
+        let body = crate::entry::encode(&fill).unwrap();
+        assert!(Proposal { proposer: MOVER, number: 0, made_at: 0, body }.is_commit());
+        let effects = group.shared.effects(None);
+        let answer = group.machine.apply_proposal(&effects, group.index + 1, (&head, fill), false).unwrap();
+        assert_eq!(matches!(answer, Answer::Commit(Err(StoreError::Conflict { .. }))), is_outdated);
+        assert_eq!(matches!(answer, Answer::Commit(Ok(_))), !is_outdated);
     }
 }
