@@ -1,6 +1,5 @@
-//! Conflicts: writes that were overwritten by later concurrent writes. The node that made the later write
-//! records the conflict. If the earlier write was never sent to that node, the node that made the earlier
-//! write records it instead.
+//! Conflicts: writes that were overwritten by later concurrent writes. Of the two nodes, the one that receives
+//! the other's write first records the conflict. If their messages cross, both record it.
 
 use std::collections::VecDeque;
 

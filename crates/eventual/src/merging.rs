@@ -48,8 +48,8 @@ pub(crate) struct Origin<'n> {
     pub(crate) name: &'n str,
     /// The time up to which the sender's writes had already been received.
     pub(crate) heard: HybridTimestamp,
-    /// The time up to which this node's writes have been sent to the sender.
-    pub(crate) sent: HybridTimestamp,
+    /// The time up to which the sender had received this node's writes.
+    pub(crate) delivered: HybridTimestamp,
 }
 
 impl EventualReplica {
@@ -71,7 +71,7 @@ impl EventualReplica {
             for lost in merging.incoming_losers(self.node, change, from.heard) {
                 table.lost.lock().note(&change.key, from.name, lost);
             }
-            for lost in merging.unsent_losers(self.node, change, from.sent) {
+            for lost in merging.undelivered_losers(self.node, change, from.delivered) {
                 table.lost.lock().note(&change.key, &self.name, lost);
             }
         }

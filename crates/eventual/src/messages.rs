@@ -45,6 +45,8 @@ pub(crate) struct Header {
     until: HybridTimestamp,
     /// The sender has every node's writes up to this time.
     knows: HybridTimestamp,
+    /// The sender has the receiver's writes up to this time.
+    heard: HybridTimestamp,
     waits: bool,
 }
 
@@ -155,7 +157,8 @@ impl EventualReplica {
         let (from, until) = (stretch.from, self.peers.sending(peer, count, &stretch));
         let now = self.clock.limit(self.store.now_ms());
         let start = self.peers.start;
-        let header = Header { start, now, from, until, knows: self.peers.knows(), waits };
+        let (_, heard) = self.peers.received_from(peer);
+        let header = Header { start, now, from, until, knows: self.peers.knows(), heard, waits };
         let mut message = append(&Message::News(header), Vec::new());
         message.append(&mut items);
         Some(message)
@@ -254,7 +257,7 @@ impl EventualReplica {
         }
         self.clock.see(header.now);
         self.peers.meet(from, header.start);
-        if !self.merge_items(items, Some(Origin { name: &name, heard, sent: self.peers.sent_to(from) })) {
+        if !self.merge_items(items, Some(Origin { name: &name, heard, delivered: header.heard })) {
             self.peers.record_extended_ttl(from);
         }
         let heard = self.peers.receive_batch(from, (header.from, header.until), header.knows, header.waits);

@@ -298,15 +298,6 @@ impl Peers {
         is_stale_message
     }
 
-    /// The time up to which local writes have been sent to a peer, including a batch in flight.
-    pub(crate) fn sent_to(&self, number: u64) -> HybridTimestamp {
-        let state = self.state.lock();
-        state
-            .peers
-            .get(&number)
-            .map_or(state.limit, |peer| peer.sent.map_or(peer.sent_until, |sent| sent.until))
-    }
-
     /// The time up to which the writes of a removed, or soon to be removed, replica have been received.
     pub(crate) fn received_from_removed(&self, number: u64) -> HybridTimestamp {
         let state = self.state.lock();

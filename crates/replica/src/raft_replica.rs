@@ -11,8 +11,8 @@ use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
 use mnemon_store::{
-    Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica, SchemaChange,
-    Store, StoreError, TableOp, TableReplica,
+    Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
+    SchemaChange, Store, StoreError, TableOp, TableReplica,
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};

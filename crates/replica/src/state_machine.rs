@@ -6,7 +6,9 @@ mod recent_writes;
 use std::collections::BTreeMap;
 
 use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
-use mnemon_store::{Applied, Check, Commit, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
+use mnemon_store::{
+    Applied, Check, Commit, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId,
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;

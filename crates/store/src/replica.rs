@@ -208,7 +208,7 @@ pub trait Replica: Send + Sync + 'static {
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>>;
 
     /// Commits one operation with no row checks and returns the commit's clock. This is the fast path for
-    /// plain writes. Only the replica that issued a lease checks it; the other replicas accept its decision.
+    /// plain writes. With a lease, it fails if any commit since has written the key.
     fn commit_prepared(
         &self,
         copy: &TableReplica,

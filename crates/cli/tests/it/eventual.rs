@@ -34,6 +34,21 @@ pub(crate) fn wait_for(client: &mut Connection, words: &[&str], expected: &str) 
     wait_until(|| ask::<Option<String>>(client, words).is_ok_and(|got| got.as_deref() == Some(expected)));
 }
 
+/// Writes one key on the last node and then on the first, during a split. The later write wins on every node.
+fn write_on_both_sides_of_a_split(cluster: &Cluster, clients: &mut [Connection]) {
+    cluster.cut(2, &[0, 1], false);
+    ask::<()>(&mut clients[2], &["SET", "twice", "before"]).unwrap();
+    // Wait 100 ms so that the next write is clearly later: each node's estimate of its clock offset from the
+    // other nodes can be a few milliseconds off.
+    let written = time_us(&mut clients[0]);
+    wait_until(|| time_us(&mut clients[0]) > written + 100_000);
+    ask::<()>(&mut clients[0], &["SET", "twice", "after"]).unwrap();
+    cluster.cut(2, &[], false);
+    for client in clients {
+        wait_for(client, &["GET", "twice"], "after");
+    }
+}
+
 #[test]
 fn every_node_writes_a_database_through_splits_and_restarts() {
     let mut cluster = Cluster::found("eventual", &["--lab"]);
@@ -60,30 +75,27 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
     ask::<usize>(&mut clients[2], &["DEL", "of0"]).unwrap();
     ask::<usize>(&mut clients[0], &["INCR", "count"]).unwrap();
     ask::<()>(&mut clients[1], &["HSET", "all", "f2", "2"]).unwrap();
-    ask::<()>(&mut clients[2], &["SET", "twice", "before"]).unwrap();
-    // Wait 100 ms so that the next write is clearly later: each node's estimate of its clock offset from the
-    // other nodes can be a few milliseconds off.
-    let written = time_us(&mut clients[0]);
-    wait_until(|| time_us(&mut clients[0]) > written + 100_000);
-    ask::<()>(&mut clients[0], &["SET", "twice", "after"]).unwrap();
     assert_eq!(ask::<String>(&mut clients[2], &["HGET", "all", "f2"]).unwrap(), "1");
     cluster.cut(2, &[], false);
     for client in &mut clients {
         wait_for(client, &["GET", "count"], "32");
         wait_for(client, &["HGET", "all", "f2"], "2");
         wait_for(client, &["GET", "place"], "alone");
-        wait_for(client, &["GET", "twice"], "after");
         wait_until(|| ask::<usize>(client, &["EXISTS", "of0"]).unwrap() == 0);
     }
 
     // One of the two nodes reports the value that a later write overwrote.
+    // The full comparison that follows the creation of the table does not list conflicts, so repeat until it has
+    // ended.
     let mut lost = HashMap::new();
     wait_until(|| {
+        write_on_both_sides_of_a_split(&cluster, &mut clients);
         [0, 2].into_iter().any(|at| {
             lost = conflicts(&mut clients[at]);
-            lost["count"] == Value::Int(1)
+            lost["count"] != Value::Int(0)
         })
     });
+    assert_eq!(lost["count"], Value::Int(1), "{lost:?}");
     let Value::Array(latest) = &lost["latest"] else { panic!("{lost:?}") };
     let fact = HashMap::<String, Value>::from_redis_value(latest[0].clone()).unwrap();
     let text = |text: &str| Value::BulkString(text.as_bytes().to_vec());

@@ -30,15 +30,15 @@ impl Merging<'_> {
         whole.chain(elements.map(lost)).collect()
     }
 
-    /// The local writes that a change overwrites before they were sent to the change's sender. The sender
-    /// never saw them, so it cannot detect the conflict.
-    pub(super) fn unsent_losers(
+    /// The local writes that a change overwrites and that its sender had not received. The sender may
+    /// never receive them, so it may not detect the conflict.
+    pub(super) fn undelivered_losers(
         &self,
         node: u64,
         change: &Change<'_>,
-        sent: HybridTimestamp,
+        delivered: HybridTimestamp,
     ) -> Vec<LostWrite> {
-        let is_lost = |own: HybridTimestamp, theirs| own > sent && own < theirs && own.is_of(node);
+        let is_lost = |own: HybridTimestamp, theirs| own > delivered && own < theirs && own.is_of(node);
         let body = self.row.as_ref().filter(|_| self.shape == Shape::Plain).map(Row::body);
         let whole = change.whole.iter().filter(|whole| is_lost(self.parts.whole, whole.timestamp));
         let lost = |Element { name, timestamp, .. }: &Element<'_>| {

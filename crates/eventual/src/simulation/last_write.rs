@@ -241,10 +241,38 @@ fn the_loser_of_a_conflict_is_listed_once_whichever_node_sends_first() {
         cluster.settle();
         cluster.nodes[0].run(STRINGS, &put_until("k", "no conflict", Expiry::Never)).unwrap();
         cluster.settle();
-        let listed =
-            |node: &Node| node.engine.conflicts(TableId::of_group(EVENTUAL_GROUP, STRINGS)).unwrap().latest;
-        let lost: Vec<_> =
-            cluster.nodes.iter().flat_map(listed).map(|lost| (lost.node, lost.value)).collect();
-        assert_eq!(lost, [("n0".to_owned(), Some(b"earlier"[..].into()))]);
+        assert_eq!(losers(&cluster), [("n0".to_owned(), Some(b"earlier"[..].into()))]);
+    }
+}
+
+/// The node and the value of each conflict that any node lists.
+fn losers(cluster: &Cluster) -> Vec<(String, Option<Box<[u8]>>)> {
+    let listed =
+        |node: &Node| node.engine.conflicts(TableId::of_group(EVENTUAL_GROUP, STRINGS)).unwrap().latest;
+    cluster.nodes.iter().flat_map(listed).map(|lost| (lost.node, lost.value)).collect()
+}
+
+#[test]
+fn lost_messages_neither_hide_nor_invent_a_conflict() {
+    let seed = Seed::of("lost_messages_neither_hide_nor_invent_a_conflict");
+    for is_delivered in [false, true] {
+        let cluster = Cluster::new(2, seed.random(0));
+        cluster.settle();
+        let write = |at: usize, value| {
+            cluster.nodes.iter().for_each(|node| node.clock.advance(1));
+            cluster.nodes[at].run(STRINGS, &put_until("k", value, Expiry::Never)).unwrap();
+        };
+        write(0, "earlier");
+        if is_delivered {
+            cluster.send_batch(0, 1, false);
+        } else {
+            cluster.nodes[0].engine.next_message_for(super::number(1), true).unwrap();
+        }
+        write(1, "later");
+        cluster.send_batch(1, 0, true);
+        cluster.nodes[0].engine.mark_unanswered(super::number(1));
+        cluster.settle();
+        let expected = (!is_delivered).then(|| ("n0".to_owned(), Some(b"earlier"[..].into())));
+        assert_eq!(losers(&cluster), Vec::from_iter(expected));
     }
 }

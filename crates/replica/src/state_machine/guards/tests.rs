@@ -1,6 +1,8 @@
 //! Delayed and repeated proposals, applied to one state machine.
 
-use mnemon_store::{Cause, Commit, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp, TableOptions};
+use mnemon_store::{
+    Cause, Commit, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp, TableOptions,
+};
 
 use super::*;
 use crate::entry::{Body, DecodedEntry, Proposal, ProposalHead};
