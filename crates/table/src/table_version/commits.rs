@@ -183,6 +183,10 @@ impl TableVersion {
             StoreError::WriteLocked(_) | StoreError::NoTable(_) if self.is_dropped() => {
                 TableError::NoTable(self.name())
             }
+            // The handle of a dropped table keeps its replica, which may never run or have a quorum again.
+            StoreError::Closed | StoreError::NoQuorum(_) if self.is_dropped() => {
+                TableError::NoTable(self.name())
+            }
             // The table became read-only after the operation passed its checks.
             StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
             // The rows are being rewritten, have just moved, or are about to move.
