@@ -266,11 +266,11 @@ fn lost_messages_neither_hide_nor_invent_a_conflict() {
         if is_delivered {
             cluster.send_batch(0, 1, false);
         } else {
-            cluster.nodes[0].engine.next_message_for(super::number(1), true).unwrap();
+            cluster.nodes[0].engine.next_message_for(number(1), true).unwrap();
         }
         write(1, "later");
         cluster.send_batch(1, 0, true);
-        cluster.nodes[0].engine.mark_unanswered(super::number(1));
+        cluster.nodes[0].engine.mark_unanswered(number(1));
         cluster.settle();
         let expected = (!is_delivered).then(|| ("n0".to_owned(), Some(b"earlier"[..].into())));
         assert_eq!(losers(&cluster), Vec::from_iter(expected));
