@@ -188,6 +188,13 @@ impl RaftReplica {
         *self.shared.last.lock()
     }
 
+    /// Whether this member has joined but has not received its first snapshot. It has none of the group's state,
+    /// not even the group number, so it must not be [forced to lead](Self::force_leadership).
+    #[must_use]
+    pub fn awaits_first_snapshot(&self) -> bool {
+        self.last_entry().1 == 0 && !self.shared.has_accepted_snapshot.load(Ordering::SeqCst)
+    }
+
     /// The replication lag in entries: the larger of this member's unapplied entries and, on the leader, the
     /// lag of the slowest reachable member.
     #[must_use]

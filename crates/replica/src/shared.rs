@@ -29,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) full: Mutex<Option<String>>,
     /// Term and index of this member's last log entry.
     pub(crate) last: Mutex<(u64, u64)>,
+    /// Whether this member has accepted a snapshot since it started, even if that is not installed yet.
+    pub(crate) has_accepted_snapshot: AtomicBool,
     /// On the leader, the number of entries by which the slowest member lags.
     pub(crate) ahead: AtomicU64,
     /// See [`StateMachine::has_confirmed_members`].
@@ -64,6 +66,7 @@ impl Shared {
             is_full: AtomicBool::new(false),
             full: Mutex::default(),
             last: Mutex::default(),
+            has_accepted_snapshot: AtomicBool::new(false),
             ahead: AtomicU64::new(0),
             has_confirmed_members: AtomicBool::new(false),
             leader: AtomicU64::new(0),

@@ -64,8 +64,10 @@ impl Copies {
     /// even in a closed replica. If two calls return the same token, the node had no rows at any time between
     /// them.
     pub(super) fn absence(&self, group: u32) -> Option<u64> {
-        let has_replica = self.has_directory(group) && !self.joining.read().contains(&group);
-        (!has_replica).then(|| self.deletions.load(Ordering::SeqCst))
+        let is_empty = self.joining.read().contains(&group)
+            || self.get(group).is_some_and(|copy| copy.member.awaits_first_snapshot())
+            || !self.has_directory(group);
+        is_empty.then(|| self.deletions.load(Ordering::SeqCst))
     }
 
     pub(super) fn get(&self, group: u32) -> Option<GroupCopy> {

@@ -170,7 +170,11 @@ impl GroupController {
                     self.record_founded(main, group, placed).await?;
                     return self.remove_others(&copy, &now, placed).await;
                 }
-                self.continue_without_other_voter(main, &copy, &now, placed).await?;
+                if !copy.member.awaits_first_snapshot() {
+                    self.continue_without_other_voter(main, &copy, &now, placed).await?;
+                } else if now.leader.is_none() && self.is_lost(main, &copy, &now, placed).await? {
+                    return self.end(&copy).await;
+                }
                 if self.was_removed(&copy, is_wanted).await {
                     self.end(&copy).await?;
                 }

@@ -2,20 +2,42 @@
 //!
 //! When nodes are removed from the cluster, their groups are assigned to other nodes, which may never find a replica to copy. The placement of
 //! such a group is cleared, so that its tables are reported as lost and new tables get a new group.
+//! A replica that has not received its first snapshot does not count as a replica.
 //!
 //! Invariant: a founded disk group without a replica never gets one again, so the decision is still correct if it is applied late.
 
 use mnemon_cluster::NodeId;
-use mnemon_replica::{Member, Placed, RaftReplica};
+use mnemon_replica::{Member, Placed, RaftReplica, Status};
 use mnemon_store::Replica as _;
 
+use super::group_links::GroupCopy;
 use super::groups::GroupController;
 use super::joining::ANSWER_WITHIN;
 use super::service::{Reply, Request, decode, encode};
 
 impl GroupController {
-    /// Clears the placement of a founded group if every other node reports that it has no replica. Returns whether it did. This node must be
-    /// assigned to the group and have no replica.
+    /// Whether no node can send the first snapshot that `copy` is waiting for. If so, the placement is cleared.
+    pub(super) async fn is_lost(
+        &self,
+        main: &RaftReplica,
+        copy: &GroupCopy,
+        now: &Status,
+        placed: &Placed,
+    ) -> Result<bool, String> {
+        if placed.nodes.is_empty() {
+            return Ok(true);
+        }
+        let has_left_cluster = |member: &Member| {
+            let node = NodeId(member.node);
+            node != self.peers.own() && self.peers.members.number_of(node).is_none()
+        };
+        if !now.members.iter().any(has_left_cluster) {
+            return Ok(false);
+        }
+        self.abandon_if_lost(main, copy.links.group(), placed).await
+    }
+
+    /// Clears the placement of a founded group if no node has a replica. Returns whether it did.
     pub(super) async fn abandon_if_lost(
         &self,
         main: &RaftReplica,
@@ -30,7 +52,7 @@ impl GroupController {
         if main.groups().borrow().get(&group) != Some(placed) || main.status().borrow().members != members {
             return Ok(false);
         }
-        if self.absences(group, &members).await != Some(first_round) {
+        if self.absences(group, &members).await != Some(first_round) || self.copies.absence(group).is_none() {
             return Ok(false);
         }
         main.place_group(group, Vec::new(), placed.copies).await.map_err(|cause| cause.to_string())?;

@@ -4,6 +4,8 @@
 //! is durable. If the disk is full, the member therefore stalls: it sends and applies nothing, its requests time
 //! out, and it retries until there is space. To the other members, it looks like a paused process.
 
+use std::sync::atomic::Ordering;
+
 use super::driver::Runner;
 use super::{Engine, FULL_DISC_TICKS, Input, SnapshotState};
 use crate::directory::UnpublishedSnapshot;
@@ -55,6 +57,7 @@ impl Engine {
                 "a Raft snapshot was received without its table data".to_owned(),
             ));
         }
+        self.context.shared.has_accepted_snapshot.store(true, Ordering::SeqCst);
         (meta.own, meta.hard, meta.voters) = (self.base.own, work.record.hard, mark.voters.clone());
         // A local snapshot in progress belongs to the replaced log. The next one must wait for its job, whose
         // result would otherwise be mistaken for the new job's.
