@@ -19,6 +19,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures_util::future::Either;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::answer::Answer;
@@ -213,7 +214,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     self.session.caught_up(caught_up);
                 }
                 BatchEnd::Later(answering, slow) => {
-                    let mut answers = VecDeque::from([InFlightReply { answering, slow }]);
+                    let mut answers =
+                        VecDeque::from([InFlightReply { answering: Either::Right(answering), slow }]);
                     if self.session.take_proposed() {
                         self.run_pipelined(&mut answers).await?;
                     }

@@ -24,6 +24,7 @@ use crate::memory::MemoryWatch;
 use crate::pause::Pause;
 use crate::random_source::RandomSource;
 use crate::remote_subscribers::RemoteSubscribers;
+use crate::routing::Outbox;
 use crate::script::Scripts;
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
@@ -111,6 +112,7 @@ pub struct Host {
     pub(crate) client_registry: ClientRegistry,
     pub(crate) client_memory: ClientMemory,
     pub(crate) broker: Broker,
+    pub(crate) outbox: Outbox,
     remote_subscribers: RemoteSubscribers,
     pub(crate) keyspace: Keyspace,
     relay: OnceLock<Weak<dyn Relay>>,
@@ -155,6 +157,7 @@ impl Host {
             client_registry: ClientRegistry::default(),
             client_memory: ClientMemory::default(),
             broker: Broker::default(),
+            outbox: Outbox::default(),
             remote_subscribers: RemoteSubscribers::default(),
             keyspace: Keyspace::new(settings.keyspace_events),
             relay: OnceLock::new(),

@@ -15,16 +15,20 @@ mod wire;
 
 use std::sync::Arc;
 
-use mnemon_table::Catalog;
+use mnemon_table::router::Address;
+use mnemon_table::{Catalog, Partitioned};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::command::argument::arg;
-use crate::command::{self, Command, Run};
+use crate::command::{self, Command, Family, Run, flag};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::session::{PendingReply, tables_of};
 use crate::users::User;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
+use outbox::{BATCHED_BYTES_MAX, FirstAttempt};
 pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch};
 
 /// The client on whose behalf commands are routed.
@@ -57,18 +61,48 @@ impl Routed {
         Self { needs_first_replica: true, ..self }
     }
 
-    /// Runs the command once the returned future is polled. With an outbox, it may travel in a batch.
-    pub(crate) fn run(self, outbox: Option<Arc<Outbox>>) -> PendingReply {
+    /// Runs the command once the returned future is polled.
+    pub(crate) fn run(self) -> PendingReply {
+        self.run_after(None)
+    }
+
+    /// Starts the command, whose keys are all in one remote partition of `of`.
+    pub(crate) fn forward(self, of: &Partitioned, index: usize) -> PendingReply {
+        let (host, args, to) = (&self.caller.host, self.args.as_args(), of.destination(index));
+        let is_batched = matches!(self.command.run, Run::Data(_))
+            && self.command.waits == 0
+            && args.extent() <= BATCHED_BYTES_MAX
+            && !host.catalog.has_moving_tables();
+        let Some(group) = host.catalog.group_of(to.name()).filter(|_| is_batched) else { return self.run() };
+        let (address, only_reads) = (Address { to, group }, self.command.has(flag::READONLY));
+        let renamed = (self.command.family == Family::Table)
+            .then(|| with_partition_name(args, address.to.name(), args.skip(2)));
+        let args = renamed.as_ref().map_or(args, ArgsBuf::as_args);
+        let attempt = host.outbox.send(&self.caller, &address, only_reads, args);
+        Box::pin(async move {
+            match attempt.await {
+                Some(FirstAttempt { reply: Some(answer), .. }) if answer.outcome().is_final(only_reads) => {
+                    answer
+                }
+                first => self.run_after(first).await,
+            }
+        })
+    }
+
+    /// Passes the command to the router, which does not repeat `first` before it has tried the other replicas.
+    fn run_after(self, mut first: Option<FirstAttempt>) -> PendingReply {
         Box::pin(async move {
             let Self { caller, command, args, needs_first_replica } = &self;
+            let began = first.as_ref().map_or_else(Instant::now, |first| first.sent_at);
             let split = || {
                 let (mut calls, merge) = split::split(caller, command, args.as_args())?;
                 for call in &mut calls {
-                    (call.outbox, call.needs_first_replica) = (outbox.clone(), *needs_first_replica);
+                    call.needs_first_replica = *needs_first_replica;
+                    call.first_attempt = Mutex::new(first.take());
                 }
                 Ok::<_, PendingReply>((calls, merge))
             };
-            match caller.host.catalog.router().route(split).await {
+            match caller.host.catalog.router().route_since(began, split).await {
                 Ok((replies, merge)) => merge.apply(replies),
                 Err(answering) => answering.await,
             }

@@ -102,10 +102,16 @@ impl Router {
         self.transport.get()?.upgrade()
     }
 
-    fn deadline(&self) -> Deadline {
+    fn deadline(&self, began: Instant) -> Deadline {
         let quorum_wait = self.transport().map_or(Duration::ZERO, |transport| transport.quorum_wait());
-        let now = Instant::now();
-        Deadline { quorum: now + quorum_wait, last: now + quorum_wait.max(MOVE_WAIT) }
+        Deadline { quorum: began + quorum_wait, last: began + quorum_wait.max(MOVE_WAIT) }
+    }
+
+    /// The node on which a call for a group is tried first, unless that is this node or none is reachable.
+    pub fn first_peer(&self, group: u32) -> Option<Peer> {
+        let transport = self.transport()?;
+        let node = *transport.replicas(group).first().filter(|node| **node != transport.own_node())?;
+        Some(Peer::new(transport, node))
     }
 
     /// Runs a request, and returns each of its calls with its last reply.
@@ -117,9 +123,21 @@ impl Router {
     /// The error of `split`.
     pub async fn route<C: Call, M, E>(
         &self,
+        split: impl FnMut() -> Result<(Vec<C>, M), E>,
+    ) -> Result<(Vec<(C, C::Reply)>, M), E> {
+        self.route_since(Instant::now(), split).await
+    }
+
+    /// Like [`route`](Self::route), for a request whose deadline counts from `began`.
+    ///
+    /// # Errors
+    /// The error of `split`.
+    pub async fn route_since<C: Call, M, E>(
+        &self,
+        began: Instant,
         mut split: impl FnMut() -> Result<(Vec<C>, M), E>,
     ) -> Result<(Vec<(C, C::Reply)>, M), E> {
-        let (deadline, mut pause) = (self.deadline(), PAUSES[0]);
+        let (deadline, mut pause) = (self.deadline(began), PAUSES[0]);
         let (calls, mut merge) = split()?;
         let mut parts = Part::all(calls);
         loop {

@@ -5,10 +5,12 @@
 //! Replies are sent in command order.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::io;
+use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
+use futures_util::future::Either;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::command_timer::PendingTiming;
@@ -16,12 +18,12 @@ use super::delivery::{EncodeResult, put};
 use super::{Connection, TURN_BYTES};
 use crate::command;
 use crate::protocol::Progress;
-use crate::session::{CatchUpFuture, Execution, PendingReply};
+use crate::session::{CatchUpFuture, Execution, Started};
 use crate::stats::ThreadStats;
 
 /// A pending reply.
 pub(super) struct InFlightReply {
-    pub(super) answering: PendingReply,
+    pub(super) answering: Started,
     pub(super) slow: Option<PendingTiming>,
 }
 
@@ -89,8 +91,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let Some(execution) = session.execute_pipelined(found, args) else { break };
             let slow = timer.end(timing, session, args, &execution, stats, bounds);
             let answering = match execution {
-                Execution::Later(answering) => answering,
-                Execution::Done(answer) => Box::pin(std::future::ready(answer)),
+                Execution::Later(answering) => Either::Right(answering),
+                Execution::Done(answer) => Either::Left(ready(answer)),
                 Execution::Behind(caught_up) => {
                     stop = Stop::Behind(caught_up);
                     break;
@@ -112,7 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // A reply that is not ready is awaited next, which polls it again with a real waker.
         let context = &mut Context::from_waker(Waker::noop());
         while let Some(next) = answers.front_mut()
-            && let Poll::Ready(answer) = next.answering.as_mut().poll(context)
+            && let Poll::Ready(answer) = Pin::new(&mut next.answering).poll(context)
         {
             let slow = answers.pop_front().and_then(|next| next.slow);
             self.timer.end_later(slow, &self.session, &answer, self.place.stats(), &self.bounds);
@@ -120,7 +122,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 EncodeResult::Done => {}
                 // Requeue the reply, so that it is delivered when it is awaited.
                 EncodeResult::Long(answer) => {
-                    let answering: PendingReply = Box::pin(std::future::ready(answer));
+                    let answering = Either::Left(ready(answer));
                     answers.push_front(InFlightReply { answering, slow: None });
                     return true;
                 }

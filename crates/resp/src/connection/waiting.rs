@@ -13,7 +13,7 @@ use super::Connection;
 use super::command_timer::PendingTiming;
 use crate::answer::Answer;
 use crate::protocol::Reply;
-use crate::session::PendingReply;
+use crate::session::{PendingReply, Started};
 
 /// Time allowed for notifying a client that it is being disconnected.
 const HANG_UP_WITHIN: Duration = Duration::from_millis(200);
@@ -33,7 +33,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// exceeds the output limit.
     pub(super) async fn wait_for(
         &mut self,
-        answering: PendingReply,
+        answering: Started,
         slow: Option<PendingTiming>,
     ) -> io::Result<Option<usize>> {
         let answer: Answer = self.wait_while_flushing(answering).await?;
@@ -42,10 +42,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Awaits a future while flushing earlier replies.
-    pub(super) async fn wait_while_flushing<T>(
-        &mut self,
-        mut awaited: Pin<Box<dyn Future<Output = T> + Send>>,
-    ) -> io::Result<T> {
+    pub(super) async fn wait_while_flushing<T>(&mut self, awaited: impl Future<Output = T>) -> io::Result<T> {
+        let mut awaited = pin!(awaited);
         let at_once = poll_fn(|context| Poll::Ready(awaited.as_mut().poll(context))).await;
         if let Poll::Ready(there) = at_once {
             return Ok(there);

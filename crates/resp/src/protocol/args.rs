@@ -5,6 +5,9 @@
 
 use std::{fmt, ops::Index, slice};
 
+use serde::de::{SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_bytes::Bytes;
 use smallvec::SmallVec;
 
 /// The location of an argument.
@@ -206,6 +209,36 @@ impl<T: AsRef<[u8]>> FromIterator<T> for ArgsBuf {
         let mut buf = Self::default();
         args.into_iter().for_each(|arg| buf.push(arg.as_ref()));
         buf
+    }
+}
+
+impl Serialize for Args<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter().map(Bytes::new))
+    }
+}
+
+impl<'de> Deserialize<'de> for ArgsBuf {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Arguments;
+
+        impl<'de> Visitor<'de> for Arguments {
+            type Value = ArgsBuf;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a sequence of byte strings")
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, mut arguments: A) -> Result<ArgsBuf, A::Error> {
+                let mut buf = ArgsBuf::default();
+                while let Some(argument) = arguments.next_element::<&Bytes>()? {
+                    buf.push(argument);
+                }
+                Ok(buf)
+            }
+        }
+
+        deserializer.deserialize_seq(Arguments)
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use mnemon_table::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer};
+use mnemon_table::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol};
 use mnemon_table::{Table, TableError};
+use parking_lot::Mutex;
 
-use super::{Caller, Outbox, outbox, serve, wire};
+use super::{Caller, FirstAttempt, serve, wire};
 use crate::answer::Answer;
 use crate::protocol::ArgsBuf;
 
@@ -16,12 +17,13 @@ pub(super) struct CommandCall {
     pub(super) commands: Vec<ArgsBuf>,
     pub(super) only_reads: bool,
     pub(super) needs_first_replica: bool,
-    pub(super) outbox: Option<Arc<Outbox>>,
+    /// The result of an attempt that was made before the router was called.
+    pub(super) first_attempt: Mutex<Option<FirstAttempt>>,
 }
 
 impl CommandCall {
-    pub(super) fn new(caller: &Caller, to: Destination, commands: Vec<ArgsBuf>, only_reads: bool) -> Self {
-        Self { caller: caller.clone(), to, commands, only_reads, needs_first_replica: false, outbox: None }
+    pub(super) fn new(caller: Caller, to: Destination, commands: Vec<ArgsBuf>, only_reads: bool) -> Self {
+        Self { caller, to, commands, only_reads, needs_first_replica: false, first_attempt: Mutex::default() }
     }
 }
 
@@ -49,11 +51,19 @@ impl Call for CommandCall {
     }
 
     fn run_on(&self, peer: Peer, address: Address) -> Attempting<'_, Option<Answer>> {
-        let request = wire::encode_call(self, address);
-        match &self.outbox {
-            Some(outbox) => outbox.send(peer, request),
-            None => outbox::send_alone(&peer, request),
+        if let Some(first) = self.first_attempt.lock().take().filter(|first| first.node == peer.node()) {
+            return Box::pin(std::future::ready(first.reply));
         }
+        let commands: Vec<_> = self.commands.iter().map(ArgsBuf::as_args).collect();
+        let mut request = Vec::new();
+        wire::append_call(&mut request, &self.caller, &address, self.only_reads, &commands);
+        let sent = peer.send(Protocol::Commands, request);
+        Box::pin(async move {
+            match sent.await {
+                Ok(reply) => wire::take_reply(&mut &reply?[..]),
+                Err(cause) => Some(Answer::refused(&cause)),
+            }
+        })
     }
 
     fn failed(error: TableError) -> Answer {

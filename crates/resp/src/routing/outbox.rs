@@ -1,110 +1,146 @@
-//! Batches of calls. The pipelined commands of one client that go to the same node travel in one message.
+//! The first attempt of a command on a remote partition, which travels in a batch with those of other clients.
 //!
-//! Only first attempts are batched. A call that is rejected is retried alone.
+//! The outbox collects calls until the tasks that are ready have run, so it adds no delay on an idle node. It
+//! never retries: if the attempt is not final, the router continues from its result.
 
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
 
-use mnemon_table::router::{Attempting, Peer, Protocol};
+use futures_util::future::join_all;
+use mnemon_store::group::GROUPS_MAX;
+use mnemon_table::Catalog;
+use mnemon_table::router::{Address, Peer, Protocol};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-use super::wire;
+use super::{Caller, wire};
 use crate::answer::Answer;
 use crate::failure::Failure;
-use crate::session::PendingReply;
+use crate::protocol::Args;
 
-/// A larger call travels alone.
-const BATCHED_BYTES_MAX: usize = 16 << 10;
+/// A larger command travels alone.
+pub(super) const BATCHED_BYTES_MAX: usize = 16 << 10;
+/// The limits of a batch. Its messages stay small enough not to queue behind bulk transfers.
+pub(super) const CALLS_MAX: usize = 256;
+const BATCH_BYTES: usize = 40 << 10;
 
-/// The calls of one client that have not been sent yet.
+/// The result of a call's first attempt.
+#[derive(Debug)]
+pub(super) struct FirstAttempt {
+    pub(super) node: u128,
+    pub(super) sent_at: Instant,
+    /// `None` if the node did not run the call.
+    pub(super) reply: Option<Answer>,
+}
+
+/// The batch that is being collected, if any. The task that will send it owns it.
 #[derive(Debug, Default)]
-pub(crate) struct Outbox(Mutex<Batches>);
+pub(crate) struct Outbox(Mutex<Weak<Mutex<Batch>>>);
 
 #[derive(Debug, Default)]
-struct Batches {
-    /// Whether a command is making its first attempt.
-    is_collecting: bool,
-    by_node: Vec<Batch>,
+struct Batch {
+    /// The encoded calls.
+    bytes: Vec<u8>,
+    calls: Vec<QueuedCall>,
+    is_closed: bool,
 }
 
 #[derive(Debug)]
-struct Batch {
+struct QueuedCall {
+    group: u32,
+    only_reads: bool,
+    bytes: Range<usize>,
+    caller: Waiter,
+}
+
+/// Receives `None` if the call was not sent, because no replica is reachable.
+type Waiter = oneshot::Sender<Option<FirstAttempt>>;
+
+/// The calls that travel together.
+struct Message {
     peer: Peer,
-    message: Vec<u8>,
-    callers: Vec<oneshot::Sender<Option<Answer>>>,
+    bytes: Vec<u8>,
+    callers: Vec<Waiter>,
 }
 
 impl Outbox {
-    /// Starts a routed command, but holds back what it sends until any pending reply of the client is polled.
-    pub(crate) fn start(self: &Arc<Self>, mut answering: PendingReply) -> PendingReply {
-        self.0.lock().is_collecting = true;
-        // The connection polls the reply again, with its own waker.
-        let first_poll = answering.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        self.0.lock().is_collecting = false;
-        let outbox = self.clone();
-        Box::pin(async move {
-            outbox.flush();
-            match first_poll {
-                Poll::Ready(answer) => answer,
-                Poll::Pending => answering.await,
+    /// Queues a call. It is sent even if the returned future is not polled.
+    pub(super) fn send(
+        &self,
+        caller: &Caller,
+        address: &Address,
+        only_reads: bool,
+        args: Args<'_>,
+    ) -> impl Future<Output = Option<FirstAttempt>> + use<> {
+        let (sender, attempt) = oneshot::channel();
+        let mut open = self.0.lock();
+        loop {
+            let batch = open.upgrade().unwrap_or_else(|| {
+                let batch = Arc::default();
+                *open = Arc::downgrade(&batch);
+                tokio::spawn(send_batch(caller.host.catalog.clone(), Arc::clone(&batch)));
+                batch
+            });
+            let mut batch = batch.lock();
+            if batch.is_closed || batch.calls.len() == CALLS_MAX || batch.bytes.len() >= BATCH_BYTES {
+                *open = Weak::new();
+                continue;
             }
-        })
-    }
-
-    /// Sends the calls that were held back.
-    pub(crate) fn flush(&self) {
-        for batch in self.0.lock().by_node.drain(..) {
-            tokio::spawn(batch.send());
+            let start = batch.bytes.len();
+            wire::append_call(&mut batch.bytes, caller, address, only_reads, &[args]);
+            let bytes = start..batch.bytes.len();
+            batch.calls.push(QueuedCall { group: address.group, only_reads, bytes, caller: sender });
+            break;
         }
-    }
-
-    /// Sends a call, in a batch if possible.
-    pub(super) fn send(&self, peer: Peer, request: Vec<u8>) -> Attempting<'static, Option<Answer>> {
-        let mut batches = self.0.lock();
-        if !batches.is_collecting || request.len() > BATCHED_BYTES_MAX {
-            return send_alone(&peer, request);
-        }
-        let (caller, answer) = oneshot::channel();
-        match batches.by_node.iter_mut().find(|batch| batch.peer.node() == peer.node()) {
-            Some(batch) => {
-                batch.message.extend(request);
-                batch.callers.push(caller);
-            }
-            None => batches.by_node.push(Batch { peer, message: request, callers: vec![caller] }),
-        }
-        Box::pin(async move {
-            answer.await.unwrap_or_else(|_| {
+        async move {
+            attempt.await.unwrap_or_else(|_| {
                 let text = "OUTCOMEUNKNOWN the node is shutting down; check whether the command was applied \
                     before retrying";
-                Some(Answer::failed(Failure::Unknown, text))
+                let reply = Some(Answer::failed(Failure::Unknown, text));
+                Some(FirstAttempt { node: 0, sent_at: Instant::now(), reply })
             })
-        })
+        }
     }
 }
 
-impl Batch {
+async fn send_batch(catalog: Arc<Catalog>, batch: Arc<Mutex<Batch>>) {
+    let closed = Batch { is_closed: true, ..Batch::default() };
+    let Batch { bytes, calls, .. } = std::mem::replace(&mut *batch.lock(), closed);
+    let (mut peers, mut messages) = (BTreeMap::new(), BTreeMap::new());
+    for call in calls {
+        let peer = peers.entry(call.group).or_insert_with(|| catalog.router().first_peer(call.group));
+        let Some(peer) = peer else {
+            drop(call.caller.send(None));
+            continue;
+        };
+        // A message is answered as a whole, so reads do not travel with writes, nor one Raft group with
+        // another. Eventual partitions never wait, and have the same remainder.
+        let message = messages.entry((peer.node(), call.group % GROUPS_MAX, call.only_reads));
+        let message = message.or_insert_with(|| Message {
+            peer: peer.clone(),
+            bytes: Vec::with_capacity(bytes.len() - call.bytes.start),
+            callers: Vec::new(),
+        });
+        message.bytes.extend_from_slice(&bytes[call.bytes]);
+        message.callers.push(call.caller);
+    }
+    join_all(messages.into_values().map(Message::send)).await;
+}
+
+impl Message {
     async fn send(self) {
-        let replies = self.peer.send(Protocol::Commands, self.message).await;
+        let (node, sent_at) = (self.peer.node(), Instant::now());
+        let replies = self.peer.send(Protocol::Commands, self.bytes).await;
         let mut rest = replies.as_ref().map(Option::as_deref);
         for caller in self.callers {
-            let answer = match &mut rest {
+            let reply = match &mut rest {
                 Ok(replies) => replies.as_mut().and_then(wire::take_reply),
                 Err(cause) => Some(Answer::refused(cause)),
             };
             // The client may have disconnected.
-            drop(caller.send(answer));
+            drop(caller.send(Some(FirstAttempt { node, sent_at, reply })));
         }
     }
-}
-
-/// Sends one call in a separate message.
-pub(super) fn send_alone(peer: &Peer, request: Vec<u8>) -> Attempting<'static, Option<Answer>> {
-    let sent = peer.send(Protocol::Commands, request);
-    Box::pin(async move {
-        match sent.await {
-            Ok(reply) => wire::take_reply(&mut &reply?[..]),
-            Err(cause) => Some(Answer::refused(&cause)),
-        }
-    })
 }

@@ -1,14 +1,12 @@
 //! Runs a call once, on this node's replica. Retries are left to the caller's router.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::{Either, OptionFuture, join_all};
-use mnemon_table::router::Address;
+use futures_util::future::{Either, join_all};
 use mnemon_table::{Table, TableError};
-use parking_lot::Mutex;
 
 use super::call::CommandCall;
+use super::outbox::CALLS_MAX;
 use super::{tables_to_reach, wire};
 use crate::answer::Answer;
 use crate::command::{Command, START_IDS, find};
@@ -18,56 +16,47 @@ use crate::protocol::Args;
 use crate::session::{Session, Started};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
-const ERRORS_BYTES: usize = 64 << 10;
+const ERRORS_BYTES: usize = 256 * CALLS_MAX;
 
 impl Host {
     /// Runs the calls that another node has forwarded, and returns their encoded replies, in at most `max_bytes`.
     /// Returns `None`, without running anything, if the request is malformed.
     pub async fn serve_commands(self: Arc<Self>, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         let calls = wire::decode_calls(&self, request)?;
-        let mut by_group = BTreeMap::<u32, Vec<usize>>::new();
-        for (index, (_, address)) in calls.iter().enumerate() {
-            by_group.entry(address.group).or_default().push(index);
-        }
-        // Groups run concurrently, so that one without a quorum does not delay the calls of the others.
-        let (spare, mut groups) = (Mutex::new(None), Vec::with_capacity(by_group.len()));
-        for indexes in by_group.into_values() {
-            groups.push(run_group(&self, &calls, indexes, &spare));
-        }
-        let mut answers: Vec<_> = join_all(groups).await.into_iter().flatten().collect();
-        answers.sort_unstable_by_key(|(index, _)| *index);
-        let (mut message, limit) = (Vec::new(), max_bytes.saturating_sub(ERRORS_BYTES));
-        for ((_, answer), (call, _)) in answers.into_iter().zip(&calls) {
-            let mut reply = wire::encode_reply(answer.as_ref(), call.caller.version);
-            if message.len() + reply.len() > limit {
-                reply = wire::encode_reply(Some(&too_large(call, reply.len(), limit)), call.caller.version);
+        // The calls arrived together, so they can share a session and its read barriers.
+        let mut session = Session::serving(&self);
+        let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());
+        for (index, (call, group)) in calls.iter().enumerate() {
+            let Some(table) = self.catalog.admit(&call.to, *group) else {
+                answers.push(None);
+                continue;
+            };
+            match start(call, &table, &mut session).await {
+                Either::Left(answer) if !needs_sync(&table) => {
+                    answers.push(Some(unless_moved(call, &table, answer.into_inner())));
+                }
+                started => {
+                    answers.push(None);
+                    pending.push(async move { (index, finish(call, &table, started).await) });
+                }
             }
-            if message.is_empty() { message = reply } else { message.extend(reply) }
+        }
+        for (index, answer) in join_all(pending).await {
+            answers[index] = Some(answer);
+        }
+        let (mut message, mut scratch) = (Vec::new(), Vec::new());
+        let limit = max_bytes.saturating_sub(ERRORS_BYTES);
+        for (answer, (call, _)) in answers.into_iter().zip(&calls) {
+            let (start, version) = (message.len(), call.caller.version);
+            wire::append_reply(&mut message, answer.as_ref(), version, &mut scratch);
+            if message.len() > limit {
+                let error = too_large(call, message.len() - start, limit);
+                message.truncate(start);
+                wire::append_reply(&mut message, Some(&error), version, &mut scratch);
+            }
         }
         Some(message)
     }
-}
-
-/// Runs the calls at `indexes`, and returns each index with its reply. The calls arrived together, so they can
-/// share a session and its read barriers. The next group reuses the session from `spare` if it is free.
-async fn run_group(
-    host: &Arc<Host>,
-    calls: &[(CommandCall, Address)],
-    indexes: Vec<usize>,
-    spare: &Mutex<Option<Session>>,
-) -> Vec<(usize, Option<Answer>)> {
-    let mut session = spare.lock().take().unwrap_or_else(|| Session::serving(host));
-    let mut running = Vec::with_capacity(indexes.len());
-    for index in &indexes {
-        let (call, address) = &calls[*index];
-        running.push(OptionFuture::from(match host.catalog.admit(address) {
-            Some(table) => Some(start(call, table, &mut session).await),
-            None => None,
-        }));
-    }
-    *spare.lock() = Some(session);
-    let answers = join_all(running).await;
-    indexes.into_iter().zip(answers).collect()
 }
 
 /// The error for a reply that does not fit in its message. If it would fit in a separate one, a read is repeated.
@@ -86,41 +75,42 @@ fn too_large(call: &CommandCall, bytes: usize, limit: usize) -> Answer {
 /// Runs a call on `table`, which is this node's replica of its destination.
 pub(super) async fn run(call: &CommandCall, table: Arc<Table>) -> Answer {
     let mut session = Session::serving(&call.caller.host);
-    start(call, table, &mut session).await.await
+    let started = start(call, &table, &mut session).await;
+    finish(call, &table, started).await
 }
 
-/// Starts a call, and returns its pending reply.
-async fn start<'c>(
-    call: &'c CommandCall,
-    table: Arc<Table>,
-    session: &mut Session,
-) -> impl Future<Output = Answer> + use<'c> {
-    session.begin_call(&call.caller, (call.to.is_partition() && table.is_database()).then(|| table.clone()));
-    let started = start_commands(call, session).await;
-    async move {
-        let answer = started.await;
-        if call.only_reads && table.is_remote() {
-            // The rows left this node during the read, so the result may be stale.
-            return moved(call);
-        }
-        if !table.is_shared()
-            && table.is_synced()
-            && let Err(refused) = call.caller.host.catalog.own_is_synced().await
-        {
-            return Answer::refused(&refused);
-        }
-        answer
+/// Awaits the reply of a call that has started.
+async fn finish(call: &CommandCall, table: &Table, started: Started) -> Answer {
+    let answer = unless_moved(call, table, started.await);
+    if needs_sync(table)
+        && let Err(refused) = call.caller.host.catalog.own_is_synced().await
+    {
+        return Answer::refused(&refused);
     }
+    answer
+}
+
+/// Whether replies must wait until the node's own log is on disk.
+fn needs_sync(table: &Table) -> bool {
+    !table.is_shared() && table.is_synced()
+}
+
+/// Rejects a read whose rows left this node while it ran, because its result may be stale.
+fn unless_moved(call: &CommandCall, table: &Table, answer: Answer) -> Answer {
+    if call.only_reads && table.is_remote() { moved(call) } else { answer }
 }
 
 /// Runs the commands of a call, but only starts the last one.
-async fn start_commands(call: &CommandCall, session: &mut Session) -> Started {
+async fn start(call: &CommandCall, table: &Arc<Table>, session: &mut Session) -> Started {
+    session.begin_call(&call.caller, (call.to.is_partition() && table.is_database()).then(|| table.clone()));
     let done = |answer| Either::Left(std::future::ready(answer));
     for (index, args) in call.commands.iter().enumerate() {
         let args = args.as_args();
         let is_internal = args.name() == START_IDS.name.as_bytes();
-        let command = if is_internal { Some(&START_IDS) } else { find(args.name()) };
-        if command.is_some_and(|command| !has_all_tables(call, session, command, args)) {
+        let command = || if is_internal { Some(&START_IDS) } else { find(args.name()) };
+        if !call.to.is_partition()
+            && command().is_some_and(|command| !has_all_tables(call, session, command, args))
+        {
             return done(moved(call));
         }
         let started = if is_internal {
@@ -147,9 +137,7 @@ fn moved(call: &CommandCall) -> Answer {
 /// Whether all tables of a command are on this node, in the group of the call's destination.
 fn has_all_tables(call: &CommandCall, session: &Session, command: &Command, args: Args<'_>) -> bool {
     let catalog = &call.caller.host.catalog;
-    call.to.is_partition()
-        || tables_to_reach(command, args, session.planned_database()).iter().all(|table| {
-            catalog.remote_group(table).is_none()
-                && catalog.group_of(table) == catalog.group_of(call.to.name())
-        })
+    tables_to_reach(command, args, session.planned_database()).iter().all(|table| {
+        catalog.remote_group(table).is_none() && catalog.group_of(table) == catalog.group_of(call.to.name())
+    })
 }

@@ -78,7 +78,7 @@ struct Splitter<'s> {
 
 impl Splitter<'_> {
     fn call(&self, to: Destination, args: ArgsBuf) -> CommandCall {
-        CommandCall::new(self.caller, to, vec![args], self.command.has(flag::READONLY))
+        CommandCall::new(self.caller.clone(), to, vec![args], self.command.has(flag::READONLY))
     }
 
     /// The command for one partition, with `rest` after its name and, for a `T.` command, the partition's name.
@@ -181,7 +181,9 @@ impl Splitter<'_> {
                 None => vec![Destination::whole(format!("db{database}"))],
             };
             calls.extend(
-                destinations.into_iter().map(|to| CommandCall::new(&caller, to, vec![flush.clone()], false)),
+                destinations
+                    .into_iter()
+                    .map(|to| CommandCall::new(caller.clone(), to, vec![flush.clone()], false)),
             );
         }
         (calls, Merge::AllOk)

@@ -103,7 +103,7 @@ pub(crate) async fn watch(caller: &Caller, keys: Args<'_>) -> Result<Tokens, Ans
         let mut site = Site::default();
         keys.iter().try_for_each(|key| site.add_key(catalog, database, key).map(drop))?;
         let request = words("WATCH", keys.iter().flat_map(|key| [key, &[]]));
-        let call = site.0.map(|to| CommandCall::new(caller, to, vec![request], true));
+        let call = site.0.map(|to| CommandCall::new(caller.clone(), to, vec![request], true));
         Ok::<_, Answer>((Vec::from_iter(call), ()))
     };
     let answer = catalog.router().route(split).await?.0.pop().map_or(Answer::OK, |(_, answer)| answer);
@@ -189,7 +189,7 @@ impl RoutedTransaction {
             // The transaction uses no rows, so any partition can run it.
             None => Site::default().add_key(catalog, caller.database, b"")?,
         };
-        Ok((vec![CommandCall::new(&caller, to, commands, false)], is_clients))
+        Ok((vec![CommandCall::new(caller, to, commands, false)], is_clients))
     }
 }
 

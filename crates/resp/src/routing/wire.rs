@@ -14,19 +14,18 @@ use super::call::CommandCall;
 use crate::answer::Answer;
 use crate::failure::Failure;
 use crate::host::Host;
-use crate::protocol::Version;
+use crate::protocol::{Args, ArgsBuf, Version};
 use crate::users::{Grant, User};
 
 #[derive(Serialize, Deserialize)]
-struct CallImage<'a> {
-    address: Address,
+struct CallImage<A, C> {
+    address: A,
     database: usize,
     is_resp3: bool,
     only_reads: bool,
     /// The user's grants as read, write and tables, or `None` if everything is allowed.
     grants: Option<Vec<(bool, bool, Vec<String>)>>,
-    #[serde(borrow)]
-    commands: Vec<Vec<&'a Bytes>>,
+    commands: C,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -40,60 +39,69 @@ enum ReplyImage<'a> {
     WrongType,
 }
 
-pub(super) fn encode_call(call: &CommandCall, address: Address) -> Vec<u8> {
+fn append(message: &mut Vec<u8>, value: &impl Serialize) {
+    // Encoding strings, numbers and bytes cannot fail.
+    *message = postcard::to_extend(value, std::mem::take(message)).unwrap_or_default();
+}
+
+pub(super) fn append_call(
+    message: &mut Vec<u8>,
+    caller: &Caller,
+    address: &Address,
+    only_reads: bool,
+    commands: &[Args<'_>],
+) {
     let grant = |grant: &Grant| (grant.read, grant.write, grant.tables.clone());
     let image = CallImage {
         address,
-        database: call.caller.database,
-        is_resp3: call.caller.version == Version::Resp3,
-        only_reads: call.only_reads,
-        grants: call.caller.user.grants().map(|grants| grants.iter().map(grant).collect()),
-        commands: call.commands.iter().map(|args| args.as_args().iter().map(Bytes::new).collect()).collect(),
+        database: caller.database,
+        is_resp3: caller.version == Version::Resp3,
+        only_reads,
+        grants: caller.user.grants().map(|grants| grants.iter().map(grant).collect()),
+        commands,
     };
-    // Encoding strings, numbers and bytes cannot fail.
-    postcard::to_stdvec(&image).unwrap_or_default()
+    append(message, &image);
 }
 
-/// Decodes the calls of a message. Returns `None` if it is malformed.
-pub(super) fn decode_calls(host: &Arc<Host>, mut message: &[u8]) -> Option<Vec<(CommandCall, Address)>> {
-    let mut calls = Vec::new();
+/// Decodes the calls of a message, each with the group in which its sender expects the rows. Returns `None` if the
+/// message is malformed.
+pub(super) fn decode_calls(host: &Arc<Host>, mut message: &[u8]) -> Option<Vec<(CommandCall, u32)>> {
+    let (mut calls, default_user) = (Vec::new(), host.users.default_user());
     while !message.is_empty() {
-        let image: CallImage<'_>;
+        let image: CallImage<Address, Vec<ArgsBuf>>;
         (image, message) = postcard::take_from_bytes(message).ok()?;
         let CallImage { address, database, is_resp3, only_reads, grants, commands } = image;
         let grant = |(read, write, tables)| Grant { read, write, tables };
         let user = match grants {
             Some(grants) => Arc::new(User::of_other_node(grants.into_iter().map(grant).collect())),
-            None => host.users.default_user(),
+            None => default_user.clone(),
         };
         let version = if is_resp3 { Version::Resp3 } else { Version::Resp2 };
         let database = Some(database).filter(|database| *database < DATABASES)?;
         let caller = Caller { host: host.clone(), user, database, version, speaks_cluster: false };
-        let commands = commands.iter().map(|words| words.iter().map(|word| &word[..]).collect()).collect();
-        calls.push((
-            CommandCall {
-                caller,
-                to: address.to.clone(),
-                commands,
-                only_reads,
-                needs_first_replica: false,
-                outbox: None,
-            },
-            address,
-        ));
+        calls.push((CommandCall::new(caller, address.to, commands, only_reads), address.group));
     }
     Some(calls)
 }
 
-/// Encodes the result of a call. `None` means that this node has no replica.
-pub(super) fn encode_reply(answer: Option<&Answer>, version: Version) -> Vec<u8> {
-    let encode = |image: ReplyImage<'_>| postcard::to_stdvec(&image).unwrap_or_default();
-    match answer {
-        None => encode(ReplyImage::NoReplica),
-        Some(Answer::Failed(failure, text)) => encode(ReplyImage::Failed(*failure, text)),
-        Some(Answer::WrongType) => encode(ReplyImage::WrongType),
-        Some(answer) => encode(ReplyImage::Done(Bytes::new(&answer.to_bytes(version)))),
-    }
+/// Appends the result of a call. `None` means that this node has no replica. `scratch` is overwritten.
+pub(super) fn append_reply(
+    message: &mut Vec<u8>,
+    answer: Option<&Answer>,
+    version: Version,
+    scratch: &mut Vec<u8>,
+) {
+    let image = match answer {
+        None => ReplyImage::NoReplica,
+        Some(Answer::Failed(failure, text)) => ReplyImage::Failed(*failure, text),
+        Some(Answer::WrongType) => ReplyImage::WrongType,
+        Some(answer) => {
+            scratch.clear();
+            answer.write(version, scratch);
+            ReplyImage::Done(Bytes::new(scratch))
+        }
+    };
+    append(message, &image);
 }
 
 /// Takes the next reply from a message. If it is malformed, the outcome is unknown.
@@ -124,9 +132,10 @@ mod tests {
         let loading = Answer::refused(&TableError::Loading { table: "db1".to_owned(), percent: 5 });
         let bytes = loading.to_bytes(Version::Resp2);
         let imitation = Answer::RawError(bytes[1..bytes.len() - 2].to_vec());
-        let replies =
-            [Some(&loading), None, Some(&imitation)].map(|reply| encode_reply(reply, Version::Resp2));
-        let message = replies.concat();
+        let mut message = Vec::new();
+        for reply in [Some(&loading), None, Some(&imitation)] {
+            append_reply(&mut message, reply, Version::Resp2, &mut Vec::new());
+        }
         let mut rest = &message[..];
         let mut next =
             || take_reply(&mut rest).map(|answer| (answer.outcome(), answer.to_bytes(Version::Resp2)));

@@ -64,7 +64,7 @@ impl Session {
         let words = args.iter().enumerate();
         let marked: ArgsBuf =
             words.map(|(place, word)| if Some(place) == timeout { FIRST_ATTEMPT } else { word }).collect();
-        Execution::Later(self.routed(command, marked.as_args()).on_first_replica().run(None))
+        Execution::Later(self.routed(command, marked.as_args()).on_first_replica().run())
     }
 
     /// Whether a forwarded command is a first attempt that must wait for its turn.

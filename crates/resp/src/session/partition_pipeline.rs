@@ -15,7 +15,7 @@ use super::{Execution, PendingReply, Session};
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run, flag};
 use crate::protocol::Args;
-use crate::routing::{Outbox, Routed};
+use crate::routing::Routed;
 
 /// Maximum number of forwarded commands in flight per client. Their replies are buffered in memory,
 /// regardless of size.
@@ -39,8 +39,6 @@ pub(super) struct InFlight {
     /// The partitioned tables that the commands name.
     tables: Vec<Box<[u8]>>,
     forwarded: usize,
-    /// Created for the first command on a partition.
-    outbox: Option<Arc<Outbox>>,
 }
 
 impl InFlight {
@@ -62,11 +60,10 @@ impl InFlight {
     }
 
     /// Starts a command through the router, and returns its pending reply.
-    fn forward(&mut self, slots: &[u16], command: Routed) -> PendingReply {
+    fn forward(&mut self, on: &OnPartition<'_>, command: Routed) -> PendingReply {
         self.forwarded += 1;
-        self.add(slots, &Pending::Exclusive);
-        let outbox = self.outbox.get_or_insert_default();
-        outbox.start(command.run(Some(outbox.clone())))
+        self.add(&on.slots, &Pending::Exclusive);
+        command.forward(&on.of, on.index)
     }
 
     fn add(&mut self, slots: &[u16], pending: &Pending) {
@@ -90,12 +87,10 @@ impl InFlight {
         }
         let is_followed = Arc::new(AtomicBool::new(false));
         self.add(slots, &Pending::Proposed(is_followed.clone()));
-        let outbox = self.outbox.get_or_insert_default().clone();
         Box::pin(async move {
-            outbox.flush();
             let answer = answering.await;
             let is_retried = is_rejected_by_move(&answer) && !is_followed.load(Ordering::Relaxed);
-            if is_retried { again.run(None).await } else { answer }
+            if is_retried { again.run().await } else { answer }
         })
     }
 }
@@ -108,7 +103,7 @@ impl Session {
         self.proposed = matches!(on.command.run, Run::Data(_));
         self.in_flight.add_table_of(on.command, on.args);
         let routed = self.routed(on.command, on.args);
-        Execution::Later(self.in_flight.forward(&on.slots, routed))
+        Execution::Later(self.in_flight.forward(on, routed))
     }
 
     /// Awaits a locally started command when no other is in flight.
@@ -167,7 +162,7 @@ impl Session {
     fn route_pipelined(&mut self, on: &OnPartition<'_>) -> Option<Execution> {
         (self.in_flight.forwarded < FORWARDED_MAX).then(|| {
             let routed = self.routed(on.command, on.args);
-            Execution::Later(self.in_flight.forward(&on.slots, routed))
+            Execution::Later(self.in_flight.forward(on, routed))
         })
     }
 }

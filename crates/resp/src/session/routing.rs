@@ -19,8 +19,8 @@ pub(super) struct OnPartition<'a> {
     pub(super) command: &'static Command,
     pub(super) args: Args<'a>,
     pub(super) slots: Slots,
-    of: Arc<Partitioned>,
-    index: usize,
+    pub(super) of: Arc<Partitioned>,
+    pub(super) index: usize,
 }
 
 impl OnPartition<'_> {
@@ -63,7 +63,7 @@ impl Session {
         if let Some(on) = self.partition_of(command, args) {
             return Some(self.run_on_partition(&on));
         }
-        self.needs_router(command, args).then(|| Execution::Later(self.routed(command, args).run(None)))
+        self.needs_router(command, args).then(|| Execution::Later(self.routed(command, args).run()))
     }
 
     pub(super) fn needs_router(&self, command: &Command, args: Args<'_>) -> bool {

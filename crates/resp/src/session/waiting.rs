@@ -176,7 +176,7 @@ impl Session {
 impl Waiting {
     /// Runs the command once, without waiting for an element.
     fn attempt(&self) -> PendingReply {
-        Routed::new(self.caller.clone(), self.command, self.request.as_args()).run(None)
+        Routed::new(self.caller.clone(), self.command, self.request.as_args()).run()
     }
 
     /// Tries the command again at each of its turns, until it has a result or the deadline passes.

@@ -18,7 +18,7 @@ impl Catalog {
     /// any effect, if this node has no replica. A reply that would exceed `max_bytes` is replaced by an error.
     pub async fn serve(&self, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
-        let reply = match self.admit(&envelope.address) {
+        let reply = match self.admit(&envelope.address.to, envelope.address.group) {
             Some(table) => table.serve(envelope.schema, &envelope.request).await,
             // The session has ended with its replica. Without a reply, the caller would wait for this node.
             None if envelope.is_in_session => Ok(Reply::NoSession),

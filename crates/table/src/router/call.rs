@@ -97,6 +97,12 @@ impl Outcome {
         })
     }
 
+    /// Whether the call must not be attempted again.
+    #[must_use]
+    pub fn is_final(self, only_reads: bool) -> bool {
+        self == Self::Done || self == Self::Unknown && !only_reads
+    }
+
     /// Whether another replica should be tried at once.
     pub(super) fn allows_failover(self, only_reads: bool) -> bool {
         match self {

@@ -179,9 +179,9 @@ impl Catalog {
     /// The replica on which to run a call from another node. Returns `None` if this node has no replica, or
     /// disagrees with the caller about the table's layout or group.
     #[must_use]
-    pub fn admit(&self, address: &Address) -> Option<Arc<Table>> {
-        match self.locate(&address.to) {
-            Location::Here { table, group } if group == Some(address.group) => Some(table),
+    pub fn admit(&self, to: &Destination, callers_group: u32) -> Option<Arc<Table>> {
+        match self.locate(to) {
+            Location::Here { table, group } if group == Some(callers_group) => Some(table),
             _ => None,
         }
     }
