@@ -12,11 +12,12 @@ use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWri
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
 
 use crate::checkpoint::{StoreImage, TableImage, failed};
-use crate::commit::{Applied, Commit};
+use crate::commit::{Applied, Commit, TableOp};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::{Batch, Change, TableId};
 use crate::recovery::{Loading, TableLoad};
+use crate::replica::OpResult;
 use crate::row_image;
 use crate::scan::Scan;
 use crate::snapshot::Snapshot;
@@ -54,6 +55,18 @@ impl Store {
             }
         }
         Ok(applied)
+    }
+
+    /// Like [`Store::commit_agreed`], for a commit of one write and no checks.
+    ///
+    /// # Errors
+    /// Same as [`Store::commit`], and identical on all replicas.
+    pub fn commit_agreed_write(&self, time_ms: u64, write: &TableOp<'_>) -> Result<OpResult, StoreError> {
+        let tables = self.tables();
+        let Some(copy) = tables.get(&write.table) else { return Err(StoreError::NoTable(write.table)) };
+        let (clock, outcome) = self.commit_one(copy, time_ms, &write.op)?;
+        copy.last_logged.store(clock, Ordering::SeqCst);
+        Ok((clock, outcome))
     }
 
     /// Opens a snapshot. Must be called by the thread that commits to the store.

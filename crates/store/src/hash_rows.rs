@@ -4,6 +4,8 @@
 //! rehashes one segment at a time: at most [`SEGMENT_ROWS`] rows in some tens of microseconds, regardless of
 //! table size. A scan that resumes from a hash returns every unchanged row exactly once, even across splits.
 
+use smallvec::SmallVec;
+
 use crate::row::Row;
 use crate::segment::{Run, SEGMENT_ROWS, Segment};
 
@@ -25,7 +27,8 @@ struct Leaf {
 pub(crate) struct HashRows {
     /// Maps the first `depth` hash bits (after those that select the shard) to an index in `leaves`.
     directory: Vec<u32>,
-    leaves: Vec<Leaf>,
+    /// A single leaf is stored inline, which saves a cache miss per lookup in a small table.
+    leaves: SmallVec<[Leaf; 1]>,
     depth: u8,
     /// The number of leading hash bits that select the shard.
     shard_bits: u8,
@@ -60,7 +63,7 @@ impl HashRows {
     /// Creates an empty map for shard number `shard`, which the top `shard_bits` bits of a hash select.
     pub(crate) fn new(shard: u64, shard_bits: u8, hasher: Hasher) -> Self {
         let first_hash = if shard_bits == 0 { 0 } else { shard << (64 - shard_bits) };
-        let leaves = vec![Leaf { segment: Segment::new(shard_bits), depth: 0 }];
+        let leaves = SmallVec::from_buf([Leaf { segment: Segment::new(shard_bits), depth: 0 }]);
         Self { directory: vec![0], leaves, depth: 0, shard_bits, first_hash, len: 0, hasher }
     }
 
@@ -79,7 +82,8 @@ impl HashRows {
     }
 
     fn leaf_at(&self, hash: u64) -> usize {
-        self.directory[self.slot(hash)] as usize
+        // Reading a directory of one entry would only cost a cache miss.
+        if self.depth == 0 { 0 } else { self.directory[self.slot(hash)] as usize }
     }
 
     fn segment_at(&self, hash: u64) -> &Segment {

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use crate::commit::Check;
 use crate::copy::TableReplica;
 use crate::error::StoreError;
+use crate::event::TableId;
 use crate::lease::Lease;
 use crate::shard::Shard;
 use crate::store::Store;
@@ -57,6 +58,16 @@ impl Store {
         self.counters.schema_epoch.load(Ordering::SeqCst)
     }
 
+    /// Calls [`TableReplica::check_epoch`] on the table's current replica.
+    ///
+    /// # Errors
+    /// `NoTable`, `WriteLocked`.
+    pub fn check_epoch(&self, table: TableId, epoch: u64) -> Result<(), StoreError> {
+        let tables = self.tables();
+        let Some(copy) = tables.get(&table) else { return Err(StoreError::NoTable(table)) };
+        copy.check_epoch(epoch)
+    }
+
     /// Makes the table reject previously prepared operations with `WriteLocked`. Any state that they depended
     /// on must be changed before this call. Waits for running commits.
     pub fn begin_schema_epoch(&self, copy: &TableReplica) {
@@ -98,7 +109,7 @@ mod tests {
     use super::*;
     use crate::copy::TableOptions;
     use crate::kind::Kind;
-    use crate::{Check, Commit, ManualClock, Op, StoreConfig, TableId, TableOp};
+    use crate::{Check, Commit, ManualClock, Op, StoreConfig, TableOp};
 
     #[test]
     fn an_operation_that_was_prepared_before_a_write_lock_is_refused_after_it() {

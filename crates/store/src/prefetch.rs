@@ -8,10 +8,12 @@ use smallvec::SmallVec;
 
 use crate::collection::Collection;
 use crate::copy::TableReplica;
+use crate::event::TableId;
 use crate::hash_rows::HashRows;
 use crate::kind::Kind;
 use crate::row::Row;
 use crate::rows::{HashedKey, Rows};
+use crate::store::Store;
 
 /// Maximum number of keys per prefetch, small enough that the first rows are still cached when they are used.
 pub(crate) const KEYS_MAX: usize = 32;
@@ -25,9 +27,12 @@ impl TableReplica {
     /// than the CPU cache. This is an O(1) estimate.
     #[must_use]
     pub fn exceeds_cpu_cache(&self) -> bool {
-        self.spec().kind != Kind::OrderedSet
-            && !self.is_disc_only()
+        self.is_hashed_in_memory()
             && self.shards[0].read().len().saturating_mul(self.shard_count()) >= ROWS_MIN
+    }
+
+    fn is_hashed_in_memory(&self) -> bool {
+        self.spec().kind != Kind::OrderedSet && !self.is_disc_only()
     }
 
     /// Prefetches the rows of up to 32 keys that will be read or written soon. The only effect is faster
@@ -86,6 +91,30 @@ impl TableReplica {
                 // overflow.
                 prefetch_line(address.wrapping_add(CACHE_LINE));
             }
+        }
+    }
+}
+
+impl Store {
+    /// Like [`TableReplica::prefetch`], for keys of several tables of any size. Many small tables together
+    /// can outgrow the CPU cache. Unknown tables are ignored.
+    pub fn prefetch<'k>(&self, keys: impl IntoIterator<Item = (TableId, &'k [u8])>) {
+        let tables = self.tables();
+        let mut places: SmallVec<[(&TableReplica, HashedKey<'_>); KEYS_MAX]> = SmallVec::new();
+        for (table, key) in keys.into_iter().take(KEYS_MAX) {
+            let Some(copy) = tables.get(&table).map(|copy| &**copy) else { continue };
+            if copy.is_hashed_in_memory() {
+                let at = copy.at(key);
+                // The shards of many tables are not cached either.
+                prefetch_slice(std::slice::from_ref(copy.shard(at)));
+                places.push((copy, at));
+            }
+        }
+        for (copy, at) in &places {
+            copy.fetch(&[*at], HashRows::chunk_address);
+        }
+        for (copy, at) in &places {
+            copy.fetch(&[*at], HashRows::row_address);
         }
     }
 }

@@ -67,6 +67,9 @@ impl<T: Unpin + 'static> Future for CommitResult<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        if let Self::Later(answer) = &mut *self {
+            return answer.as_mut().poll(context);
+        }
         match std::mem::replace(&mut *self, Self::Later(Box::pin(std::future::pending()))) {
             Self::Ready(answer) => Poll::Ready(answer),
             Self::Unsynced(mut unsynced) => match Pin::new(&mut unsynced.synced).poll(context) {
@@ -77,11 +80,7 @@ impl<T: Unpin + 'static> Future for CommitResult<T> {
                     Poll::Pending
                 }
             },
-            Self::Later(mut answer) => {
-                let polled = answer.as_mut().poll(context);
-                *self = Self::Later(answer);
-                polled
-            }
+            Self::Later(_) => unreachable!("`Later` is polled in place"),
         }
     }
 }
