@@ -40,6 +40,7 @@ use crate::journal::{Journal, ResumePosition};
 use crate::lease::LeaseKeeper;
 use crate::member::{Member, Work, is_leader_message, is_snapshot, is_vote_request};
 use crate::members::{self, MemberChange};
+use crate::proposals::Answer;
 use crate::reads::Reads;
 use crate::shared::Shared;
 use crate::snapshots::{Done, Job, ReceivedSnapshot, SnapshotReceiver};
@@ -146,6 +147,8 @@ pub(crate) struct Engine {
     delayed: Delayed,
     /// Number of callers that received a reply since the async task began its current turn of work.
     answered: usize,
+    /// The numbers and results of own proposals, until the applied index that covers them is published.
+    results: Vec<(u64, Answer)>,
     /// Potentially slow work that must be done before anything else.
     postponed: Option<Work>,
     /// Committed entries that are not yet applied. Only the async task defers entries, and they are applied
@@ -204,6 +207,7 @@ impl Engine {
             announcement: Announcement::default(),
             delayed: Delayed::default(),
             answered: 0,
+            results: Vec::new(),
             postponed: None,
             unapplied: VecDeque::new(),
             ticks: 0,
@@ -459,10 +463,7 @@ impl Engine {
 
     /// Submits a proposal as a caller of the replica would.
     #[cfg(test)]
-    pub(crate) fn propose_for_test(
-        &self,
-        body: Vec<u8>,
-    ) -> Option<tokio::sync::oneshot::Receiver<crate::proposals::Answer>> {
+    pub(crate) fn propose_for_test(&self, body: Vec<u8>) -> Option<tokio::sync::oneshot::Receiver<Answer>> {
         self.context.shared.proposals.lock().add(self.context.shared.applied(), body, self.now_ms())
     }
 

@@ -1,19 +1,22 @@
 //! The contents of a log entry: a batch of proposals and the leader's time.
 
-use mnemon_store::{Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId};
+use mnemon_store::{
+    Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId, TableOp,
+};
 use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
+use crate::encoded_body::{EncodedBody, decode_write};
 use crate::names::NameChange;
 use crate::placement::GroupChange;
 
 /// The payload of one Raft log entry.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Entry {
+#[derive(Debug, Serialize)]
+pub(crate) struct Entry<'a> {
     /// The leader's time. It replaces the proposers' times, so that expiry is identical on every replica. It
     /// never decreases.
     pub(crate) time_ms: u64,
-    pub(crate) proposals: Vec<Proposal>,
+    pub(crate) proposals: &'a [Proposal],
 }
 
 /// Identifies a proposer: a member and one run of its process.
@@ -32,15 +35,13 @@ pub(crate) struct Proposal {
     pub(crate) number: u64,
     /// The proposer's applied index before it read any table schema for this proposal.
     pub(crate) made_at: u64,
-    /// The encoded [`Body`].
-    #[serde(with = "serde_bytes")]
-    pub(crate) body: Vec<u8>,
+    pub(crate) body: EncodedBody,
 }
 
 impl Proposal {
-    /// Whether its body is [`Body::Commit`] or [`Body::Fill`]. The first byte is the variant's position.
+    /// Whether its body is [`Body::Commit`] or [`Body::Fill`].
     pub(crate) fn is_commit(&self) -> bool {
-        matches!(self.body.first(), Some(0 | 12))
+        self.body.is_commit()
     }
 }
 
@@ -106,16 +107,15 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 const TRAILER: usize = 16;
 
 /// Divides proposals into parts, each of which fits into one message between nodes.
-pub(crate) fn split_into_batches(proposals: Vec<Proposal>) -> impl Iterator<Item = Vec<Proposal>> {
-    let mut rest = proposals.into_iter().peekable();
+pub(crate) fn split_into_batches(mut rest: &[Proposal]) -> impl Iterator<Item = &[Proposal]> {
     std::iter::from_fn(move || {
-        let first = rest.next()?;
-        let mut bytes = first.body.len();
-        let mut part = vec![first];
-        while let Some(next) = rest.next_if(|next| bytes + next.body.len() <= MAX_BATCH_BYTES) {
+        let (mut count, mut bytes) = (1_usize, rest.first()?.body.len());
+        while let Some(next) = rest.get(count).filter(|next| bytes + next.body.len() <= MAX_BATCH_BYTES) {
             bytes += next.body.len();
-            part.push(next);
+            count += 1;
         }
+        let (part, later) = rest.split_at(count);
+        rest = later;
         Some(part)
     })
 }
@@ -123,7 +123,14 @@ pub(crate) fn split_into_batches(proposals: Vec<Proposal>) -> impl Iterator<Item
 /// An entry with decoded proposal bodies, which borrow from the entry's bytes.
 pub(crate) struct DecodedEntry<'a> {
     pub(crate) time_ms: u64,
-    pub(crate) proposals: Vec<(ProposalHead, Body<'a>)>,
+    pub(crate) proposals: Vec<(ProposalHead, DecodedBody<'a>)>,
+}
+
+/// The decoded content of a proposal.
+pub(crate) enum DecodedBody<'a> {
+    /// A [`Body::Commit`] of one write and no checks.
+    Write(TableOp<'a>),
+    Other(Body<'a>),
 }
 
 /// The fields of a [`Proposal`] before its body.
@@ -140,7 +147,10 @@ impl<'a> DecodedEntry<'a> {
         let (time_ms, encoded): (u64, Vec<(ProposalHead, &[u8])>) = decode(bytes)?;
         let mut proposals = Vec::with_capacity(encoded.len());
         for (head, body) in encoded {
-            proposals.push((head, decode(body)?));
+            match decode_write(body) {
+                Some(write) => proposals.push((head, DecodedBody::Write(write))),
+                None => proposals.push((head, DecodedBody::Other(decode(body)?))),
+            }
         }
         Ok(Self { time_ms, proposals })
     }
@@ -162,11 +172,12 @@ impl<'a> DecodedEntry<'a> {
             )
         };
         self.proposals.iter().all(|(_, body)| match body {
-            Body::Commit(Commit { checks, ops, .. }) | Body::Fill(Commit { checks, ops, .. }) => {
-                ops.iter().all(|op| is_simple(&op.op))
-                    && !checks.iter().any(|check| matches!(check, Check::Scan { .. }))
+            DecodedBody::Write(write) => is_simple(&write.op),
+            DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit)) => {
+                commit.ops.iter().all(|op| is_simple(&op.op))
+                    && !commit.checks.iter().any(|check| matches!(check, Check::Scan { .. }))
             }
-            _ => false,
+            DecodedBody::Other(_) => false,
         })
     }
 }

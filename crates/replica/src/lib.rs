@@ -14,6 +14,7 @@
 mod acknowledgements;
 mod clock;
 mod directory;
+mod encoded_body;
 mod engine;
 mod entry;
 mod error;

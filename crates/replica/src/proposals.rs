@@ -12,8 +12,12 @@ use std::collections::VecDeque;
 use mnemon_store::{Applied, StoreError, TableId};
 use tokio::sync::oneshot;
 
+use crate::encoded_body::EncodedBody;
 use crate::entry::{Proposal, Proposer};
 use crate::names::Claim;
+
+/// The time of a proposal whose timeout starts at the next tick. This saves a clock reading per write.
+pub(crate) const AT_NEXT_TICK: u64 = u64::MAX;
 
 /// The outcome of a proposal.
 #[derive(Debug)]
@@ -52,14 +56,12 @@ pub(crate) struct Proposals {
     /// The highest number that has ever been sent to a leader.
     sent: u64,
     waiting: VecDeque<Waiting>,
-    /// Results buffered until [`Proposals::take_answered`].
-    answered: Vec<(oneshot::Sender<Answer>, Answer)>,
     is_closed: bool,
 }
 
 impl Proposals {
     pub(crate) fn new(proposer: Proposer) -> Self {
-        Self { proposer, last: 0, sent: 0, waiting: VecDeque::new(), answered: Vec::new(), is_closed: false }
+        Self { proposer, last: 0, sent: 0, waiting: VecDeque::new(), is_closed: false }
     }
 
     /// Sets the proposer once the start number is known. Nothing may be sent before that.
@@ -77,7 +79,7 @@ impl Proposals {
     pub(crate) fn add(
         &mut self,
         made_at: u64,
-        body: Vec<u8>,
+        body: impl Into<EncodedBody>,
         now_ms: u64,
     ) -> Option<oneshot::Receiver<Answer>> {
         if self.is_closed {
@@ -85,7 +87,7 @@ impl Proposals {
         }
         let (sender, answer) = oneshot::channel();
         self.last += 1;
-        let proposal = Proposal { proposer: self.proposer, number: self.last, made_at, body };
+        let proposal = Proposal { proposer: self.proposer, number: self.last, made_at, body: body.into() };
         self.waiting.push_back(Waiting { proposal, answer: Some(sender), since_ms: now_ms });
         Some(answer)
     }
@@ -115,19 +117,13 @@ impl Proposals {
         self.waiting.is_empty()
     }
 
-    /// Records the result of the oldest proposal. It is delivered later; see
-    /// [`take_answered`](Self::take_answered).
-    pub(crate) fn answer(&mut self, number: u64, answer: Answer) {
-        if self.waiting.front().is_some_and(|waiting| waiting.proposal.number == number)
-            && let Some(Waiting { answer: Some(sender), .. }) = self.waiting.pop_front()
-        {
-            self.answered.push((sender, answer));
+    /// Removes an applied proposal if it is the oldest, and returns its caller if that still waits. Reply only
+    /// after publishing the applied index that covers the proposal.
+    pub(crate) fn finish(&mut self, number: u64) -> Option<oneshot::Sender<Answer>> {
+        if self.oldest() != Some(number) {
+            return None;
         }
-    }
-
-    /// Takes the buffered results. Call it after publishing the applied index that covers them.
-    pub(crate) fn take_answered(&mut self) -> Vec<(oneshot::Sender<Answer>, Answer)> {
-        std::mem::take(&mut self.answered)
+        self.waiting.pop_front()?.answer
     }
 
     /// Fails the proposals up to `number`. An installed snapshot already includes them, so their results are
@@ -139,6 +135,13 @@ impl Proposals {
                      is not available; read the data to check the result";
                 let _ = sender.send(Answer::Failed(StoreError::OutcomeUnknown(cause.to_owned())));
             }
+        }
+    }
+
+    /// Starts the timeouts of the proposals that were added with [`AT_NEXT_TICK`].
+    pub(crate) fn start_timeouts(&mut self, now_ms: u64) {
+        for waiting in self.waiting.iter_mut().filter(|waiting| waiting.since_ms == AT_NEXT_TICK) {
+            waiting.since_ms = now_ms;
         }
     }
 
@@ -191,9 +194,8 @@ mod tests {
     }
 
     fn answer(proposals: &mut Proposals, number: u64) {
-        proposals.answer(number, Answer::Schema(Ok(())));
-        for (sender, answer) in proposals.take_answered() {
-            let _ = sender.send(answer);
+        if let Some(caller) = proposals.finish(number) {
+            let _ = caller.send(Answer::Schema(Ok(())));
         }
     }
 
@@ -206,7 +208,7 @@ mod tests {
         answer(&mut proposals, 1);
         assert!(matches!(answers[0].try_recv(), Ok(Answer::Schema(Ok(())))));
         // A duplicate: it was already applied under an earlier leader.
-        proposals.answer(1, Answer::Schema(Ok(())));
+        assert!(proposals.finish(1).is_none());
         assert_eq!(numbers(&mut proposals, 0), [2, 3]);
         assert_eq!(numbers(&mut proposals, 3), [0; 0]);
         proposals.close();
@@ -221,8 +223,19 @@ mod tests {
         drop(proposals.add(0, commit, 1));
         drop(proposals.add(0, rollback.clone(), 1));
         assert_eq!(proposals.fail_before(5, "no leader"), 1);
-        let sent = proposals.send_after(0).into_iter().map(|proposal| (proposal.number, proposal.body));
+        let sent =
+            proposals.send_after(0).into_iter().map(|proposal| (proposal.number, proposal.body.to_vec()));
         assert_eq!(sent.collect::<Vec<_>>(), [(1, rollback)]);
+    }
+
+    #[test]
+    fn a_deferred_timeout_starts_at_the_first_tick() {
+        let mut proposals = proposals();
+        let _answer = proposals.add(0, Vec::new(), AT_NEXT_TICK);
+        assert!(!proposals.are_older_than(100));
+        proposals.start_timeouts(10);
+        proposals.start_timeouts(20);
+        assert!(proposals.are_older_than(11) && !proposals.are_older_than(10));
     }
 
     #[test]

@@ -12,17 +12,18 @@ use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreError, TableOp, TableReplica,
+    SchemaChange, Store, StoreError, TableId, TableReplica,
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::directory::Membership;
+use crate::encoded_body::EncodedBody;
 use crate::engine::{Driver, Input, Links};
-use crate::entry::{Body, MAX_PROPOSAL_BYTES, encode};
+use crate::entry::{Body, MAX_PROPOSAL_BYTES};
 use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status};
-use crate::proposals::Answer;
+use crate::proposals::{AT_NEXT_TICK, Answer};
 use crate::shared::Shared;
 use crate::snapshots::SnapshotReceiver;
 use crate::wire::decode_frame;
@@ -55,17 +56,30 @@ impl Shared {
         made_at: u64,
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
+        if !body.is_rollback() {
+            self.check_disc_space()?;
+        }
+        self.queue_encoded(made_at, EncodedBody::of(body)?, self.store.monotonic_ms())
+    }
+
+    fn check_disc_space(&self) -> Result<(), StoreError> {
         if self.is_full.load(Ordering::Relaxed)
-            && !body.is_rollback()
             && let Some(cause) = self.full.lock().clone()
         {
             return Err(StoreError::DiscFull(cause));
         }
-        let body = encode(body)?;
+        Ok(())
+    }
+
+    fn queue_encoded(
+        &self,
+        made_at: u64,
+        body: EncodedBody,
+        now_ms: u64,
+    ) -> Result<oneshot::Receiver<Answer>, StoreError> {
         if body.len() > MAX_PROPOSAL_BYTES {
             return Err(StoreError::TooLarge { bytes: body.len(), limit: MAX_PROPOSAL_BYTES });
         }
-        let now_ms = self.store.monotonic_ms();
         self.proposals.lock().add(made_at, body, now_ms).ok_or(StoreError::Closed)
     }
 }
@@ -324,29 +338,40 @@ impl RaftReplica {
         }
     }
 
-    fn propose_commit(
+    /// Like `propose_commit`, for one operation.
+    fn propose_op(
         &self,
-        mut commit: Commit<'_>,
-        lease: Option<&Lease>,
-    ) -> CommitResult<Result<Applied, StoreError>> {
+        table: TableId,
+        given: Precondition<'_>,
+        time_ms: u64,
+        op: &Op<'_>,
+    ) -> Result<oneshot::Receiver<Answer>, StoreError> {
+        let made_at = self.applied();
+        self.shared.store.check_epoch(table, given.schema_epoch)?;
+        // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
+        given.lease.map_or(Ok(()), Lease::check)?;
+        self.shared.check_disc_space()?;
+        let body = EncodedBody::of_op(given.lease.is_some(), time_ms, table, op)?;
+        // A slow disk can delay the next tick, so only a RAM group defers the timeout.
+        let now_ms = if self.task.get().is_some() { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };
+        let answer = self.shared.queue_encoded(made_at, body, now_ms)?;
+        self.send_input(Input::CheckForWork);
+        Ok(answer)
+    }
+
+    fn propose_commit(&self, mut commit: Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         let made_at = self.applied();
         // Schema epochs are local to each replica, so check them before proposing. The log entry carries the
         // applied index `made_at` instead.
         for check in &commit.checks {
             if let Check::SchemaEpoch { table, epoch } = check
-                && let Err(refused) = self.shared.store.copy(*table).and_then(|copy| copy.check_epoch(*epoch))
+                && let Err(refused) = self.shared.store.check_epoch(*table, *epoch)
             {
                 return CommitResult::Ready(Err(refused));
             }
         }
         commit.checks.retain(|check| !matches!(check, Check::SchemaEpoch { .. }));
-        // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
-        let body = match lease.map(Lease::check) {
-            None => Body::Commit(commit),
-            Some(Ok(())) => Body::Fill(commit),
-            Some(Err(conflict)) => return CommitResult::Ready(Err(conflict)),
-        };
-        match self.propose(made_at, &body) {
+        match self.propose(made_at, &Body::Commit(commit)) {
             Ok(answer) => CommitResult::Later(Box::pin(async move {
                 match answer.await {
                     Ok(Answer::Commit(answer)) => answer,
@@ -391,7 +416,7 @@ impl Replica for RaftReplica {
     }
 
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        self.propose_commit(commit.clone(), None)
+        self.propose_commit(commit.clone())
     }
 
     fn commit_prepared(
@@ -401,14 +426,18 @@ impl Replica for RaftReplica {
         time_ms: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
-        let table = copy.id();
-        let checks = vec![Check::SchemaEpoch { table, epoch: given.schema_epoch }];
-        let ops = vec![TableOp { table, op: op.clone() }];
-        let committed = self.propose_commit(Commit { time_ms, checks, ops, with_before: false }, given.lease);
+        let answer = match self.propose_op(copy.id(), given, time_ms, op) {
+            Ok(answer) => answer,
+            Err(refused) => return CommitResult::Later(Box::pin(std::future::ready(Err(refused)))),
+        };
         CommitResult::Later(Box::pin(async move {
-            let mut applied = committed.await?;
-            let outcome = applied.outcomes.pop().ok_or_else(ended)?;
-            Ok((applied.clock, outcome))
+            match answer.await {
+                Ok(Answer::Commit(Ok(mut applied))) => {
+                    applied.outcomes.pop().map(|outcome| (applied.clock, outcome)).ok_or_else(ended)
+                }
+                Ok(Answer::Commit(Err(cause)) | Answer::Failed(cause)) => Err(cause),
+                _ => Err(ended()),
+            }
         }))
     }
 

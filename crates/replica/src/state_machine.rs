@@ -1,29 +1,27 @@
 //! The replicated state machine. An entry's effect depends only on the entries before it.
 
+mod commits;
 mod guards;
 mod recent_writes;
 
 use std::collections::BTreeMap;
 
 use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
-use mnemon_store::{
-    Applied, Check, Commit, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId,
-};
+use mnemon_store::{Applied, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 use tokio::sync::watch;
 
-use crate::entry::{Body, DecodedEntry, ProposalHead, Proposer};
+use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, Proposer};
 use crate::members::{Member, MemberChange};
 use crate::names::{Claims, Names};
 use crate::placement::Groups;
 use crate::proposals::{Answer, Proposals};
+use commits::{PREFETCHED, prefetch};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
 use recent_writes::RecentWrites;
-
-/// Number of proposals whose rows are prefetched together.
-const PREFETCHED: usize = 16;
 
 /// A replica's state apart from its rows. It is part of every snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,18 +99,6 @@ impl Effects<'_> {
     }
 }
 
-/// Prefetches the row of each upcoming commit's first operation, for one table only.
-fn prefetch(store: &Store, proposals: &[(ProposalHead, Body<'_>)]) {
-    let ops = proposals.iter().take(PREFETCHED).filter_map(|(_, body)| match body {
-        Body::Commit(commit) => commit.ops.first(),
-        _ => None,
-    });
-    let Some(second) = ops.clone().nth(1) else { return };
-    if let Some(copy) = store.copy(second.table).ok().filter(|copy| copy.exceeds_cpu_cache()) {
-        copy.prefetch(ops.filter(|op| op.table == second.table).filter_map(|op| op.op.key()));
-    }
-}
-
 impl StateMachine {
     /// The initial state, with only the group number and the members.
     pub(crate) fn with_members(group: u32, members: &[Member]) -> Self {
@@ -143,8 +129,8 @@ impl StateMachine {
             .collect()
     }
 
-    /// Applies an entry and records the results of local proposals. Returns whether a member's address or
-    /// zone changed.
+    /// Applies an entry and appends the numbers and results of local proposals to `results`. Returns whether a
+    /// member's address or zone changed.
     ///
     /// # Errors
     /// A store error, which is fatal for this replica.
@@ -152,54 +138,53 @@ impl StateMachine {
         &mut self,
         to: &Effects<'_>,
         index: u64,
-        entry: DecodedEntry<'_>,
+        mut entry: DecodedEntry<'_>,
+        results: &mut Vec<(u64, Answer)>,
     ) -> Result<bool, StoreError> {
         let (mut has_moved, own) = (false, to.own.lock().proposer());
         self.time_ms = entry.time_ms;
-        let mut proposals = entry.proposals.into_iter();
-        for place in 0.. {
-            if place % PREFETCHED == 0 {
-                prefetch(to.store, proposals.as_slice());
-            }
-            let Some((ref proposal, body)) = proposals.next() else { break };
-            if self
-                .applied
-                .get(&proposal.proposer.member)
-                .is_some_and(|last| last.0 < proposal.proposer.start)
-            {
-                self.release_all(to, proposal.proposer.member)?;
-            }
-            if !self.is_next(proposal) {
-                // Skip a duplicate. Also skip a proposal whose predecessor was lost, because both will be
-                // resent.
-                continue;
-            }
-            // The leader had applied the entry `made_at`, so every member that received the current entry
-            // knows that `made_at` is committed.
-            self.confirmed = self.confirmed.max(proposal.made_at);
-            let is_own = proposal.proposer == own;
-            let answer = match body {
-                Body::Address { member, address } => {
-                    has_moved = true;
-                    if let Some(member) = self.members.get_mut(&member) {
-                        member.address = address;
+        for proposals in entry.proposals.chunks_mut(PREFETCHED) {
+            prefetch(to.store, proposals);
+            for (proposal, body) in proposals {
+                let by = proposal.proposer;
+                if self.applied.get(&by.member).is_some_and(|last| last.0 < by.start) {
+                    self.release_all(to, by.member)?;
+                }
+                if !self.is_next(proposal) {
+                    // Skip a duplicate. Also skip a proposal whose predecessor was lost, because both will be
+                    // resent.
+                    continue;
+                }
+                // The leader had applied the entry `made_at`, so every member that received the current entry
+                // knows that `made_at` is committed.
+                self.confirmed = self.confirmed.max(proposal.made_at);
+                let is_own = by == own;
+                match body {
+                    DecodedBody::Write(write) => {
+                        let result = self.commit_write(to, index, proposal, write);
+                        if is_own {
+                            let applied = result.map(|(clock, outcome)| Applied {
+                                clock,
+                                outcomes: SmallVec::from_buf([outcome]),
+                                before: None,
+                            });
+                            results.push((proposal.number, Answer::Commit(applied)));
+                        }
                     }
-                    Answer::Schema(Ok(()))
+                    DecodedBody::Other(body) => {
+                        let body = std::mem::replace(body, Body::Nothing);
+                        has_moved |= matches!(body, Body::Address { .. } | Body::Zone(_));
+                        let answer = self.apply_proposal(to, index, (&*proposal, body), is_own)?;
+                        if is_own {
+                            results.push((proposal.number, answer));
+                        }
+                    }
                 }
-                Body::Zone(zone) => {
-                    has_moved = true;
-                    self.zones.insert(proposal.proposer.member, zone);
-                    Answer::Schema(Ok(()))
+                if self.was_removed(by.member) {
+                    // A removed member can keep proposing until it notices its removal. Release its locks and
+                    // names now, because no later entry would.
+                    self.release_all(to, by.member)?;
                 }
-                body => self.apply_proposal(to, index, (proposal, body), is_own)?,
-            };
-            if self.was_removed(proposal.proposer.member) {
-                // A removed member can keep proposing until it notices its removal. Release its locks and
-                // names now, because no later entry would.
-                self.release_all(to, proposal.proposer.member)?;
-            }
-            if is_own {
-                to.own.lock().answer(proposal.number, answer);
             }
         }
         Ok(has_moved)
@@ -257,8 +242,17 @@ impl StateMachine {
                 }
                 Answer::Schema(Ok(()))
             }
-            // Addresses and zones were already handled by `apply`.
-            Body::Nothing | Body::Address { .. } | Body::Zone(_) => Answer::Schema(Ok(())),
+            Body::Address { member, address } => {
+                if let Some(member) = self.members.get_mut(&member) {
+                    member.address = address;
+                }
+                Answer::Schema(Ok(()))
+            }
+            Body::Zone(zone) => {
+                self.zones.insert(proposal.proposer.member, zone);
+                Answer::Schema(Ok(()))
+            }
+            Body::Nothing => Answer::Schema(Ok(())),
             Body::GroupAsOf { as_of, .. } if self.guards.has_table_newer_than(as_of) => {
                 Answer::Group(Err(StoreError::Cancelled))
             }
@@ -267,40 +261,6 @@ impl StateMachine {
             }
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
-    }
-
-    fn commit(
-        &mut self,
-        to: &Effects<'_>,
-        index: u64,
-        proposal: &ProposalHead,
-        mut commit: Commit<'_>,
-        is_own: bool,
-    ) -> Result<Applied, StoreError> {
-        if let Some(table) = self.outdated(&commit, proposal.made_at) {
-            return Err(StoreError::WriteLocked(table));
-        }
-        commit.time_ms = self.time_ms;
-        // Only the proposer's caller needs the previous values.
-        commit.with_before &= is_own;
-        self.recent_writes.record(&commit, index);
-        to.store.commit_agreed(&commit)
-    }
-
-    /// Rejects a fill whose key may have been written after the entries that its proposer had applied.
-    fn check_fill(&self, commit: &Commit<'_>, made_at: u64) -> Result<(), StoreError> {
-        let mut keys = commit.ops.iter().filter_map(|op| Some((op.table, op.op.key()?)));
-        keys.find(|(table, key)| self.recent_writes.may_have_changed(*table, key, made_at))
-            .map_or(Ok(()), |(table, key)| Err(StoreError::Conflict { table, key: Some(key.into()) }))
-    }
-
-    /// A table in the commit whose schema was transformed after the commit was proposed, if any.
-    fn outdated(&self, commit: &Commit<'_>, made_at: u64) -> Option<TableId> {
-        if self.reshaped_at.is_empty() {
-            return None;
-        }
-        let mut tables = commit.checks.iter().map(Check::table).chain(commit.ops.iter().map(|op| op.table));
-        tables.find(|table| self.reshaped_at.get(table).is_some_and(|reshaped_at| *reshaped_at > made_at))
     }
 
     fn change_schema(

@@ -257,7 +257,7 @@ enum Sent<'a> {
     /// The sender's time in milliseconds since the epoch, and a Raft message.
     Raft(u64, #[serde(borrow)] RaftMessage<'a>),
     /// Proposals for the leader. Other members drop them.
-    Proposals(Vec<Proposal>),
+    Proposals(Cow<'a, [Proposal]>),
     /// The recipient, the sender's term, and a quiescence message.
     Quiesce(u64, u64, Quiesce),
     Inquiry(Inquiry),
@@ -298,8 +298,8 @@ pub(crate) fn encode_message(time_ms: u64, message: &Message) -> Option<Vec<u8>>
     encode(&Sent::Raft(time_ms, RaftMessage::of(message)?)).ok()
 }
 
-pub(crate) fn encode_proposals(proposals: Vec<Proposal>) -> Result<Vec<u8>, StoreError> {
-    encode(&Sent::Proposals(proposals))
+pub(crate) fn encode_proposals(proposals: &[Proposal]) -> Result<Vec<u8>, StoreError> {
+    encode(&Sent::Proposals(Cow::Borrowed(proposals)))
 }
 
 pub(crate) fn encode_quiesce(to: u64, term: u64, word: Quiesce) -> Result<Vec<u8>, StoreError> {
@@ -320,7 +320,7 @@ pub(crate) fn encode_resend(round: u64) -> Result<Vec<u8>, StoreError> {
 /// `Encoding` if the frame is invalid.
 pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError> {
     match decode(bytes)? {
-        Sent::Proposals(proposals) => Ok(Frame::Proposals(proposals)),
+        Sent::Proposals(proposals) => Ok(Frame::Proposals(proposals.into_owned())),
         Sent::Quiesce(to, term, word) => Ok(Frame::Quiesce { from, to, term, word }),
         Sent::Inquiry(inquiry) => Ok(Frame::Inquiry(inquiry)),
         Sent::Resend(round) => Ok(Frame::Resend(round)),

@@ -8,6 +8,9 @@ use crate::entry::DecodedEntry;
 use crate::error::GroupError;
 use crate::members::MemberChange;
 
+/// The capacity that the buffer of results keeps after a burst.
+const RESULTS_CAPACITY_MAX: usize = 1024;
+
 impl Engine {
     /// Applies committed entries and replies to their callers. If `runner` is the async task, stops before an
     /// entry that may be slow to apply.
@@ -30,14 +33,26 @@ impl Engine {
         self.has_committed = self.member.is_leader();
         self.context.shared.publish_machine(&self.machine);
         self.context.shared.set_applied(last);
-        let answered = self.context.shared.proposals.lock().take_answered();
-        self.answered += answered.len();
-        for (caller, answer) in answered {
+        self.reply_to_callers();
+        self.reads.applied(last);
+        Ok(())
+    }
+
+    /// Delivers the results of own proposals. The callers are woken after the lock is released.
+    fn reply_to_callers(&mut self) {
+        if self.results.is_empty() {
+            return;
+        }
+        let mut proposals = self.context.shared.proposals.lock();
+        let callers: Vec<_> = self.results.iter().map(|(number, _)| proposals.finish(*number)).collect();
+        drop(proposals);
+        for (caller, (_, answer)) in callers.into_iter().zip(self.results.drain(..)) {
+            let Some(caller) = caller else { continue };
+            self.answered += 1;
             // The caller may have dropped the receiver.
             let _ = caller.send(answer);
         }
-        self.reads.applied(last);
-        Ok(())
+        self.results.shrink_to(RESULTS_CAPACITY_MAX);
     }
 
     /// Applies one entry. Returns `false` if the entry may be slow and is left to the engine's thread.
@@ -58,7 +73,7 @@ impl Engine {
             return Ok(false);
         }
         let EngineContext { shared, watcher, .. } = &self.context;
-        if self.machine.apply(&shared.effects(watcher.as_deref()), entry.index, decoded)? {
+        if self.machine.apply(&shared.effects(watcher.as_deref()), entry.index, decoded, &mut self.results)? {
             self.publish_members();
         }
         Ok(true)

@@ -33,13 +33,26 @@ const MAX_TASK_APPLY_BYTES: usize = 128 << 10;
 pub(crate) struct Driver {
     state: Mutex<State>,
     /// Inputs queued for the task.
-    queue: Mutex<Vec<Input>>,
+    queue: Mutex<Queue>,
     queued: Notify,
     /// The thread that received the most recent frame.
     receiver: Mutex<Option<ThreadId>>,
     /// Sends inputs to the thread.
     input_sender: Sender<Input>,
     busy_poll: Duration,
+}
+
+#[derive(Default)]
+struct Queue {
+    frames: Vec<Input>,
+    /// The number of `Input::CheckForWork`. One check serves them all.
+    checks: usize,
+}
+
+impl Queue {
+    fn inputs(&self) -> usize {
+        self.frames.len() + self.checks
+    }
 }
 
 enum State {
@@ -103,8 +116,11 @@ impl Driver {
             *self.receiver.lock() = Some(thread::current().id());
         }
         let mut queue = self.queue.lock();
-        let was_empty = queue.is_empty();
-        queue.push(input);
+        let was_empty = queue.inputs() == 0;
+        match input {
+            Input::CheckForWork => queue.checks += 1,
+            frame => queue.frames.push(frame),
+        }
         drop(queue);
         if was_empty {
             self.queued.notify_one();
@@ -112,8 +128,11 @@ impl Driver {
     }
 
     fn take_queued(&self, engine: &mut Engine) -> Result<(), GroupError> {
-        let queued = std::mem::take(&mut *self.queue.lock());
-        queued.into_iter().try_for_each(|input| engine.take(input))
+        let Queue { frames, checks } = std::mem::take(&mut *self.queue.lock());
+        if checks > 0 {
+            engine.take(Input::CheckForWork)?;
+        }
+        frames.into_iter().try_for_each(|input| engine.take(input))
     }
 
     /// The thread's main function. Runs until `Input::End` or a fatal error. Returns the error, if any, and
@@ -217,7 +236,7 @@ impl Driver {
     /// Whether busy polling can reduce latency. It cannot if input is already queued, or if another runtime
     /// thread reads the sockets: that thread wakes up anyway, and then runs this task.
     fn is_worth_polling(&self) -> bool {
-        self.queue.lock().is_empty() && *self.receiver.lock() == Some(thread::current().id())
+        self.queue.lock().inputs() == 0 && *self.receiver.lock() == Some(thread::current().id())
     }
 
     /// Yields while the callers that just received replies keep submitting proposals, so that these share one
@@ -226,7 +245,7 @@ impl Driver {
         let mut seen = 0;
         while seen < callers {
             tokio::task::yield_now().await;
-            let before = std::mem::replace(&mut seen, self.queue.lock().len());
+            let before = std::mem::replace(&mut seen, self.queue.lock().inputs());
             if seen <= before {
                 return;
             }
@@ -263,6 +282,7 @@ impl Driver {
             } else if engine.is_interrupted() {
                 Progress::Sent
             } else {
+                engine.trim_log();
                 Progress::Done { lingers: engine.next_send_ms().is_some() }
             })
         });

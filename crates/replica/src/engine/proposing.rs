@@ -29,7 +29,7 @@ impl Engine {
             self.accept(unsent);
             return;
         }
-        for part in split_into_batches(unsent) {
+        for part in split_into_batches(&unsent) {
             if let Ok(frame) = encode_proposals(part) {
                 self.context.links.send(leader.1, frame);
             }
@@ -71,7 +71,8 @@ impl Engine {
             .waiting
             .iter()
             .any(|proposal| proposal.proposer.member != self.base.own || !proposal.is_commit());
-        for proposals in split_into_batches(std::mem::take(&mut self.waiting)) {
+        let waiting = std::mem::take(&mut self.waiting);
+        for proposals in split_into_batches(&waiting) {
             let is_appended = match encode(&Entry { time_ms, proposals }) {
                 Ok(data) => self.member.propose(data),
                 Err(cause) => {

@@ -94,16 +94,19 @@ impl Engine {
     }
 
     /// Queues proposals for the next entry, except those that were already accepted.
-    pub(super) fn accept(&mut self, proposals: Vec<Proposal>) {
-        for proposal in proposals {
+    pub(super) fn accept(&mut self, mut proposals: Vec<Proposal>) {
+        proposals.retain(|proposal| {
             let accepted = self.accepted_number(proposal.proposer);
             if proposal.number == accepted + 1 {
                 self.accepted.numbers.insert(proposal.proposer, proposal.number);
             }
             // Also queue a proposal after a gap: its predecessor may be in an unapplied entry.
-            if proposal.number > accepted {
-                self.waiting.push(proposal);
-            }
+            proposal.number > accepted
+        });
+        if self.waiting.is_empty() {
+            self.waiting = proposals;
+        } else {
+            self.waiting.append(&mut proposals);
         }
     }
 

@@ -152,6 +152,17 @@ impl Engine {
         log.shorten(applied, usual.max(MAX_LOG_BYTES));
     }
 
+    /// Drops the few entries that a busy RAM group has just outgrown. The task calls this after each turn, so
+    /// that their memory is reused at once by the thread that allocated it. A long log is left to
+    /// [`Self::shorten_log`].
+    pub(super) fn trim_log(&mut self) {
+        let retained = self.context.timing.snapshot_bytes / MIN_LOG_DIVISOR;
+        if (retained..2 * retained).contains(&self.member.log().bytes()) {
+            let unneeded = self.member.min_match_index(|_| true).min(self.context.shared.applied());
+            self.member.log_mut().shorten(unneeded, retained);
+        }
+    }
+
     /// Frees the disk space of a snapshot that a RAM group wrote for a joining member.
     pub(super) fn remove_snapshot(&mut self) {
         self.base.index = 0;

@@ -7,7 +7,9 @@ use super::Engine;
 impl Engine {
     /// Fails the requests that have waited too long.
     pub(super) fn fail_overdue(&mut self) {
-        let Some(time_ms) = self.now_ms().checked_sub(self.context.timing.request_timeout_ms()) else {
+        let now_ms = self.now_ms();
+        self.context.shared.proposals.lock().start_timeouts(now_ms);
+        let Some(time_ms) = now_ms.checked_sub(self.context.timing.request_timeout_ms()) else {
             return;
         };
         let shared = self.context.shared.clone();

@@ -4,7 +4,7 @@
 //! after those and before the fill. If the key was absent, that delete leaves no trace in the rows, so every
 //! replica looks it up here. Keys share slots: a lookup can report a write of another key, but never misses one.
 
-use mnemon_store::{Commit, TableId};
+use mnemon_store::{TableId, TableOp};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -25,9 +25,9 @@ fn slot(table: TableId, key: &[u8]) -> usize {
 
 impl RecentWrites {
     /// Records the writes of the commit at log index `index`.
-    pub(super) fn record(&mut self, commit: &Commit<'_>, index: u64) {
+    pub(super) fn record(&mut self, ops: &[TableOp<'_>], index: u64) {
         self.slots.resize(SLOTS.into(), 0);
-        for write in commit.ops.iter().filter(|op| !op.op.is_read()) {
+        for write in ops.iter().filter(|op| !op.op.is_read()) {
             match write.op.key() {
                 Some(key) => self.slots[slot(write.table, key)] = index,
                 None => self.any_key = index,

@@ -5,7 +5,7 @@ use mnemon_store::{
 };
 
 use super::*;
-use crate::entry::{Body, DecodedEntry, Proposal, ProposalHead};
+use crate::entry::{Body, DecodedBody, DecodedEntry, Proposal, ProposalHead};
 use crate::members::MemberChange;
 use crate::proposals::Answer;
 use crate::shared::Shared;
@@ -62,8 +62,8 @@ impl Group {
     fn restart_mover(&mut self) {
         let head = ProposalHead { proposer: Proposer { start: 2, ..MOVER }, number: 1, made_at: 0 };
         self.machine.applied.insert(MOVER.member, (MOVER.start, 0));
-        let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, Body::Nothing)] };
-        self.machine.apply(&self.shared.effects(None), self.index + 1, entry).unwrap();
+        let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, DecodedBody::Other(Body::Nothing))] };
+        self.machine.apply(&self.shared.effects(None), self.index + 1, entry, &mut Vec::new()).unwrap();
     }
 
     fn is_locked(&self, table: TableId) -> bool {
@@ -101,8 +101,8 @@ fn a_removed_member_cannot_keep_a_table_locked() {
     group.machine.last_member = OTHER.member;
     let head = ProposalHead { proposer: OTHER, number: 1, made_at: 0 };
     let seal = Body::Schema(SchemaChange::Version { table, version: 3, sealed: true });
-    let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, seal)] };
-    group.machine.apply(&group.shared.effects(None), group.index + 1, entry).unwrap();
+    let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, DecodedBody::Other(seal))] };
+    group.machine.apply(&group.shared.effects(None), group.index + 1, entry, &mut Vec::new()).unwrap();
     assert!(!group.is_locked(table));
 }
 
@@ -175,7 +175,7 @@ fn a_fill_is_rejected_after_a_delete_that_its_proposer_had_not_applied() {
         let head = ProposalHead { proposer: MOVER, number: 0, made_at: group.index };
         group.apply(OTHER, Body::Commit(commit(table, earlier)));
         let fill = Body::Fill(commit(table, Op::Increment { key: b"k"[..].into(), by: 1 }));
-        let body = crate::entry::encode(&fill).unwrap();
+        let body = crate::entry::encode(&fill).unwrap().into();
         assert!(Proposal { proposer: MOVER, number: 0, made_at: 0, body }.is_commit());
         let effects = group.shared.effects(None);
         let answer = group.machine.apply_proposal(&effects, group.index + 1, (&head, fill), false).unwrap();

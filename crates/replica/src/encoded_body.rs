@@ -1,0 +1,147 @@
+//! The encoded form of a proposal's [`Body`](crate::entry::Body).
+//!
+//! Most proposals are one small write. Such a body is encoded, queued and decoded without building a `Commit`
+//! and without allocating. Its bytes are the same as those of the equivalent `Body`.
+
+use std::ops::Deref;
+
+use mnemon_store::{Op, StoreError, TableId, TableOp};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
+
+use crate::entry::encode;
+
+/// A body of up to this many bytes needs no allocation, which another thread would have to free.
+const INLINE_BYTES: usize = 104;
+
+/// The first byte of `Body::Commit`, which is the variant's position.
+const COMMIT: u8 = 0;
+/// The first byte of `Body::Fill`.
+const FILL: u8 = 12;
+/// The encoded lengths of a commit's lists if it has no checks and one operation.
+const ONE_OP: (u8, u8) = (0, 1);
+
+/// An encoded `Body`.
+#[derive(Debug)]
+pub(crate) struct EncodedBody(SmallVec<[u8; INLINE_BYTES]>);
+
+impl EncodedBody {
+    /// Encodes a `Body`, or a value with the same encoding.
+    pub(crate) fn of(body: &impl Serialize) -> Result<Self, StoreError> {
+        let mut inline = [0; INLINE_BYTES];
+        let length = postcard::to_slice(body, &mut inline).map(|bytes| bytes.len());
+        match length {
+            Ok(length) => Ok(Self(SmallVec::from_buf_and_len(inline, length))),
+            Err(_) => encode(body).map(Self::from),
+        }
+    }
+
+    /// Encodes a commit or fill with one operation and no checks.
+    pub(crate) fn of_op(
+        is_fill: bool,
+        time_ms: u64,
+        table: TableId,
+        op: &Op<'_>,
+    ) -> Result<Self, StoreError> {
+        let (variant, with_before) = (if is_fill { FILL } else { COMMIT }, false);
+        Self::of(&(variant, time_ms, ONE_OP, table, op, with_before))
+    }
+
+    /// Whether this is `Body::Commit` or `Body::Fill`.
+    pub(crate) fn is_commit(&self) -> bool {
+        matches!(self.0.first().copied(), Some(COMMIT | FILL))
+    }
+}
+
+/// Decodes a `Body::Commit` that consists of one write, without checks or `with_before`. Returns `None` for
+/// any other bytes.
+#[inline]
+pub(crate) fn decode_write(body: &[u8]) -> Option<TableOp<'_>> {
+    let (head, rest) = postcard::take_from_bytes::<(u8, u64, (u8, u8))>(body).ok()?;
+    if head.0 != COMMIT || head.2 != ONE_OP {
+        return None;
+    }
+    let (write, with_before) = postcard::from_bytes::<(TableOp<'_>, bool)>(rest).ok()?;
+    (!with_before && !write.op.is_read()).then_some(write)
+}
+
+impl From<Vec<u8>> for EncodedBody {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(SmallVec::from_vec(bytes))
+    }
+}
+
+impl Deref for EncodedBody {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Clone for EncodedBody {
+    fn clone(&self) -> Self {
+        // `SmallVec::clone` copies byte by byte.
+        Self(SmallVec::from_slice(&self.0))
+    }
+}
+
+impl Serialize for EncodedBody {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for EncodedBody {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let bytes: &[u8] = Deserialize::deserialize(from)?;
+        Ok(Self(SmallVec::from_slice(bytes)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::{Check, Commit};
+
+    use super::*;
+    use crate::entry::Body;
+
+    const TABLE: TableId = TableId(70_000);
+
+    fn append(bytes: usize) -> TableOp<'static> {
+        TableOp { table: TABLE, op: Op::Append { key: b"k"[..].into(), tail: vec![7; bytes].into() } }
+    }
+
+    fn commit(ops: Vec<TableOp<'static>>) -> Commit<'static> {
+        Commit { time_ms: 1 << 40, checks: Vec::new(), ops, with_before: false }
+    }
+
+    #[test]
+    fn a_single_write_has_the_bytes_of_its_commit() {
+        for write in (0..2 * INLINE_BYTES).map(append) {
+            let whole = commit(vec![write.clone()]);
+            let short = |is_fill| EncodedBody::of_op(is_fill, 1 << 40, TABLE, &write.op).unwrap();
+            assert_eq!(short(false).to_vec(), encode(&Body::Commit(whole.clone())).unwrap());
+            assert_eq!(short(true).to_vec(), encode(&Body::Fill(whole)).unwrap());
+            let body = short(false);
+            assert_eq!(encode(&body).unwrap(), encode(&body.to_vec()).unwrap());
+            assert_eq!(encode(&decode_write(&body).unwrap()).unwrap(), encode(&write).unwrap());
+        }
+    }
+
+    #[test]
+    fn other_bodies_are_not_decoded_as_a_single_write() {
+        let checks = vec![Check::Schema { table: TABLE, version: 1 }];
+        for body in [
+            Body::Fill(commit(vec![append(1)])),
+            Body::Commit(commit(Vec::new())),
+            Body::Commit(commit(vec![append(1), append(1)])),
+            Body::Commit(commit(vec![TableOp { table: TABLE, op: Op::Count }])),
+            Body::Commit(Commit { with_before: true, ..commit(vec![append(1)]) }),
+            Body::Commit(Commit { checks, ..commit(vec![append(1)]) }),
+            Body::Nothing,
+        ] {
+            assert!(decode_write(&encode(&body).unwrap()).is_none(), "{body:?}");
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Applies the proposals that read and write rows.
+
+use mnemon_store::{Applied, Check, Commit, OpResult, Store, StoreError, TableId, TableOp};
+
+use super::{Effects, StateMachine};
+use crate::entry::{Body, DecodedBody, ProposalHead};
+
+/// Number of proposals whose rows are prefetched together.
+pub(super) const PREFETCHED: usize = 16;
+
+/// Prefetches the row of each commit's first operation.
+pub(super) fn prefetch(store: &Store, proposals: &[(ProposalHead, DecodedBody<'_>)]) {
+    if proposals.len() < 2 {
+        return;
+    }
+    let ops = proposals.iter().filter_map(|(_, body)| match body {
+        DecodedBody::Write(write) => Some(write),
+        DecodedBody::Other(Body::Commit(commit)) => commit.ops.first(),
+        DecodedBody::Other(_) => None,
+    });
+    store.prefetch(ops.filter_map(|op| Some((op.table, op.op.key()?))));
+}
+
+impl StateMachine {
+    /// Like `commit`, for one write and no checks.
+    pub(super) fn commit_write(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        proposal: &ProposalHead,
+        write: &TableOp<'_>,
+    ) -> Result<OpResult, StoreError> {
+        if self.was_reshaped_after(write.table, proposal.made_at) {
+            return Err(StoreError::WriteLocked(write.table));
+        }
+        self.recent_writes.record(std::slice::from_ref(write), index);
+        to.store.commit_agreed_write(self.time_ms, write)
+    }
+
+    pub(super) fn commit(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        proposal: &ProposalHead,
+        mut commit: Commit<'_>,
+        is_own: bool,
+    ) -> Result<Applied, StoreError> {
+        if let Some(table) = self.outdated(&commit, proposal.made_at) {
+            return Err(StoreError::WriteLocked(table));
+        }
+        commit.time_ms = self.time_ms;
+        // Only the proposer's caller needs the previous values.
+        commit.with_before &= is_own;
+        self.recent_writes.record(&commit.ops, index);
+        to.store.commit_agreed(&commit)
+    }
+
+    /// Rejects a fill whose key may have been written after the entries that its proposer had applied.
+    pub(super) fn check_fill(&self, commit: &Commit<'_>, made_at: u64) -> Result<(), StoreError> {
+        let mut keys = commit.ops.iter().filter_map(|op| Some((op.table, op.op.key()?)));
+        keys.find(|(table, key)| self.recent_writes.may_have_changed(*table, key, made_at))
+            .map_or(Ok(()), |(table, key)| Err(StoreError::Conflict { table, key: Some(key.into()) }))
+    }
+
+    /// A table in the commit whose schema was transformed after the commit was proposed, if any.
+    fn outdated(&self, commit: &Commit<'_>, made_at: u64) -> Option<TableId> {
+        if self.reshaped_at.is_empty() {
+            return None;
+        }
+        let mut tables = commit.checks.iter().map(Check::table).chain(commit.ops.iter().map(|op| op.table));
+        tables.find(|table| self.was_reshaped_after(*table, made_at))
+    }
+
+    fn was_reshaped_after(&self, table: TableId, index: u64) -> bool {
+        self.reshaped_at.get(&table).is_some_and(|reshaped_at| *reshaped_at > index)
+    }
+}
