@@ -94,6 +94,9 @@ impl SlowLog {
 /// Abbreviates and redacts a command's arguments for an entry.
 pub(crate) fn shorten(args: Args<'_>) -> ArgsBuf {
     let secret_from = secret_from(args);
+    if args.len() <= MAX_ARGS.min(secret_from) && args.iter().all(|arg| arg.len() <= MAX_ARG_LEN) {
+        return args.to_buf();
+    }
     let shown = if args.len() > MAX_ARGS { MAX_ARGS - 1 } else { args.len() };
     let redact =
         |(place, arg)| if place >= secret_from { Cow::Borrowed(&b"(redacted)"[..]) } else { cut(arg) };

@@ -56,6 +56,6 @@ pub use remote::RemoteError;
 pub use remote_events::SubscriptionStart;
 pub use search::Search;
 pub use table::Table;
-pub use table_version::{TableInfo, TableVersion};
+pub use table_version::{PendingOp, Submitted, TableInfo, TableVersion};
 pub use transaction::{Contender, Transaction, TransactionOptions};
 pub use transform::{Column, Reshape};

@@ -1,6 +1,7 @@
 //! One version of a table: its rows at a single location, with their schema and access checks.
 
 mod commits;
+mod pending;
 mod removal;
 mod rows;
 
@@ -25,6 +26,7 @@ use crate::schema_history::SchemaHistory;
 use crate::table::{Shared, Table, TableVersionRef};
 use crate::transaction::RetryQueues;
 use mnemon_store::Kind;
+pub use pending::{PendingOp, Submitted};
 use removal::Removals;
 
 /// The value of the `ttl_ms` field for a table whose rows do not expire.

@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use mnemon_store::{CommitResult, Op, Outcome};
-use mnemon_table::{Table, epoch_checks};
+use mnemon_table::{Submitted, Table, epoch_checks};
 
+use super::settling::settle_pending;
 use super::{Execution, Session, blocking_timeout, context, settle_many, settle_one};
 use crate::command::{Command, Found, Plan, Run, Target};
 use crate::error_reply;
@@ -79,6 +80,7 @@ impl Session {
         if !reads_rows(&plan) {
             return self.submit(plan, args, epoch);
         }
+        let table = table.clone();
         if let Some(execution) = self.catch_up(&table) {
             return Ok(execution);
         }
@@ -110,10 +112,18 @@ impl Session {
     fn submit<'a>(&mut self, plan: Plan<'a>, args: Args<'_>, epoch: u64) -> Result<Execution, Plan<'a>> {
         let execution = match plan {
             Plan::One(target, op, finish) => {
-                let table = self.table_ref(&target).clone();
-                let now_ms = self.cached_clock.now_ms(&table);
+                let table = match &target {
+                    Target::Database => &self.database,
+                    Target::Table(table) => table,
+                };
+                let now_ms = self.cached_clock.now_ms(table);
                 match table.submit_in_order(epoch, now_ms, &op) {
-                    Some(result) => settle_one(table, args, result, finish),
+                    Some(Submitted::Pending(pending)) => {
+                        settle_pending(self.table_of(target), args, pending, finish)
+                    }
+                    Some(Submitted::Done(result)) => {
+                        settle_one(self.table_of(target), args, CommitResult::Ready(result), finish)
+                    }
                     None => return Err(Plan::One(target, op, finish)),
                 }
             }
@@ -138,7 +148,7 @@ impl Session {
     }
 
     /// A strongly consistent table that the plan accesses, if any.
-    fn strongly_consistent_table(&self, plan: &Plan<'_>) -> Option<Arc<Table>> {
+    fn strongly_consistent_table<'t>(&'t self, plan: &'t Plan<'_>) -> Option<&'t Arc<Table>> {
         let table = match plan {
             Plan::Answered(_) => return None,
             Plan::One(target, ..) | Plan::Many(target, ..) => self.table_ref(target),
@@ -148,7 +158,7 @@ impl Session {
             }
             Plan::Query(request) => request.table(),
         };
-        (!table.answers_at_once()).then(|| table.clone())
+        (!table.answers_at_once()).then_some(table)
     }
 }
 

@@ -8,12 +8,12 @@ use mnemon_store::{
 };
 use mnemon_term::RecordRef;
 
-use super::TableVersion;
+use super::{PendingOp, Submitted, TableVersion};
 use crate::error::TableError;
 use crate::prepared::Prepared;
 
 /// The result of an operation. The inner error means that the operation was invalid for the stored value.
-type Answer = Result<Result<Outcome, OpError>, TableError>;
+pub(super) type Answer = Result<Result<Outcome, OpError>, TableError>;
 
 impl TableVersion {
     fn allows(&self, op: &Op<'_>) -> Result<(), TableError> {
@@ -90,14 +90,21 @@ impl TableVersion {
 
     /// Like `submit_prepared`, for pipelined operations, which are applied in call order. Returns `None`
     /// without submitting if the operation might have to queue behind a transaction.
-    pub fn submit_in_order(
-        &self,
-        schema_epoch: u64,
-        time_ms: u64,
-        op: &Op<'_>,
-    ) -> Option<CommitResult<Answer>> {
+    pub fn submit_in_order(&self, schema_epoch: u64, time_ms: u64, op: &Op<'_>) -> Option<Submitted> {
+        if self.retry_queues.has_blocked_rows() {
+            return None;
+        }
+        if let Err(error) = self.allows(op) {
+            return Some(Submitted::Done(Err(error)));
+        }
         let given = Precondition::of_epoch(schema_epoch);
-        (!self.retry_queues.has_blocked_rows()).then(|| self.submit_with_precondition(given, time_ms, op))
+        Some(match self.replica.commit_prepared(&self.copy, given, time_ms, op) {
+            CommitResult::Later(answer) => Submitted::Pending(PendingOp::new(self, op, answer)),
+            CommitResult::Ready(answer) | CommitResult::Unsynced(Unsynced { answer, .. }) => {
+                self.evict_if_over_limit(op.key());
+                Submitted::Done(answer.map(|(_, outcome)| outcome).map_err(|error| self.explain(error)))
+            }
+        })
     }
 
     /// Queues the operation behind the transactions that have exclusive access to its row. Returns `None` if
@@ -142,14 +149,7 @@ impl TableVersion {
                 let answer = answer.map(|(_, outcome)| outcome).map_err(|error| self.explain(error));
                 CommitResult::Unsynced(Unsynced { answer, synced, failed: |cause| Err(cause.into()) })
             }
-            CommitResult::Later(answer) => {
-                let (current, key) = (self.kept(), op.key().map(<[u8]>::to_vec));
-                CommitResult::Later(Box::pin(async move {
-                    let answer = answer.await;
-                    current.evict_if_over_limit(key.as_deref());
-                    answer.map(|(_, outcome)| outcome).map_err(|error| current.explain(error))
-                }))
-            }
+            CommitResult::Later(answer) => CommitResult::Later(Box::pin(PendingOp::new(self, op, answer))),
         }
     }
 
