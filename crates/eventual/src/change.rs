@@ -152,6 +152,19 @@ impl<'a> Change<'a> {
         Self { table, key, expiry, expires_at, whole, elements, shares, initial, is_set }
     }
 
+    /// Builds the change that writes a whole value together with its expiry, or deletes it if `body` is `None`.
+    pub(crate) fn of_whole(
+        table: u32,
+        key: &'a [u8],
+        timestamp: HybridTimestamp,
+        body: Option<&'a [u8]>,
+        expires_at: Option<u64>,
+    ) -> Self {
+        let whole = Some(Whole { timestamp, body: body.map(Cow::Borrowed), is_lost: false });
+        let (key, expiry, elements, shares) = (Cow::Borrowed(key), timestamp, Vec::new(), Vec::new());
+        Self { table, key, expiry, expires_at, whole, elements, shares, initial: None, is_set: false }
+    }
+
     /// The latest of its timestamps.
     pub(crate) fn latest(&self) -> HybridTimestamp {
         let whole = self.whole.iter().map(|whole| whole.timestamp);

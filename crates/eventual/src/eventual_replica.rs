@@ -18,10 +18,15 @@ use tokio::sync::Notify;
 
 use crate::hybrid_clock::HybridClock;
 use crate::peers::Peers;
-use crate::table::{LocalWrite, Locked, SHARDS, Shard, Table};
+use crate::table::{LocalWrite, Locked, PARTITION_SHARDS, SHARDS, Shard, Table};
 use crate::writing::{Before, check};
 
-type Tables = BTreeMap<TableId, Arc<Table>>;
+pub(crate) type Tables = BTreeMap<TableId, Arc<Table>>;
+
+/// Looks up a table by its cluster-wide number.
+pub(crate) fn numbered(tables: &Tables, number: u32) -> Option<&Table> {
+    tables.get(&TableId::of_group(EVENTUAL_GROUP, number)).map(|table| &**table)
+}
 
 /// This node's replica of the eventual tables that share a placement: all unpartitioned tables, or one
 /// partition.
@@ -32,11 +37,14 @@ pub struct EventualReplica {
     pub(crate) node: u64,
     pub(crate) name: String,
     pub(crate) tables: ArcSwap<Tables>,
+    /// The number of shards of each table.
+    shard_count: usize,
     pub(crate) peers: Arc<Peers>,
     /// Notified when there are local writes to send.
     pub(crate) news: Notify,
-    /// Held while the pending writes of all tables are collected, so that the collected set is complete.
-    pub(crate) collecting: Mutex<()>,
+    /// Held while the pending writes of all tables are collected, so that the collected set is complete. Between
+    /// collections it contains the writes of an inline collection that could not finish.
+    pub(crate) collecting: Mutex<Vec<LocalWrite>>,
     /// Local writes are refused while this is above 0.
     pub(crate) pauses: AtomicUsize,
     /// Whether the cluster time is still unknown. Until it is known, the store uses this node's own clock,
@@ -56,12 +64,20 @@ impl EventualReplica {
             node,
             name,
             tables: ArcSwap::default(),
+            shard_count: SHARDS,
             peers: Arc::new(Peers::new(start)),
             news: Notify::new(),
-            collecting: Mutex::new(()),
+            collecting: Mutex::default(),
             pauses: AtomicUsize::new(0),
             awaits_time: AtomicBool::new(false),
         }
+    }
+
+    /// Configures a new replica to hold one of many partitions, whose tables need fewer shards.
+    #[must_use]
+    pub fn for_partition(mut self) -> Self {
+        self.shard_count = PARTITION_SHARDS;
+        self
     }
 
     /// Refuses local writes until [`begin_time`](Self::begin_time) sets the cluster time. The hybrid clock
@@ -100,6 +116,7 @@ impl EventualReplica {
     }
 
     /// Looks up a table by its cluster-wide number.
+    #[cfg(test)]
     pub(crate) fn table_numbered(&self, number: u32) -> Option<Arc<Table>> {
         self.table(TableId::of_group(EVENTUAL_GROUP, number)).ok()
     }
@@ -108,7 +125,9 @@ impl EventualReplica {
     #[cfg(test)]
     pub(crate) fn tombstone_count(&self) -> usize {
         let tables = self.tables.load();
-        let keys = tables.values().flat_map(|table| (0..SHARDS).map(|shard| table.lock(shard).known.len()));
+        let keys = tables
+            .values()
+            .flat_map(|table| (0..table.shard_count()).map(|shard| table.lock(shard).known.len()));
         let rows: usize = self.store.copies().iter().map(|copy| copy.len()).sum();
         keys.sum::<usize>() - rows
     }
@@ -134,7 +153,7 @@ impl EventualReplica {
         let copy = self.store.copy(id)?;
         self.tables.rcu(|tables| {
             let mut tables = Tables::clone(tables);
-            tables.insert(id, Arc::new(Table::new(copy.clone())));
+            tables.insert(id, Arc::new(Table::new(copy.clone(), self.shard_count)));
             tables
         });
         // Peers may already have rows of this table, so schedule anti-entropy.
@@ -159,17 +178,19 @@ impl EventualReplica {
         time_ms: u64,
         op: &Op<'_>,
     ) -> Result<OpResult, StoreError> {
-        let table = self.table(id)?;
+        let tables = self.tables.load();
+        let Some(table) = tables.get(&id) else { return Err(StoreError::NoTable(id)) };
         let Some(key) = op.key().filter(|_| !op.is_read()) else {
             if op.is_read() {
                 return self.store.commit_prepared(&table.copy, given, time_ms, op);
             }
-            return self.write_all(&table, given, time_ms, op);
+            return self.write_all(table, given, time_ms, op);
         };
         check(id, op)?;
-        let mut shard = table.lock(table.shard_of(key));
+        let hash = table.hash(key);
+        let mut shard = table.lock_key(hash);
         self.check_takes_writes()?;
-        let mut locked = Locked::new(&table, key, &mut shard);
+        let mut locked = Locked::with_hash(table, key, hash, &mut shard);
         let before = self.begin(&mut locked, time_ms, op, None)?;
         let single = self.store.commit_prepared(&table.copy, given, time_ms, op)?;
         self.note(&mut locked, op, &single.1, (time_ms, single.0), before);
@@ -185,7 +206,7 @@ impl EventualReplica {
         op: &Op<'_>,
     ) -> Result<OpResult, StoreError> {
         check(table.copy.id(), op)?;
-        let mut shards: Vec<_> = (0..SHARDS).map(|number| table.lock(number)).collect();
+        let mut shards: Vec<_> = (0..table.shard_count()).map(|number| table.lock(number)).collect();
         self.check_takes_writes()?;
         let single = self.store.commit_prepared(&table.copy, given, time_ms, op)?;
         self.record_clear(table, shards.iter_mut().map(|shard| &mut **shard), time_ms);
@@ -198,8 +219,7 @@ impl EventualReplica {
         table.clear_before(timestamp);
         let mut last = None;
         for shard in shards {
-            shard.known.clear();
-            shard.gone.clear();
+            table.clear_shard(shard);
             last = Some(shard);
         }
         if let Some(shard) = last {
@@ -224,7 +244,7 @@ impl EventualReplica {
             match op.key() {
                 _ if op.is_read() => {}
                 Some(key) => drop(spots.insert((*id, table.shard_of(key)))),
-                None => spots.extend((0..SHARDS).map(|shard| (*id, shard))),
+                None => spots.extend((0..table.shard_count()).map(|shard| (*id, shard))),
             }
         }
         let lock = |(id, shard)| Some(((id, shard), tables.get(&id)?.lock(shard)));
@@ -253,7 +273,7 @@ impl EventualReplica {
             if let Some(mut locked) = locked(&tables, &mut shards, *table, op) {
                 self.note(&mut locked, op, outcome, at, before);
             } else if let (Op::Clear, Some(cleared)) = (op, tables.get(table)) {
-                let of_table = shards.range_mut((*table, 0)..=(*table, SHARDS));
+                let of_table = shards.range_mut((*table, 0)..(*table, cleared.shard_count()));
                 self.record_clear(cleared, of_table.map(|(_, shard)| &mut **shard), commit.time_ms);
             }
         }

@@ -21,11 +21,14 @@ mod eventual_replica;
 mod hand_over;
 mod hybrid_clock;
 mod invalidation;
+mod items;
 mod key_timestamps;
 mod merging;
 mod messages;
+mod mode;
 mod pausing;
 mod peers;
+mod queued_key;
 mod repair;
 #[cfg(test)]
 mod simulation;
@@ -34,6 +37,7 @@ mod writing;
 
 pub use eventual_replica::EventualReplica;
 pub use hand_over::HandOver;
-pub use messages::BatchOutcome;
+pub use messages::{BatchOutcome, DeferredAnswer};
+pub use mode::WouldBlock;
 pub use pausing::WritePause;
 pub use repair::Repair;

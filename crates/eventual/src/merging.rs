@@ -4,6 +4,7 @@
 //! repetition.
 
 mod losers;
+mod plain;
 
 use std::collections::BTreeSet;
 
@@ -57,8 +58,9 @@ impl EventualReplica {
     /// here, so that the rest of the row must be fetched.
     pub(crate) fn merge(&self, table: &Table, change: &Change<'_>, from: Option<Origin<'_>>) -> bool {
         let now_ms = self.store.now_ms();
-        let mut shard = table.lock(table.shard_of(&change.key));
-        let mut locked = Locked::new(table, &change.key, &mut shard);
+        let hash = table.hash(&change.key);
+        let mut shard = table.lock_key(hash);
+        let mut locked = Locked::with_hash(table, &change.key, hash, &mut shard);
         let row = locked.row();
         let mut parts = locked.take(row.as_ref());
         let ended = row.as_ref().filter(|row| row.is_expired(now_ms));
@@ -97,20 +99,7 @@ impl EventualReplica {
 
     /// Merges another node's deletion of everything in the key up to `timestamp`.
     pub(crate) fn merge_deletion(&self, table: &Table, key: &[u8], timestamp: HybridTimestamp) {
-        let whole = Some(Whole { timestamp, body: None, is_lost: false });
-        let (key, elements, shares) = (key.into(), Vec::new(), Vec::new());
-        let change = Change {
-            table: table.number(),
-            key,
-            expiry: timestamp,
-            expires_at: None,
-            whole,
-            elements,
-            shares,
-            initial: None,
-            is_set: false,
-        };
-        self.merge(table, &change, None);
+        self.merge(table, &Change::of_whole(table.number(), key, timestamp, None, None), None);
     }
 
     fn apply(&self, locked: &mut Locked<'_>, merging: Merging<'_>, now_ms: u64, latest: HybridTimestamp) {

@@ -1,18 +1,17 @@
 //! Replication messages: batches of writes, and each node's progress.
 
+use std::mem::take;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::futures::Notified;
 
-use crate::change::{Bytes, Change, PartFilter};
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::KeyTimestamps;
 use crate::merging::Origin;
+use crate::mode::{MAX_INLINE_BYTES, Mode, WouldBlock};
 use crate::repair::{Digests, Page, PageRequest};
-use crate::table::{LocalWrite, Locked, Table};
 
 /// Maximum number of writes considered for one message.
 const MAX_BATCH_WRITES: usize = 1 << 13;
@@ -20,6 +19,12 @@ const MAX_BATCH_WRITES: usize = 1 << 13;
 pub(crate) const MESSAGE_TARGET_BYTES: usize = if cfg!(test) { 100 } else { 1 << 20 };
 /// Timestamps further ahead than this are rejected, because they would advance every node's clock.
 const AHEAD_MAX: Duration = Duration::from_secs(60);
+/// Upper bound on the size of an encoded [`Header`].
+const MAX_HEADER_BYTES: usize = 64;
+
+/// Finishes handling a message and returns the reply. Call it on a blocking thread, with the replica that
+/// returned it.
+pub type DeferredAnswer = Box<dyn FnOnce(&EventualReplica) -> Vec<u8> + Send>;
 
 /// A message to another replica.
 #[derive(Serialize, Deserialize)]
@@ -50,22 +55,20 @@ pub(crate) struct Header {
     waits: bool,
 }
 
-/// One of the changes that follow a header.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Item<'a> {
-    Change(#[serde(borrow)] Change<'a>),
-    /// The table was cleared.
-    Cleared {
-        table: u32,
-        timestamp: HybridTimestamp,
-    },
-    SetChange(#[serde(borrow)] Change<'a>),
-    /// A deletion of the key removed nothing on the sender.
-    Invalidated {
-        table: u32,
-        #[serde(borrow, with = "serde_bytes")]
-        key: Bytes<'a>,
-    },
+/// A received batch whose header has been accepted.
+struct IncomingBatch {
+    from: u64,
+    header: Header,
+    /// The sender's name.
+    name: String,
+    /// The time up to which the sender's writes had been received before this batch.
+    heard: HybridTimestamp,
+}
+
+impl IncomingBatch {
+    fn origin(&self) -> Origin<'_> {
+        Origin { name: &self.name, heard: self.heard, delivered: self.header.heard }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -109,6 +112,15 @@ pub(crate) fn append(value: &impl Serialize, to: Vec<u8>) -> Vec<u8> {
     postcard::to_extend(value, to).unwrap_or_default()
 }
 
+/// The header of a batch that is small enough to merge inline, and the offset of its items.
+fn small_batch(message: &[u8]) -> Option<(Header, usize)> {
+    if message.len() > MAX_INLINE_BYTES {
+        return None;
+    }
+    let Ok((Message::News(header), items)) = postcard::take_from_bytes(message) else { return None };
+    Some((header, message.len() - items.len()))
+}
+
 impl EventualReplica {
     /// Sets the peers, by ID and name.
     pub fn set_peers(&self, nodes: Vec<(u64, String)>) {
@@ -125,14 +137,26 @@ impl EventualReplica {
 
     /// Moves all local writes so far into the send queue.
     pub(crate) fn collect(&self) -> HybridTimestamp {
-        let _collecting = self.collecting.lock();
-        let now_ms = if self.awaits_time.load(Ordering::SeqCst) { 0 } else { self.store.now_ms() };
-        // Any write with an earlier timestamp has finished or still holds its shard lock.
-        let limit = self.clock.limit(now_ms);
-        let mut news = Vec::new();
+        let mut news = self.collecting.lock();
+        let limit = self.collection_limit();
         self.tables.load().values().for_each(|table| table.take_pending_writes(&mut news));
-        self.peers.add(news, limit);
+        self.peers.add(take(&mut *news), limit);
         limit
+    }
+
+    /// Like [`collect`](Self::collect), but queues nothing if that would take long.
+    fn try_collect(&self) -> Result<(), WouldBlock> {
+        let mut news = self.collecting.try_lock().ok_or(WouldBlock)?;
+        let limit = self.collection_limit();
+        self.tables.load().values().try_for_each(|table| table.try_take_pending_writes(&mut news))?;
+        self.peers.add(take(&mut *news), limit);
+        Ok(())
+    }
+
+    /// Any write with a timestamp before the returned one has finished or still holds its shard lock.
+    fn collection_limit(&self) -> HybridTimestamp {
+        let now_ms = if self.awaits_time.load(Ordering::SeqCst) { 0 } else { self.store.now_ms() };
+        self.clock.limit(now_ms)
     }
 
     /// The next message for a peer, if any. A message without writes is sent only on first contact, or if
@@ -140,64 +164,40 @@ impl EventualReplica {
     /// [`EventualReplica::process_reply`] or [`EventualReplica::mark_unanswered`].
     pub fn next_message_for(&self, peer: u64, is_due: bool) -> Option<Vec<u8>> {
         self.collect();
-        let stretch = self.peers.stretch(peer, MAX_BATCH_WRITES)?;
+        // Only `Mode::Inline` can fail.
+        self.build_batch(peer, is_due, Mode::Blocking).ok().flatten()
+    }
+
+    /// Like [`EventualReplica::next_message_for`], but short enough to call from an async task.
+    ///
+    /// # Errors
+    /// [`WouldBlock`] unless the batch is small and consists of whole values. Call `next_message_for` then.
+    pub fn try_next_message_for(&self, peer: u64, is_due: bool) -> Result<Option<Vec<u8>>, WouldBlock> {
+        self.try_collect()?;
+        self.build_batch(peer, is_due, Mode::Inline)
+    }
+
+    fn build_batch(&self, peer: u64, is_due: bool, mode: Mode) -> Result<Option<Vec<u8>>, WouldBlock> {
+        let Some(stretch) = self.peers.stretch(peer, MAX_BATCH_WRITES) else { return Ok(None) };
         let waits = self.waits();
         let is_awaited = is_due && (waits || stretch.is_unconfirmed || self.peers.any_awaits_watermarks());
         if stretch.news.is_empty() && !stretch.is_first && !is_awaited {
-            return None;
+            return Ok(None);
         }
-        let (mut items, mut count) = (Vec::new(), 0);
-        for news in &stretch.news {
-            if items.len() >= MESSAGE_TARGET_BYTES {
-                break;
-            }
-            items = self.append_write(news, items);
-            count += 1;
-        }
+        let (mut items, count) = self.encode_writes(&stretch.news, mode)?;
         let (from, until) = (stretch.from, self.peers.sending(peer, count, &stretch));
         let now = self.clock.limit(self.store.now_ms());
         let start = self.peers.start;
         let (_, heard) = self.peers.received_from(peer);
         let header = Header { start, now, from, until, knows: self.peers.knows(), heard, waits };
-        let mut message = append(&Message::News(header), Vec::new());
+        let mut message = append(&Message::News(header), Vec::with_capacity(MAX_HEADER_BYTES + items.len()));
         message.append(&mut items);
-        Some(message)
+        Ok(Some(message))
     }
 
     /// Whether this replica has tombstones that are waiting to be purged.
     pub(crate) fn waits(&self) -> bool {
         self.tables.load().values().any(|table| table.has_gone())
-    }
-
-    /// Appends the parts of a write that are still current. Later writes have their own queue entries.
-    fn append_write(&self, news: &LocalWrite, to: Vec<u8>) -> Vec<u8> {
-        let Some(table) = self.table_numbered(news.table) else { return to };
-        let Some(key) = &news.key else {
-            return append(&Item::Cleared { table: news.table, timestamp: news.timestamp }, to);
-        };
-        if news.is_invalidation {
-            return append(&Item::Invalidated { table: news.table, key: Bytes::Borrowed(&key[..]) }, to);
-        }
-        self.append_key(&table, key, PartFilter::At(news.timestamp, news.names.as_deref()), to)
-    }
-
-    /// Appends the selected parts of a key.
-    pub(crate) fn append_key(
-        &self,
-        table: &Table,
-        key: &[u8],
-        filter: PartFilter<'_>,
-        to: Vec<u8>,
-    ) -> Vec<u8> {
-        let mut shard = table.lock(table.shard_of(key));
-        let locked = Locked::new(table, key, &mut shard);
-        let Some(parts) = locked.known().map(KeyTimestamps::parts) else { return to };
-        let row = locked.row();
-        let change = Change::of(table.number(), key, &parts, row.as_ref(), filter);
-        if !change.has_selected_parts(filter) {
-            return to;
-        }
-        append(&if change.is_set { Item::SetChange(change) } else { Item::Change(change) }, to)
     }
 
     /// Processes a peer's reply to a batch.
@@ -228,7 +228,10 @@ impl EventualReplica {
     #[must_use]
     pub fn answer(&self, from: u64, message: &[u8]) -> Vec<u8> {
         let answer = match postcard::take_from_bytes(message) {
-            Ok((Message::News(header), items)) => self.receive_batch(from, &header, items),
+            Ok((Message::News(header), items)) => match self.accept_batch(from, header) {
+                Ok(batch) => self.finish_batch(&batch, items),
+                Err(answer) => return answer,
+            },
             Ok((Message::Digests, _)) => Answer::Digests(self.digests()),
             Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
             Ok((Message::HandOver(now), items)) => self.apply_hand_over(from, now, items),
@@ -238,6 +241,28 @@ impl EventualReplica {
         append(&answer, Vec::new())
     }
 
+    /// Like [`EventualReplica::answer`], but short enough to call from an async task.
+    ///
+    /// # Errors
+    /// The remaining work, unless the message is a small batch of strings or records without conflicts.
+    pub fn try_answer(&self, from: u64, message: Vec<u8>) -> Result<Vec<u8>, DeferredAnswer> {
+        let Some((header, start)) = small_batch(&message) else {
+            return Err(Box::new(move |replica: &Self| replica.answer(from, &message)));
+        };
+        let batch = match self.accept_batch(from, header) {
+            Ok(batch) => batch,
+            Err(answer) => return Ok(answer),
+        };
+        let merged = start + self.merge_items_inline(&message[start..], batch.origin());
+        let is_finished = merged == message.len();
+        let finish =
+            move |replica: &Self| append(&replica.finish_batch(&batch, &message[merged..]), Vec::new());
+        if is_finished {
+            return Ok(finish(self));
+        }
+        Err(Box::new(finish))
+    }
+
     /// By how many milliseconds a clock is ahead of this node's, if that is too much.
     pub(crate) fn ahead_by(&self, now: HybridTimestamp) -> Option<u64> {
         // Also compare with the hybrid clock, which stays ahead on all nodes if the cluster time is set back.
@@ -245,52 +270,31 @@ impl EventualReplica {
         (u128::from(by_ms) > AHEAD_MAX.as_millis()).then_some(by_ms)
     }
 
-    fn receive_batch(&self, from: u64, header: &Header, items: &[u8]) -> Answer {
+    /// Processes a batch's header. Fails with the encoded reply if the batch must not be merged.
+    fn accept_batch(&self, from: u64, header: Header) -> Result<IncomingBatch, Vec<u8>> {
         if let Some(by_ms) = self.ahead_by(header.now) {
-            return Answer::Ahead { by_ms };
+            return Err(append(&Answer::Ahead { by_ms }, Vec::new()));
         }
         let (name, heard) = self.peers.received_from(from);
         if self.peers.is_stale_message(from, header.start, header.now) {
             // Ignore a stale message. It may contain rows that were deleted since, and whose tombstones are
             // purged.
-            return Answer::Heard { start: self.peers.start, heard, waits: self.waits() };
+            let answer = Answer::Heard { start: self.peers.start, heard, waits: self.waits() };
+            return Err(append(&answer, Vec::new()));
         }
         self.clock.see(header.now);
         self.peers.meet(from, header.start);
-        if !self.merge_items(items, Some(Origin { name: &name, heard, delivered: header.heard })) {
+        Ok(IncomingBatch { from, header, name, heard })
+    }
+
+    /// Merges a batch's remaining items, and records the batch as received.
+    fn finish_batch(&self, batch: &IncomingBatch, items: &[u8]) -> Answer {
+        let (from, header) = (batch.from, &batch.header);
+        if !items.is_empty() && !self.merge_items(items, Some(batch.origin())) {
             self.peers.record_extended_ttl(from);
         }
         let heard = self.peers.receive_batch(from, (header.from, header.until), header.knows, header.waits);
         Answer::Heard { start: self.peers.start, heard, waits: self.waits() }
-    }
-
-    /// Merges encoded changes. Returns `false` if some could not be applied completely.
-    pub(crate) fn merge_items(&self, mut items: &[u8], from: Option<Origin<'_>>) -> bool {
-        let mut is_complete = true;
-        while !items.is_empty() {
-            let Ok((item, rest)) = postcard::take_from_bytes(items) else { return false };
-            items = rest;
-            let is_set = matches!(item, Item::SetChange(_));
-            match item {
-                Item::Change(change) | Item::SetChange(change) => {
-                    let change = Change { is_set, ..change };
-                    // A table that does not exist here yet gets its rows by anti-entropy once it is created.
-                    let table = self.table_numbered(change.table);
-                    is_complete &= table.is_some_and(|table| self.merge(&table, &change, from));
-                }
-                Item::Cleared { table, timestamp } => {
-                    if let Some(table) = self.table_numbered(table) {
-                        self.merge_clearing(&table, timestamp);
-                    }
-                }
-                Item::Invalidated { table, key } => {
-                    if let Some(table) = self.table_numbered(table) {
-                        table.copy.end_lease(&key);
-                    }
-                }
-            }
-        }
-        is_complete
     }
 
     /// Purges the tombstones that all nodes have seen. Call it about once per second.

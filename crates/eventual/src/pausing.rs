@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use mnemon_store::StoreError;
 
 use crate::eventual_replica::EventualReplica;
-use crate::table::SHARDS;
 
 /// A guard that makes a replica refuse local writes until it is dropped. Pauses may overlap.
 #[must_use]
@@ -31,7 +30,7 @@ impl EventualReplica {
     /// Waits until the writes in progress are queued for the other replicas.
     pub(crate) fn wait_for_writers(&self) {
         for table in self.tables.load().values() {
-            (0..SHARDS).for_each(|shard| drop(table.lock(shard)));
+            (0..table.shard_count()).for_each(|shard| drop(table.lock(shard)));
         }
     }
 

@@ -12,9 +12,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::change::PartFilter;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
+use crate::items::{Item, append_key};
 use crate::key_timestamps::{CounterLocation, KeyHash, Parts};
-use crate::messages::{Answer, Item, MESSAGE_TARGET_BYTES, Message, append};
-use crate::table::{Locked, SHARDS, Table};
+use crate::messages::{Answer, MESSAGE_TARGET_BYTES, Message, append};
+use crate::table::{Locked, Table};
 
 /// Number of hash buckets for the keys of all tables.
 const BUCKETS: usize = 4096;
@@ -192,7 +193,7 @@ impl EventualReplica {
             let mut scan = Scan::new(Source::Rows, from, Bound::Unbounded, false);
             while let Ok(Some(page)) = scan.next_page(&self.store, &table.copy, None) {
                 for key in page.rows.iter().map(Row::key).filter(|key| is_asked(key)) {
-                    items = self.append_key(table, key, filter, items);
+                    items = append_key(table, key, filter, items);
                     if items.len() >= MESSAGE_TARGET_BYTES {
                         cursor.rows = Some(Bound::Excluded(table.copy.position(key)));
                         return (items, Some(cursor));
@@ -201,7 +202,7 @@ impl EventualReplica {
             }
             cursor.rows = None;
         }
-        while cursor.shard < SHARDS {
+        while cursor.shard < table.shard_count() {
             let after = cursor.hash.take().map_or(Bound::Unbounded, Bound::Excluded);
             let shard = table.lock(cursor.shard);
             let gone = shard.gone.range((after, Bound::Unbounded));
@@ -209,7 +210,7 @@ impl EventualReplica {
                 gone.map(|(hash, gone)| (*hash, gone.key.clone())).collect();
             drop(shard);
             for (hash, key) in gone {
-                items = self.append_key(table, &key, filter, items);
+                items = append_key(table, &key, filter, items);
                 if items.len() >= MESSAGE_TARGET_BYTES {
                     cursor.hash = Some(hash);
                     return (items, Some(cursor));

@@ -2,6 +2,7 @@
 
 mod clearing;
 mod counters;
+mod inline;
 mod last_write;
 mod leases;
 mod leaving;
@@ -51,7 +52,8 @@ impl Node {
     fn start(place: usize, start: u64, now_ms: u64) -> Self {
         let clock = Arc::new(ManualClock::at(now_ms));
         let store = Store::new(StoreConfig { shards: 2, ..StoreConfig::new(Box::new(clock.clone())) });
-        let engine = Arc::new(EventualReplica::new(store, number(place), format!("n{place}"), start));
+        let engine = EventualReplica::new(store, number(place), format!("n{place}"), start);
+        let engine = Arc::new(if place == 1 { engine } else { engine.for_partition() });
         for (table, kind) in [(STRINGS, Kind::Set), (RECORDS, Kind::OrderedSet), (BAG, Kind::Bag)] {
             let new = NewTable {
                 name: table.to_string(),
@@ -169,8 +171,11 @@ impl Cluster {
     /// Sends one message, whose reply may be lost. Returns whether there was a message.
     fn send_batch(&self, from: usize, to: usize, is_answered: bool) -> bool {
         let (one, other) = (&self.nodes[from].engine, &self.nodes[to].engine);
-        let Some(message) = one.next_message_for(number(to), true) else { return false };
-        let answer = other.answer(number(from), &message);
+        let inline = one.try_next_message_for(number(to), true);
+        let Some(message) = inline.unwrap_or_else(|_| one.next_message_for(number(to), true)) else {
+            return false;
+        };
+        let answer = other.try_answer(number(from), message).unwrap_or_else(|deferred| deferred(other));
         if is_answered {
             assert_eq!(one.process_reply(number(to), &answer), BatchOutcome::Taken);
         } else {
@@ -334,7 +339,7 @@ impl Cluster {
         let known = |node: &Node| {
             let tables = node.engine.tables.load_full();
             let shards =
-                tables.values().flat_map(|table| (0..crate::table::SHARDS).map(|shard| table.lock(shard)));
+                tables.values().flat_map(|table| (0..table.shard_count()).map(|shard| table.lock(shard)));
             shards.flat_map(|shard| shard.known.values().cloned().collect::<Vec<_>>()).collect::<Vec<_>>()
         };
         let all: Vec<_> = self.nodes.iter().map(known).collect();

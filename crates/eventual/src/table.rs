@@ -5,9 +5,8 @@
 //! with an earlier timestamp.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use mnemon_store::{Row, TableReplica};
 use parking_lot::{Mutex, MutexGuard};
@@ -16,8 +15,15 @@ use crate::change::value_of;
 use crate::conflicts::LostWrites;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{KeyHash, KeyTimestamps, KnownKeys, Parts, hash_of};
+use crate::mode::{MAX_INLINE_WRITES, Mode, WouldBlock};
+use crate::queued_key::QueuedKey;
 
+/// The shards of an unpartitioned table. Shard counts must be powers of two.
 pub(crate) const SHARDS: usize = 64;
+/// The shards of one partition of a table. Every batch visits all of them.
+pub(crate) const PARTITION_SHARDS: usize = 8;
+/// The total capacity, in writes, that a table's change lists retain between batches.
+const RETAINED_CAPACITY: usize = 512;
 
 /// The names of some elements of a key, or `None` for all elements.
 pub(crate) type Names = Option<Arc<[Box<[u8]>]>>;
@@ -28,7 +34,7 @@ pub(crate) struct LocalWrite {
     /// The number of the table.
     pub(crate) table: u32,
     /// The written key, or `None` if the table was cleared.
-    pub(crate) key: Option<Arc<[u8]>>,
+    pub(crate) key: Option<QueuedKey>,
     pub(crate) timestamp: HybridTimestamp,
     pub(crate) names: Names,
     /// Whether the write changed nothing, and only invalidates the key's lease on the other nodes.
@@ -63,6 +69,8 @@ pub(crate) struct Table {
     cleared: AtomicU64,
     /// Whether any shard may have writes to replicate.
     has_pending_writes: AtomicBool,
+    /// The number of tombstones in all shards.
+    tombstones: AtomicUsize,
     pub(crate) lost: Mutex<LostWrites>,
 }
 
@@ -75,11 +83,19 @@ pub(crate) struct Locked<'t> {
 }
 
 impl Table {
-    pub(crate) fn new(copy: Arc<TableReplica>) -> Self {
+    pub(crate) fn new(copy: Arc<TableReplica>, shard_count: usize) -> Self {
         let seed = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
-        let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
+        let shards = (0..shard_count).map(|_| Mutex::default()).collect();
         let (cleared, has_pending_writes) = (AtomicU64::new(0), AtomicBool::new(false));
-        Self { copy, shards, seed, cleared, has_pending_writes, lost: Mutex::default() }
+        Self {
+            copy,
+            shards,
+            seed,
+            cleared,
+            has_pending_writes,
+            tombstones: AtomicUsize::new(0),
+            lost: Mutex::default(),
+        }
     }
 
     /// The table's cluster-wide number.
@@ -87,17 +103,53 @@ impl Table {
         self.copy.id().number()
     }
 
-    fn hash(&self, key: &[u8]) -> KeyHash {
+    pub(crate) fn hash(&self, key: &[u8]) -> KeyHash {
         hash_of(key, self.seed)
+    }
+
+    pub(crate) fn shard_count(&self) -> usize {
+        self.shards.len()
     }
 
     /// The shard of a key.
     pub(crate) fn shard_of(&self, key: &[u8]) -> usize {
-        (self.hash(key) >> 64) as usize % SHARDS
+        self.shard_of_hash(self.hash(key))
+    }
+
+    fn shard_of_hash(&self, hash: KeyHash) -> usize {
+        ((hash >> 64) as usize) & (self.shards.len() - 1)
     }
 
     pub(crate) fn lock(&self, number: usize) -> MutexGuard<'_, Shard> {
         self.shards[number].lock()
+    }
+
+    /// Locks the shard of the key with this hash.
+    pub(crate) fn lock_key(&self, hash: KeyHash) -> MutexGuard<'_, Shard> {
+        self.lock(self.shard_of_hash(hash))
+    }
+
+    /// Like [`lock_key`](Self::lock_key), but fails if the shard is locked and `mode` does not allow waiting.
+    pub(crate) fn try_lock_key(
+        &self,
+        hash: KeyHash,
+        mode: Mode,
+    ) -> Result<MutexGuard<'_, Shard>, WouldBlock> {
+        match mode {
+            Mode::Inline => self.shards[self.shard_of_hash(hash)].try_lock().ok_or(WouldBlock),
+            Mode::Blocking => Ok(self.lock_key(hash)),
+        }
+    }
+
+    pub(crate) fn has_locked_shard(&self) -> bool {
+        self.shards.iter().any(|shard| shard.is_locked())
+    }
+
+    /// Removes all timestamps and tombstones from one of this table's shards.
+    pub(crate) fn clear_shard(&self, shard: &mut Shard) {
+        self.tombstones.fetch_sub(shard.gone.len(), Ordering::SeqCst);
+        shard.known.clear();
+        shard.gone.clear();
     }
 
     /// The timestamp of the last clear, which deleted all older rows.
@@ -118,8 +170,32 @@ impl Table {
 
     pub(crate) fn take_pending_writes(&self, into: &mut Vec<LocalWrite>) {
         if self.has_pending_writes.swap(false, Ordering::SeqCst) {
-            // Take the buffers too, so that they do not stay large after a burst of writes.
-            self.shards.iter().for_each(|shard| into.extend(take(&mut shard.lock().news)));
+            self.shards.iter().for_each(|shard| self.drain_writes(&mut shard.lock(), into));
+        }
+    }
+
+    /// Like [`take_pending_writes`](Self::take_pending_writes), but stops at a locked shard or when there are
+    /// too many writes. The remaining writes then stay pending.
+    pub(crate) fn try_take_pending_writes(&self, into: &mut Vec<LocalWrite>) -> Result<(), WouldBlock> {
+        if !self.has_pending_writes.swap(false, Ordering::SeqCst) {
+            return Ok(());
+        }
+        for shard in &self.shards {
+            let shard = shard.try_lock().filter(|shard| into.len() + shard.news.len() <= MAX_INLINE_WRITES);
+            let Some(mut shard) = shard else {
+                self.has_pending_writes.store(true, Ordering::SeqCst);
+                return Err(WouldBlock);
+            };
+            self.drain_writes(&mut shard, into);
+        }
+        Ok(())
+    }
+
+    fn drain_writes(&self, shard: &mut Shard, into: &mut Vec<LocalWrite>) {
+        into.append(&mut shard.news);
+        // The buffer must not stay large after a burst of writes.
+        if shard.news.capacity() * self.shards.len() > RETAINED_CAPACITY {
+            shard.news = Vec::new();
         }
     }
 
@@ -127,10 +203,12 @@ impl Table {
     pub(crate) fn purge_tombstones(&self, global_watermark: HybridTimestamp) {
         for shard in &self.shards {
             let Shard { known, gone, .. } = &mut *shard.lock();
+            let before = gone.len();
             gone.retain(|hash, gone| {
                 gone.timestamp > global_watermark
                     || self.purge_key_tombstones(known, *hash, gone, global_watermark)
             });
+            self.tombstones.fetch_sub(before - gone.len(), Ordering::SeqCst);
         }
     }
 
@@ -176,14 +254,19 @@ impl Table {
     }
 
     pub(crate) fn has_gone(&self) -> bool {
-        self.shards.iter().any(|shard| !shard.lock().gone.is_empty())
+        self.tombstones.load(Ordering::SeqCst) > 0
     }
 }
 
 impl<'t> Locked<'t> {
     /// Wraps a key and its locked shard. `shard` must be the shard that the key belongs to.
     pub(crate) fn new(table: &'t Table, key: &'t [u8], shard: &'t mut Shard) -> Self {
-        Self { table, key, hash: table.hash(key), shard }
+        Self::with_hash(table, key, table.hash(key), shard)
+    }
+
+    /// Like [`new`](Self::new), for a caller that already has the key's hash.
+    pub(crate) fn with_hash(table: &'t Table, key: &'t [u8], hash: KeyHash, shard: &'t mut Shard) -> Self {
+        Self { table, key, hash, shard }
     }
 
     pub(crate) fn row(&self) -> Option<Row> {
@@ -215,7 +298,10 @@ impl<'t> Locked<'t> {
 
     /// Adds a tombstone for the key or the named elements. It is retained until all nodes have seen it.
     pub(crate) fn add_tombstone(&mut self, timestamp: HybridTimestamp, names: Names) {
-        let new = || Tombstone { key: self.key.into(), timestamp, names: BTreeSet::new() };
+        let new = || {
+            self.table.tombstones.fetch_add(1, Ordering::SeqCst);
+            Tombstone { key: self.key.into(), timestamp, names: BTreeSet::new() }
+        };
         let gone = self.shard.gone.entry(self.hash).or_insert_with(new);
         gone.timestamp = gone.timestamp.min(timestamp);
         gone.names.extend(names.iter().flat_map(|names| names.iter().cloned()));

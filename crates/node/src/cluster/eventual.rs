@@ -9,15 +9,15 @@ mod partitions;
 mod replication;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
 use mnemon_eventual::{EventualReplica, HandOver, Repair};
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::{GroupClock, Member, RaftReplica};
-use mnemon_store::{Group, Replica as _, Store};
+use mnemon_store::{Group, Replica as _, Store, StoreConfig};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -62,16 +62,13 @@ pub(super) struct EventualReplicas {
     partitions: Mutex<BTreeMap<u32, LocalPartition>>,
     /// When a peer last rejected writes for future timestamps, and how many milliseconds ahead they were.
     refused: Mutex<Option<(Instant, u64)>>,
+    /// The origin of the ticks at which all partitions send their batches.
+    first_tick: OnceLock<Instant>,
 }
 
-fn new_replica(
-    catalog: &Catalog,
-    (member, name): (u64, &str),
-    clock: &Arc<GroupClock>,
-) -> Arc<EventualReplica> {
-    let store = Store::new(catalog.group_store(Box::new(clock.clone())));
+fn new_replica(config: StoreConfig, member: u64, name: &str) -> EventualReplica {
     let start = random_uuid().first_chunk().copied().map_or(1, u64::from_be_bytes);
-    Arc::new(EventualReplica::new(store, member, name.to_owned(), start))
+    EventualReplica::new(Store::new(config), member, name.to_owned(), start)
 }
 
 impl EventualReplicas {
@@ -83,7 +80,7 @@ impl EventualReplicas {
         clock: Arc<GroupClock>,
         has_requested_removal: bool,
     ) -> Self {
-        let everywhere = new_replica(catalog, (member, &name), &clock);
+        let everywhere = Arc::new(new_replica(catalog.group_store(Box::new(clock.clone())), member, &name));
         everywhere.expect_time();
         catalog.add_eventual(everywhere.clone());
         Self {
@@ -96,6 +93,7 @@ impl EventualReplicas {
             everywhere,
             partitions: Mutex::default(),
             refused: Mutex::default(),
+            first_tick: OnceLock::new(),
         }
     }
 
@@ -217,15 +215,16 @@ pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Rep
     let number = peers.members.number_of(from).or_else(|| HandOver::is_message(&message).then_some(0));
     match number.zip(replicas) {
         Some((number, replicas)) => {
-            handle_replica_message(replicas.everywhere.clone(), number, message).await
+            let replica = replicas.everywhere.clone();
+            reply_blocking(move || replica.answer(number, &message)).await
         }
         None => Reply::Later("the node is still starting".to_owned()),
     }
 }
 
-/// Passes a message to the replica on a blocking thread, because the reply may require a full scan.
-async fn handle_replica_message(replica: Arc<EventualReplica>, from: u64, message: Vec<u8>) -> Reply {
-    match spawn_blocking(move || replica.answer(from, &message)).await {
+/// Computes a replica's reply on a blocking thread, because it may require a full scan.
+async fn reply_blocking(answer: impl FnOnce() -> Vec<u8> + Send + 'static) -> Reply {
+    match spawn_blocking(answer).await {
         Ok(answer) => Reply::Ran(answer),
         Err(stopped) => Reply::Refused(stopped.to_string()),
     }

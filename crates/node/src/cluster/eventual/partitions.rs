@@ -16,13 +16,13 @@ use mnemon_eventual::{EventualReplica, HandOver};
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::RaftReplica;
 use mnemon_store::Group;
-use mnemon_table::{EventualPartition, PartitionReplica, TableError};
+use mnemon_table::{Catalog, EventualPartition, PartitionReplica, TableError};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::replication::{Remote, Replication, Route};
-use super::{EventualReplicas, PAUSE, handle_replica_message, new_replica};
+use super::{EventualReplicas, PAUSE, new_replica, reply_blocking};
 use crate::cluster::groups::GroupController;
 use crate::cluster::peers::Peers;
 use crate::cluster::service::Reply;
@@ -32,6 +32,10 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// How long a removed replica waits for unreachable replicas. After that, they receive its writes through
 /// anti-entropy with another replica.
 const REACH_ALL_WITHIN: Duration = Duration::from_secs(10);
+/// A partition's store has this many times fewer shards than the default. A node has many partitions, and with
+/// the default their shards would not fit in the CPU cache.
+const SHARD_DIVISOR: usize = 16;
+const MIN_SHARDS: usize = 4;
 
 /// This node's replica of a partition.
 #[derive(Clone)]
@@ -79,7 +83,12 @@ impl PartitionRequest {
             Self::Message { from, message, .. }
                 if own.others.contains(&from) || HandOver::is_message(&message) =>
             {
-                handle_replica_message(own.replica, from, message).await
+                let replica = own.replica;
+                let deferred = match replica.try_answer(from, message) {
+                    Ok(answer) => return Reply::Ran(answer),
+                    Err(deferred) => deferred,
+                };
+                reply_blocking(move || deferred(&replica)).await
             }
             Self::HasRows { of, .. } if own.phase == Phase::Serving && of.iter().all(has_all) => Reply::Taken,
             _ => Reply::NoCopy,
@@ -88,6 +97,12 @@ impl PartitionRequest {
 }
 
 impl EventualReplicas {
+    fn new_partition_replica(&self, catalog: &Catalog) -> Arc<EventualReplica> {
+        let mut config = catalog.group_store(Box::new(self.clock.clone()));
+        config.shards = (config.shards / SHARD_DIVISOR).max(MIN_SHARDS);
+        Arc::new(new_replica(config, self.member, &self.name).for_partition())
+    }
+
     /// The number of partitions for which this node may hold the only copy of some writes.
     pub(in crate::cluster) fn handing_over(&self) -> usize {
         self.partitions.lock().values().filter(|own| own.phase == Phase::HandingOver).count()
@@ -165,7 +180,7 @@ impl GroupController {
         else {
             return Ok(());
         };
-        let replica = new_replica(&self.catalog, (replicas.member, &replicas.name), &replicas.clock);
+        let replica = replicas.new_partition_replica(&self.catalog);
         let served: Arc<dyn Group> = replica.clone();
         partition.create_in(&*served).await?;
         let route = Route { peers: self.peers.clone(), partition: Some((group, id)) };

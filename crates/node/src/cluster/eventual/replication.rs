@@ -9,7 +9,7 @@ use mnemon_eventual::{BatchOutcome, EventualReplica};
 use mnemon_platform::spawn_blocking;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{PAUSE, PartitionRequest};
 use crate::cluster::peers::Peers;
@@ -20,9 +20,10 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of full anti-entropy, which runs even when no rows are known to be missing.
 const COMPARE_EVERY: Duration = Duration::from_secs(600);
-/// Batching delay between two messages of a partition. A node has many partitions with few writes each, so
-/// without the delay most messages would carry a single write.
-const BATCH_FOR: Duration = Duration::from_millis(10);
+/// Interval of the ticks at which busy partitions send their batches. A node has many partitions with few
+/// writes each, so without the delay most messages would carry a single write. All partitions use the same
+/// ticks, so that their messages share a write to the socket.
+const TICK_MS: u64 = 20;
 
 /// A replica on another node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,6 +94,30 @@ impl Replication {
     }
 }
 
+/// Waits for the next tick that this node's partitions share.
+async fn next_tick(peers: &Peers) {
+    let now = Instant::now();
+    let first = peers.eventual.get().map_or(now, |replicas| *replicas.first_tick.get_or_init(|| now));
+    let ticks = now.saturating_duration_since(first).as_millis() as u64 / TICK_MS + 1;
+    sleep_until(first + Duration::from_millis(ticks * TICK_MS)).await;
+}
+
+/// The next message for a peer, if any. A partition's batches are usually small enough to build in this task.
+async fn next_message(
+    route: &Route,
+    replica: &Arc<EventualReplica>,
+    to: u64,
+    is_due: bool,
+) -> Option<Vec<u8>> {
+    if route.partition.is_some()
+        && let Ok(message) = replica.try_next_message_for(to, is_due)
+    {
+        return message;
+    }
+    let replica = replica.clone();
+    spawn_blocking(move || replica.next_message_for(to, is_due)).await.ok().flatten()
+}
+
 /// Sends local writes to one peer. Runs until aborted.
 async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
     let mut last_sent_at = Instant::now();
@@ -108,14 +133,14 @@ async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
             sleep(PAUSE).await;
             continue;
         }
-        let (own, is_due) = (replica.clone(), last_sent_at.elapsed() >= PROGRESS_INTERVAL);
-        let Ok(Some(message)) = spawn_blocking(move || own.next_message_for(to.id, is_due)).await else {
+        let is_due = last_sent_at.elapsed() >= PROGRESS_INTERVAL;
+        let Some(message) = next_message(&route, &replica, to.id, is_due).await else {
             drop(timeout(PROGRESS_INTERVAL, news).await);
             continue;
         };
         last_sent_at = Instant::now();
         match route.ask(&to, message).await.map(|answer| replica.process_reply(to.id, &answer)) {
-            Some(BatchOutcome::Taken) if route.partition.is_some() => sleep(BATCH_FOR).await,
+            Some(BatchOutcome::Taken) if route.partition.is_some() => next_tick(&route.peers).await,
             Some(BatchOutcome::Taken) => {}
             Some(BatchOutcome::Ahead(by_ms)) => {
                 if let Some(replicas) = route.peers.eventual.get() {
