@@ -100,15 +100,21 @@ impl Store {
     /// can outgrow the CPU cache. Unknown tables are ignored.
     pub fn prefetch<'k>(&self, keys: impl IntoIterator<Item = (TableId, &'k [u8])>) {
         let tables = self.tables();
-        let mut places: SmallVec<[(&TableReplica, HashedKey<'_>); KEYS_MAX]> = SmallVec::new();
-        for (table, key) in keys.into_iter().take(KEYS_MAX) {
-            let Some(copy) = tables.get(&table).map(|copy| &**copy) else { continue };
-            if copy.is_hashed_in_memory() {
-                let at = copy.at(key);
-                // The shards of many tables are not cached either.
-                prefetch_slice(std::slice::from_ref(copy.shard(at)));
-                places.push((copy, at));
-            }
+        TableReplica::prefetch_across(
+            keys.into_iter().filter_map(|(table, key)| Some((&**tables.get(&table)?, key))),
+        );
+    }
+}
+
+impl TableReplica {
+    /// Like [`Store::prefetch`], for tables of any stores.
+    pub fn prefetch_across<'t, 'k>(keys: impl IntoIterator<Item = (&'t Self, &'k [u8])>) {
+        let mut places: SmallVec<[(&Self, HashedKey<'_>); KEYS_MAX]> = SmallVec::new();
+        for (copy, key) in keys.into_iter().take(KEYS_MAX).filter(|(copy, _)| copy.is_hashed_in_memory()) {
+            let at = copy.at(key);
+            // The shards of many tables are not cached either.
+            prefetch_slice(std::slice::from_ref(copy.shard(at)));
+            places.push((copy, at));
         }
         for (copy, at) in &places {
             copy.fetch(&[*at], HashRows::chunk_address);

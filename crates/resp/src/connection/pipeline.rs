@@ -70,9 +70,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Self { session, parser, input, host, place, timer, bounds, .. } = self;
         let stats = place.stats();
         let ahead = answers.len();
-        let mut stop = Stop::NeedsReplies;
+        let (mut stop, mut looked_at) = (Stop::NeedsReplies, 0);
         while (answers.len() as u64) < bounds.batch_commands {
             let unread = input.unread();
+            if answers.len() as u64 >= looked_at && !unread.is_empty() {
+                looked_at = answers.len() as u64 + session.look_ahead_on_partitions(unread);
+            }
             let consumed = match parser.advance(unread) {
                 Ok(Progress::Command { consumed }) => consumed,
                 Ok(Progress::Incomplete { consumed, hint }) => {

@@ -24,6 +24,10 @@ const CLOSE_DRAIN: usize = 16 << 20;
 /// Maximum input read ahead while a client is blocked. If it sends more, a disconnect is detected only after
 /// its reply.
 const READ_WHILE_WAITING: usize = 1 << 20;
+/// How long, and up to which size, replies wait for the next one of a pipeline. Writing them together saves a system
+/// call on each side.
+const HOLD_REPLIES_FOR: Duration = Duration::from_millis(10);
+const HELD_BYTES_MAX: usize = 16 << 10;
 const UNBLOCKED: Answer = Answer::error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 /// Maximum interval between checks of a pause.
 const PAUSE_STEP_MS: u64 = 10_000;
@@ -41,7 +45,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.deliver(answer).await
     }
 
-    /// Awaits a future while flushing earlier replies.
+    /// Awaits a future, and flushes earlier replies if it takes long.
     pub(super) async fn wait_while_flushing<T>(&mut self, awaited: impl Future<Output = T>) -> io::Result<T> {
         let mut awaited = pin!(awaited);
         let at_once = poll_fn(|context| Poll::Ready(awaited.as_mut().poll(context))).await;
@@ -49,9 +53,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Ok(there);
         }
         self.session.client_handle().blocked.store(true, Relaxed);
+        let holds_replies = (1..HELD_BYTES_MAX).contains(&self.output.len());
+        let mut hold = pin!(holds_replies.then(|| tokio::time::sleep(HOLD_REPLIES_FOR)));
         let there = poll_fn(|context| {
             self.session.register_waker(context.waker());
             self.check_close_reason()?;
+            if hold.as_mut().as_pin_mut().is_some_and(|hold| hold.poll(context).is_pending()) {
+                return awaited.as_mut().poll(context).map(Ok);
+            }
             // A disconnect is detected at the next write. The reply is awaited regardless, because a
             // submitted commit always completes.
             let written = self.poll_write_all(context);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::{Either, join_all};
-use mnemon_table::{Table, TableError};
+use mnemon_table::{Table, TableError, TableVersion};
 
 use super::call::CommandCall;
 use super::outbox::CALLS_MAX;
@@ -17,6 +17,8 @@ use crate::session::{Session, Started};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
 const ERRORS_BYTES: usize = 256 * CALLS_MAX;
+/// The number of calls whose rows are prefetched together.
+const PREFETCHED: usize = 16;
 
 impl Host {
     /// Runs the calls that another node has forwarded, and returns their encoded replies, in at most `max_bytes`.
@@ -26,8 +28,12 @@ impl Host {
         // The calls arrived together, so they can share a session and its read barriers.
         let mut session = Session::serving(&self);
         let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());
-        for (index, (call, group)) in calls.iter().enumerate() {
-            let Some(table) = self.catalog.admit(&call.to, *group) else {
+        let mut admitted = Vec::new();
+        for (index, (call, _)) in calls.iter().enumerate() {
+            if index % PREFETCHED == 0 {
+                admitted = self.admit_and_prefetch(&calls[index..calls.len().min(index + PREFETCHED)]);
+            }
+            let Some(table) = admitted[index % PREFETCHED].take() else {
                 answers.push(None);
                 continue;
             };
@@ -56,6 +62,18 @@ impl Host {
             }
         }
         Some(message)
+    }
+
+    /// This node's replica for each call, if it has one.
+    fn admit_and_prefetch(&self, calls: &[(CommandCall, u32)]) -> Vec<Option<Arc<Table>>> {
+        let tables: Vec<_> = calls.iter().map(|(call, group)| self.catalog.admit(&call.to, *group)).collect();
+        if calls.len() > 1 && !self.catalog.has_long_commits() {
+            TableVersion::prefetch_across(calls.iter().zip(&tables).filter_map(|((call, _), table)| {
+                let table = table.as_ref().filter(|table| call.only_reads || table.answers_at_once())?;
+                Some((&***table, call.commands.first()?.as_args().get(1)?))
+            }));
+        }
+        tables
     }
 }
 

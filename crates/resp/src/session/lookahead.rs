@@ -3,6 +3,10 @@
 //! This is a heuristic that bypasses the parser. It takes the first two arguments after each command name,
 //! the member of `ZADD`, or the first key of a script. It affects only performance.
 
+use mnemon_table::schema::Consistency;
+use mnemon_table::{Partitioned, TableVersion, slot};
+use smallvec::SmallVec;
+
 use super::Session;
 use crate::protocol::integer::parse_short_line;
 
@@ -25,12 +29,37 @@ impl Session {
         if self.host.catalog.has_long_commits() {
             return COMMANDS;
         }
-        if let Some(key) = common_key(pipeline) {
+        if let Some(of) = self.host.catalog.partitioned(self.number) {
+            self.prefetch_partitions(&of, pipeline);
+        } else if let Some(key) = common_key(pipeline) {
             self.database.prefetch_fields(key, fields(pipeline, key));
         } else {
             self.database.prefetch(keys(pipeline));
         }
         COMMANDS
+    }
+
+    /// Like [`Self::look_ahead`] while replies are pending. On an unpartitioned table only writes can start then,
+    /// and another thread applies them.
+    pub(crate) fn look_ahead_on_partitions(&self, pipeline: &[u8]) -> u64 {
+        if self.host.catalog.partitioned(self.number).is_some() {
+            self.look_ahead(pipeline)
+        } else {
+            COMMANDS
+        }
+    }
+
+    fn prefetch_partitions(&self, of: &Partitioned, pipeline: &[u8]) {
+        let mut rows = SmallVec::<[_; COMMANDS as usize]>::new();
+        // A command with a value is probably a write, which another thread applies to a strong partition.
+        let is_eventual = of.partition_layout.consistency == Consistency::Eventual;
+        for key in
+            subjects(pipeline).filter(|next| is_eventual || next.field.is_none()).filter_map(|next| next.key)
+        {
+            let replica = self.host.catalog.partition_here(&of.names()[of.of_slot(slot(key))]);
+            rows.extend(replica.map(|replica| (replica, key)));
+        }
+        TableVersion::prefetch_across(rows.iter().map(|(replica, key)| (&***replica, *key)));
     }
 }
 

@@ -23,6 +23,11 @@ impl TableVersion {
         }
     }
 
+    /// Prefetches up to 32 rows of several tables, such as partitions, which may outgrow the cache together.
+    pub fn prefetch_across<'t, 'k>(keys: impl IntoIterator<Item = (&'t Self, &'k [u8])>) {
+        mnemon_store::TableReplica::prefetch_across(keys.into_iter().map(|(table, key)| (table.copy(), key)));
+    }
+
     /// Prefetches fields of one hash. O(fields).
     pub fn prefetch_fields<'f>(&self, key: &[u8], fields: impl IntoIterator<Item = &'f [u8]>) {
         self.copy.prefetch_fields(key, fields);
