@@ -37,12 +37,12 @@ pub(crate) fn wait_for(client: &mut Connection, words: &[&str], expected: &str) 
 /// Writes one key on the last node and then on the first, during a split. The later write wins on every node.
 fn write_on_both_sides_of_a_split(cluster: &Cluster, clients: &mut [Connection]) {
     cluster.cut(2, &[0, 1], false);
-    ask::<()>(&mut clients[2], &["SET", "twice", "before"]).unwrap();
+    ask::<()>(&mut clients[2], &["SET", "twice", "before"]).expect("the node is writable");
     // Wait 100 ms so that the next write is clearly later: each node's estimate of its clock offset from the
     // other nodes can be a few milliseconds off.
     let written = time_us(&mut clients[0]);
     wait_until(|| time_us(&mut clients[0]) > written + 100_000);
-    ask::<()>(&mut clients[0], &["SET", "twice", "after"]).unwrap();
+    ask::<()>(&mut clients[0], &["SET", "twice", "after"]).expect("the node is writable");
     cluster.cut(2, &[], false);
     for client in clients {
         wait_for(client, &["GET", "twice"], "after");

@@ -157,7 +157,12 @@ mod tests {
         let host = Arc::new(Host::new(Arc::new(Catalog::local(Box::new(SystemClock))), Settings::default()));
         let caller = Session::new(host, "a test").caller();
         let call = |key| {
-            CommandCall::new(&caller, Destination::whole("db0"), vec![["DEL", key].iter().collect()], false)
+            CommandCall::new(
+                caller.clone(),
+                Destination::whole("db0"),
+                vec![["DEL", key].iter().collect()],
+                false,
+            )
         };
         Merge::Sum.apply(["a", "b"].map(call).into_iter().zip(answers.map(Answer::clone)).collect())
     }
