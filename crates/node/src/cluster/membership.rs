@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_cluster::Peer;
+use mnemon_cluster::{NodeId, Peer};
 use mnemon_replica::{Member, Status};
 use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
@@ -16,6 +16,8 @@ use super::service::{Reply, Request, decode, encode};
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 /// Retry interval for the request to the leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a member has to reply when a joining node requests its name.
+const HOLDER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Admits a node to the cluster.
 pub(super) async fn admit(
@@ -32,6 +34,12 @@ pub(super) async fn admit(
     }
     if let Some(refused) = find_name_conflict(catalog, &node, &kept) {
         return Reply::Refused(refused);
+    }
+    if let Some(holder) = find_running_holder(copy, &node).await {
+        return Reply::Refused(format!(
+            "the name {:?} is already used by the cluster node at {}; start this node with another --name",
+            node.name, holder.address
+        ));
     }
     let (node, own) = (with_address(node, from), copy.member.membership());
     let propose = |now: &Status| {
@@ -166,13 +174,28 @@ fn find_name_conflict(catalog: &Catalog, node: &Member, kept: &[(String, Option<
     })
 }
 
-/// The unreachable member, if any, that a new node with the same name replaces.
+/// On the leader, the running member that has a joining node's name. The member must reply to a request,
+/// because a refusal stops the joining node, and a node that has just failed still appears to be reachable.
+async fn find_running_holder(copy: &GroupCopy, node: &Member) -> Option<Member> {
+    let now = copy.member.status().borrow().clone();
+    let (peers, own) = (copy.links.peers(), copy.member.membership().member);
+    if now.leader != Some(own) {
+        return None;
+    }
+    let holder = now.members.iter().find(|known| known.name == node.name && known.node != node.node)?.clone();
+    let is_running = holder.number == own
+        || (peers.is_connected(holder.number)
+            && peers.links().call(NodeId(holder.node), encode(&Request::Meet), HOLDER_TIMEOUT).await.is_ok());
+    is_running.then_some(holder)
+}
+
+/// The unreachable member, if any, that a new node with the same name replaces. The new node must retry
+/// while that member appears to be reachable.
 fn replaced(peers: &Peers, own: u64, now: &Status, node: &Member) -> Result<Option<u64>, Reply> {
     match now.members.iter().find(|known| known.name == node.name) {
         Some(holder) if holder.number == own || peers.is_connected(holder.number) => {
-            Err(Reply::Refused(format!(
-                "the name {:?} is already used by the cluster node at {}; start this node with \
-                 another --name",
+            Err(Reply::Later(format!(
+                "the name {:?} belongs to the cluster node at {}, which may still be running",
                 node.name, holder.address
             )))
         }
