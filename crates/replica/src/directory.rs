@@ -62,6 +62,9 @@ impl SnapshotMeta {
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
         bytes.extend(encode(&(registries, &self.machine.guards))?);
         bytes.extend(encode(&self.machine.recent_writes)?);
+        if !self.machine.guards.origins.is_empty() {
+            bytes.extend(encode(&self.machine.guards.origins)?);
+        }
         Ok(bytes)
     }
 
@@ -78,10 +81,16 @@ impl SnapshotMeta {
                 [] => Default::default(),
                 _ => postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?,
             };
-            if !added.is_empty() {
-                snapshot.machine.recent_writes = decode(added).map_err(|cause| damaged(cause.to_string()))?;
-            }
             snapshot.machine.guards = guards;
+            if !added.is_empty() {
+                let (recent_writes, added) =
+                    postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?;
+                snapshot.machine.recent_writes = recent_writes;
+                if !added.is_empty() {
+                    snapshot.machine.guards.origins =
+                        decode(added).map_err(|cause| damaged(cause.to_string()))?;
+                }
+            }
             (snapshot.machine.claims, snapshot.machine.zones) = (claims, zones);
             for (group, placed) in &mut snapshot.machine.groups.placed {
                 placed.in_ram = in_ram.contains(group);
@@ -261,6 +270,7 @@ mod tests {
         let unregistered = machine.clone();
         let register = GroupChange::Registry { group: 1, change: RegistryChange::Register(10) };
         machine.groups.change(register, &BTreeMap::new()).unwrap();
+        machine.guards.origins.insert(mnemon_store::TableId::of_group(0, 300), 7);
         let snapshot = SnapshotMeta {
             format: FORMAT,
             cluster: 1,

@@ -117,15 +117,19 @@ impl StateMachine {
         self.sealed.contains_key(&table)
     }
 
-    /// The tables that were reserved in the earlier state `before` and have since replaced another table, as
-    /// pairs of the old and the new ID.
+    /// The tables of the earlier state `before` that have since been replaced, as pairs of the old and the
+    /// current ID. A data group reports only successors that were already reserved in `before`. That is enough,
+    /// because its tables count as dropped only when their placeholders are.
     pub(crate) fn replacements_since(&self, before: &Self) -> Vec<(TableId, TableId)> {
         let has_opened = |table| before.reserved.contains_key(&table) && !self.reserved.contains_key(&table);
+        let descends = |old: TableId, new: TableId| {
+            !before.reserved.contains_key(&old) && self.guards.descends_from(new, &before.guards, old)
+        };
         let is_gone = |table| self.names.values().all(|named| *named != table);
         self.names
             .iter()
             .filter_map(|(name, new)| Some((*before.names.get(name)?, *new)))
-            .filter(|(old, new)| has_opened(*new) && is_gone(*old))
+            .filter(|(old, new)| (has_opened(*new) || descends(*old, *new)) && is_gone(*old))
             .collect()
     }
 
@@ -294,6 +298,9 @@ impl StateMachine {
                 let version = to.store.copy(*table)?.schema_version() + 1;
                 to.store.change_schema(&SchemaChange::Version { table: *table, version, sealed: false })?;
                 self.reserved.remove(table);
+                if self.group == 0 {
+                    self.guards.inherit_origin(*replaces, *table);
+                }
                 self.guards.forget(*replaces);
                 for of in [table, replaces] {
                     self.sealed.remove(of);

@@ -184,6 +184,10 @@ impl Engine {
         // it would inherit the old table's record layout, and its temporary name would stay reserved.
         let replacements = self.machine.replacements_since(&before);
         for &(old, new) in &replacements {
+            // If the rows have moved to another group, `new` is a placeholder and has no subscribers to notify.
+            if let Some(copy) = previous.iter().find(|copy| copy.id() == old) {
+                shared.store.notify_rows_replaced(copy, shared.store.clock());
+            }
             self.context.watcher.iter().for_each(|watcher| watcher.table_replaced(&shared.store, old, new));
             // The subscribers of the old table have missed the commits that the snapshot contains.
             shared.store.notify_rows_replaced(&*shared.store.copy(new)?, shared.store.clock());

@@ -15,6 +15,10 @@ pub(crate) struct Guards {
     pub(super) fences: BTreeMap<TableId, Fence>,
     /// The log index at which each table was created. Tables from older snapshots have no entry.
     pub(super) created_at: BTreeMap<TableId, u64>,
+    /// Main group only: for each table that has replaced another, the creation index of the first table in that
+    /// chain. Serde skips this field, because snapshots append it at the end of their metadata.
+    #[serde(skip)]
+    pub(crate) origins: BTreeMap<TableId, u64>,
 }
 
 impl Guards {
@@ -22,9 +26,26 @@ impl Guards {
         self.created_at.values().any(|created_at| *created_at > index)
     }
 
+    /// Records that `new` continues the chain of `old`.
+    pub(super) fn inherit_origin(&mut self, old: TableId, new: TableId) {
+        let origin = self.origins.get(&old).copied().unwrap_or(self.creation_index(old));
+        self.origins.insert(new, origin);
+    }
+
+    /// Whether `new` descends by replacements from `old`, which had the same name in the earlier state `before`.
+    /// If the name was dropped in between, the chain of `new` began after `old` was created.
+    pub(super) fn descends_from(&self, new: TableId, before: &Self, old: TableId) -> bool {
+        self.origins.get(&new).is_some_and(|origin| *origin <= before.creation_index(old))
+    }
+
+    fn creation_index(&self, table: TableId) -> u64 {
+        self.created_at.get(&table).copied().unwrap_or(0)
+    }
+
     pub(super) fn forget(&mut self, table: TableId) {
         self.fences.remove(&table);
         self.created_at.remove(&table);
+        self.origins.remove(&table);
     }
 }
 

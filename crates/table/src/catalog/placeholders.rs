@@ -334,7 +334,9 @@ impl Catalog {
         self.has_placeholders.store(true, Ordering::SeqCst);
         let known = places.remote.get(schema.name()).cloned();
         if let Some(remote) = known.as_ref().and_then(|table| table.remote.as_ref()) {
-            if remote.partitions.is_some() == (group == PARTITIONS) {
+            // A Raft snapshot can skip from one partitioning to another, which needs a new handle too.
+            let is_repartitioned = group == PARTITIONS && old != new;
+            if remote.partitions.is_some() == (group == PARTITIONS) && !is_repartitioned {
                 remote.set_group(group);
             } else {
                 places.remote.remove(schema.name());

@@ -126,6 +126,29 @@ fn other_operations_cannot_lift_or_take_a_fence() {
 }
 
 #[test]
+fn a_snapshot_distinguishes_replacements_from_a_drop_and_a_new_table() {
+    let replace = |group: &mut Group, replaces: TableId| {
+        let table = group.reserve(MOVER, "db1~", None);
+        let change = SchemaChange::Replace { table, definition: vec![1], replaces };
+        group.change(MOVER, Body::Schema(change)).unwrap();
+        table
+    };
+    let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
+    let mut group = Group { machine: StateMachine::default(), shared: Shared::new(store, 9), index: 0 };
+    let first = group.create_database();
+    let before = group.machine.clone();
+    let second = replace(&mut group, first);
+    let third = replace(&mut group, second);
+    assert_eq!(group.machine.replacements_since(&before), [(first, third)]);
+
+    group.change(MOVER, Body::Schema(SchemaChange::Drop { table: third })).unwrap();
+    assert!(group.machine.guards.origins.is_empty());
+    let recreated = group.create_database();
+    replace(&mut group, recreated);
+    assert!(group.machine.replacements_since(&before).is_empty());
+}
+
+#[test]
 fn a_move_is_either_aborted_or_switched() {
     for is_aborted_first in [true, false] {
         let (mut group, old) = Group::with_table();
