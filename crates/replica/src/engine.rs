@@ -30,7 +30,7 @@ use mnemon_disc::log::Committer;
 use mnemon_platform::channel::Sender;
 use mnemon_store::{Clock, SchemaWatcher};
 use parking_lot::Mutex;
-use raft::eraftpb::Message;
+use raft::eraftpb::{Message, MessageType};
 
 use crate::clock::GroupClock;
 use crate::directory::{SnapshotMeta, UnpublishedSnapshot};
@@ -278,6 +278,12 @@ impl Engine {
                 let (from, is_word) = (message.from, is_leader_message(&message));
                 self.peer_activity.heard(from, self.ticks);
                 self.large_appends.record_response(&message);
+                if message.get_msg_type() == MessageType::MsgReadIndex
+                    && self.member.is_leader()
+                    && self.context.shared.lease.covers(self.now_ms())
+                {
+                    return self.member.answer_read(*message);
+                }
                 self.member.step(*message);
                 if is_word && from == self.member.leader().1 {
                     self.heard = self.ticks;

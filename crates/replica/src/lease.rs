@@ -1,4 +1,4 @@
-//! The leader lease, during which the leader serves reads without contacting the other members.
+//! The leader lease, during which the leader serves reads and read indexes without a quorum round.
 //!
 //! Invariant: while a lease holds, no other member is leader and this replica has every acknowledged write.
 //! To ensure that:
@@ -38,6 +38,12 @@ impl Lease {
             self.is_used.store(true, Ordering::Relaxed);
         }
         self.committed.load(Ordering::SeqCst) <= applied && now_ms() < until_ms
+    }
+
+    /// Whether no other member can be leader now. Counts as a use, so that the leader obtains or renews a lease.
+    pub(crate) fn covers(&self, now_ms: u64) -> bool {
+        self.is_used.store(true, Ordering::Relaxed);
+        now_ms < self.until_ms.load(Ordering::SeqCst)
     }
 
     pub(crate) fn set_committed(&self, index: u64) {

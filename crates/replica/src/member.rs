@@ -250,6 +250,19 @@ impl Member {
         self.node.read_index(question);
     }
 
+    /// Answers a follower's ReadIndex request without a quorum round. This member must hold the leader lease.
+    pub(crate) fn answer_read(&mut self, request: Message) {
+        let raft = &mut self.node.raft;
+        if !raft.commit_to_current_term() {
+            return;
+        }
+        let mut reply = Message::default();
+        reply.set_msg_type(MessageType::MsgReadIndexResp);
+        (reply.from, reply.to, reply.term) = (raft.id, request.from, raft.term);
+        (reply.index, reply.entries) = (raft.raft_log.committed, request.entries);
+        raft.msgs.push(reply);
+    }
+
     pub(crate) fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }

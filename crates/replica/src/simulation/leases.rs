@@ -3,8 +3,10 @@
 //!
 //! [`Storm::work`] is the checker: it fails if a member holds a lease while others have applied more entries.
 
+use std::task::{Context, Poll, Waker};
+
 use mnemon_sim::Seed;
-use mnemon_store::Replica;
+use mnemon_store::{CommitResult, Replica};
 
 use super::{ELECTION_TICKS, Storm};
 
@@ -141,4 +143,27 @@ fn there_is_no_lease_while_an_order_to_lead_may_still_arrive() {
     storm.pass(1, &[], &[(leader, third), (other, third)]);
     storm.pass(1, &[third], &[(other, third)]);
     assert!(storm.leads(third), "the order counts");
+}
+
+#[test]
+fn a_follower_gets_its_read_index_without_a_quorum_round_only_during_the_lease() {
+    for has_expired in [false, true] {
+        let (mut storm, [leader, other, _]) = Storm::with_lease("a_follower_gets_its_read_index");
+        storm.frames.lock().clear();
+        if has_expired {
+            storm.clock.advance(super::TICK_MS * ELECTION_TICKS as u64);
+        }
+        let replica = storm.nodes[other].running.as_ref().unwrap().raft_replica.clone();
+        let CommitResult::Later(mut read) = replica.read() else { panic!("a follower has no lease") };
+        // Deliver only the request and the leader's first frame in reply.
+        for to in [leader, other] {
+            storm.work();
+            let number = storm.nodes[to].number;
+            let place = storm.frames.lock().iter().position(|frame| frame.1 == number).unwrap();
+            storm.deliver(place);
+        }
+        storm.work();
+        let polled = read.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        assert_eq!(matches!(polled, Poll::Ready(Ok(()))), !has_expired);
+    }
 }
