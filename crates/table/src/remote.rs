@@ -123,7 +123,7 @@ impl TableVersion {
     pub(crate) fn ask_at(&self, to: Destination, request: Request) -> Boxed<'static, Reply> {
         let call = TableCall::new(self.owner(), to, Arc::new(request), Arc::clone(&self.schema()));
         let router = self.router.clone();
-        Box::pin(async move { router.call(call).await.map_err(TableError::after_routing) })
+        Box::pin(async move { router.call(call).await?.1.map_err(TableError::after_routing) })
     }
 
     /// Runs a request that was prepared for `schema`. Also returns where its first part ran.

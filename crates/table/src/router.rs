@@ -158,15 +158,15 @@ impl Router {
         }
     }
 
-    /// Runs one call that cannot be split again. It fails with `Transforming` if its partition ceases to exist.
-    pub async fn call<C: Call>(&self, call: C) -> C::Reply {
+    /// Runs one call that cannot be split again, and returns it with its last reply.
+    ///
+    /// # Errors
+    /// `Transforming` if its partition ceases to exist.
+    pub async fn call<C: Call>(&self, call: C) -> Result<(C, C::Reply), TableError> {
         let table = call.destination().table().to_owned();
         let mut call = Some(call);
         let routed = self.route(|| call.take().map(|call| (vec![call], ())).ok_or(())).await;
-        match routed.ok().and_then(|(mut replies, ())| replies.pop()) {
-            Some((_, reply)) => reply,
-            None => C::failed(TableError::Transforming(table)),
-        }
+        routed.ok().and_then(|(mut replies, ())| replies.pop()).ok_or(TableError::Transforming(table))
     }
 
     async fn attempt_pending<C: Call>(&self, parts: &mut [Part<C>], deadline: Deadline) {

@@ -122,12 +122,9 @@ impl TableVersion {
         request: Request,
     ) -> Boxed<'static, (Holder, Reply)> {
         let call = TableCall::new(self.owner(), to, Arc::new(request), Arc::clone(&self.schema()));
-        let (table, mut calls) = (self.owner(), Some(vec![call.pin_to(node)]));
+        let (router, call) = (self.router.clone(), call.pin_to(node));
         Box::pin(async move {
-            let moved = || TableError::Transforming(table.name());
-            let split_once = || calls.take().map(|calls| (calls, ())).ok_or_else(moved);
-            let (mut replies, ()) = table.router.route(split_once).await?;
-            match replies.pop().ok_or_else(moved)? {
+            match router.call(call).await? {
                 (call, Err(TableError::NoQuorum(_))) if node.is_some() => {
                     Ok((call.holder(), Reply::NoSession))
                 }
