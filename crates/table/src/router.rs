@@ -5,7 +5,7 @@
 //! partition. The router tries each call on the replicas of its partition, and repeats it while the rows move.
 //!
 //! Invariants: a write is repeated only after a rejection, which means that it had no effect. No attempt
-//! starts after the request's deadline.
+//! starts after the request's deadline. A running attempt is interrupted only by [`Router::limit_wait`].
 
 mod call;
 mod destination;
@@ -16,9 +16,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use mnemon_store::StoreError;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 pub use call::{Attempting, Call, Outcome, Rejected};
 pub use destination::{Address, Destination, Location};
@@ -102,9 +103,31 @@ impl Router {
         self.transport.get()?.upgrade()
     }
 
+    fn quorum_wait(&self) -> Duration {
+        self.transport().map_or(Duration::ZERO, |transport| transport.quorum_wait())
+    }
+
     fn deadline(&self, began: Instant) -> Deadline {
-        let quorum_wait = self.transport().map_or(Duration::ZERO, |transport| transport.quorum_wait());
+        let quorum_wait = self.quorum_wait();
         Deadline { quorum: began + quorum_wait, last: began + quorum_wait.max(MOVE_WAIT) }
+    }
+
+    /// Limits the time that this node spends on plain reads and writes that another node has forwarded.
+    ///
+    /// A replica times out its own requests, but not while its thread is blocked on a stalled disk. The node's
+    /// links stay up in that case, so the caller would keep waiting. The limit exceeds the replica's timeout,
+    /// whose error is more precise. It is applied here because the caller cannot distinguish a stalled replica
+    /// from a large reply on a slow link.
+    ///
+    /// # Errors
+    /// `OutcomeUnknown` if `work` has not finished in time.
+    pub fn limit_wait<F: Future>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Result<F::Output, TableError>> + use<F> {
+        let quorum_wait = self.quorum_wait();
+        let limit = quorum_wait + quorum_wait.max(MOVE_WAIT);
+        timeout(limit, work).map(move |result| result.map_err(|_| stalled(limit)))
     }
 
     /// The node on which a call for a group is tried first, unless that is this node or none is reachable.
@@ -300,6 +323,14 @@ impl Router {
             C::failed(cause.map_or(StoreError::Closed, StoreError::NoQuorum).into())
         })
     }
+}
+
+fn stalled(limit: Duration) -> TableError {
+    let cause = format!(
+        "the node that has the table did not finish the request within {} s; check its disk and its load",
+        limit.as_secs()
+    );
+    StoreError::OutcomeUnknown(cause).into()
 }
 
 impl std::fmt::Debug for Router {

@@ -9,7 +9,7 @@ use super::call::CommandCall;
 use super::outbox::CALLS_MAX;
 use super::{tables_to_reach, wire};
 use crate::answer::Answer;
-use crate::command::{Command, START_IDS, find};
+use crate::command::{Command, Run, START_IDS, find, flag};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::Args;
@@ -25,8 +25,30 @@ impl Host {
     /// Returns `None`, without running anything, if the request is malformed.
     pub async fn serve_commands(self: Arc<Self>, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         let calls = wire::decode_calls(&self, request)?;
+        let answers = if calls.iter().all(|(call, _)| is_plain(call)) {
+            let served = self.catalog.router().limit_wait(self.run_calls(&calls)).await;
+            served.unwrap_or_else(|cause| calls.iter().map(|_| Some(Answer::refused(&cause))).collect())
+        } else {
+            self.run_calls(&calls).await
+        };
+        let (mut message, mut scratch) = (Vec::new(), Vec::new());
+        let limit = max_bytes.saturating_sub(ERRORS_BYTES);
+        for (answer, (call, _)) in answers.into_iter().zip(&calls) {
+            let (start, version) = (message.len(), call.caller.version);
+            wire::append_reply(&mut message, answer.as_ref(), version, &mut scratch);
+            if message.len() > limit {
+                let error = too_large(call, message.len() - start, limit);
+                message.truncate(start);
+                wire::append_reply(&mut message, Some(&error), version, &mut scratch);
+            }
+        }
+        Some(message)
+    }
+
+    /// Returns each call's reply, or `None` if this node has no replica for it.
+    async fn run_calls(self: &Arc<Self>, calls: &[(CommandCall, u32)]) -> Vec<Option<Answer>> {
         // The calls arrived together, so they can share a session and its read barriers.
-        let mut session = Session::serving(&self);
+        let mut session = Session::serving(self);
         let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());
         let mut admitted = Vec::new();
         for (index, (call, _)) in calls.iter().enumerate() {
@@ -50,18 +72,7 @@ impl Host {
         for (index, answer) in join_all(pending).await {
             answers[index] = Some(answer);
         }
-        let (mut message, mut scratch) = (Vec::new(), Vec::new());
-        let limit = max_bytes.saturating_sub(ERRORS_BYTES);
-        for (answer, (call, _)) in answers.into_iter().zip(&calls) {
-            let (start, version) = (message.len(), call.caller.version);
-            wire::append_reply(&mut message, answer.as_ref(), version, &mut scratch);
-            if message.len() > limit {
-                let error = too_large(call, message.len() - start, limit);
-                message.truncate(start);
-                wire::append_reply(&mut message, Some(&error), version, &mut scratch);
-            }
-        }
-        Some(message)
+        answers
     }
 
     /// This node's replica for each call, if it has one.
@@ -75,6 +86,15 @@ impl Host {
         }
         tables
     }
+}
+
+/// Whether a call only reads and writes given keys. Scripts, transactions, scans and schema changes may take long.
+fn is_plain(call: &CommandCall) -> bool {
+    call.commands.iter().all(|args| find(args.as_args().name()).is_some_and(is_plain_command))
+}
+
+fn is_plain_command(command: &Command) -> bool {
+    matches!(command.run, Run::Data(_)) && (command.has_keys() || command.has(flag::FAST))
 }
 
 /// The error for a reply that does not fit in its message. If it would fit in a separate one, a read is repeated.
@@ -158,4 +178,19 @@ fn has_all_tables(call: &CommandCall, session: &Session, command: &Command, args
     tables_to_reach(command, args, session.planned_database()).iter().all(|table| {
         catalog.remote_group(table).is_none() && catalog.group_of(table) == catalog.group_of(call.to.name())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_that_may_take_long_have_no_wait_limit() {
+        for name in ["get", "set", "del", "hgetall", "t.read", "t.write"] {
+            assert!(is_plain_command(find(name.as_bytes()).unwrap()), "{name}");
+        }
+        for name in ["eval", "exec", "sort", "keys", "flushdb", "t.clear", "t.create"] {
+            assert!(!is_plain_command(find(name.as_bytes()).unwrap()), "{name}");
+        }
+    }
 }

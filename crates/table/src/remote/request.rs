@@ -168,6 +168,11 @@ impl Request {
         }
     }
 
+    /// Whether the request is a plain read or write, which waits only for its replica.
+    pub(super) fn is_plain(&self) -> bool {
+        matches!(self, Self::Size | Self::Info | Self::Read(_) | Self::Write(_) | Self::Commit(_))
+    }
+
     /// Whether the request or its reply is meaningless if the caller has an outdated schema.
     pub(super) fn uses_schema(&self) -> bool {
         !matches!(

@@ -19,6 +19,10 @@ impl Catalog {
     pub async fn serve(&self, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
         let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
         let reply = match self.admit(&envelope.address.to, envelope.address.group) {
+            Some(table) if envelope.request.is_plain() => {
+                let served = self.router().limit_wait(table.serve(envelope.schema, &envelope.request)).await;
+                served.unwrap_or_else(Err)
+            }
             Some(table) => table.serve(envelope.schema, &envelope.request).await,
             // The session has ended with its replica. Without a reply, the caller would wait for this node.
             None if envelope.is_in_session => Ok(Reply::NoSession),

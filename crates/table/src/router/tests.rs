@@ -138,6 +138,17 @@ async fn one_deadline_covers_all_layouts_and_retries() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_stalled_replica_fails_a_forwarded_request_after_its_own_timeout() {
+    let (router, transport) = (Router::default(), Arc::new(TwoReplicas) as Arc<dyn Transport>);
+    assert!(router.transport.set(Arc::downgrade(&transport)).is_ok());
+    router.limit_wait(sleep(QUORUM_WAIT * 2)).await.unwrap();
+    let started = Instant::now();
+    let error = router.limit_wait(std::future::pending::<()>()).await.unwrap_err();
+    assert_eq!(Outcome::of(&error), Outcome::Unknown);
+    assert!(started.elapsed().abs_diff(QUORUM_WAIT + MOVE_WAIT) <= PAUSES[0]);
+}
+
 #[tokio::test]
 async fn a_call_in_a_session_is_sent_only_to_its_holder() {
     let catalog = Catalog::local(Box::new(mnemon_store::SystemClock));
