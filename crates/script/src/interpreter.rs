@@ -176,6 +176,7 @@ impl Interpreter {
         self.signals.begin(within);
         let result =
             lend(&self.running, calls, words, self.random, || self.run.call::<(bool, mlua::Value)>(function));
+        let is_out_of_memory = native::take_out_of_memory(&self.lua);
         if let Some(stop) = self.signals.stopped() {
             let panic = self.running.lock().panic.take();
             return panic.map_or(Err(ScriptError::Stopped(stop)), |panic| resume_unwind(panic));
@@ -184,6 +185,7 @@ impl Interpreter {
             (true, mlua::Value::Integer(number)) => return Ok(Value::Int(number)),
             (true, value) => Value::from_lua(&value, self.running.lock().version, &self.signals)
                 .map_err(|cause| ScriptError::Raised(cause.into_bytes())),
+            (false, _) if is_out_of_memory => Err(ScriptError::Memory),
             (false, raised) => Err(raised_error(&raised, script)),
         };
         self.signals.stopped().map_or(answer, |stop| Err(ScriptError::Stopped(stop)))
@@ -198,9 +200,6 @@ fn raised_error(raised: &mlua::Value, script: &Script) -> ScriptError {
     };
     let text =
         raised.raw_get::<mlua::LuaString>("err").map(|text| text.as_bytes().to_vec()).unwrap_or_default();
-    if text.ends_with(native::NO_MEMORY.as_bytes()) {
-        return ScriptError::Memory;
-    }
     let only_line = (!script.text().contains(&b'\n')).then_some(1);
     let line = raised.raw_get::<Option<usize>>("line").ok().flatten().or(only_line);
     let line = line.map_or(String::new(), |line| format!(":{line}"));

@@ -27,6 +27,20 @@ pub(crate) type Answer = (bool, Value);
 /// A success flag, a list of results or an error message, and the number of results.
 pub(crate) type Answers = (bool, Value, usize);
 
+/// Present in the interpreter's application data while an error from [`out_of_memory`] is uncaught.
+struct OutOfMemory;
+
+/// Records that the script has exceeded its memory limit, and returns the error to raise.
+pub(crate) fn out_of_memory(lua: &Lua) -> &'static str {
+    lua.set_app_data(OutOfMemory);
+    NO_MEMORY
+}
+
+/// Clears the record of [`out_of_memory`], and returns whether it was set.
+pub(crate) fn take_out_of_memory(lua: &Lua) -> bool {
+    lua.remove_app_data::<OutOfMemory>().is_some()
+}
+
 pub(crate) fn success(lua: &Lua, result: impl IntoLua) -> mlua::Result<Answer> {
     Ok((true, result.into_lua(lua)?))
 }
@@ -119,7 +133,7 @@ pub(crate) fn stoppable<A: FromLuaMulti, R: IntoLua>(
 
 /// Converts bytes to a Lua string.
 pub(crate) fn string(lua: &Lua, bytes: &[u8]) -> Result<mlua::LuaString, String> {
-    lua.create_string(bytes).map_err(|_| NO_MEMORY.to_owned())
+    lua.create_string(bytes).map_err(|_| out_of_memory(lua).to_owned())
 }
 
 /// The table of all native functions. `memory` is the interpreter's memory limit in bytes.
@@ -137,6 +151,8 @@ pub(crate) fn table(
     native.set("version_number", VERSION.1)?;
     let own = signals.clone();
     native.set("is_stopped", lua.create_function(move |_, ()| Ok(own.check_stop().is_some()))?)?;
+    native.set("out_of_memory", lua.create_function(|lua, ()| Ok(out_of_memory(lua)))?)?;
+    native.set("take_out_of_memory", lua.create_function(|lua, ()| Ok(take_out_of_memory(lua)))?)?;
     native.set("line", lua.create_function(|lua, ()| Ok(line(lua)))?)?;
     native.set(
         "sha1hex",

@@ -25,8 +25,12 @@ end
 
 -- Passes on the results of a protected call, but raises an error if the call failed and the script must stop.
 local function stopped(ok, ...)
-    if not ok and native.is_stopped() then
-        error('the script was stopped', 0)
+    if not ok then
+        if native.is_stopped() then
+            error('the script was stopped', 0)
+        end
+        -- The script has caught the error, so a later one has a different cause.
+        native.take_out_of_memory()
     end
     return ok, ...
 end

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use mlua::{FromLuaMulti, IntoLuaMulti, Lua, LuaString, MultiValue, Table, Value};
 
-use crate::native::NO_MEMORY;
+use crate::native::out_of_memory;
 use crate::pattern::{Capture, Matcher, is_plain};
 use crate::signals::{Signals, StopCheck};
 
@@ -72,7 +72,7 @@ impl Search<'_> {
     }
 
     fn string(&self, bytes: &[u8]) -> Result<Value, &'static str> {
-        self.lua.create_string(bytes).map(Value::String).map_err(|_| NO_MEMORY)
+        self.lua.create_string(bytes).map(Value::String).map_err(|_| out_of_memory(self.lua))
     }
 
     fn with_captures(
@@ -126,7 +126,7 @@ impl Search<'_> {
         let mut out = Vec::new();
         let mut append = |bytes: &[u8]| {
             if out.len() + bytes.len() > longest {
-                return Err(NO_MEMORY);
+                return Err(out_of_memory(self.lua));
             }
             out.extend_from_slice(bytes);
             self.stop.count(bytes.len() + 1)

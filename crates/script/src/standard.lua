@@ -190,7 +190,7 @@ function string.rep(text, count)
         return ''
     end
     if #text * count > native.memory or not is_int(count) then
-        error('not enough memory', 0)
+        error(native.out_of_memory(), 0)
     end
     return poll_if_long(rep(text, count))
 end

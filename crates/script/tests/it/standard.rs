@@ -129,6 +129,13 @@ fn replacing_stays_within_the_memory_limit() {
 }
 
 #[test]
+fn only_an_uncaught_allocation_failure_is_a_memory_error() {
+    assert_eq!(run("local s = ('x'):rep(2^30)"), Err(ScriptError::Memory));
+    assert!(raised("error('not enough memory')").ends_with("not enough memory"));
+    assert!(raised("pcall(string.rep, 'x', 2^30) error('other')").ends_with("other"));
+}
+
+#[test]
 fn endless_recursion_through_a_library_is_an_error() {
     for call in
         ["string.gsub('a', '.', f)", "table.sort({1, 2}, f)", "table.foreach({1}, f)", "coroutine.wrap(f)()"]
