@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use mnemon_http::api::Failure;
 use mnemon_node::NodeError;
 
 /// A fatal error. Each message is one line.
@@ -107,6 +108,9 @@ pub(crate) enum CliError {
     /// The request was rejected.
     #[error("{0}")]
     Refused(String),
+    /// The node's HTTP API returned an error.
+    #[error("{} {}", .0.error, .0.message)]
+    Api(Failure),
     /// The node did not start.
     #[error(transparent)]
     Node(#[from] NodeError),
@@ -132,7 +136,7 @@ impl CliError {
     /// The exit status: 2 for errors that the user can fix on the command line, otherwise 1.
     pub(crate) fn status(&self) -> ExitCode {
         ExitCode::from(match self {
-            Self::Io { .. } | Self::System(_) | Self::Refused(_) => 1,
+            Self::Io { .. } | Self::System(_) | Self::Refused(_) | Self::Api(_) => 1,
             _ => 2,
         })
     }

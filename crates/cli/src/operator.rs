@@ -173,7 +173,7 @@ impl Target {
     /// Decodes a JSON response.
     ///
     /// # Errors
-    /// `Refused` with the node's error.
+    /// `Api` with the node's error; `Refused` if the response is invalid.
     pub(crate) fn decode_response<T: DeserializeOwned>(&self, said: &HttpReply) -> Result<T, CliError> {
         if !matches!(said.status, 200 | 202) {
             return Err(self.refusal(said));
@@ -187,16 +187,19 @@ impl Target {
     }
 
     fn refusal(&self, said: &HttpReply) -> CliError {
-        CliError::Refused(match serde_json::from_str::<Failure>(&said.text) {
+        match serde_json::from_str::<Failure>(&said.text) {
             // The node's message is written for HTTP clients, so replace it.
             Ok(failure) if failure.error == "NOAUTH" && self.password.is_none() => {
-                "NOAUTH the node requires a password: set MNEMON_PASSWORD or pass --password".to_owned()
+                let message = "the node requires a password: set MNEMON_PASSWORD or pass --password";
+                CliError::Api(Failure { error: failure.error, message: message.to_owned() })
             }
-            Ok(failure) => format!("{} {}", failure.error, failure.message),
-            Err(_) => {
-                format!("{} returned HTTP status {}; is it a Mnemon node?", self.url(), said.status)
-            }
-        })
+            Ok(failure) => CliError::Api(failure),
+            Err(_) => CliError::Refused(format!(
+                "{} returned HTTP status {}; is it a Mnemon node?",
+                self.url(),
+                said.status
+            )),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_http::api::{Failure, LetGo, Status};
+use mnemon_http::api::{ErrorCode, Failure, LetGo, Status};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -44,8 +44,9 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
     let mut last_message = String::new();
     loop {
         let said = target.post("/api/v1/leave", b"{}")?;
-        let Some(moving) =
-            serde_json::from_str::<Failure>(&said.text).ok().filter(|refused| refused.error == "MOVING")
+        let Some(moving) = serde_json::from_str::<Failure>(&said.text)
+            .ok()
+            .filter(|refused| refused.code() == Some(ErrorCode::Moving))
         else {
             return target.decode_response(&said);
         };
@@ -64,7 +65,7 @@ fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, NotLeaving>, Cl
     // cannot serve them.
     let mut stop_delay_s = std::env::var("MNEMON_STOP_DELAY").ok().and_then(|seconds| seconds.parse().ok());
     let passes = |cause: &CliError| match cause {
-        CliError::Refused(cause) => ["JOINING", "NOQUORUM"].iter().any(|code| cause.starts_with(code)),
+        CliError::Api(failure) => matches!(failure.code(), Some(ErrorCode::Joining | ErrorCode::NoQuorum)),
         CliError::Unreachable { .. } => true,
         _ => false,
     };

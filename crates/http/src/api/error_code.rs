@@ -20,6 +20,10 @@ pub enum ErrorCode {
     NoChange,
     /// The node is still moving its tables to other nodes.
     Moving,
+    /// The node is still joining its cluster.
+    Joining,
+    /// Too few nodes are reachable.
+    NoQuorum,
     /// The node did not reply.
     Unreachable,
     /// The request failed for another reason.
@@ -27,7 +31,7 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::BadQuery,
         Self::NoSeries,
         Self::NoHistory,
@@ -35,6 +39,8 @@ impl ErrorCode {
         Self::NoProcess,
         Self::NoChange,
         Self::Moving,
+        Self::Joining,
+        Self::NoQuorum,
         Self::Unreachable,
         Self::Internal,
     ];
@@ -50,6 +56,8 @@ impl ErrorCode {
             Self::NoProcess => "NOPROCESS",
             Self::NoChange => "NOCHANGE",
             Self::Moving => "MOVING",
+            Self::Joining => "JOINING",
+            Self::NoQuorum => "NOQUORUM",
             Self::Unreachable => "UNREACHABLE",
             Self::Internal => "ERR",
         }
