@@ -18,8 +18,8 @@ mod tree;
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{
-    Audit, BackupStatus, Cancelled, Change, Changes, Client, Clients, Disc, LetGo, Nodes, Placement, Splits,
-    Status, Table, TableSummary, Tables, Tree,
+    Audit, BackupStatus, Cancelled, Change, Changes, Client, Clients, ClusterTables, Disc, LetGo, Nodes,
+    Placement, Splits, Status, Table, TableSummary, Tree,
 };
 use serde::Serialize;
 
@@ -208,11 +208,13 @@ fn show<T: Serialize>(form: OutputFormat, value: &T, as_table: impl Fn(&T) -> St
     }
 }
 
+/// The whole tables that the node serves, wherever their rows are.
 fn all_tables(target: &Target) -> Result<Vec<TableSummary>, CliError> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
-        let page: Tables = target.read(&format!("/api/v1/tables?after={}", percent_encode(&after)))?;
-        all.extend(page.tables);
+        let page: ClusterTables =
+            target.read(&format!("/api/v1/cluster/tables?after={}", percent_encode(&after)))?;
+        all.extend(page.tables.into_iter().filter(|found| !found.is_foreign).map(|found| found.summary));
         match page.next {
             // Stop if the cursor does not advance, which would otherwise loop forever.
             Some(next) if next > after => after = next,

@@ -76,14 +76,12 @@ pub(crate) async fn tables(
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    let page = match show::Page::read(&query.unwrap_or_default()) {
-        Ok(page) => page,
-        Err(refused) => return refused.into_response(),
-    };
-    let are_all_here = shared.node.catalog().remote_tables().is_empty();
-    let reports = if are_all_here { Reports::default() } else { Reports::gather(&shared.node, "").await };
-    run_blocking(shared.node, move |node| json(StatusCode::OK, &show::tables(node, &caller, &page, &reports)))
-        .await
+    let query = query.unwrap_or_default();
+    run_blocking(shared.node, move |node| match show::tables(node, &caller, &query) {
+        Ok(tables) => json(StatusCode::OK, &tables),
+        Err(refused) => refused.into_response(),
+    })
+    .await
 }
 
 pub(crate) async fn table(
@@ -110,8 +108,9 @@ pub(crate) async fn table(
 }
 
 pub(crate) fn no_table(name: &str) -> Response {
-    let message =
-        format!("there is no table {name:?}; `mnemon ctl tables` and GET /api/v1/tables list the tables");
+    let message = format!(
+        "there is no table {name:?}; `mnemon ctl tables` and GET /api/v1/cluster/tables list the tables"
+    );
     json(StatusCode::NOT_FOUND, &Failure { error: "NOTABLE".to_owned(), message })
 }
 

@@ -1,7 +1,6 @@
 //! Converts the node's state to the types of [`crate::api`].
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
@@ -11,7 +10,6 @@ use mnemon_table::{Catalog, Partitioned, Table, TableInfo, database_number};
 
 use crate::access::Caller;
 use crate::api;
-use crate::cluster_tables::Reports;
 use crate::guard::Refused;
 use crate::monitored_node::{DiscStatistics, MonitoredNode, Weight};
 use crate::role::Role;
@@ -92,31 +90,20 @@ fn disc(facts: DiscStatistics) -> api::Disc {
     }
 }
 
-/// `/api/v1/tables`: a page of the tables that the caller may read. `reports` has the sizes of the remote and
-/// partitioned ones.
-pub(crate) fn tables(
-    node: &dyn MonitoredNode,
-    caller: &Caller,
-    page: &Page,
-    reports: &Reports,
-) -> api::Tables {
-    let catalog = node.catalog();
-    // Remote tables are listed twice, so that a table is not missed while it moves to or from this node.
-    let mut tables: BTreeMap<_, _> = catalog.remote_tables().into_iter().map(|name| (name, None)).collect();
-    tables.extend(catalog.tables_here().into_iter().map(|table| (table.name(), Some(table))));
-    tables.extend(catalog.remote_tables().into_iter().map(|name| (name, None)));
-    let mut rest = tables.into_iter().filter(|(name, _)| {
-        page.after.as_ref().is_none_or(|after| name > after)
-            && !catalog.is_partition(name)
-            && node.may_read(&caller.user, name)
-    });
-    let summarize = |(name, here): (String, Option<Arc<Table>>)| match here {
-        Some(table) => summary(&table),
-        None => reports.sum(catalog, &name).summary,
-    };
-    let tables: Vec<_> = rest.by_ref().take(page.limit).map(summarize).collect();
-    let next = rest.next().and(tables.last()).map(|table| table.name.clone());
-    api::Tables { tables, next }
+/// `/api/v1/tables`: a page of this node's tables, replicas and partitions that the caller may read.
+///
+/// # Errors
+/// 400.
+pub(crate) fn tables(node: &dyn MonitoredNode, caller: &Caller, query: &str) -> Result<api::Tables, Refused> {
+    let page = Page::read(query)?;
+    let mut tables = node.catalog().tables_here();
+    tables.retain(|table| node.may_read(&caller.user, &table.name()));
+    tables.sort_by_key(|table| table.name());
+    let from = page.after.map_or(0, |after| tables.partition_point(|table| table.name() <= after));
+    let rest = tables.get(from..).unwrap_or_default();
+    let shown = rest.get(..page.limit).unwrap_or(rest);
+    let next = if shown.len() < rest.len() { shown.last().map(|table| table.name()) } else { None };
+    Ok(api::Tables { tables: shown.iter().map(|table| summary(table)).collect(), next })
 }
 
 /// `/api/v1/tables/NAME`, for a table with a local replica. The result is partial if the replica has just been

@@ -300,9 +300,16 @@ fn any_node_shows_the_tables_versions_and_links_of_the_whole_cluster() {
         let filled = list(node, "cluster/tables", "tables").into_iter().filter(|of| of["rows"] != 0);
         filled.map(|of| json!([of["name"], of["rows"], of["is_foreign"]])).collect::<Value>() == expected
     });
-    // The node's own list has whole tables too, but no partitions and no local tables of other nodes.
+    // The node's own list has only the replicas and partitions that it stores.
+    let own = list(node, "tables", "tables");
+    let own: Vec<&str> = own.iter().filter_map(|of| of["name"].as_str()).collect();
+    assert!(own.contains(&"all") && own.iter().any(|name| name.starts_with("part~")), "{own:?}");
+    assert!(!own.contains(&"far") && !own.contains(&"part"), "{own:?}");
+    // `ctl tables` lists whole tables, but no partitions and no local tables of other nodes.
     wait_until(|| {
-        let filled = list(node, "tables", "tables").into_iter().filter(|of| of["rows"] != 0);
+        let listed = finished(binary().args(["ctl", "tables", "-o", "json", "--connect", &node.http()]));
+        let listed: Vec<Value> = serde_json::from_slice(&listed.stdout).unwrap();
+        let filled = listed.into_iter().filter(|of| of["rows"] != 0);
         filled.map(|of| json!([of["name"], of["rows"]])).collect::<Value>()
             == json!([["all", 20], ["db1", 20], ["far", 20], ["part", 20]])
     });

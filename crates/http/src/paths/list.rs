@@ -120,7 +120,7 @@ fn console_routes() -> Vec<Entry> {
 fn table_routes() -> Vec<Entry> {
     vec![
         show("/api/v1/tables", Viewer, route::tables)
-            .with_summary("The tables that the node serves and their sizes, wherever their rows are.")
+            .with_summary("The tables, replicas and partitions on the node, and their sizes.")
             .query(&[LIMIT, AFTER])
             .answers::<api::Tables>(),
         show("/api/v1/tables/{name}", Viewer, route::table)
