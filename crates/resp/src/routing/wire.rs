@@ -41,7 +41,7 @@ enum ReplyImage<'a> {
 
 fn append(message: &mut Vec<u8>, value: &impl Serialize) {
     // Encoding strings, numbers and bytes cannot fail.
-    *message = postcard::to_extend(value, std::mem::take(message)).unwrap_or_default();
+    drop(postcard::to_io(value, message));
 }
 
 pub(super) fn append_call(

@@ -116,15 +116,29 @@ async fn transaction(site: &Site<'_>, table: &Table<Row>) -> Checked {
 }
 
 async fn subscription(site: &Site<'_>, table: &Table<Row>) -> Checked {
+    // On an eventual table, a write that is concurrent with the preceding clear may lose to it.
+    let (other, marker) = (site.other_node.table(site.table)?, row(4, "marker", 0));
+    table.write(&marker).await?;
+    let arrived = async {
+        while other.read(&4).await?.as_ref() != Some(&marker) {
+            tokio::task::yield_now().await;
+        }
+        Ok::<_, Error>(())
+    };
+    same(tokio::time::timeout(DEADLINE, arrived).await.ok().transpose()?, Some(()))?;
     let mut events = table.subscribe()?;
     if table.untyped().is_remote() {
         // This event marks the start of the subscription.
         same(events.recv().await?, Some(Event::Lagged))?;
     }
-    site.other_node.table(site.table)?.write(&row(4, "Eve", 40)).await?;
-    match tokio::time::timeout(DEADLINE, events.recv()).await {
-        Ok(Ok(Some(Event::Written { new, .. }))) => same(new, row(4, "Eve", 40)),
-        other => Err(Failed(Deviation::Wrong(format!("{other:?} instead of a write")))),
+    other.write(&row(4, "Eve", 40)).await?;
+    loop {
+        match tokio::time::timeout(DEADLINE, events.recv()).await {
+            // The subscribed replica may be a third one.
+            Ok(Ok(Some(Event::Written { new, .. }))) if new == marker => {}
+            Ok(Ok(Some(Event::Written { new, .. }))) => return same(new, row(4, "Eve", 40)),
+            other => return Err(Failed(Deviation::Wrong(format!("{other:?} instead of a write")))),
+        }
     }
 }
 
