@@ -465,7 +465,7 @@ fn one_of_two_voters_goes_on_alone_and_has_all_that_was_acknowledged() {
 #[test]
 fn nothing_acknowledged_is_lost_or_done_twice_whatever_crashes() {
     let seed = Seed::of("nothing_acknowledged_is_lost_or_done_twice_whatever_crashes");
-    let cases = u64::from(mnemon_sim::cases(scaled(3, 10)));
+    let cases = u64::from(mnemon_sim::cases(scaled(1, 10)));
     let (mut last_member, mut leases, mut acknowledged, mut changes) = (None, 0, 0, 0);
     // Run seeds until every kind of event has occurred.
     for number in 0..20 * cases.max(10) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use mnemon_disc::testing::{Fate, Fault, FaultyDisc, MemoryTrees};
+use mnemon_sim::scaled;
 use mnemon_store::Durability;
 use mnemon_table::schema::{AttributeType, Schema, Storage};
 use mnemon_table::{Detail, Event, Reshape, Table, TableError, TransactionOptions};
@@ -174,16 +175,21 @@ async fn cut(change: Change, stop: Stop, ends: &mut [u32; 2]) -> (u64, u64) {
     (disc.steps() - disc_steps, trees.steps() - trees_steps)
 }
 
+/// The steps at which the power fails. A short run takes the first, the last and every fourth.
+fn cut_points(steps: u64) -> impl Iterator<Item = u64> {
+    (0..steps).step_by(scaled(4, 1)).filter(move |step| step + 1 < steps).chain(steps.checked_sub(1))
+}
+
 #[tokio::test]
 async fn a_power_cut_at_any_step_leaves_the_old_or_the_new_table() {
     for change in CHANGES {
         let mut ends = [0, 0];
         let (disc_steps, trees_steps) = cut(change, Stop::None, &mut ends).await;
         assert!(disc_steps > 5, "{change:?}: {disc_steps} steps");
-        for step in 0..disc_steps {
+        for step in cut_points(disc_steps) {
             cut(change, Stop::Disc(step), &mut ends).await;
         }
-        for step in 0..trees_steps {
+        for step in cut_points(trees_steps) {
             cut(change, Stop::Trees(step), &mut ends).await;
         }
         println!("{change:?}: {disc_steps} steps of the disc, {trees_steps} of the trees, ends {ends:?}");

@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use mnemon_script::{Calls, Interpreter, Limits, Script, ScriptError, Stop, Value, Words};
+use mnemon_sim::scaled;
 
 /// A server with `SET`, `GET` and `INCR`.
 #[derive(Default)]
@@ -264,12 +265,16 @@ fn a_script_cannot_catch_its_timeout() {
 
 #[test]
 fn a_script_takes_no_more_memory_than_it_may() {
+    // The last script catches memory errors, so it may run until the time limit.
+    let (memory, limit) = (scaled(4 << 20, 32 << 20), Duration::from_secs(scaled(3, 10)));
     for script in [
         "return #string.rep('x', 2^30)",
         "local t = {} while true do t[#t + 1] = ('x'):rep(1000) .. #t end",
         "local t = {} while true do pcall(function() while true do t[#t + 1] = ('x'):rep(1000) .. #t end end) end",
     ] {
-        let answer = run(script);
+        let mut interpreter = Interpreter::new(Limits { memory }).unwrap();
+        let parsed = Script::new(script.as_bytes()).unwrap();
+        let answer = interpreter.run_within(&parsed, (&[b"k"], &[b"1", b"2"]), limit, &mut Server::default());
         assert!(
             matches!(answer, Err(ScriptError::Memory | ScriptError::Stopped(Stop::TimedOut))),
             "{script}: {answer:?}"

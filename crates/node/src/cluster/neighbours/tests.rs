@@ -85,7 +85,7 @@ impl TestCluster {
 async fn idle_traffic_is_constant_and_all_nodes_detect_a_stopped_node() {
     rlimit::increase_nofile_limit(4_000).unwrap();
     let mut measured = Vec::new();
-    for count in [10, 30, 100] {
+    for count in mnemon_sim::scaled(vec![10, 30], vec![10, 30, 100]) {
         let mut crowd = TestCluster::start(count).await;
         crowd.until("all have their neighbours", |peers| peers.links().connected().len() == 6).await;
         measured.push((count, crowd.traffic().await));
