@@ -1,7 +1,7 @@
 //! The cluster settings of a node.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -89,6 +89,24 @@ pub(crate) struct ClusterFlags {
     #[arg(long, env = "MNEMON_SECRET_FILE", value_name = "FILE", conflicts_with = "secret")]
     secret_file: Option<PathBuf>,
 
+    /// Second secret that this node accepts from other nodes during a rotation.
+    #[arg(long, env = "MNEMON_ACCEPTED_SECRET", value_name = "SECRET", hide_env_values = true)]
+    accepted_secret: Option<String>,
+
+    /// File that contains the accepted secret; an empty file means none.
+    #[arg(
+        long,
+        env = "MNEMON_ACCEPTED_SECRET_FILE",
+        value_name = "FILE",
+        conflicts_with = "accepted_secret"
+    )]
+    accepted_secret_file: Option<PathBuf>,
+
+    /// Secret from which the order of keys in scans is derived; set it to the original secret before a
+    /// rotation [default: the secret].
+    #[arg(long, env = "MNEMON_KEY_ORDER_SECRET", value_name = "SECRET", hide_env_values = true)]
+    key_order_secret: Option<String>,
+
     /// Allows operators to cut this node off from other nodes; used by `mnemon lab`.
     #[arg(long, env = "MNEMON_LAB", requires = "cluster")]
     lab: bool,
@@ -104,6 +122,13 @@ fn discovery(text: &str) -> Result<String, String> {
         _ if text == "multicast" || text.starts_with("multicast:") => Ok(text.to_owned()),
         _ => Err("expected dns:HOST:PORT, file:PATH or multicast".to_owned()),
     }
+}
+
+/// Reads the file that the flag `flag` names, if it was given.
+fn read_secret(flag: &str, path: Option<&Path>) -> Result<Option<String>, CliError> {
+    let Some(path) = path else { return Ok(None) };
+    let text = std::fs::read_to_string(path);
+    text.map(Some).map_err(|cause| CliError::Usage(format!("cannot read {flag} {}: {cause}", path.display())))
 }
 
 impl ClusterFlags {
@@ -152,12 +177,14 @@ impl ClusterFlags {
         if let Some(zone) = &self.zone {
             node = node.zone(zone);
         }
-        let from_file = self.secret_file.as_ref().map(|path| {
-            std::fs::read_to_string(path).map_err(|cause| {
-                CliError::Usage(format!("cannot read --secret-file {}: {cause}", path.display()))
-            })
-        });
-        Ok(match (&self.secret, from_file.transpose()?) {
+        let accepted = read_secret("--accepted-secret-file", self.accepted_secret_file.as_deref())?;
+        if let Some(secret) = self.accepted_secret.as_ref().or(accepted.as_ref()) {
+            node = node.accepted_secret(secret);
+        }
+        if let Some(secret) = &self.key_order_secret {
+            node = node.key_order_secret(secret);
+        }
+        Ok(match (&self.secret, read_secret("--secret-file", self.secret_file.as_deref())?) {
             (Some(secret), _) => node.secret(secret),
             (None, Some(secret)) => node.secret(secret),
             (None, None) => {

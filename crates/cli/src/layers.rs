@@ -217,7 +217,12 @@ fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, Resolv
         // Validate each entry separately, so that an error can name its line.
         let tried = single_flag_command(arg).try_get_matches_from(words.clone());
         if let Err(error) = tried {
-            return Err(refuse(crate::usage_errors::first_paragraph(&error)));
+            // Clap's message quotes the value, and a failed reload writes the message to the log.
+            let cause = match std::error::Error::source(&error) {
+                Some(cause) if arg.is_hide_env_values_set() => format!("{name}: {cause}"),
+                _ => crate::usage_errors::first_paragraph(&error),
+            };
+            return Err(refuse(cause));
         }
         entries.insert(name.to_owned(), Entry { line, words });
     }

@@ -29,12 +29,6 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
     // Install the handlers before printing the banner, so that a script can stop the node as soon as it sees it.
     let mut signals = Signals::new()?;
     let mut hangups = Hangups::new()?;
-    tokio::spawn(async move {
-        loop {
-            hangups.next().await;
-            reload(&relog);
-        }
-    });
     let endpoint = settings.fetch.endpoint()?;
     let node = descriptors::apply_limit(builder(&settings)?, &settings).load_in_background(true).logs(logs);
     let node =
@@ -74,6 +68,9 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
         }
     };
     let signal = tokio::select! {
+        // Handle a pending SIGHUP before a stop signal that followed it.
+        biased;
+        () = reload_on_hangups(&mut hangups, &node, &relog) => unreachable!("the loop does not end"),
         () = stopped => None,
         cause = node.failed() => {
             node.shutdown().await;
@@ -105,24 +102,30 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
     }
 }
 
+async fn reload_on_hangups(hangups: &mut Hangups, node: &Node, relog: &Reload) {
+    loop {
+        hangups.next().await;
+        match reload(node, relog) {
+            Ok(()) => tracing::info!(
+                "SIGHUP: reloaded the log level, users and secrets; other settings take effect at the next start"
+            ),
+            Err(cause) => tracing::error!(%cause, "SIGHUP: reload failed; the settings are unchanged"),
+        }
+    }
+}
+
 /// Reads the settings again and applies those that can change at run time. Certificates are not reloaded
 /// here, because the listeners detect changed files themselves.
-fn reload(relog: &Reload) {
+fn reload(node: &Node, relog: &Reload) -> Result<(), CliError> {
     let settings = match arguments::parse(std::env::args_os()) {
         Parsed::Serve(settings) => settings,
-        Parsed::Refused(cause) => {
-            tracing::error!(%cause, "SIGHUP: reload failed; the settings are unchanged");
-            return;
-        }
-        _ => return,
+        Parsed::Refused(cause) => return Err(cause),
+        _ => return Ok(()),
     };
-    match logging::filter(settings.log.as_deref()) {
-        Ok(filter) => {
-            relog(filter);
-            tracing::info!("SIGHUP: reloaded the log level; other settings take effect at the next start");
-        }
-        Err(cause) => tracing::error!(%cause, "SIGHUP: reload failed; the settings are unchanged"),
-    }
+    let filter = logging::filter(settings.log.as_deref())?;
+    node.reload(&builder(&settings)?)?;
+    relog(filter);
+    Ok(())
 }
 
 /// Creates a node builder from the settings.

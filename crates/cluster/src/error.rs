@@ -29,6 +29,9 @@ pub enum ClusterError {
     /// The secret is empty or only white space.
     #[error("the cluster's secret is empty; give all nodes the same long random secret")]
     EmptySecret,
+    /// A running node was asked to start or stop using a secret.
+    #[error("a running node can change its secret, but cannot add or remove it; restart all nodes instead")]
+    SecretAddedOrRemoved,
     /// The TLS certificate could not be generated at startup.
     #[error("cannot generate a certificate for connections between nodes: {cause}")]
     Certificate {

@@ -105,6 +105,22 @@ impl Links {
         }
     }
 
+    /// Replaces the secret for new connections. Open connections stay authenticated.
+    ///
+    /// # Errors
+    /// `EmptySecret`; `SecretAddedOrRemoved` unless the node has a secret both before and after, or never.
+    pub fn replace_secret(&self, new: Option<&Secret>) -> Result<(), ClusterError> {
+        match (&self.0.local.secret, new) {
+            (_, Some(new)) if new.is_empty() => Err(ClusterError::EmptySecret),
+            (Some(secret), Some(new)) => {
+                secret.replace(new);
+                Ok(())
+            }
+            (None, None) => Ok(()),
+            _ => Err(ClusterError::SecretAddedOrRemoved),
+        }
+    }
+
     /// Returns the bound address, including the port that the system chose.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {

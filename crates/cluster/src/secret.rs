@@ -4,15 +4,27 @@
 //! connection: the TLS exported keying material and both greetings, with their random nonces. This channel
 //! binding makes a proof invalid on any other connection. A man in the middle has a separate TLS session with
 //! each node, and so cannot relay it.
+//!
+//! During a rotation, a node signs with one secret and also accepts a second one. Two nodes can connect if
+//! each accepts the secret that the other signs with.
 
 use std::fmt;
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use ring::hmac;
 
-/// The secret shared by the nodes of a cluster.
+/// The secret shared by the nodes of a cluster. Clones share their keys, so
+/// [`Links::replace_secret`](crate::Links::replace_secret) also applies to multicast discovery.
 #[derive(Clone)]
-pub struct Secret {
-    key: hmac::Key,
+pub struct Secret(Arc<RwLock<Keys>>);
+
+#[derive(Clone)]
+struct Keys {
+    /// The key that this node signs with.
+    own: hmac::Key,
+    /// A second key whose signatures are valid.
+    accepted: Option<hmac::Key>,
     is_empty: bool,
 }
 
@@ -42,8 +54,22 @@ impl Secret {
     /// Anyone who can reach a node's port can test guesses, so use a long random secret.
     #[must_use]
     pub fn new(text: &str) -> Self {
-        let text = text.trim();
-        Self { key: hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()), is_empty: text.is_empty() }
+        Self::accepting(text, "")
+    }
+
+    /// Like [`Secret::new`], but also accepts nodes that prove the secret `accepted`, unless it is empty.
+    #[must_use]
+    pub fn accepting(text: &str, accepted: &str) -> Self {
+        let key = |text: &str| hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes());
+        let (text, accepted) = (text.trim(), accepted.trim());
+        let accepted = (!accepted.is_empty()).then(|| key(accepted));
+        Self(Arc::new(RwLock::new(Keys { own: key(text), accepted, is_empty: text.is_empty() })))
+    }
+
+    /// Replaces the keys of this secret and of its clones.
+    pub(crate) fn replace(&self, new: &Self) {
+        let keys = new.0.read().clone();
+        *self.0.write() = keys;
     }
 
     /// Generates the text of a new secret from 256 random bits.
@@ -64,28 +90,29 @@ impl Secret {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.is_empty
+        self.0.read().is_empty
     }
 
     pub(crate) fn sign(&self, bytes: &[u8]) -> hmac::Tag {
-        hmac::sign(&self.key, bytes)
+        hmac::sign(&self.0.read().own, bytes)
     }
 
-    /// Whether `tag` is a valid HMAC of `bytes` under this secret.
+    /// Whether `tag` is a valid HMAC of `bytes` under this secret or the accepted one.
     pub(crate) fn has_signed(&self, bytes: &[u8], tag: &[u8]) -> bool {
-        hmac::verify(&self.key, bytes, tag).is_ok()
+        let keys = self.0.read();
+        std::iter::once(&keys.own).chain(&keys.accepted).any(|key| hmac::verify(key, bytes, tag).is_ok())
     }
 
     pub(crate) fn prove(&self, side: Side, binding: &Binding<'_>) -> Proof {
-        let tag = hmac::sign(&self.key, &binding.bytes(side));
+        let tag = self.sign(&binding.bytes(side));
         let mut proof = Proof::default();
         proof.copy_from_slice(tag.as_ref());
         proof
     }
 
-    /// Whether `proof` shows that `side` has the same secret. The comparison takes constant time.
+    /// Whether `proof` shows that `side` has an accepted secret. Each comparison takes constant time.
     pub(crate) fn is_proved(&self, side: Side, binding: &Binding<'_>, proof: &Proof) -> bool {
-        hmac::verify(&self.key, &binding.bytes(side), proof).is_ok()
+        self.has_signed(&binding.bytes(side), proof)
     }
 }
 
@@ -127,6 +154,17 @@ mod tests {
         for other in others {
             assert!(!secret.is_proved(Side::Dialler, &other, &proof));
         }
+    }
+
+    #[test]
+    fn clones_accept_a_second_secret_until_it_is_removed() {
+        let secret = Secret::new("cobalt");
+        let clone = secret.clone();
+        let accepts = |text: &str| clone.has_signed(b"query", Secret::new(text).sign(b"query").as_ref());
+        secret.replace(&Secret::accepting("cobalt", "nickel\n"));
+        assert!(accepts("cobalt") && accepts("nickel") && !accepts("iron"));
+        secret.replace(&Secret::accepting("nickel", "\n"));
+        assert!(accepts("nickel") && !accepts("cobalt") && !accepts(""));
     }
 
     #[test]

@@ -74,6 +74,6 @@ async fn share_periodically(monitor: Weak<NodeMonitor>) {
         ticks.tick().await;
         let Some(monitor) = monitor.upgrade() else { return };
         let Some(cluster) = &monitor.cluster else { return };
-        cluster.share_alarms(&monitor.alarms, &mut heard).await;
+        cluster.share_alarms(&monitor.alarms, monitor.users_digest(), &mut heard).await;
     }
 }

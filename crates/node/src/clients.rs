@@ -69,6 +69,16 @@ impl Clients {
         &self.accounts
     }
 
+    /// Replaces the users. A password is never removed, because the listeners stay open at addresses that may
+    /// require one.
+    pub(crate) fn reload_users(&self, settings: &RespSettings) {
+        let password = settings.password.as_deref().filter(|password| !password.is_empty());
+        if password.is_none() && self.accounts.is_protected() {
+            tracing::warn!("the settings have no password; the current one remains until the node restarts");
+        }
+        self.accounts.reload_users(password, &settings.users);
+    }
+
     pub(crate) fn child(&self) -> Option<ChildSpec> {
         self.server().as_ref().map(Server::child)
     }

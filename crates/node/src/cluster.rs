@@ -36,6 +36,7 @@ mod ram_groups;
 mod read_hints;
 mod readiness;
 mod recovering;
+mod secrets;
 mod service;
 mod sightings;
 mod splits;
@@ -48,7 +49,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{Links, LinksConfig, NodeId, Secret};
+use mnemon_cluster::{Links, LinksConfig, NodeId};
 use mnemon_disc::volume;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
@@ -241,7 +242,7 @@ impl Cluster {
             .map_err(|stopped| NodeError::Data(stopped.to_string()))?
             .map_err(|cause| NodeError::Data(cause.to_string()))?;
         let node = NodeId(directory.node());
-        let secret = settings.secret.as_deref().map(Secret::new);
+        let secret = secrets::from_settings(&settings);
         let beacon = secret.clone().map(|secret| Beacon::new(listen, secret));
         let links = Links::bind(LinksConfig { listen, node, name: name.to_owned(), secret }).await?;
         let address = links.local_addr();

@@ -25,7 +25,7 @@ impl Rights for UserRights {
     }
 
     fn may_call(&self) -> bool {
-        self.user.is_some()
+        self.user.as_ref().is_some_and(|user| self.accounts.has_user(user))
     }
 
     fn has_memory(&self) -> bool {
@@ -66,5 +66,7 @@ mod tests {
         let nobody = rights(None);
         assert!(!nobody.may_read("users") && !nobody.may_write("users") && !nobody.may_call());
         assert!(rights(Some("default")).may_write("secrets"));
+        accounts.reload_users(None, &[]);
+        assert!(!ada.may_read("users") && !ada.may_call());
     }
 }

@@ -57,6 +57,10 @@ impl Cluster {
         None
     }
 
+    pub(crate) fn reload_secrets(&self, _settings: &ClusterSettings) -> Result<(), NodeError> {
+        match *self {}
+    }
+
     pub(crate) fn address(&self) -> SocketAddr {
         match *self {}
     }
@@ -129,7 +133,12 @@ impl ClusterStatus {
         match *self {}
     }
 
-    pub(crate) async fn share_alarms(&self, _log: &AlarmLog, _heard: &mut HashMap<(), ()>) {
+    pub(crate) async fn share_alarms(
+        &self,
+        _log: &AlarmLog,
+        _users: Option<String>,
+        _heard: &mut HashMap<(), ()>,
+    ) {
         match *self {}
     }
 

@@ -214,6 +214,20 @@ impl Node {
         or_never(self.cluster.as_ref().map(Cluster::left))
     }
 
+    /// Applies the password, users, roles, secret and accepted secret of `settings` to the running node. The
+    /// other settings are only validated. If `settings` has no password, the current one remains.
+    ///
+    /// # Errors
+    /// `BadSetting`; `Links` if the cluster secret is empty, added or removed. Nothing has changed then.
+    pub fn reload(&self, settings: &NodeBuilder) -> Result<(), NodeError> {
+        settings.check()?;
+        if let Some(cluster) = &self.cluster {
+            cluster.reload_secrets(&settings.cluster)?;
+        }
+        self.servers.reload_users(&settings.servers);
+        Ok(())
+    }
+
     /// Makes `/readyz` report that the node is not ready. Clients are still served until [`Node::shutdown`].
     pub fn drain(&self) {
         self.servers.drain();

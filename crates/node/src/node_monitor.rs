@@ -17,6 +17,7 @@ use mnemon_http::{
 use mnemon_otp::{ProcessTree, System};
 use mnemon_resp::{ClientInfo, FamilyLatency, Server, TlsSettings};
 use mnemon_table::{Catalog, TableDamage, TableLoading};
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use crate::answer_json::answer_json;
@@ -42,7 +43,7 @@ pub(crate) struct NodeMonitor {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) clients: Arc<Clients>,
     /// The users' roles for the HTTP API.
-    pub(crate) roles: Vec<RoleSpec>,
+    pub(crate) roles: RwLock<Vec<RoleSpec>>,
     pub(crate) heartbeats: Vec<Arc<Heartbeat>>,
     /// The node's processes.
     pub(crate) system: System,
@@ -87,7 +88,7 @@ impl NodeMonitor {
             started_ms: base.catalog.monotonic_ms(),
             catalog: base.catalog.clone(),
             clients,
-            roles: settings.roles.clone(),
+            roles: RwLock::new(settings.roles.clone()),
             heartbeats,
             system: base.system.clone(),
             failure: OnceLock::new(),
@@ -119,6 +120,15 @@ impl NodeMonitor {
         let config =
             HttpConfig { addr, tls: settings.tls, hosts: settings.hosts, audit, ..HttpConfig::default() };
         Ok(Some(HttpServer::listen(config, self.clone())?))
+    }
+
+    /// A digest of the users and roles, or `None` for an embedded node that has no password to compare.
+    pub(crate) fn users_digest(&self) -> Option<String> {
+        let accounts = self.clients.accounts();
+        let is_implied = |given: &RoleSpec| given.user == "default" && given.role == Role::Admin;
+        let roles: Vec<String> =
+            self.roles.read().iter().filter(|given| !is_implied(given)).map(ToString::to_string).collect();
+        (self.clients.host().is_some() || accounts.is_protected()).then(|| accounts.users_digest(roles))
     }
 
     fn stopping(&self) -> Option<String> {
@@ -430,7 +440,7 @@ impl MonitoredNode for NodeMonitor {
     }
 
     fn role(&self, user: &str) -> Option<Role> {
-        let given = self.roles.iter().find(|given| given.user == user).map(|given| given.role);
+        let given = self.roles.read().iter().find(|given| given.user == user).map(|given| given.role);
         given.or((user == "default").then_some(Role::Admin))
     }
 

@@ -139,6 +139,14 @@ impl Servers {
         let _ = self.monitor.failure.set(tree.failure());
     }
 
+    /// Replaces the password, users and roles of all servers with those of `settings`.
+    pub(crate) fn reload_users(&self, settings: &ServerSettings) {
+        #[cfg(feature = "resp")]
+        self.clients.reload_users(&settings.clients);
+        #[cfg(feature = "http")]
+        self.monitor.roles.write().clone_from(&settings.operators.roles);
+    }
+
     /// Makes the readiness check fail.
     pub(crate) fn drain(&self) {
         #[cfg(feature = "http")]
@@ -233,5 +241,34 @@ impl Node {
     #[must_use]
     pub fn erlang_addr(&self) -> Option<SocketAddr> {
         self.servers.erlang.as_ref().map(ErlangServer::local_addr)
+    }
+}
+
+#[cfg(all(test, feature = "http"))]
+mod tests {
+    use mnemon_http::{MonitoredNode as _, Role};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reload_applies_valid_users_and_roles_only() {
+        let settings = |user: &str, role: &str| {
+            Node::builder().password("s3cret").user(user.parse().unwrap()).role(role.parse().unwrap())
+        };
+        let node = settings("ada:first:r:*", "ada=viewer").start().await.unwrap();
+        let monitor = node.servers.monitor.clone();
+        let original = monitor.users_digest();
+
+        assert!(node.reload(&settings("ada:second:r:*", "bob=admin")).is_err());
+        assert!(monitor.admits("ada", "first"));
+        assert_eq!(monitor.users_digest(), original);
+
+        node.reload(&settings("ada:first:r:*", "ada=admin")).unwrap();
+        assert_eq!(monitor.role("ada"), Some(Role::Admin));
+        assert_ne!(monitor.users_digest(), original);
+
+        node.reload(&Node::builder()).unwrap();
+        assert!(monitor.is_protected() && !monitor.admits("ada", "first"));
+        node.shutdown().await;
     }
 }

@@ -1,9 +1,9 @@
 //! Users, their passwords, and the tables they may read and write.
 //!
 //! A client that has not given a user name is `default`. That user may do everything, and if it has no
-//! password, every client is authenticated as it. Named users are configured at startup. Each may read or
-//! write the tables whose names match its patterns (`db0`…`db15` count as tables). Administrative commands
-//! are restricted to `default` and, over HTTP, to users whose role allows them.
+//! password, every client is authenticated as it. Named users come from the settings, which can be reloaded.
+//! Each may read or write the tables whose names match its patterns (`db0`…`db15` count as tables).
+//! Administrative commands are restricted to `default` and, over HTTP, to users whose role allows them.
 //!
 //! Invariant: a password is stored only as its SHA-256 digest and is compared in constant time.
 
@@ -12,6 +12,7 @@ mod grant;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 pub use grant::{Grant, UserSpec};
@@ -25,8 +26,9 @@ pub(crate) struct User {
     name: Arc<str>,
     /// The SHA-256 digest of the password. With `None`, any password is accepted.
     secret: Option<[u8; 32]>,
-    /// The user's table permissions. With `None`, everything is allowed.
-    grants: Option<Vec<Grant>>,
+    /// The user's table permissions. With `None`, everything is allowed. A reload replaces them in place,
+    /// so that they also apply to connected clients.
+    grants: Option<Arc<ArcSwap<Vec<Grant>>>>,
 }
 
 impl User {
@@ -37,7 +39,11 @@ impl User {
 
     /// A restricted user that another node has authenticated.
     pub(crate) fn of_other_node(grants: Vec<Grant>) -> Self {
-        Self { name: "another node".into(), secret: None, grants: Some(grants) }
+        Self {
+            name: "another node".into(),
+            secret: None,
+            grants: Some(Arc::new(ArcSwap::from_pointee(grants))),
+        }
     }
 
     pub(crate) fn name(&self) -> &Arc<str> {
@@ -50,21 +56,21 @@ impl User {
     }
 
     pub(crate) fn may_read(&self, table: &[u8]) -> bool {
-        self.grants.as_ref().is_none_or(|grants| grants.iter().any(|grant| grant.allows_read(table)))
+        self.grants.as_ref().is_none_or(|grants| grants.load().iter().any(|grant| grant.allows_read(table)))
     }
 
     pub(crate) fn may_write(&self, table: &[u8]) -> bool {
-        self.grants.as_ref().is_none_or(|grants| grants.iter().any(|grant| grant.allows_write(table)))
+        self.grants.as_ref().is_none_or(|grants| grants.load().iter().any(|grant| grant.allows_write(table)))
     }
 
     /// The user's grants, for listing; `None` if everything is allowed.
-    pub(crate) fn grants(&self) -> Option<&[Grant]> {
-        self.grants.as_deref()
+    pub(crate) fn grants(&self) -> Option<Arc<Vec<Grant>>> {
+        self.grants.as_ref().map(|grants| grants.load_full())
     }
 
     /// The password's SHA-256 in hexadecimal; `None`: there is no password.
     pub(crate) fn password_hash_hex(&self) -> Option<String> {
-        self.secret.map(|secret| secret.iter().map(|byte| format!("{byte:02x}")).collect())
+        self.secret.as_ref().map(hex)
     }
 
     /// Checks a password. The time taken depends only on its length.
@@ -79,24 +85,81 @@ fn digest(text: &[u8]) -> [u8; 32] {
     Sha256::digest(text).into()
 }
 
+fn hex(hash: &[u8; 32]) -> String {
+    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// What a user has lost in a reload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Revocation {
+    /// The user was removed.
+    User,
+    /// Some of the user's permissions were removed.
+    Rights,
+}
+
 /// The users of a server.
 #[derive(Debug)]
 pub(crate) struct Users {
     default: ArcSwap<User>,
-    named: Vec<Arc<User>>,
+    named: ArcSwap<Vec<Arc<User>>>,
+    /// Serializes reloads.
+    reloading: Mutex<()>,
 }
 
 impl Users {
     pub(crate) fn new(password: Option<&str>, named: &[UserSpec]) -> Self {
-        let named = named.iter().map(|spec| {
-            let grants = Some(spec.grants.clone());
-            Arc::new(User {
-                name: spec.name.as_str().into(),
-                secret: Some(digest(spec.password.as_bytes())),
-                grants,
-            })
+        let users = Self {
+            default: ArcSwap::from_pointee(User::default_with(password)),
+            named: ArcSwap::from_pointee(Vec::new()),
+            reloading: Mutex::new(()),
+        };
+        users.replace_named(named);
+        users
+    }
+
+    /// Replaces the named users, and returns those that have lost something. Clients of a removed user are
+    /// left without permissions.
+    pub(crate) fn replace_named(&self, specs: &[UserSpec]) -> Vec<(Arc<str>, Revocation)> {
+        let _reloading = self.reloading.lock();
+        let previous = self.named.load_full();
+        let mut revoked = Vec::new();
+        for user in previous.as_slice() {
+            let Some(grants) = &user.grants else { continue };
+            let spec = specs.iter().find(|spec| spec.name.as_bytes() == user.name.as_bytes());
+            let old = grants.swap(Arc::new(spec.map(|spec| spec.grants.clone()).unwrap_or_default()));
+            match spec {
+                None => revoked.push((user.name.clone(), Revocation::User)),
+                Some(spec) if old.iter().all(|grant| grant.is_included_in(&spec.grants)) => {}
+                Some(_) => revoked.push((user.name.clone(), Revocation::Rights)),
+            }
+        }
+        let named = specs.iter().map(|spec| {
+            let known = previous.iter().find(|user| user.name.as_bytes() == spec.name.as_bytes());
+            let grants = match known {
+                Some(user) => user.grants.clone(),
+                None => Some(Arc::new(ArcSwap::from_pointee(spec.grants.clone()))),
+            };
+            let secret = Some(digest(spec.password.as_bytes()));
+            Arc::new(User { name: spec.name.as_str().into(), secret, grants })
         });
-        Self { default: ArcSwap::from_pointee(User::default_with(password)), named: named.collect() }
+        self.named.store(Arc::new(named.collect()));
+        revoked
+    }
+
+    /// A SHA-256 digest of `lines` and of all names, password hashes and grants, regardless of their order.
+    /// Empty if there are no lines, no password and no named users.
+    pub(crate) fn digest_with(&self, mut lines: Vec<String>) -> String {
+        for user in self.all() {
+            lines.extend(user.password_hash_hex().map(|hash| format!("{} #{hash}", user.name)));
+            let grants = user.grants().unwrap_or_default();
+            lines.extend(grants.iter().map(|grant| format!("{} {grant}", user.name)));
+        }
+        if lines.is_empty() {
+            return String::new();
+        }
+        lines.sort_unstable();
+        hex(&digest(lines.join("\n").as_bytes()))
     }
 
     /// The user of a client that has not authenticated as another.
@@ -131,12 +194,13 @@ impl Users {
         if name == DEFAULT.as_bytes() {
             return Some(self.default_user());
         }
-        self.named.iter().find(|user| user.name.as_bytes() == name).cloned()
+        self.named.load().iter().find(|user| user.name.as_bytes() == name).cloned()
     }
 
     /// All users, sorted by name.
     pub(crate) fn all(&self) -> Vec<Arc<User>> {
-        let mut all: Vec<Arc<User>> = self.named.iter().cloned().chain([self.default_user()]).collect();
+        let mut all: Vec<Arc<User>> =
+            self.named.load().iter().cloned().chain([self.default_user()]).collect();
         all.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         all
     }
@@ -159,6 +223,21 @@ mod tests {
         }
         let default = users.authenticate(b"default", b"secret").unwrap();
         assert!(default.may_do_everything() && default.may_write(b"anything"));
+    }
+
+    #[test]
+    fn the_digest_covers_passwords_and_rights_but_not_their_order() {
+        let digest_of = |password: &str, specs: &[&str]| {
+            let specs: Vec<UserSpec> = specs.iter().map(|spec| spec.parse().unwrap()).collect();
+            Users::new(Some(password), &specs).digest_with(Vec::new())
+        };
+        let (ada, bob) = ("ada:pw:rw:users", "bob:pw:r:*");
+        let original = digest_of("first", &[ada, bob]);
+        assert_eq!(digest_of("first", &[bob, ada]), original);
+        assert_ne!(digest_of("second", &[ada, bob]), original);
+        assert_ne!(digest_of("first", &["ada:new:rw:users", bob]), original);
+        assert_ne!(digest_of("first", &["ada:pw:r:users", bob]), original);
+        assert_eq!(digest_of("", &[]), "");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use redis::{Connection, RedisResult, Value, cmd};
 
 use crate::crash::connect;
 use crate::data::place;
-use crate::http::try_request;
+use crate::http::{request, try_request};
 use crate::operator::post;
 use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
 
@@ -263,13 +263,27 @@ fn replicating_a_database_never_hides_local_rows() {
 }
 
 #[test]
-fn a_node_with_the_wrong_secret_is_rejected() {
-    let cluster = Cluster::found("other_secret", &[]);
+fn another_secret_is_rejected_until_it_is_accepted_and_different_users_raise_an_alarm() {
+    let config = concat!(env!("CARGO_TARGET_TMPDIR"), "/other_secret.toml");
+    std::fs::write(config, "").unwrap();
+    let cluster = Cluster::found("other_secret", &["--config", config]);
     let mut stranger = binary_on(&cluster.place.join("stranger"));
     stranger.env("MNEMON_SECRET", "another one").args(["--name", "stranger", "--cluster", "127.0.0.1:0"]);
     let stranger = finished(stranger.args(["--join", &cluster.addresses[0]]));
     let log = String::from_utf8_lossy(&stranger.stderr).into_owned();
     assert!(!stranger.status.success() && log.contains("secret"), "{log}");
+
+    let mut client = cluster.client(0);
+    std::fs::write(config, "accepted_secret = 'another one'\npassword = 'only on n1'\n").unwrap();
+    cluster.node(0).signal("HUP");
+    wait_until(|| ask::<()>(&mut client, &["AUTH", "only on n1"]).is_ok());
+    let flags =
+        ["--secret", "another one", "--accepted-secret", SECRET, "--join", cluster.addresses[0].as_str()];
+    let switched = start(&cluster.data(1), "n2", "127.0.0.1:0", &flags);
+    let users_differ = || request(&switched, "GET /api/v1/alarms", &[], "").contains("\"users_differ\"");
+    wait_until(|| is_ready(&switched) && users_differ());
+    ask::<()>(&mut client, &["CONFIG", "SET", "requirepass", ""]).unwrap();
+    wait_until(|| !users_differ());
 }
 
 #[test]

@@ -150,6 +150,25 @@ fn sighup_reloads_the_log_level_without_stopping_the_node() {
     assert!(status.success() && log.contains("SIGHUP: reloaded the log level"), "{log}");
 }
 
+#[cfg(unix)]
+#[test]
+fn sighup_reloads_users_and_reports_invalid_ones_without_their_passwords() {
+    let write = |user: &str| file("hangup-users.toml", &format!("password = 's3cret'\nuser = ['{user}']\n"));
+    let path = write("ada:pw:rw:db0");
+    let node = Running::start(binary().env("MNEMON_CONFIG", &path).args(["--resp", "127.0.0.1:0"]));
+    let mut ada = node.connect();
+    ada.ask("AUTH ada pw", "+OK\r\n");
+    write("bob:pw:r:db0");
+    node.signal("HUP");
+    assert!(ada.is_closed());
+    node.connect().ask("AUTH bob pw", "+OK\r\n");
+    write("bob:hunter2:all:db0");
+    node.signal("HUP");
+    node.signal("TERM");
+    let (_, log) = node.end();
+    assert!(log.contains("the rights of the user bob") && !log.contains("hunter2"), "{log}");
+}
+
 #[test]
 fn a_bad_amount_of_memory_is_refused_with_an_example() {
     for flag in ["--max-memory", "--checkpoint-bytes", "--max-argument", "--max-client-memory"] {

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use mnemon_cluster::{ClusterError, Links, LinksConfig, NodeId};
+use mnemon_cluster::{ClusterError, Links, LinksConfig, NodeId, Secret};
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -24,6 +24,26 @@ async fn secrets_must_be_the_same_or_absent_on_both_sides() {
     assert!(matches!(ask(&cobalt, &none).await, Err(ClusterError::SecretUnexpected { .. })));
     assert!(matches!(ask(&none, &cobalt).await, Err(ClusterError::SecretMissing { .. })));
     assert_eq!(ask(&none, &neither).await, Ok(NodeId(4)));
+}
+
+#[tokio::test]
+async fn nodes_connect_at_every_step_of_a_rotation() {
+    let (one, two) = (Node::with_secret(1).await, Node::with_secret(2).await);
+    let ask = async |from: &Node, to: &Node| {
+        from.links.call_address(&to.address(), b"hi".to_vec(), TEST_TIMEOUT).await.map(drop)
+    };
+    for (own, accepted) in [("cobalt", "nickel"), ("nickel", "cobalt"), ("nickel", "")] {
+        for node in [&one, &two] {
+            assert_eq!(node.links.replace_secret(Some(&Secret::accepting(own, accepted))), Ok(()));
+            assert_eq!(ask(&one, &two).await, Ok(()), "{own} {accepted}");
+            assert_eq!(ask(&two, &one).await, Ok(()), "{own} {accepted}");
+        }
+    }
+    assert_eq!(one.links.replace_secret(None), Err(ClusterError::SecretAddedOrRemoved));
+    assert_eq!(one.links.replace_secret(Some(&Secret::new(" "))), Err(ClusterError::EmptySecret));
+    assert_eq!(ask(&one, &two).await, Ok(()));
+    let outdated = Node::with_secret(3).await;
+    assert!(matches!(ask(&outdated, &one).await, Err(ClusterError::WrongSecret { .. })));
 }
 
 #[tokio::test]

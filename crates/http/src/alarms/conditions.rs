@@ -43,6 +43,8 @@ pub(super) fn hold_ms(name: &str) -> Option<u64> {
         "stopping" => None,
         // These conditions occur briefly while nodes start, or join a cluster one after another.
         "loading" | "cluster" | "two_nodes" => Some(10_000),
+        // Nodes reload their users one after another.
+        "users_differ" => Some(10_000),
         // Elections and restarts make a table unavailable briefly.
         "table_unavailable" => Some(10_000),
         // Every transform, move and restore locks its table for a while.

@@ -1,4 +1,4 @@
-//! Exchanges alarms, audit entries and start commands, so that every node has the cluster-wide set.
+//! Exchanges alarms, audit entries, start commands and digests of users, so that every node has the cluster-wide set.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -22,30 +22,48 @@ struct AlarmUpdate {
     alarms: Vec<AlarmRecord>,
     /// The sender's start command.
     start: String,
+    /// The digest of the sender's users. Empty if it has no password and no roles.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    users: String,
+    /// Whether the sender has no users to compare.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_embedded: bool,
 }
 
-/// For each node, the sequence number of the last alarm change that it has received. A node that was
-/// unreachable is sent all alarms again.
-pub(crate) type SentAlarmPositions = HashMap<NodeId, u64>;
+/// For each node, the sequence number of the last alarm change and the digest of users that it has received.
+/// A node that was unreachable is sent all alarms again.
+pub(crate) type SentAlarmPositions = HashMap<NodeId, (u64, Option<String>)>;
 
 impl ClusterStatus {
-    /// Sends the other nodes the alarms and audit entries that they have not yet received.
-    pub(crate) async fn share_alarms(&self, log: &AlarmLog, heard: &mut SentAlarmPositions) {
+    /// Sends the other nodes the alarms, audit entries and digest of `users` that they have not yet received.
+    pub(crate) async fn share_alarms(
+        &self,
+        log: &AlarmLog,
+        users: Option<String>,
+        heard: &mut SentAlarmPositions,
+    ) {
+        self.peers.user_digests.lock().insert(self.peers.own(), users.clone());
         let links = self.peers.links();
         heard.retain(|node, _| self.peers.can_reach(*node));
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
-            let since = heard.get(&node).copied();
+            let since = heard.get(&node).map(|(position, _)| *position);
+            let has_users = heard.get(&node).is_some_and(|(_, sent)| *sent == users);
             let (last, alarms) = log.changes(since);
-            if since.is_some() && alarms.is_empty() {
+            if has_users && alarms.is_empty() {
                 continue;
             }
-            let news = AlarmUpdate { alarms, start: self.start.clone() };
+            let news = AlarmUpdate {
+                alarms,
+                start: self.start.clone(),
+                users: users.clone().unwrap_or_default(),
+                is_embedded: users.is_none(),
+            };
             // JSON allows the fields to differ between versions.
             let request = Request::Alarms(serde_json::to_string(&news).unwrap_or_default());
             let reply = links.call_on(node, Class::Bulk, encode(&request), SHARE_TIMEOUT).await;
             // A node with an older version refuses every alarm update, so a refusal is not retried.
             if reply.is_ok_and(|reply| !matches!(decode(&reply), Some(Reply::Later(_)))) {
-                heard.insert(node, last);
+                heard.insert(node, (last, users.clone()));
             }
         }
         if let Some(node) = self.peers.monitored.get().and_then(Weak::upgrade)
@@ -72,10 +90,21 @@ pub(super) async fn receive_alarms(peers: &Arc<Peers>, from: NodeId, news: Strin
     if !news.start.is_empty() {
         peers.starts.lock().insert(from, news.start);
     }
+    peers.user_digests.lock().insert(from, (!news.is_embedded).then_some(news.users));
     let merged = mnemon_platform::spawn_blocking(move || {
         if let Some(log) = node.alarm_log() {
             log.merge(news.alarms);
         }
     });
     merged.await.map_or_else(|stopped| Reply::Later(stopped.to_string()), |()| Reply::Taken)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_without_a_password_sends_no_digest() {
+        assert_eq!(serde_json::to_string(&AlarmUpdate::default()).unwrap(), r#"{"alarms":[],"start":""}"#);
+    }
 }

@@ -56,7 +56,31 @@ impl ClusterStatus {
         let all = self.catalog.everything_partitioned().into_iter();
         let single = all.filter(|(_, of)| of.partition_layout.copies == 1);
         alarms.extend(one_copy(&single.map(|(name, _)| name).collect::<Vec<_>>()));
+        alarms.extend(self.users_differ(&members));
         alarms
+    }
+
+    /// The alarm for reachable members whose users differ from this node's.
+    fn users_differ(&self, members: &[Member]) -> Option<Alarm> {
+        let digests = self.peers.user_digests.lock().clone();
+        let digest = |node: NodeId| digests.get(&node).and_then(Option::as_deref);
+        let own = digest(self.peers.own())?;
+        let differs =
+            |node: NodeId| digest(node).is_some_and(|other| other != own) && self.peers.can_reach(node);
+        let others = members.iter().filter(|member| differs(NodeId(member.node)));
+        let names: Vec<&str> = others.map(|member| member.name.as_str()).collect();
+        (!names.is_empty()).then(|| Alarm {
+            name: "users_differ".to_owned(),
+            text: format!(
+                "the users, passwords or roles on {} differ from this node's, so a client's access depends \
+                 on the node that it connects to",
+                names.join(", ")
+            ),
+            cure: "Set the same password, user and role settings on all nodes. Then send SIGHUP to each \
+                 changed node, or restart it."
+                .to_owned(),
+            ..Alarm::default()
+        })
     }
 
     /// The alarm for the current network split, if any.

@@ -112,6 +112,8 @@ pub(crate) struct Peers {
     pub(super) monitored: OnceLock<Weak<dyn MonitoredNode>>,
     /// The start commands reported by the other nodes.
     pub(super) starts: Mutex<HashMap<NodeId, String>>,
+    /// The digest of each node's users, including this node's. `None` for a node without users to compare.
+    pub(super) user_digests: Mutex<HashMap<NodeId, Option<String>>>,
 }
 
 impl Peers {
@@ -140,6 +142,7 @@ impl Peers {
             eventual: OnceLock::new(),
             monitored: OnceLock::new(),
             starts: Mutex::default(),
+            user_digests: Mutex::default(),
         }
     }
 

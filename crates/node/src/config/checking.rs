@@ -58,6 +58,11 @@ impl NodeBuilder {
                 return bad("secret", cause.to_owned());
             }
         }
+        if self.cluster.secret.is_none()
+            && (self.cluster.accepted_secret.is_some() || self.cluster.key_order_secret.is_some())
+        {
+            return bad("secret", "`accepted_secret` and `key_order_secret` require a secret".to_owned());
+        }
         if self.cluster.expect.is_some() && self.cluster.join.is_empty() {
             let cause = "`expect` requires `join`; set `join` to the addresses of all nodes that start together, \
                  including this one";
@@ -96,6 +101,7 @@ mod tests {
         assert_eq!(refused(NodeBuilder::default().checkpoint_bytes(0)), Some("checkpoint_bytes"));
         assert_eq!(refused(NodeBuilder::default().cluster(([127, 0, 0, 1], 0).into())), Some("cluster"));
         assert_eq!(refused(NodeBuilder::default().join(["127.0.0.1:7101"])), Some("join"));
+        assert_eq!(refused(NodeBuilder::default().accepted_secret("nickel")), Some("secret"));
         let none = Duration::ZERO;
         assert_eq!(refused(NodeBuilder::default().maintenance_interval(none)), Some("maintenance_interval"));
     }

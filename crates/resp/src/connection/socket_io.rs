@@ -63,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Some(order) = self.session.client_handle().ordered() else { return Ok(()) };
         let (limit, kind) = match order {
             CloseReason::Kill => {
-                tracing::info!(client = %self.session.client_handle().peer, "disconnected a client because of CLIENT KILL");
+                tracing::info!(client = %self.session.client_handle().peer, "disconnected a client because of CLIENT KILL or a change to its user");
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
             CloseReason::Overflow => (Limit::Output, io::ErrorKind::QuotaExceeded),

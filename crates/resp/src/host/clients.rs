@@ -5,8 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use mnemon_table::Catalog;
 
+use crate::client_handle::CloseReason;
 use crate::command::command_name;
 use crate::host::Host;
+use crate::users::{Revocation, UserSpec};
 
 /// A connected client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,6 +65,39 @@ impl Host {
         self.users.need_password()
     }
 
+    /// Replaces the named users and, unless it is `None`, the password of `default`. As with Redis's
+    /// `ACL LOAD`, clients of a removed user are disconnected, and other clients stay authenticated and get
+    /// their new permissions immediately.
+    pub fn reload_users(&self, password: Option<&str>, users: &[UserSpec]) {
+        if let Some(password) = password {
+            self.users.set_password(password);
+        }
+        let revoked = self.users.replace_named(users);
+        for client in self.client_registry.iter() {
+            let user = client.user();
+            let Some((_, revocation)) = revoked.iter().find(|(name, _)| *name == user) else { continue };
+            // Subscriptions, queued commands and blocked commands were authorized with the old permissions.
+            let uses_old_rights =
+                client.subscribed.any() || client.queued.load(Relaxed) >= 0 || client.blocked.load(Relaxed);
+            if *revocation == Revocation::User || uses_old_rights {
+                client.order(CloseReason::Kill);
+            }
+        }
+    }
+
+    /// A digest of the users, their passwords, their permissions and `roles`, for comparison with other
+    /// nodes. Empty if there are none. Do not show it to clients, who could test guesses of passwords.
+    #[must_use]
+    pub fn users_digest(&self, roles: Vec<String>) -> String {
+        self.users.digest_with(roles)
+    }
+
+    /// Whether a user of this name exists.
+    #[must_use]
+    pub fn has_user(&self, user: &str) -> bool {
+        self.users.find(user.as_bytes()).is_some()
+    }
+
     /// Checks a user's password. If no password is set, any password is accepted for `default`.
     #[must_use]
     pub fn admits(&self, user: &str, password: &str) -> bool {
@@ -90,7 +125,7 @@ mod tests {
     use mnemon_table::Catalog;
 
     use crate::protocol::ArgsBuf;
-    use crate::{Host, Session, Settings};
+    use crate::{Host, Session, Settings, UserSpec};
 
     fn host(settings: Settings) -> Arc<Host> {
         Arc::new(Host::new(Arc::new(Catalog::local(Box::new(ManualClock::at(1_000)))), settings))
@@ -126,5 +161,32 @@ mod tests {
         let auth: ArgsBuf = ["AUTH", "ada", "pw"].iter().collect();
         drop(session.execute(auth.as_args()));
         assert_eq!(closed.clients(0, 1)[0].user, "ada");
+    }
+
+    #[test]
+    fn a_reload_disconnects_only_clients_that_would_retain_lost_rights() {
+        let specs =
+            |texts: &[&str]| -> Vec<UserSpec> { texts.iter().map(|text| text.parse().unwrap()).collect() };
+        let users = specs(&["ada:pw:rw:db0", "bob:pw:r:db0", "eve:pw:r:db0"]);
+        let host = host(Settings { password: Some("s3cret".to_owned()), users, ..Settings::default() });
+        let connect = |user: &str, in_multi: bool| {
+            let mut session = Session::new(host.clone(), "peer");
+            assert!(session.authenticate(user.as_bytes(), b"pw"));
+            if in_multi {
+                let multi: ArgsBuf = ["MULTI"].iter().collect();
+                drop(session.execute(multi.as_args()));
+                session.show();
+            }
+            session
+        };
+        let sessions =
+            [connect("ada", false), connect("ada", true), connect("bob", true), connect("eve", false)];
+        host.reload_users(None, &specs(&["ada:new:r:db0", "bob:pw:rw:db0,db1"]));
+        let closed = sessions.each_ref().map(|session| session.client_handle().ordered().is_some());
+        assert_eq!(closed, [false, true, false, true]);
+        let [ada, _, bob, eve] = sessions.each_ref().map(Session::user);
+        assert!(ada.may_read(b"db0") && !ada.may_write(b"db0"));
+        assert!(bob.may_write(b"db1") && !eve.may_read(b"db0"));
+        assert!(host.admits("ada", "new") && !host.admits("ada", "pw") && host.is_protected());
     }
 }

@@ -30,6 +30,15 @@ impl Grant {
     pub(crate) fn allows_write(&self, table: &[u8]) -> bool {
         self.write && self.is_for(table)
     }
+
+    /// Whether `others` give at least these rights for each pattern. Patterns are compared as text.
+    pub(crate) fn is_included_in(&self, others: &[Self]) -> bool {
+        self.tables.iter().all(|pattern| {
+            let matching = || others.iter().filter(|other| other.tables.contains(pattern));
+            (!self.read || matching().any(|other| other.read))
+                && (!self.write || matching().any(|other| other.write))
+        })
+    }
 }
 
 impl std::fmt::Display for Grant {
