@@ -103,14 +103,18 @@ pub(crate) enum Revocation {
 pub(crate) struct Users {
     default: ArcSwap<User>,
     named: ArcSwap<Vec<Arc<User>>>,
+    /// The digest of the last password from the settings, which `CONFIG SET` does not change.
+    configured: Mutex<Option<[u8; 32]>>,
     /// Serializes reloads.
     reloading: Mutex<()>,
 }
 
 impl Users {
     pub(crate) fn new(password: Option<&str>, named: &[UserSpec]) -> Self {
+        let default = User::default_with(password);
         let users = Self {
-            default: ArcSwap::from_pointee(User::default_with(password)),
+            configured: Mutex::new(default.secret),
+            default: ArcSwap::from_pointee(default),
             named: ArcSwap::from_pointee(Vec::new()),
             reloading: Mutex::new(()),
         };
@@ -177,6 +181,17 @@ impl Users {
         self.default.store(Arc::new(User::default_with(Some(password))));
     }
 
+    /// Applies the password from reloaded settings, unless it is empty. If the settings still have the same
+    /// password, one that has replaced it at run time remains, because the configured one may have been exposed.
+    pub(crate) fn reload_password(&self, password: &str) {
+        let secret = User::default_with(Some(password)).secret;
+        let mut configured = self.configured.lock();
+        if secret.is_some() && (*configured != secret || !self.need_password()) {
+            *configured = secret;
+            self.set_password(password);
+        }
+    }
+
     /// The user with this name, if the password is correct.
     pub(crate) fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         match self.find(name) {
@@ -238,6 +253,19 @@ mod tests {
         assert_ne!(digest_of("first", &["ada:new:rw:users", bob]), original);
         assert_ne!(digest_of("first", &["ada:pw:r:users", bob]), original);
         assert_eq!(digest_of("", &[]), "");
+    }
+
+    #[test]
+    fn a_reload_neither_restores_a_replaced_password_nor_removes_one() {
+        let users = Users::new(Some("exposed"), &[]);
+        let admits = |password: &str| users.authenticate(b"default", password.as_bytes()).is_some();
+        users.set_password("replacement");
+        for configured in ["exposed", "", "exposed"] {
+            users.reload_password(configured);
+            assert!(admits("replacement") && !admits("exposed"), "{configured}");
+        }
+        users.reload_password("edited");
+        assert!(admits("edited") && !admits("replacement"));
     }
 
     #[test]

@@ -65,12 +65,12 @@ impl Host {
         self.users.need_password()
     }
 
-    /// Replaces the named users and, unless it is `None`, the password of `default`. As with Redis's
-    /// `ACL LOAD`, clients of a removed user are disconnected, and other clients stay authenticated and get
-    /// their new permissions immediately.
+    /// Replaces the named users and, if the settings have a new one, the password of `default`. As with
+    /// Redis's `ACL LOAD`, clients of a removed user are disconnected, and other clients stay authenticated
+    /// and get their new permissions immediately.
     pub fn reload_users(&self, password: Option<&str>, users: &[UserSpec]) {
         if let Some(password) = password {
-            self.users.set_password(password);
+            self.users.reload_password(password);
         }
         let revoked = self.users.replace_named(users);
         for client in self.client_registry.iter() {
