@@ -102,11 +102,6 @@ pub(crate) struct ClusterFlags {
     )]
     accepted_secret_file: Option<PathBuf>,
 
-    /// Secret from which the order of keys in scans is derived; set it to the original secret before a
-    /// rotation [default: the secret].
-    #[arg(long, env = "MNEMON_KEY_ORDER_SECRET", value_name = "SECRET", hide_env_values = true)]
-    key_order_secret: Option<String>,
-
     /// Allows operators to cut this node off from other nodes; used by `mnemon lab`.
     #[arg(long, env = "MNEMON_LAB", requires = "cluster")]
     lab: bool,
@@ -180,9 +175,6 @@ impl ClusterFlags {
         let accepted = read_secret("--accepted-secret-file", self.accepted_secret_file.as_deref())?;
         if let Some(secret) = self.accepted_secret.as_ref().or(accepted.as_ref()) {
             node = node.accepted_secret(secret);
-        }
-        if let Some(secret) = &self.key_order_secret {
-            node = node.key_order_secret(secret);
         }
         Ok(match (&self.secret, read_secret("--secret-file", self.secret_file.as_deref())?) {
             (Some(secret), _) => node.secret(secret),

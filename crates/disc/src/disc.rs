@@ -19,6 +19,15 @@ pub trait Disc: Debug + Send + Sync + 'static {
     /// Any operating system error; `StorageFull` if there is not enough free space.
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>>;
 
+    /// Creates an empty file that only its owner can read. No file of that name may exist with wider
+    /// permissions. The default is for implementations that have no permissions.
+    ///
+    /// # Errors
+    /// Any operating system error.
+    fn create_private(&self, name: &str) -> io::Result<Arc<dyn DiscFile>> {
+        self.create(name, 0)
+    }
+
     /// Opens a file for reading and writing.
     ///
     /// # Errors
@@ -126,8 +135,18 @@ pub(crate) fn read_whole(disc: &dyn Disc, name: &str, limit: u64) -> Result<Vec<
 
 /// Atomically and durably replaces the file `name` with `bytes` by writing and renaming a temporary file.
 pub(crate) fn replace(disc: &dyn Disc, name: &str, bytes: &[u8]) -> Result<(), DiscError> {
+    replace_with(disc, name, bytes, |draft| disc.create(draft, 0))
+}
+
+/// Like [`replace`], but `create` creates the temporary file.
+pub(crate) fn replace_with(
+    disc: &dyn Disc,
+    name: &str,
+    bytes: &[u8],
+    create: impl FnOnce(&str) -> io::Result<Arc<dyn DiscFile>>,
+) -> Result<(), DiscError> {
     let draft = format!("{name}{TEMP_SUFFIX}");
-    let file = disc.create(&draft, 0).map_err(DiscError::io("create", &draft))?;
+    let file = create(&draft).map_err(DiscError::io("create", &draft))?;
     file.write_at(0, bytes).map_err(DiscError::io("write", &draft))?;
     file.sync().map_err(DiscError::io("sync", &draft))?;
     disc.rename(&draft, name).map_err(DiscError::io("rename", &draft))

@@ -7,7 +7,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -111,6 +111,14 @@ impl Disc for FsDisc {
                 Err(cause)
             }
         }
+    }
+
+    fn create_private(&self, name: &str) -> io::Result<Arc<dyn DiscFile>> {
+        let path = self.at(name)?;
+        let file =
+            OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        self.directory.sync_all()?;
+        Ok(Arc::new(FsFile(file)))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiscFile>> {

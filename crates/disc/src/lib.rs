@@ -14,6 +14,7 @@ mod disc;
 mod error;
 pub mod fields;
 mod fs_disc;
+pub mod hash_seed;
 mod identity;
 pub mod log;
 mod manifest;

@@ -271,9 +271,10 @@ impl Cluster {
         let answering = beacon.zip(group).map(|(beacon, group)| beacon.answer(group, advertised.clone()));
         let entering = Entering {
             directory: Some(directory),
+            path: path.clone(),
+            secret_seed: hash_seed::from_secret(&settings),
             join: settings.join,
             expect: settings.expect,
-            has_secret: settings.secret.is_some(),
             copies: settings.copies,
             name: name.to_owned(),
             address: advertised,

@@ -64,8 +64,6 @@ pub(crate) struct ClusterSettings {
     pub(crate) secret: Option<String>,
     /// A second secret that other nodes may prove during a rotation.
     pub(crate) accepted_secret: Option<String>,
-    /// Replaces `secret` as the source of the hash seed.
-    pub(crate) key_order_secret: Option<String>,
     /// The node's failure zone.
     pub(crate) zone: Option<String>,
     /// Whether operators may simulate network splits on this node.

@@ -53,7 +53,7 @@ impl Cluster {
         Ok(None)
     }
 
-    pub(crate) fn hash_seed(_settings: &ClusterSettings) -> Option<[u64; 4]> {
+    pub(crate) fn hash_seed(_settings: &ClusterSettings, _data: Option<&Path>) -> Option<[u64; 4]> {
         None
     }
 

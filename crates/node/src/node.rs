@@ -75,7 +75,7 @@ impl Node {
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };
         let mut config = StoreConfig::new(settings.clock);
-        if let Some(seed) = Cluster::hash_seed(&settings.cluster) {
+        if let Some(seed) = Cluster::hash_seed(&settings.cluster, data.as_deref()) {
             config.hash_seed = seed;
         }
         let (catalog, disc) = open_tables(data.clone(), config, default, bytes).await?;
@@ -215,7 +215,7 @@ impl Node {
     }
 
     /// Applies the password, users, roles, secret and accepted secret of `settings` to the running node. The
-    /// other settings are only validated. If `settings` has no password, the current one remains.
+    /// other settings are only validated. If `settings` has no new password, the current one remains.
     ///
     /// # Errors
     /// `BadSetting`; `Links` if the cluster secret is empty, added or removed. Nothing has changed then.

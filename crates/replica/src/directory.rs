@@ -159,6 +159,14 @@ impl GroupDirectory {
         self.snapshot.as_ref().map(|snapshot| Membership { cluster: snapshot.cluster, member: snapshot.own })
     }
 
+    /// Stores the cluster's [hash seed](mnemon_disc::hash_seed) in this directory.
+    ///
+    /// # Errors
+    /// `Disc`.
+    pub fn store_hash_seed(&self, seed: [u64; 4]) -> Result<(), GroupError> {
+        Ok(mnemon_disc::hash_seed::write(&**self.directory.disc(), seed)?)
+    }
+
     /// Founds a group. Every initial member passes the same `members`, and its own ID as `own`.
     ///
     /// # Errors

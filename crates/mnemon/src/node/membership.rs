@@ -89,6 +89,12 @@ impl NodeBuilder {
         Self(self.0.secret(secret))
     }
 
+    /// A second secret that this node accepts from other nodes while the cluster's secret is rotated.
+    /// Default: none.
+    pub fn accepted_secret(self, secret: impl Into<String>) -> Self {
+        Self(self.0.accepted_secret(secret))
+    }
+
     /// The placement of RAM-and-disk tables that are created without
     /// [`TableBuilder::copies`](crate::TableBuilder::copies). If this node creates the cluster,
     /// [`Placement::All`] also applies to `db0`…`db15`. Default: local to each node.

@@ -1,5 +1,6 @@
 //! Tables shared between programs that each run their own node.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -143,6 +144,31 @@ async fn replicas_have_the_same_key_order_without_a_secret() {
     let join = one.cluster_addr().map(|address| address.to_string());
     let two = builder("n2").join(join).start().await.unwrap();
     assert_eq!(traverse(&[table, orders(&two).await]).await, keys);
+    stop(vec![one, two]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_key_order_outlasts_a_rotation_of_the_secret() {
+    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("key_order_after_rotation");
+    drop(std::fs::remove_dir_all(&place));
+    let builder = |name: &str, secret: &str| {
+        Node::builder().name(name).data(place.join(name)).cluster(([127, 0, 0, 1], 0).into()).secret(secret)
+    };
+    let seed_file = |name: &str| place.join(name).join("cluster/hash-seed");
+    let one = builder("n1", "old").start().await.unwrap();
+    let keys = fill(&orders(&one).await).await;
+    stop(vec![one]).await;
+
+    // A member without a stored seed derives it and stores it.
+    std::fs::remove_file(seed_file("n1")).unwrap();
+    stop(vec![builder("n1", "old").start().await.unwrap()]).await;
+
+    let one = builder("n1", "new").accepted_secret("newer").start().await.unwrap();
+    let join = one.cluster_addr().map(|address| address.to_string());
+    let two = builder("n2", "newer").accepted_secret("new").join(join).start().await.unwrap();
+    assert_eq!(traverse(&[orders(&one).await, orders(&two).await]).await, keys);
+    assert_eq!(std::fs::read(seed_file("n2")).unwrap(), std::fs::read(seed_file("n1")).unwrap());
+    assert_eq!(std::fs::metadata(seed_file("n2")).unwrap().permissions().mode() & 0o777, 0o600);
     stop(vec![one, two]).await;
 }
 

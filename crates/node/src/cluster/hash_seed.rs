@@ -1,45 +1,61 @@
 //! The seed with which all nodes of a cluster hash keys.
 //!
 //! A scan cursor is a position in hash order, so it is valid only on stores with the same seed. Clients must
-//! not know the seed, or they could choose keys that collide. No file depends on it.
+//! not know the seed, or they could choose keys that collide. No other file depends on it.
 //!
-//! The seed is derived from the cluster secret, which is known before any store opens and therefore also
-//! covers local tables. A cluster without a secret uses its random ID instead. A node learns that ID after it
-//! has opened its local store, which then keeps a random seed.
+//! The founder derives the seed from the cluster secret or, without a secret, from the cluster's random ID. A
+//! joining node receives the seed. Both store it before they record their membership, so it outlasts a
+//! rotation of the secret. A member without a stored seed derives it as the founder does.
 //!
-//! An open store cannot change its seed. To keep one seed across a rotation of the secret, the operator sets
-//! `key_order_secret` to the original secret.
+//! The local store opens first, and an open store cannot change its seed. Until a seed is stored, it uses the
+//! one derived from the secret, or a random one.
+
+use std::path::Path;
 
 use mnemon_cluster::Secret;
+use mnemon_disc::hash_seed::read;
+use mnemon_replica::GroupDirectory;
 
 use super::Cluster;
-use crate::cluster_settings::ClusterSettings;
+use crate::cluster_settings::{ClusterSettings, DIRECTORY};
 
 impl Cluster {
-    /// The seed for all stores of a node, or `None` if the node is standalone or has no secret.
-    pub(crate) fn hash_seed(settings: &ClusterSettings) -> Option<[u64; 4]> {
-        let source = settings.key_order_secret.as_deref().or(settings.secret.as_deref());
-        settings.address.and(source).map(|secret| Secret::new(secret).hash_seed())
+    /// The seed for a node's local store, or `None` if it should be random.
+    pub(crate) fn hash_seed(settings: &ClusterSettings, data: Option<&Path>) -> Option<[u64; 4]> {
+        let path = settings.address.and(data)?.join(DIRECTORY);
+        // `of_member` reports an unreadable file.
+        read(&path).ok().flatten().or_else(|| from_secret(settings))
     }
 }
 
-/// The seed for the groups of a cluster that has no secret.
+/// The seed derived from the node's secret, if it has one.
+pub(super) fn from_secret(settings: &ClusterSettings) -> Option<[u64; 4]> {
+    settings.secret.as_deref().map(|secret| Secret::new(secret).hash_seed())
+}
+
+/// The seed of a cluster that has no secret.
 pub(super) fn from_cluster_id(cluster: u128) -> [u64; 4] {
     Secret::new(&cluster.to_string()).hash_seed()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::NodeBuilder;
-
-    #[test]
-    fn the_key_order_secret_preserves_the_seed_across_a_rotation() {
-        let node = |secret: &str| NodeBuilder::default().cluster(([127, 0, 0, 1], 0).into()).secret(secret);
-        let seed = |builder: NodeBuilder| Cluster::hash_seed(&builder.cluster).unwrap();
-        let original = seed(node("cobalt"));
-        assert_eq!(seed(node("cobalt").accepted_secret("nickel")), original);
-        assert_eq!(seed(node("nickel").key_order_secret("cobalt")), original);
-        assert_ne!(seed(node("nickel")), original);
+/// The seed stored in `directory`, which is at `path`. If there is none, stores and returns `derived`. Errors
+/// are only logged, because a member must be able to start on a full disk, and its rows do not need the seed.
+pub(super) fn of_member(directory: &GroupDirectory, path: &Path, derived: [u64; 4]) -> [u64; 4] {
+    match read(path) {
+        Ok(Some(stored)) => return stored,
+        Ok(None) => {
+            if let Err(cause) = directory.store_hash_seed(derived) {
+                tracing::warn!(
+                    %cause,
+                    "cannot store the hash seed; fix the cause and restart this node before you rotate the secret"
+                );
+            }
+        }
+        Err(cause) => tracing::error!(
+            %cause,
+            "cannot read the hash seed, so scans that use this node may skip or repeat keys; copy \
+             cluster/hash-seed from another node and restart this one"
+        ),
     }
+    derived
 }

@@ -1,5 +1,6 @@
 //! Enters the cluster by resuming an existing membership, founding a new cluster, or asking to join one.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -34,10 +35,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct Entering {
     /// `None` once the replica owns it.
     pub(super) directory: Option<GroupDirectory>,
+    /// The path of `directory`.
+    pub(super) path: PathBuf,
+    /// The hash seed derived from the secret, if there is one.
+    pub(super) secret_seed: Option<[u64; 4]>,
     pub(super) join: Vec<String>,
     /// How many nodes start together, one of which founds the cluster.
     pub(super) expect: Option<usize>,
-    pub(super) has_secret: bool,
     /// Placement of the databases, used if this node founds the cluster.
     pub(super) copies: Placement,
     pub(super) name: String,
@@ -85,19 +89,19 @@ impl Entering {
         let service = Arc::new(Service::new(&self.peers, &self.controller.copies, &self.catalog));
         self.peers.links().serve(service);
         let empty_store = || Store::new(self.catalog.group_store(Box::new(clock.clone())));
-        match directory.membership() {
-            Some(_) => {}
+        let seed = match directory.membership() {
+            Some(own) => hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster)),
             None if self.join.is_empty() => self.found(&mut directory, &empty_store()).await?,
             None => self.join(&mut directory, &empty_store()).await?,
-        }
+        };
         // The seed must be final before the store of any replica is created.
-        if !self.has_secret
-            && let Some(membership) = directory.membership()
-        {
-            self.catalog.set_group_hash_seed(hash_seed::from_cluster_id(membership.cluster));
-        }
+        self.catalog.set_group_hash_seed(seed);
         let store = empty_store();
         self.serve(directory, store, clock).await
+    }
+
+    fn derive_seed(&self, cluster: u128) -> [u64; 4] {
+        self.secret_seed.unwrap_or_else(|| hash_seed::from_cluster_id(cluster))
     }
 
     fn own(&self, number: u64) -> Member {
@@ -128,17 +132,21 @@ impl Entering {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 
-    async fn found(&self, directory: &mut GroupDirectory, store: &Store) -> Result<(), String> {
+    /// Founds a cluster and returns its hash seed.
+    async fn found(&self, directory: &mut GroupDirectory, store: &Store) -> Result<[u64; 4], String> {
         let cluster = u128::from_be_bytes(random_uuid());
         let members = [self.own(1)];
         self.peers.has_cluster.store(true, Ordering::SeqCst);
+        let seed = self.derive_seed(cluster);
+        self.write_when_possible(|| directory.store_hash_seed(seed)).await?;
         self.write_when_possible(|| directory.found((cluster, 0), 1, &members, store)).await?;
         tracing::info!("this node has founded a cluster");
-        Ok(())
+        Ok(seed)
     }
 
-    /// Sends join requests to the configured nodes until one accepts or rejects this node.
-    async fn join(&self, directory: &mut GroupDirectory, store: &Store) -> Result<(), String> {
+    /// Sends join requests to the configured nodes until one accepts or rejects this node. Returns the
+    /// cluster's hash seed.
+    async fn join(&self, directory: &mut GroupDirectory, store: &Store) -> Result<[u64; 4], String> {
         // From now on, block local writes that the cluster's databases would shadow.
         let kept = self.catalog.await_databases();
         let request = encode(&Request::Join { node: self.own(0), kept });
@@ -159,9 +167,11 @@ impl Entering {
                         causes.push("only this node has been discovered so far".to_owned());
                     }
                     Ok((peer, reply)) => match decode(&reply) {
-                        Some(Reply::Joined { cluster, number, members }) => {
+                        Some(Reply::Admitted { cluster, number, members, seed }) => {
                             let membership = Membership { cluster, member: number };
                             self.peers.has_cluster.store(true, Ordering::SeqCst);
+                            // After a crash between these writes, the node asks to join again.
+                            self.write_when_possible(|| directory.store_hash_seed(seed)).await?;
                             self.write_when_possible(|| directory.join(membership, &members, store)).await?;
                             tracing::info!(
                                 node = self.name,
@@ -170,7 +180,7 @@ impl Entering {
                                 by = peer.name,
                                 "this node has joined the cluster"
                             );
-                            return Ok(());
+                            return Ok(seed);
                         }
                         Some(Reply::Refused(cause)) => return Err(cause),
                         Some(Reply::Later(cause)) => causes.push(format!("{address}: {cause}")),

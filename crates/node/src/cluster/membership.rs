@@ -47,7 +47,12 @@ pub(super) async fn admit(
         Ok(())
     };
     let request = Request::Join { node: node.clone(), kept };
-    agree(copy, &request, |now| joined(copy, now, &node), propose).await
+    match agree(copy, &request, |now| joined(copy, now, &node), propose).await {
+        Reply::Joined { cluster, number, members } => {
+            Reply::Admitted { cluster, number, members, seed: catalog.group_hash_seed() }
+        }
+        other => other,
+    }
 }
 
 /// Whether the node is a member both before and after this replica has caught up with the leader.

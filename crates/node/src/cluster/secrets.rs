@@ -8,12 +8,6 @@ use crate::error::NodeError;
 
 /// The node's secret together with the accepted one, or `None` if it has no secret.
 pub(super) fn from_settings(settings: &ClusterSettings) -> Option<Secret> {
-    if settings.accepted_secret.is_some() && settings.key_order_secret.is_none() {
-        tracing::warn!(
-            "a scan may skip keys if nodes were started with different secrets; before switching secrets, set \
-             key_order_secret to the original secret on all nodes"
-        );
-    }
     let accepted = settings.accepted_secret.as_deref().unwrap_or_default();
     settings.secret.as_deref().map(|secret| Secret::accepting(secret, accepted))
 }

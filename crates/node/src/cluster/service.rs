@@ -108,7 +108,7 @@ impl Request {
 /// The reply to a request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
-    /// The node is a member.
+    /// The node is a member of the group.
     Joined { cluster: u128, number: u64, members: Vec<Member> },
     /// The request failed permanently.
     Refused(String),
@@ -139,6 +139,8 @@ pub(super) enum Reply {
     Replica(ReplicaState),
     /// The node has no rows of the disk group. Holds a value that changes if the node deletes a replica or restarts.
     Absent(u64),
+    /// The node is a member of the cluster, whose stores hash keys with `seed`.
+    Admitted { cluster: u128, number: u64, members: Vec<Member>, seed: [u64; 4] },
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {

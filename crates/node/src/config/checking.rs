@@ -58,10 +58,8 @@ impl NodeBuilder {
                 return bad("secret", cause.to_owned());
             }
         }
-        if self.cluster.secret.is_none()
-            && (self.cluster.accepted_secret.is_some() || self.cluster.key_order_secret.is_some())
-        {
-            return bad("secret", "`accepted_secret` and `key_order_secret` require a secret".to_owned());
+        if self.cluster.secret.is_none() && self.cluster.accepted_secret.is_some() {
+            return bad("secret", "`accepted_secret` requires a secret".to_owned());
         }
         if self.cluster.expect.is_some() && self.cluster.join.is_empty() {
             let cause = "`expect` requires `join`; set `join` to the addresses of all nodes that start together, \

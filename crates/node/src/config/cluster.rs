@@ -51,15 +51,6 @@ impl NodeBuilder {
         self
     }
 
-    /// The secret from which the order of keys in scans is derived. It must be the same on all nodes. Set it
-    /// to the original [`NodeBuilder::secret`] before a rotation, so that scan cursors remain valid on every
-    /// node. Default: the secret.
-    #[must_use]
-    pub fn key_order_secret(mut self, secret: impl Into<String>) -> Self {
-        self.cluster.key_order_secret = Some(secret.into()).filter(|secret| !secret.trim().is_empty());
-        self
-    }
-
     /// The `host:port` at which other nodes reach this node. Default: the listen address.
     #[must_use]
     pub fn advertise(mut self, address: impl Into<String>) -> Self {

@@ -61,8 +61,14 @@ impl Catalog {
     #[must_use]
     pub fn group_store(&self, clock: Box<dyn Clock>) -> StoreConfig {
         let sink = Some(self.feed.clone() as Arc<dyn Sink>);
-        let hash_seed = *self.group_hash_seed.lock();
+        let hash_seed = self.group_hash_seed();
         StoreConfig { sink, hash_seed, ..StoreConfig::new(clock) }.beside(self.store())
+    }
+
+    /// Returns the seed with which all groups hash keys. Clients must not learn it.
+    #[must_use]
+    pub fn group_hash_seed(&self) -> [u64; 4] {
+        *self.group_hash_seed.lock()
     }
 
     /// Sets the hash seed for later calls of [`Catalog::group_store`]. The default is the local store's seed.
