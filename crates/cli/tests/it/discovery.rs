@@ -43,6 +43,11 @@ fn a_node_that_discovers_only_itself_waits_for_the_others() {
     let founder = start(&place.join("n1"), "n1", "127.0.0.1:0", &[]);
     let discover = format!("file:{}", file.display());
     let joining = start(&place.join("n2"), "n2", "127.0.0.1:0", &["--discover", &discover]);
+    let is_reported = |cause: &str| get(&joining, "/readyz").contains(&format!("{discover}: {cause}"));
+    let missing = std::fs::read(&file).unwrap_err().to_string();
+    wait_until(|| is_reported(&missing));
+    std::fs::write(&file, "# no nodes yet\n").unwrap();
+    wait_until(|| is_reported("no addresses found"));
     std::fs::write(&file, cluster_address(&joining)).unwrap();
     wait_until(|| get(&joining, "/readyz").contains("only this node"));
     std::fs::write(&file, cluster_address(&founder)).unwrap();

@@ -44,34 +44,50 @@ pub(super) fn is_address(word: &str) -> bool {
     !["dns:", "file:"].iter().any(|kind| word.starts_with(kind)) && multicast_group(word).is_none()
 }
 
+/// The result of resolving join entries.
+#[derive(Default)]
+pub(super) struct Resolved {
+    /// Sorted, without duplicates.
+    pub(super) addresses: Vec<String>,
+    /// One message for each discovery source that yielded no address.
+    pub(super) failures: Vec<String>,
+}
+
 /// Resolves join entries to addresses: `dns:HOST:PORT` by DNS lookup, `file:PATH` by reading the file, and a
 /// multicast group by querying it.
-pub(super) async fn resolved(peers: &Peers, words: &[String]) -> Vec<String> {
-    let mut addresses = Vec::new();
+pub(super) async fn resolved(peers: &Peers, words: &[String]) -> Resolved {
+    let mut all = Resolved::default();
     for word in words {
-        if let Some(file) = word.strip_prefix("file:") {
-            match tokio::fs::read_to_string(file).await {
-                Ok(text) => addresses.extend(listed(&text)),
-                Err(cause) => tracing::debug!(file, %cause, "cannot read the address file"),
+        let cause = match resolve_entry(peers, word).await {
+            Ok(found) if found.is_empty() => "no addresses found".to_owned(),
+            Ok(found) => {
+                all.addresses.extend(found);
+                continue;
             }
-        } else if let Some(name) = word.strip_prefix("dns:") {
-            match mnemon_platform::net::lookup_host(name).await {
-                Ok(found) => addresses.extend(found.iter().map(ToString::to_string)),
-                Err(cause) => tracing::debug!(name, %cause, "DNS lookup failed"),
-            }
-        } else if let Some(Ok(group)) = multicast_group(word) {
-            let Some(beacon) = &peers.beacon else { continue };
-            match beacon.at(group).find(ANSWERS_WITHIN).await {
-                Ok(found) => addresses.extend(found),
-                Err(cause) => tracing::debug!(%group, %cause, "multicast query failed"),
-            }
-        } else {
-            addresses.push(word.clone());
-        }
+            Err(cause) => cause,
+        };
+        tracing::debug!(source = word.as_str(), cause, "discovery failed");
+        all.failures.push(format!("cannot discover nodes through {word}: {cause}"));
     }
-    addresses.sort_unstable();
-    addresses.dedup();
-    addresses
+    all.addresses.sort_unstable();
+    all.addresses.dedup();
+    all
+}
+
+async fn resolve_entry(peers: &Peers, word: &str) -> Result<Vec<String>, String> {
+    if let Some(file) = word.strip_prefix("file:") {
+        let text = tokio::fs::read_to_string(file).await.map_err(|cause| cause.to_string())?;
+        Ok(listed(&text).collect())
+    } else if let Some(name) = word.strip_prefix("dns:") {
+        let found = mnemon_platform::net::lookup_host(name).await.map_err(|cause| cause.to_string())?;
+        Ok(found.iter().map(ToString::to_string).collect())
+    } else if let Some(Ok(group)) = multicast_group(word) {
+        let Some(beacon) = &peers.beacon else { return Ok(Vec::new()) };
+        let found = beacon.at(group).find(ANSWERS_WITHIN).await.map_err(|cause| cause.to_string())?;
+        Ok(found.into_iter().collect())
+    } else {
+        Ok(vec![word.to_owned()])
+    }
 }
 
 /// Parses an address file: one address per line, with `#` starting a comment.

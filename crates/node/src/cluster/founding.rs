@@ -16,7 +16,7 @@ use super::service::{Reply, Request, decode, encode};
 /// `expected` candidates by address, DNS name or file. If it mixes addresses and discovery sources, the
 /// addresses are the candidates, and discovered nodes are only asked whether a cluster already exists.
 pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize) -> Result<(), String> {
-    let all = resolved(peers, words).await;
+    let all = resolved(peers, words).await.addresses;
     let listed: BTreeSet<&String> = words.iter().filter(|word| is_address(word)).collect();
     // Compare `expected` with the number of literal addresses. The resolved list cannot be used here, because
     // it contains only those addresses until a DNS name or file yields a node.
@@ -25,7 +25,7 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
     }
     for word in words.iter().filter(|word| !is_address(word)) {
         // An empty result must not be taken as proof that no cluster exists.
-        if resolved(peers, std::slice::from_ref(word)).await.is_empty() {
+        if resolved(peers, std::slice::from_ref(word)).await.addresses.is_empty() {
             return Err(format!("{word} does not resolve to any node yet"));
         }
     }

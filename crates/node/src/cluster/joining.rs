@@ -15,7 +15,7 @@ use mnemon_table::schema::Placement;
 use mnemon_table::{Catalog, DATABASES, TableError};
 use tokio::sync::watch;
 
-use super::discovering::resolved;
+use super::discovering::{Resolved, resolved};
 use super::eventual::EventualReplicas;
 use super::founding::is_founder;
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
@@ -151,8 +151,7 @@ impl Entering {
         let kept = self.catalog.await_databases();
         let request = encode(&Request::Join { node: self.own(0), kept });
         loop {
-            let mut causes = Vec::new();
-            let addresses = resolved(&self.peers, &self.join).await;
+            let Resolved { addresses, failures: mut causes } = resolved(&self.peers, &self.join).await;
             if let Some(expected) = self.expect {
                 match is_founder(&self.peers, &self.join, expected).await {
                     Ok(()) => return self.found(directory, store).await,

@@ -32,7 +32,7 @@ impl Moving {
             for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
                 found.extend(links.call(node, here.clone(), ANSWER_WITHIN).await);
             }
-            for address in resolved(&self.peers, &self.join).await {
+            for address in resolved(&self.peers, &self.join).await.addresses {
                 if let Ok((peer, reply)) = links.call_address(&address, here.clone(), ANSWER_WITHIN).await {
                     links.know(peer.node, &address);
                     found.push(reply);
