@@ -105,6 +105,10 @@ impl ClusterStatus {
         match *self {}
     }
 
+    pub(crate) fn disc_failure(&self) -> Option<String> {
+        match *self {}
+    }
+
     pub(crate) fn nodes(&self) -> Vec<Node> {
         match *self {}
     }

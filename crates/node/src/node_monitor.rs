@@ -241,7 +241,8 @@ impl MonitoredNode for NodeMonitor {
             checks.push(check("resp", self.resp_failure(), Weight::Vital));
         }
         if let Some(disc) = &self.disc {
-            checks.push(check("disc", disc.failure(), Weight::Ready));
+            let failure = disc.failure().or_else(|| self.cluster.as_ref()?.disc_failure());
+            checks.push(check("disc", failure, Weight::Ready));
         }
         checks.push(check("loading", self.loading(), Weight::Ready));
         if self.disc.is_some() {

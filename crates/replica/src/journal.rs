@@ -209,10 +209,14 @@ impl Journal {
             || awaited.is_some_and(|position| !self.is_durable(ResumePosition(Some(position))))
     }
 
+    /// The cause, if the log is full or nearly full and cannot grow.
+    pub(crate) fn allocation_failure(&self) -> Option<String> {
+        self.log.as_ref()?.status().no_space
+    }
+
     /// The cause, if records are waiting for disk space.
     pub(crate) fn no_space_cause(&self) -> Option<String> {
-        let status = self.log.as_ref()?.status();
-        status.no_space.filter(|_| !self.unwritten.is_empty())
+        self.allocation_failure().filter(|_| !self.unwritten.is_empty())
     }
 
     /// The number and term of the last record in the durable prefix, if that has advanced. `waker` is woken

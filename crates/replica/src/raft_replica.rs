@@ -217,6 +217,13 @@ impl RaftReplica {
         unapplied.max(self.shared.ahead.load(Ordering::Relaxed))
     }
 
+    /// The cause, if this replica is running but lacks disk space for its log or for a received snapshot.
+    #[must_use]
+    pub fn allocation_failure(&self) -> Option<String> {
+        let cause = self.shared.allocation_failure.lock().clone();
+        cause.filter(|_| self.closed().is_none())
+    }
+
     /// Whether this replica knows that the voters have seen the last membership change. Until then, it does
     /// not [continue alone](Self::continue_without).
     #[must_use]

@@ -27,6 +27,8 @@ pub(crate) struct Shared {
     pub(crate) is_full: AtomicBool,
     /// The error that the full disk caused, while `is_full` is set.
     pub(crate) full: Mutex<Option<String>>,
+    /// The error that keeps this member, in any role, from extending its log or installing a snapshot.
+    pub(crate) allocation_failure: Mutex<Option<String>>,
     /// Term and index of this member's last log entry.
     pub(crate) last: Mutex<(u64, u64)>,
     /// Whether this member has accepted a snapshot since it started, even if that is not installed yet.
@@ -65,6 +67,7 @@ impl Shared {
             applied: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
             full: Mutex::default(),
+            allocation_failure: Mutex::default(),
             last: Mutex::default(),
             has_accepted_snapshot: AtomicBool::new(false),
             ahead: AtomicU64::new(0),

@@ -156,6 +156,34 @@ fn a_full_disc_rejects_only_writes_until_space_is_freed() {
     }
 }
 
+#[test]
+fn a_node_is_not_ready_while_a_replica_has_no_disc_space() {
+    let mounted = match Mounted::at(place("full-replica"), 2 * SIZE_MB) {
+        Ok(mounted) => mounted,
+        Err(cause) => {
+            println!("skipped: no file system can be mounted here: {cause}");
+            return;
+        }
+    };
+    let flags = ["--default-copies", "all", "--quorum-wait", "3"];
+    let node = crate::cluster::start(&mounted.0.join("data"), "n1", "127.0.0.1:0", &flags);
+    let readiness = || crate::operator::get(&node, "/readyz");
+    wait_until(|| readiness() == "ok");
+    let ballast = mounted.0.join("ballast");
+    let mut file = std::fs::File::create(&ballast).expect("there is room for an empty file");
+    std::io::copy(&mut std::io::repeat(1), &mut file).expect_err("the disk fills up");
+    drop(file);
+
+    // Only the replica's log grows. The log of the local tables keeps its preallocated space.
+    let (mut client, value) = (open(&node), text(0, 1_000_000));
+    wait_until(|| {
+        drop(cmd("SET").arg("k").arg(&value).exec(&mut client));
+        readiness().contains("[-]disc failed: no disk space for the replica")
+    });
+    std::fs::remove_file(&ballast).expect("it can be removed");
+    wait_until(|| readiness() == "ok");
+}
+
 fn run(client: &mut Connection, words: &str) -> RedisResult<Value> {
     let (name, arguments) = words.split_once(' ').unwrap_or((words, ""));
     cmd(name).arg(arguments.split_whitespace().collect::<Vec<_>>()).query(client)

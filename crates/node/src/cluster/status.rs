@@ -58,6 +58,16 @@ impl ClusterStatus {
         }
     }
 
+    /// Describes the first replica on this node that lacks disk space, if any.
+    pub(crate) fn disc_failure(&self) -> Option<String> {
+        self.copies.all().iter().find_map(|copy| {
+            let (group, cause) = (copy.links.group(), copy.member.allocation_failure()?);
+            Some(format!(
+                "no disk space for the replica of group {group} ({cause}); it resumes when space is freed"
+            ))
+        })
+    }
+
     /// The members, in order of member ID.
     pub(crate) fn nodes(&self) -> Vec<api::Node> {
         let Some(member) = self.member.borrow().clone() else { return Vec::new() };

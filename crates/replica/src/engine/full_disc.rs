@@ -13,6 +13,7 @@ const HAND_OVER_TICKS: u64 = 200;
 impl Engine {
     /// Checks whether this member has disk space for its log. Warns once each time that it has to wait.
     pub(super) fn check_disc_space(&mut self) {
+        *self.context.shared.allocation_failure.lock() = self.journal.allocation_failure();
         let cause = self.journal.no_space_cause();
         let has_warned = std::mem::replace(&mut self.journal.has_warned_of_no_space, cause.is_some());
         if !has_warned && let Some(cause) = &cause {

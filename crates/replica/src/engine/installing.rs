@@ -90,6 +90,7 @@ impl Engine {
                 if installing.no_space_cause.replace(cause.to_string()).is_none() {
                     tracing::warn!(group, %cause, "cannot install a snapshot from another node; waiting for disk space");
                 }
+                *self.context.shared.allocation_failure.lock() = Some(cause.to_string());
                 self.installing = Some(installing);
                 return Ok(());
             }

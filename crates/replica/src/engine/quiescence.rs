@@ -213,6 +213,8 @@ impl Engine {
             && matches!(self.writing, super::SnapshotState::None)
             && !self.member.log().is_snapshot_wanted()
             && !self.journal.is_syncing()
+            // Only a tick clears the failure, and a sleeping member does not tick.
+            && shared.allocation_failure.lock().is_none()
             && self.member.has_settled()
             && shared.applied() == self.member.committed()
             && shared.readers.lock().is_empty()
