@@ -160,6 +160,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Load::default()
     }
 
+    /// The limit on the total size of rows in bytes, if one is set.
+    fn max_memory(&self) -> Option<u64> {
+        None
+    }
+
     /// The metrics history, if it is recorded.
     fn history(&self) -> Option<&Arc<History>> {
         None

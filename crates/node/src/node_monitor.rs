@@ -290,6 +290,10 @@ impl MonitoredNode for NodeMonitor {
         }
     }
 
+    fn max_memory(&self) -> Option<u64> {
+        Some(self.clients.host()?.bounds().max_memory).filter(|limit| *limit > 0)
+    }
+
     fn history(&self) -> Option<&Arc<History>> {
         Some(&self.history)
     }

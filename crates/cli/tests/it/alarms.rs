@@ -221,7 +221,7 @@ fn a_webhook_receives_raised_and_cleared_alarms() {
 }
 
 #[test]
-fn refused_clients_and_a_long_log_are_alarms() {
+fn refused_clients_a_long_log_and_rows_above_max_memory_are_alarms() {
     let data = place("alarms-overload");
     let flags = ["--http", "127.0.0.1:0", "--max-clients", "1", "--alarm", "log_long=24:off"];
     let node = Running::start(binary_on(&data).args(flags));
@@ -233,9 +233,13 @@ fn refused_clients_and_a_long_log_are_alarms() {
     for key in 0..640 {
         client.ask(&format!("SET {key} {}", "x".repeat(32_000)), "+OK\r\n");
     }
+    // As on a replica, the rows exceed the limit although no command was refused.
+    assert!(!is_raised("max_memory"));
+    client.ask("CONFIG SET maxmemory 10mb", "+OK\r\n");
     node.connect().expect("-ERR");
-    wait_until(|| is_raised("overload") && is_raised("log_long"));
-    wait_until(|| !is_raised("overload"));
+    wait_until(|| is_raised("overload") && is_raised("log_long") && is_raised("max_memory"));
+    client.ask("CONFIG SET maxmemory 0", "+OK\r\n");
+    wait_until(|| !is_raised("overload") && !is_raised("max_memory"));
 }
 
 #[test]

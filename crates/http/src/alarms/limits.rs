@@ -5,9 +5,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// For each measured alarm: its name, warning threshold, critical threshold and unit.
-const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 14] = [
+const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 15] = [
     ("disc_full", Some(85.0), Some(95.0), "percent"),
     ("memory", Some(85.0), Some(95.0), "percent"),
+    ("max_memory", Some(100.0), Some(125.0), "percent"),
     ("descriptors", Some(80.0), Some(95.0), "percent"),
     ("cpu", Some(95.0), None, "percent"),
     ("queue", Some(5_000.0), Some(20_000.0), "messages"),

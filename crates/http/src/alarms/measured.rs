@@ -273,10 +273,28 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
             "Run mnemon ctl status to see why no backup was taken. Take one with mnemon ctl backup create.",
         );
     }
+    readings.extend(node.max_memory().map(|limit| row_memory(node.catalog().memory_bytes(), limit)));
     readings.extend(node.disc().map(|disc| log_length(disc.log_bytes)));
     readings.extend(queue(node, load, limits));
     readings.extend(certificates(node.certificates(), node.catalog().now_ms(), limits));
     readings
+}
+
+/// The size of all rows as a percentage of `limit`. A replica cannot refuse the writes that other nodes have
+/// accepted, so the rows can exceed the limit although this node has refused nothing.
+fn row_memory(bytes: u64, limit: u64) -> Reading {
+    let value = 100.0 * bytes as f64 / limit as f64;
+    Reading {
+        name: "max_memory",
+        subject: String::new(),
+        value,
+        text: format!(
+            "rows use {value:.0} % of max_memory; above the limit, this node refuses commands that need \
+             memory, but its replicas still apply writes from other nodes"
+        ),
+        cure: "Delete unneeded data, move replicas to other nodes, or raise max_memory.",
+        limit: None,
+    }
 }
 
 fn log_length(bytes: u64) -> Reading {
