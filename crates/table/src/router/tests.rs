@@ -142,7 +142,9 @@ async fn one_deadline_covers_all_layouts_and_retries() {
 async fn a_stalled_replica_fails_a_forwarded_request_after_its_own_timeout() {
     let (router, transport) = (Router::default(), Arc::new(TwoReplicas) as Arc<dyn Transport>);
     assert!(router.transport.set(Arc::downgrade(&transport)).is_ok());
-    router.limit_wait(sleep(QUORUM_WAIT * 2)).await.unwrap();
+    // A replica's own timeout comes first, even if it is late.
+    let own_timeout = timeout(QUORUM_WAIT * 2, std::future::pending::<()>());
+    assert!(router.limit_wait(own_timeout).await.unwrap().is_err());
     let started = Instant::now();
     let error = router.limit_wait(std::future::pending::<()>()).await.unwrap_err();
     assert_eq!(Outcome::of(&error), Outcome::Unknown);
