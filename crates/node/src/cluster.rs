@@ -210,6 +210,13 @@ pub(crate) struct Cluster {
     path: PathBuf,
 }
 
+async fn open_directory(path: PathBuf) -> Result<GroupDirectory, NodeError> {
+    let opened = mnemon_platform::spawn_blocking(move || GroupDirectory::open(&path, random_uuid)).await;
+    opened
+        .map_err(|stopped| NodeError::Data(stopped.to_string()))?
+        .map_err(|cause| NodeError::Data(cause.to_string()))
+}
+
 fn timing(settings: &ClusterSettings, snapshot_bytes: u64) -> Timing {
     let usual = Timing::default();
     let request_timeout = settings.quorum_wait.unwrap_or(usual.request_timeout);
@@ -236,11 +243,7 @@ impl Cluster {
             catalog.groups_are_here();
             return Ok(None);
         };
-        let at = path.clone();
-        let opened = mnemon_platform::spawn_blocking(move || GroupDirectory::open(&at, random_uuid)).await;
-        let directory = opened
-            .map_err(|stopped| NodeError::Data(stopped.to_string()))?
-            .map_err(|cause| NodeError::Data(cause.to_string()))?;
+        let directory = open_directory(path.clone()).await?;
         let node = NodeId(directory.node());
         let secret = secrets::from_settings(&settings);
         let beacon = secret.clone().map(|secret| Beacon::new(listen, secret));
