@@ -157,7 +157,15 @@ fn a_follower_gets_its_read_index_without_a_quorum_round_only_during_the_lease()
         let CommitResult::Later(mut read) = replica.read() else { panic!("a follower has no lease") };
         // Deliver only the request and the leader's first frame in reply.
         for to in [leader, other] {
-            storm.work();
+            // A message may wait for a sync.
+            for _ in 0..3 {
+                storm
+                    .nodes
+                    .iter_mut()
+                    .filter_map(|node| node.running.as_mut())
+                    .for_each(super::Running::sync);
+                storm.work();
+            }
             let number = storm.nodes[to].number;
             let place = storm.frames.lock().iter().position(|frame| frame.1 == number).unwrap();
             storm.deliver(place);
