@@ -5,13 +5,12 @@ use std::path::Path;
 
 use crate::disc::{Disc, replace_with};
 use crate::error::DiscError;
-use crate::fields::Fields;
+use crate::fixed_file::FixedFile;
 use crate::volume;
 
 const NAME: &str = "hash-seed";
-const MAGIC: [u8; 8] = *b"MNEMSEED";
-const FORMAT: u16 = 1;
-const LEN: usize = 48;
+const FILE: FixedFile<32> =
+    FixedFile { name: NAME, description: "hash seed", magic: *b"MNEMSEED", format: 1 };
 
 /// Reads the seed that is stored in `directory`, if any. The directory need not exist, and is not locked.
 ///
@@ -24,7 +23,7 @@ pub fn read(directory: &Path) -> Result<Option<[u64; 4]>, DiscError> {
         Err(cause) => return Err(DiscError::io("open", NAME)(cause)),
     };
     let mut bytes = Vec::new();
-    file.take(LEN as u64).read_to_end(&mut bytes).map_err(DiscError::io("read", NAME))?;
+    file.take(FILE.length() as u64).read_to_end(&mut bytes).map_err(DiscError::io("read", NAME))?;
     decode(&bytes).map(Some)
 }
 
@@ -37,33 +36,12 @@ pub fn write(disc: &dyn Disc, seed: [u64; 4]) -> Result<(), DiscError> {
 }
 
 fn encode(seed: [u64; 4]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(LEN);
-    bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&FORMAT.to_le_bytes());
-    bytes.extend_from_slice(&[0; 2]);
-    bytes.extend(seed.into_iter().flat_map(u64::to_le_bytes));
-    let checksum = crc32c::crc32c(&bytes);
-    bytes.extend_from_slice(&checksum.to_le_bytes());
-    bytes
+    let words = seed.map(u64::to_le_bytes);
+    FILE.encode(&std::array::from_fn(|index| words[index / 8][index % 8]))
 }
 
 fn decode(bytes: &[u8]) -> Result<[u64; 4], DiscError> {
-    let corrupt = |what: &str| DiscError::corrupt(NAME, 0, what);
-    let mut fields = Fields(bytes);
-    let (Some(magic), Some(format), Some(_), Some(seed), Some(checksum)) =
-        (fields.array::<8>(), fields.u16(), fields.u16(), fields.array::<32>(), fields.u32())
-    else {
-        return Err(corrupt("it is too short"));
-    };
-    if crc32c::crc32c(&bytes[..LEN - 4]) != checksum {
-        return Err(corrupt("the checksum is wrong"));
-    }
-    if magic != MAGIC {
-        return Err(corrupt("it is not a hash seed file"));
-    }
-    if format > FORMAT {
-        return Err(DiscError::UnknownFormat { file: NAME.to_owned(), found: format, known: FORMAT });
-    }
+    let seed = FILE.decode(bytes)?;
     let words = seed.as_chunks::<8>().0;
     Ok(std::array::from_fn(|index| u64::from_le_bytes(words[index])))
 }

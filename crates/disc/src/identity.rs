@@ -7,14 +7,18 @@ use std::fmt;
 
 use crate::disc::{Disc, read_whole, replace};
 use crate::error::DiscError;
-use crate::fields::Fields;
+use crate::fixed_file::FixedFile;
 
 pub(crate) const IDENTITY_NAME: &str = "node";
-const MAGIC: [u8; 8] = *b"MNEMNODE";
 /// The format version of the data directory as a whole. It is incremented when older versions can no longer
 /// use the directory.
 pub const DIRECTORY_FORMAT: u16 = 1;
-const LEN: usize = 32;
+const FILE: FixedFile<16> = FixedFile {
+    name: IDENTITY_NAME,
+    description: "node identity",
+    magic: *b"MNEMNODE",
+    format: DIRECTORY_FORMAT,
+};
 
 /// A node's UUID.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -50,34 +54,10 @@ impl fmt::Debug for NodeId {
 
 /// Reads the ID of the node that owns the directory.
 pub(crate) fn read(disc: &dyn Disc) -> Result<NodeId, DiscError> {
-    let bytes = read_whole(disc, IDENTITY_NAME, LEN as u64)?;
-    let corrupt = |what: &str| DiscError::corrupt(IDENTITY_NAME, 0, what);
-    let mut fields = Fields(&bytes);
-    let (Some(magic), Some(format), Some(_), Some(node), Some(checksum)) =
-        (fields.array::<8>(), fields.u16(), fields.u16(), fields.array::<16>(), fields.u32())
-    else {
-        return Err(corrupt("it is too short"));
-    };
-    if crc32c::crc32c(&bytes[..LEN - 4]) != checksum {
-        return Err(corrupt("the checksum is wrong"));
-    }
-    if magic != MAGIC {
-        return Err(corrupt("it is not a node identity file"));
-    }
-    if format > DIRECTORY_FORMAT {
-        let file = IDENTITY_NAME.to_owned();
-        return Err(DiscError::UnknownFormat { file, found: format, known: DIRECTORY_FORMAT });
-    }
-    Ok(NodeId(node))
+    FILE.decode(&read_whole(disc, IDENTITY_NAME, FILE.length() as u64)?).map(NodeId)
 }
 
 /// Records `node` as the owner of the directory.
 pub(crate) fn write(disc: &dyn Disc, node: NodeId) -> Result<(), DiscError> {
-    let mut bytes = Vec::with_capacity(LEN);
-    bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&DIRECTORY_FORMAT.to_le_bytes());
-    bytes.extend_from_slice(&[0; 2]);
-    bytes.extend_from_slice(&node.0);
-    bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
-    replace(disc, IDENTITY_NAME, &bytes)
+    replace(disc, IDENTITY_NAME, &FILE.encode(&node.0))
 }

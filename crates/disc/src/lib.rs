@@ -13,6 +13,7 @@ mod directory_report;
 mod disc;
 mod error;
 pub mod fields;
+mod fixed_file;
 mod fs_disc;
 pub mod hash_seed;
 mod identity;

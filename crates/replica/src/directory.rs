@@ -11,7 +11,7 @@ use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, volume}
 use mnemon_store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{decode, encode};
+use crate::entry::encode;
 use crate::error::GroupError;
 use crate::log::SnapshotMark;
 use crate::members::Member;
@@ -62,9 +62,7 @@ impl SnapshotMeta {
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
         bytes.extend(encode(&(registries, &self.machine.guards))?);
         bytes.extend(encode(&self.machine.recent_writes)?);
-        if !self.machine.guards.origins.is_empty() {
-            bytes.extend(encode(&self.machine.guards.origins)?);
-        }
+        bytes.extend(encode(&self.machine.guards.origins)?);
         Ok(bytes)
     }
 
@@ -72,31 +70,9 @@ impl SnapshotMeta {
     /// `Damaged` if the bytes are invalid or in a newer format.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, GroupError> {
         let damaged = |cause: String| GroupError::Damaged(format!("snapshot metadata: {cause}"));
-        let (mut snapshot, added) =
+        let (mut snapshot, rest) =
             postcard::take_from_bytes::<Self>(bytes).map_err(|cause| damaged(cause.to_string()))?;
-        if !added.is_empty() {
-            let ((claims, in_ram, zones), added): ((_, BTreeSet<u32>, _), _) =
-                postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?;
-            let ((mut registries, guards), added): ((BTreeMap<u32, ReplicaRegistry>, _), _) = match added {
-                [] => Default::default(),
-                _ => postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?,
-            };
-            snapshot.machine.guards = guards;
-            if !added.is_empty() {
-                let (recent_writes, added) =
-                    postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?;
-                snapshot.machine.recent_writes = recent_writes;
-                if !added.is_empty() {
-                    snapshot.machine.guards.origins =
-                        decode(added).map_err(|cause| damaged(cause.to_string()))?;
-                }
-            }
-            (snapshot.machine.claims, snapshot.machine.zones) = (claims, zones);
-            for (group, placed) in &mut snapshot.machine.groups.placed {
-                placed.in_ram = in_ram.contains(group);
-                placed.registry = registries.remove(group).unwrap_or_default();
-            }
-        }
+        read_appended(&mut snapshot.machine, rest).map_err(|cause| damaged(cause.to_string()))?;
         if snapshot.format > FORMAT {
             return Err(damaged(format!(
                 "format {} is newer than the supported format {FORMAT}",
@@ -105,6 +81,31 @@ impl SnapshotMeta {
         }
         Ok(snapshot)
     }
+}
+
+/// Reads the values that follow the first one in a snapshot's metadata.
+fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Result<()> {
+    let in_ram: BTreeSet<u32>;
+    let mut registries: BTreeMap<u32, ReplicaRegistry>;
+    (machine.claims, in_ram, machine.zones) = take_or_default(&mut rest)?;
+    (registries, machine.guards) = take_or_default(&mut rest)?;
+    machine.recent_writes = take_or_default(&mut rest)?;
+    machine.guards.origins = take_or_default(&mut rest)?;
+    for (group, placed) in &mut machine.groups.placed {
+        placed.in_ram = in_ram.contains(group);
+        placed.registry = registries.remove(group).unwrap_or_default();
+    }
+    Ok(())
+}
+
+/// Takes the next value. Metadata of an older version may end before it.
+fn take_or_default<'b, T: Deserialize<'b> + Default>(rest: &mut &'b [u8]) -> postcard::Result<T> {
+    if rest.is_empty() {
+        return Ok(T::default());
+    }
+    let value;
+    (value, *rest) = postcard::take_from_bytes(rest)?;
+    Ok(value)
 }
 
 /// Which member of which cluster a directory belongs to.

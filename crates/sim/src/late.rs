@@ -214,8 +214,8 @@ impl Replica for Late {
         }
         if let Some(lease) = given.lease {
             let key = op.key().unwrap_or_default();
-            if !lease.holds() {
-                return CommitResult::Ready(Err(StoreError::Conflict { table, key: Some(key.into()) }));
+            if let Err(conflict) = lease.check() {
+                return CommitResult::Ready(Err(conflict));
             }
             // A write from this point on does not revoke the lease, so add a version check that detects such
             // a write.
