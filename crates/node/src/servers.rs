@@ -139,7 +139,7 @@ impl Servers {
         let _ = self.monitor.failure.set(tree.failure());
     }
 
-    /// Replaces the password, users and roles of all servers with those of `settings`.
+    /// Applies the password, users and roles in `settings` to all servers.
     pub(crate) fn reload_users(&self, settings: &ServerSettings) {
         #[cfg(feature = "resp")]
         self.clients.reload_users(&settings.clients);

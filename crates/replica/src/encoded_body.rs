@@ -1,7 +1,7 @@
 //! The encoded form of a proposal's [`Body`](crate::entry::Body).
 //!
 //! Most proposals are one small write. Such a body is encoded, queued and decoded without building a `Commit`
-//! and without allocating. Its bytes are the same as those of the equivalent `Body`.
+//! and without allocating. The equivalent `Body` has the same encoding.
 
 use std::ops::Deref;
 

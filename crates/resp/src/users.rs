@@ -89,7 +89,7 @@ fn hex(hash: &[u8; 32]) -> String {
     hash.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What a user has lost in a reload.
+/// The access that a reload has revoked from a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Revocation {
     /// The user was removed.
@@ -122,7 +122,7 @@ impl Users {
         users
     }
 
-    /// Replaces the named users, and returns those that have lost something. Clients of a removed user are
+    /// Replaces the named users, and returns those whose access was reduced. Clients of a removed user are
     /// left without permissions.
     pub(crate) fn replace_named(&self, specs: &[UserSpec]) -> Vec<(Arc<str>, Revocation)> {
         let _reloading = self.reloading.lock();

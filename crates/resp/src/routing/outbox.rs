@@ -1,4 +1,4 @@
-//! The first attempt of a command on a remote partition, which travels in a batch with those of other clients.
+//! Batches the first attempts of all clients' commands on remote partitions.
 //!
 //! The outbox collects calls until the tasks that are ready have run, so it adds no delay on an idle node. It
 //! never retries: if the attempt is not final, the router continues from its result.
