@@ -58,7 +58,7 @@ use crate::error::DiscError;
 use committer::WRITE_AT_BYTES;
 use frame::FrameKind;
 use shared::Shared;
-use state::{CommitterState, LogState, cost};
+use state::{CommitterState, LogState, capacity, cost};
 
 /// The size from which an entry is likely to need more segments than are preallocated.
 const LARGE_ENTRY: usize = 1 << 20;
@@ -167,7 +167,6 @@ impl Log {
         timeout: Duration,
     ) -> Result<Reservation<'_>, DiscError> {
         let mut state = self.shared.state.lock();
-        let mut asked = false;
         let mut deadline_us = None;
         loop {
             match self.try_reserve_locked(&mut state, purpose, bytes) {
@@ -180,9 +179,9 @@ impl Log {
                     if left_us == 0 {
                         return Err(DiscError::Busy { buffered });
                     }
-                    if !asked {
+                    // On a full disk, the preparer retries on its own schedule.
+                    if state.no_space.is_none() {
                         self.shared.prepare.notify_all();
-                        asked = true;
                     }
                     self.shared.room.wait_for(&mut state, Duration::from_micros(left_us));
                 }
@@ -240,7 +239,7 @@ impl Log {
             self.shared.crowded.store(true, Relaxed);
         }
         if state.free_bytes_for(purpose) < state.reserved + cost {
-            state.demand = state.demand.max(state.reserved + cost + state.reserved_against(purpose));
+            state.request_space(purpose, state.reserved + cost);
             return Err(match &state.no_space {
                 Some(cause) => DiscError::Full { bytes, cause: cause.clone() },
                 None => DiscError::Busy { buffered },
@@ -406,7 +405,8 @@ impl Log {
             buffered_bytes: state.buffered(),
             waiters: self.shared.durable.waiters(),
             no_space: state.halted.clone().or_else(|| {
-                let needs_spares = state.free_bytes_for(Purpose::Write) < state.segment_capacity() / 4;
+                let needs_spares =
+                    state.free_bytes_for(Purpose::Write) < capacity(self.shared.config.segment_bytes) / 4;
                 state.no_space.clone().filter(|_| needs_spares)
             }),
             failure: state.failure.clone(),
@@ -434,8 +434,8 @@ pub struct LogStatus {
     pub buffered_bytes: u64,
     /// The number of callers waiting for a sync.
     pub waiters: usize,
-    /// The error from allocating another segment, set while less than a quarter of a segment remains for
-    /// writes.
+    /// The error from allocating another segment, set while less than a quarter of `segment_bytes` remains
+    /// for writes.
     pub no_space: Option<String>,
     /// The failure that stopped the log from accepting entries.
     pub failure: Option<Arc<str>>,

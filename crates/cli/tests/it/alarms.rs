@@ -223,13 +223,13 @@ fn a_webhook_receives_raised_and_cleared_alarms() {
 #[test]
 fn refused_clients_a_long_log_and_rows_above_max_memory_are_alarms() {
     let data = place("alarms-overload");
-    let flags = ["--http", "127.0.0.1:0", "--max-clients", "1", "--alarm", "log_long=24:off"];
+    let flags = ["--http", "127.0.0.1:0", "--max-clients", "1", "--alarm", "log_long=16:off"];
     let node = Running::start(binary_on(&data).args(flags));
     let is_raised =
         |name: &str| request(&node, "GET /api/v1/alarms", &[], "").contains(&format!("\"{name}\""));
     assert!(!is_raised("overload") && !is_raised("log_long"));
     let mut client = node.connect();
-    // Write about 20 MB, because the log grows only in segments of 16 MiB.
+    // Write about 20 MB, which exceeds the threshold of `log_long`.
     for key in 0..640 {
         client.ask(&format!("SET {key} {}", "x".repeat(32_000)), "+OK\r\n");
     }

@@ -11,6 +11,8 @@ use crate::identity::NodeId;
 pub(crate) struct Spare {
     pub(crate) name: String,
     pub(crate) file: Arc<dyn DiscFile>,
+    /// The file size.
+    pub(crate) len: u64,
 }
 
 /// A segment that begins in this batch.
@@ -24,8 +26,8 @@ pub(crate) struct Opening {
 
 impl Opening {
     /// Turns a spare file into a segment. Also returns the salt for its frames.
-    pub(crate) fn new(spare: Spare, first: u64, node: NodeId, len: u64) -> (Self, u32) {
-        let (header, salt) = SegmentHeader { first, node, len }.encode();
+    pub(crate) fn new(spare: Spare, first: u64, node: NodeId) -> (Self, u32) {
+        let (header, salt) = SegmentHeader { first, node, len: spare.len }.encode();
         (Self { spare, name: segment_name(first), first, header }, salt)
     }
 }

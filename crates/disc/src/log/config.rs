@@ -3,15 +3,20 @@
 use super::frame;
 use super::segment;
 
+/// The size of a new log's segments, unless `segment_bytes` is smaller.
+const INITIAL_SEGMENT_BYTES: u64 = 1 << 20;
+
 /// Log configuration.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    /// Size of a segment, which is preallocated in full. Larger segments are switched less often (each switch
-    /// costs three syncs, about 400 µs); smaller ones free space sooner. Default 16 MiB; 1 KiB to 1 GiB.
+    /// Maximum size of a segment, which is preallocated in full. A new log starts with segments of at most
+    /// 1 MiB, and doubles the size of new ones whenever a segment fills up. Larger segments are switched less
+    /// often (each switch costs three syncs, about 400 µs); smaller ones free space sooner. Default 16 MiB;
+    /// 1 KiB to 1 GiB.
     pub segment_bytes: u64,
     /// Number of preallocated spare segments, not counting the one reserved for entries that free space (see
     /// [`Purpose`](super::Purpose)). More spares absorb longer bursts without waiting for preallocation; each
-    /// uses `segment_bytes` of disk space. Default 1; at least 1.
+    /// uses up to `segment_bytes` of disk space. Default 1; at least 1.
     pub spares: usize,
     /// Maximum bytes waiting to be written. This bounds memory use when the disk is slower than the writers.
     /// Default 64 MiB. An entry larger than half the limit is accepted when the backlog is at most half the
@@ -40,6 +45,11 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
+    /// The size of a new log's segments.
+    pub(crate) fn initial_segment_bytes(&self) -> u64 {
+        self.segment_bytes.min(INITIAL_SEGMENT_BYTES)
+    }
+
     /// Clamps every value to its limits.
     pub(crate) fn within_limits(mut self) -> Self {
         self.segment_bytes =

@@ -124,18 +124,23 @@ pub fn open<E: From<DiscError>>(
     let begin = first_needed(&names, &firsts, from)?;
     let mut walk =
         SegmentReplay { disc: &*disc, node, from, found: Found::default(), assembler: Assembler::default() };
-    let mut state = LogState::new(node, config.segment_bytes, from.max(1));
+    let mut state = LogState::new(node, &config, from.max(1));
+    let sealed = |first: u64, streams: Streams| {
+        // The size is only reported, so an error must not prevent recovery.
+        let len = disc.open(&segment_name(first)).and_then(|file| file.len());
+        Sealed { first, len: len.unwrap_or(config.segment_bytes), streams }
+    };
     let mut releases = Vec::new();
     let mut last = None;
     // Earlier segments are no longer needed. The next purge frees them.
-    let unread = firsts.iter().take(begin).map(|first| Sealed { first: *first, streams: Streams::new() });
+    let unread = firsts.iter().take(begin).map(|first| sealed(*first, Streams::new()));
     state.sealed.extend(unread);
     for (place, first) in firsts.iter().enumerate().skip(begin) {
         let followed_by = firsts.get(place + 1).copied();
         let (streams, good) = walk.segment(*first, followed_by, &mut releases, &mut replay)?;
         // An empty last segment is replaced by the next segment, which has the same name.
         if walk.found.next > *first {
-            state.sealed.push_back(Sealed { first: *first, streams });
+            state.sealed.push_back(sealed(*first, streams));
             state.placed(*first);
             last = Some((*first, good));
         }

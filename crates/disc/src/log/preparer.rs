@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::batch::Spare;
+use super::frame::ALIGN;
 use super::segment::{parse_spare_name, spare_name};
 use super::shared::Shared;
 use super::state::LogState;
@@ -25,10 +26,11 @@ pub struct Preparer {
 }
 
 enum Job {
-    /// Turn this obsolete file into a spare segment, keeping its disk blocks.
+    /// Turn this obsolete file into a spare segment, keeping its size and its disk blocks.
     Recycle(String),
     Remove(String),
-    Create,
+    /// Create a spare segment of this size.
+    Create(u64),
 }
 
 impl Preparer {
@@ -59,12 +61,12 @@ impl Preparer {
                     Err(cause)
                 }
             },
-            Job::Create => self.create(),
+            Job::Create(len) => self.create(len),
         };
         let mut state = self.shared.state.lock();
         let outcome = match made {
             Ok(spare) => {
-                state.spares.push_back(spare);
+                state.add_spare(spare);
                 state.no_space = None;
                 Ok(true)
             }
@@ -84,7 +86,7 @@ impl Preparer {
         match state.retired.pop_front() {
             Some(name) if short => Some(Job::Recycle(name)),
             Some(name) => Some(Job::Remove(name)),
-            None if short && !state.closing => Some(Job::Create),
+            None if short && !state.closing => Some(Job::Create(state.spare_bytes)),
             None => None,
         }
     }
@@ -95,13 +97,17 @@ impl Preparer {
         if spare != name {
             disc.rename(name, &spare).map_err(DiscError::io("rename", name))?;
         }
+        let config = &self.shared.config;
         let cleared = disc.open(&spare).and_then(|file| {
-            file.clear(self.shared.config.segment_bytes)?;
+            // Growing the file could fail on a full disk, where it is needed most.
+            let len =
+                file.len()?.clamp(config.initial_segment_bytes(), config.segment_bytes) & !(ALIGN as u64 - 1);
+            file.clear(len)?;
             file.sync()?;
-            Ok(file)
+            Ok((file, len))
         });
         match cleared {
-            Ok(file) => Ok(Spare { name: spare, file }),
+            Ok((file, len)) => Ok(Spare { name: spare, file, len }),
             Err(cause) => {
                 let _ = disc.remove(&spare);
                 Err(DiscError::io("clear", &spare)(cause))
@@ -109,10 +115,10 @@ impl Preparer {
         }
     }
 
-    fn create(&self) -> Result<Spare, DiscError> {
+    fn create(&self, len: u64) -> Result<Spare, DiscError> {
         let name = self.new_name();
-        let file = self.shared.disc.create(&name, self.shared.config.segment_bytes);
-        file.map(|file| Spare { name: name.clone(), file }).map_err(DiscError::io("preallocate", &name))
+        let file = self.shared.disc.create(&name, len);
+        file.map(|file| Spare { name: name.clone(), file, len }).map_err(DiscError::io("preallocate", &name))
     }
 
     fn new_name(&self) -> String {

@@ -3,12 +3,17 @@
 //!
 //! Invariant: all reservations fit into the prepared segments, regardless of append order. An entry that does
 //! not fit into the rest of a segment is split, so at most [`MARGIN`] bytes per segment are wasted.
+//!
+//! Segments differ in size, so that a log that is rarely written takes little space. Spares are used smallest
+//! first, and the largest is reserved for entries that free space. Other entries never reach that spare, so
+//! it is still available after a crash.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::Purpose;
 use super::batch::{Batch, Opening, Spare};
+use super::config::LogConfig;
 use super::frame::{self, FrameHeader, FrameKind, StreamId, frame_len};
 use super::segment;
 use super::worker_run::WorkerWatch;
@@ -27,6 +32,7 @@ pub(crate) type Streams = BTreeMap<StreamId, u64>;
 #[derive(Clone, Debug)]
 pub(crate) struct Sealed {
     pub(crate) first: u64,
+    pub(crate) len: u64,
     pub(crate) streams: Streams,
 }
 
@@ -34,6 +40,7 @@ pub(crate) struct Sealed {
 #[derive(Debug)]
 struct Active {
     first: u64,
+    len: u64,
     used: u64,
     salt: u32,
     streams: Streams,
@@ -43,7 +50,10 @@ struct Active {
 #[derive(Debug)]
 pub(crate) struct LogState {
     node: NodeId,
+    /// The maximum size of a new segment.
     segment_bytes: u64,
+    /// The size of the next spare to create. No spare is larger.
+    pub(crate) spare_bytes: u64,
     /// The next sequence number.
     pub(crate) next: u64,
     /// All entries below this sequence number are durable before any part of the current batch is written.
@@ -52,6 +62,7 @@ pub(crate) struct LogState {
     pub(crate) sealed: VecDeque<Sealed>,
     /// Names of segments that are no longer needed, oldest first.
     pub(crate) retired: VecDeque<String>,
+    /// Ordered by size, smallest first.
     pub(crate) spares: VecDeque<Spare>,
     floors: BTreeMap<StreamId, u64>,
     /// The sequence number at which replay started when the log was opened.
@@ -105,11 +116,26 @@ pub(crate) fn cost(payload: u64) -> u64 {
     (payload + frame::HEADER as u64).next_multiple_of(frame::ALIGN as u64)
 }
 
+/// The guaranteed capacity of an empty segment of `len` bytes.
+pub(crate) fn capacity(len: u64) -> u64 {
+    len.saturating_sub(segment::HEADER as u64 + MARGIN)
+}
+
+/// The space that is held back from entries with this `purpose`, if the reserved segment has `len` bytes.
+fn reserved_against(purpose: Purpose, len: u64) -> u64 {
+    match purpose {
+        Purpose::Write => capacity(len),
+        Purpose::Delete => capacity(len) / 16,
+        Purpose::Clear => 0,
+    }
+}
+
 impl LogState {
-    pub(crate) fn new(node: NodeId, segment_bytes: u64, next: u64) -> Self {
+    pub(crate) fn new(node: NodeId, config: &LogConfig, next: u64) -> Self {
         Self {
             node,
-            segment_bytes,
+            segment_bytes: config.segment_bytes,
+            spare_bytes: config.initial_segment_bytes(),
             next,
             floor: next,
             active: None,
@@ -142,9 +168,23 @@ impl LogState {
         self.node
     }
 
-    /// The guaranteed capacity of an empty segment.
-    pub(crate) fn segment_capacity(&self) -> u64 {
-        self.segment_bytes.saturating_sub(segment::HEADER as u64 + MARGIN)
+    /// Raises the size of new spares to `bytes`, up to the maximum.
+    fn grow_spares(&mut self, bytes: u64) {
+        self.spare_bytes = self.spare_bytes.max(bytes).min(self.segment_bytes);
+    }
+
+    /// Adds a prepared spare. A spare from an earlier run restores the size that the log had grown to.
+    pub(crate) fn add_spare(&mut self, spare: Spare) {
+        self.grow_spares(spare.len);
+        let place = self.spares.partition_point(|known| known.len <= spare.len);
+        self.spares.insert(place, spare);
+    }
+
+    /// Records that entries with this `purpose` need `bytes` bytes of free space. New spares grow to match,
+    /// so that a large entry does not wait for many small files.
+    pub(crate) fn request_space(&mut self, purpose: Purpose, bytes: u64) {
+        self.grow_spares(bytes.next_power_of_two());
+        self.demand = self.demand.max(bytes + reserved_against(purpose, self.spare_bytes));
     }
 
     /// Whether anything was written since the log was opened.
@@ -153,26 +193,21 @@ impl LogState {
     }
 
     fn left(&self) -> u64 {
-        self.active.as_ref().map_or(0, |active| self.segment_bytes.saturating_sub(active.used))
+        self.active.as_ref().map_or(0, |active| active.len.saturating_sub(active.used))
     }
 
     /// Bytes of frames that are guaranteed to fit, including reserved ones.
     pub(crate) fn room(&self) -> u64 {
-        self.left().saturating_sub(MARGIN) + self.spares.len() as u64 * self.segment_capacity()
+        self.left().saturating_sub(MARGIN) + self.spares.iter().map(|spare| capacity(spare.len)).sum::<u64>()
     }
 
     /// Like `room`, but excludes the space that is held back from entries with this `purpose` so that
     /// deletions still fit on a full disk.
     pub(crate) fn free_bytes_for(&self, purpose: Purpose) -> u64 {
-        self.room().saturating_sub(self.reserved_against(purpose))
-    }
-
-    pub(crate) fn reserved_against(&self, purpose: Purpose) -> u64 {
-        match purpose {
-            Purpose::Write => self.segment_capacity(),
-            Purpose::Delete => self.segment_capacity() / 16,
-            Purpose::Clear => 0,
-        }
+        // Without a spare, the reserved segment is already in use.
+        let active = self.active.as_ref().map_or(0, |active| active.len);
+        let len = self.spares.back().map_or(active, |spare| spare.len);
+        self.room().saturating_sub(reserved_against(purpose, len))
     }
 
     /// Bytes waiting to be written, including reservations.
@@ -257,12 +292,14 @@ impl LogState {
     fn roll(&mut self) {
         let spare = self.spares.pop_front().expect("the reservation guarantees a spare segment");
         if let Some(full) = self.active.take() {
-            self.sealed.push_back(Sealed { first: full.first, streams: full.streams });
+            self.sealed.push_back(Sealed { first: full.first, len: full.len, streams: full.streams });
+            self.grow_spares(2 * self.spare_bytes);
         }
-        let (opening, salt) = Opening::new(spare, self.next, self.node, self.segment_bytes);
+        let len = spare.len;
+        let (opening, salt) = Opening::new(spare, self.next, self.node);
         self.batch.open(opening);
         let used = segment::HEADER as u64;
-        self.active = Some(Active { first: self.next, used, salt, streams: Streams::new() });
+        self.active = Some(Active { first: self.next, len, used, salt, streams: Streams::new() });
     }
 
     /// Records that a stream no longer needs entries below `below`.
@@ -321,6 +358,7 @@ impl LogState {
 
     /// Bytes of all segments in use.
     pub(crate) fn size(&self) -> u64 {
-        self.segments().len() as u64 * self.segment_bytes
+        let active = self.active.as_ref().map(|active| active.len);
+        self.sealed.iter().map(|sealed| sealed.len).chain(active).sum()
     }
 }

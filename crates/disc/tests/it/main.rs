@@ -8,6 +8,7 @@ mod directory;
 mod faults;
 mod fixtures;
 mod full;
+mod growth;
 mod kill;
 mod log;
 mod purging;
