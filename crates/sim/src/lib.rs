@@ -12,6 +12,7 @@
 //! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
 //! - [`Pause`] runs a callback while a writer's thread is paused.
 //! - [`scaled`] selects the repetition count or data size for a short or a long test run.
+//! - [`scratch_directory`] provides a directory that is removed when its test ends.
 //! - [`Seed`] provides random choices. A failing test prints its seed, and `MNEMON_SEED` replays it.
 //!
 //! For tests only: a failed check panics with a description.
@@ -23,6 +24,7 @@ mod late;
 mod machine_clock;
 mod pause;
 mod scale;
+mod scratch;
 mod seed;
 pub mod serializability;
 mod state;
@@ -34,6 +36,7 @@ pub use late::{Late, block_on};
 pub use machine_clock::MachineClock;
 pub use pause::Pause;
 pub use scale::scaled;
+pub use scratch::scratch_directory;
 pub use seed::{Random, Seed, cases};
 pub use state::TableState;
 pub use suites::{catalog, is_late, run_again_late};

@@ -5,7 +5,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use mnemon_sim::{Late, Triple};
+use mnemon_sim::{Late, Triple, scratch_directory};
 use mnemon_store::{
     CommitResult, Expiry, Kind, ManualClock, Op, Outcome, Replica, SchemaChange, StoreConfig, TableId,
     TableOptions, TableReplica, When,
@@ -112,4 +112,16 @@ async fn deferred_commits_apply_in_order_even_if_dropped() {
     drop(count(1));
     late.settle();
     assert_eq!((late.proposed(), catalog.local_store().clock()), (0, 6));
+}
+
+#[test]
+fn a_scratch_directory_starts_empty_and_is_removed_when_its_thread_exits() {
+    let test = std::thread::spawn(|| {
+        let path = scratch_directory(env!("CARGO_TARGET_TMPDIR"), "scratch-directory");
+        std::fs::create_dir_all(path.join("leftover")).unwrap();
+        assert!(!scratch_directory(env!("CARGO_TARGET_TMPDIR"), "scratch-directory").exists());
+        std::fs::create_dir_all(path.join("n1")).unwrap();
+        path
+    });
+    assert!(!test.join().unwrap().exists());
 }

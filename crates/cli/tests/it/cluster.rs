@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use redis::{Connection, RedisResult, Value, cmd};
 
 use crate::crash::connect;
-use crate::data::place;
+use crate::data::{kept_place, place};
 use crate::http::{request, try_request};
 use crate::operator::post;
 use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
@@ -34,7 +34,7 @@ pub(crate) type Environment = fn(&Path) -> Vec<(&'static str, PathBuf)>;
 impl Cluster {
     /// Creates a cluster, passing `flags` to the first node.
     pub(crate) fn found(name: &str, flags: &[&str]) -> Self {
-        Self::found_in(place(name), flags, |_| Vec::new())
+        Self::found_in(kept_place(name), flags, |_| Vec::new())
     }
 
     /// Creates a cluster in this directory, with extra environment variables for the nodes.

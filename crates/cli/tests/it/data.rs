@@ -11,8 +11,13 @@ use redis::{Value, cmd, from_redis_value};
 use crate::crash::connect;
 use crate::process::{Client, DEADLINE, Running, binary, binary_on, finished};
 
-/// A fresh directory for a test. Leftovers from an earlier run are removed.
+/// A fresh directory for a test. It is removed when the test ends.
 pub(crate) fn place(name: &str) -> PathBuf {
+    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
+}
+
+/// Like `place`, but the caller removes the directory, so that it can keep the files of a failed test.
+pub(crate) fn kept_place(name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     drop(std::fs::remove_dir_all(&path));
     path

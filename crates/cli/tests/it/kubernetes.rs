@@ -29,7 +29,7 @@ use self::load::connect;
 use self::machines::Machines;
 use self::network::Network;
 use crate::cluster::ask;
-use crate::data::place;
+use crate::data::kept_place;
 use crate::process::{binary, finished, wait_until};
 
 const PASSWORD: &str = "s3cret";
@@ -64,7 +64,7 @@ impl Kubernetes {
                 return None;
             }
         };
-        let place = place(name);
+        let place = kept_place(name);
         let plane = ControlPlane::start(programs, &place.join("control-plane"), &network);
         let pods = place.join("pods");
         std::fs::create_dir_all(&pods).expect("the tests' directory can be written");

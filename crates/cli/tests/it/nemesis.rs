@@ -24,7 +24,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::thread::scope;
 
 use crate::crash::{RandomSource, setting};
-use crate::data::place;
+use crate::data::kept_place;
 use crate::nemesis::clients::Clients;
 use crate::nemesis::faults::Machines;
 use crate::nemesis::nodes::Nodes;
@@ -56,7 +56,7 @@ fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
     let seed = setting("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
     println!("repeat with MNEMON_SEED={seed}");
     let schedule = &Schedule::new(setting("MNEMON_NEMESIS_ROUNDS").unwrap_or(10));
-    let place = place("nemesis");
+    let place = kept_place("nemesis");
     let machines = Machines::new(&place, schedule.rounds);
     let nodes = &Nodes::new(&place, schedule);
     let clients = &Clients::new(nodes);

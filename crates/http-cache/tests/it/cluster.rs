@@ -1,6 +1,5 @@
 //! Nodes that share a response store.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,8 +12,7 @@ const CALLERS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_origin_is_asked_once_for_the_callers_of_all_nodes() {
-    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("shared-answers");
-    drop(std::fs::remove_dir_all(&place));
+    let place = mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "shared-answers");
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["n1", "n2", "n3"] {
         let join = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());

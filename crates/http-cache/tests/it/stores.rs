@@ -1,6 +1,6 @@
 //! Runs the same tests against every kind of store.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use mnemon::Node;
 use mnemon_http_cache::{HeaderMap, HttpCache, Source, StoreKind, Strategy};
@@ -8,20 +8,19 @@ use mnemon_http_cache::{HeaderMap, HttpCache, Source, StoreKind, Strategy};
 use crate::origin::Origin;
 
 /// A single-node cluster, which supports every kind of store.
-async fn node(place: &str) -> Node {
-    let data = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(place);
+async fn node(data: &Path) -> Node {
     let node = Node::builder().name("n1").data(data).secret("of this test");
     node.cluster(([127, 0, 0, 1], 0).into()).start().await.unwrap()
 }
 
-fn forget_place(place: &str) {
-    drop(std::fs::remove_dir_all(PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(place)));
+/// A fresh directory for a test. It is removed when the test ends.
+fn directory(name: &str) -> PathBuf {
+    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_program_runs_over_each_store() {
-    forget_place("each-store");
-    let node = node("each-store").await;
+    let node = node(&directory("each-store")).await;
     for kind in StoreKind::ALL {
         let origin = Origin::start().await;
         let cache = HttpCache::builder().store(kind).open(&node).await.unwrap();
@@ -77,8 +76,7 @@ async fn run(cache: &HttpCache, origin: &Origin, kind: StoreKind) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_kept_body_is_shared_by_those_who_read_it() {
-    forget_place("shared-bodies");
-    let node = node("shared-bodies").await;
+    let node = node(&directory("shared-bodies")).await;
     let origin = Origin::start().await;
     for kind in StoreKind::ALL {
         let cache = HttpCache::builder().store(kind).open(&node).await.unwrap();
@@ -95,10 +93,10 @@ async fn a_kept_body_is_shared_by_those_who_read_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_outlive_a_restart_on_disc() {
-    forget_place("restarted");
+    let data = directory("restarted");
     let origin = Origin::start().await;
     for source in [Source::Origin, Source::Cache] {
-        let node = node("restarted").await;
+        let node = node(&data).await;
         for kind in [StoreKind::Disc, StoreKind::ReplicatedDisc] {
             let cache = HttpCache::builder().store(kind).open(&node).await.unwrap();
             let path = format!("/fresh?{kind}");
@@ -110,8 +108,7 @@ async fn answers_outlive_a_restart_on_disc() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_that_come_together_with_a_new_tag_are_all_kept() {
-    forget_place("new-tag");
-    let node = node("new-tag").await;
+    let node = node(&directory("new-tag")).await;
     let origin = Origin::start().await;
     let urls = |from: usize| {
         (from..from + 50).map(|number| origin.url(&format!("/product/{number}"))).collect::<Vec<_>>()

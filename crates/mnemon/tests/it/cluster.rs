@@ -8,6 +8,7 @@ use mnemon::backup::{Mode, RestorePlan};
 use mnemon::{Error, Node, NodeBuilder, Placement, Table, Term};
 use serde::{Deserialize, Serialize};
 
+use crate::directory;
 use crate::remote_commands::Client;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,14 +32,14 @@ pub(crate) async fn stop(nodes: Vec<Node>) {
     }
 }
 
-/// Starts a cluster of `nodes` nodes.
+/// Starts a cluster of `nodes` nodes. Their data is removed when the test ends.
 pub(crate) async fn cluster(name: &str, nodes: usize) -> Vec<Node> {
     cluster_with(name, nodes, |builder| builder).await
 }
 
 /// Like `cluster`, with additional settings.
 pub(crate) async fn cluster_with(name: &str, nodes: usize, set: fn(NodeBuilder) -> NodeBuilder) -> Vec<Node> {
-    drop(std::fs::remove_dir_all(PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name)));
+    directory(name);
     let mut all: Vec<Node> = Vec::new();
     for number in 1..=nodes {
         all.push(start_member(set(Node::builder()), name, number, all.first()).await);
@@ -134,8 +135,7 @@ async fn a_table_keeps_its_key_order_on_every_replica() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_have_the_same_key_order_without_a_secret() {
-    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("key_order_without_secret");
-    drop(std::fs::remove_dir_all(&place));
+    let place = directory("key_order_without_secret");
     let builder =
         |name: &str| Node::builder().name(name).data(place.join(name)).cluster(([127, 0, 0, 1], 0).into());
     let one = builder("n1").start().await.unwrap();
@@ -149,8 +149,7 @@ async fn replicas_have_the_same_key_order_without_a_secret() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_order_outlasts_a_rotation_of_the_secret() {
-    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("key_order_after_rotation");
-    drop(std::fs::remove_dir_all(&place));
+    let place = directory("key_order_after_rotation");
     let builder = |name: &str, secret: &str| {
         Node::builder().name(name).data(place.join(name)).cluster(([127, 0, 0, 1], 0).into()).secret(secret)
     };

@@ -7,14 +7,7 @@ use std::time::Duration;
 use mnemon::{Cause, Durability, Error, Event, Kind, Node, Table, Term};
 use serde::{Deserialize, Serialize};
 
-use crate::node;
-
-/// A separate directory for each test.
-fn directory(name: &str) -> PathBuf {
-    let data = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-    drop(std::fs::remove_dir_all(&data));
-    data
-}
+use crate::{directory, node};
 
 async fn node_in(data: &PathBuf) -> Node {
     Node::builder().data(data).start().await.unwrap()

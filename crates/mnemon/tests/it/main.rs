@@ -25,6 +25,7 @@ mod transactions;
 mod transactions_elsewhere;
 mod transforms;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use mnemon::{ManualClock, Node};
@@ -40,6 +41,11 @@ struct User {
 
 fn user(id: u32, name: &str, age: impl Into<Option<u8>>) -> User {
     User { id, name: name.to_owned(), age: age.into() }
+}
+
+/// A fresh directory for a test. It is removed when the test ends.
+fn directory(name: &str) -> PathBuf {
+    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
 }
 
 async fn node() -> Node {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mnemon::{Durability, Error, Event, Node, StartError, Storage, Table, TransactionOptions};
 
-use crate::{User, node, user};
+use crate::{User, directory, node, user};
 
 fn any_port() -> SocketAddr {
     ([127, 0, 0, 1], 0).into()
@@ -106,8 +106,7 @@ fn handles_are_send_sync_and_cheap_to_clone() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_loading_table_is_waited_for_and_answers_nothing_before() {
-    let data = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("loading");
-    drop(std::fs::remove_dir_all(&data));
+    let data = directory("loading");
     let node = Node::builder().data(&data).start().await.unwrap();
     let table = node.create_table::<(u32, u32)>("t").index("val").disc(Durability::None).await.unwrap();
     for id in 0..50_000 {
@@ -138,8 +137,7 @@ async fn a_loading_table_is_waited_for_and_answers_nothing_before() {
 
 #[tokio::test]
 async fn a_new_table_is_stored_in_the_data_directory_by_default() {
-    let data = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("default-storage");
-    drop(std::fs::remove_dir_all(&data));
+    let data = directory("default-storage");
     let kept = |table: &Table<(u32, u32)>| (table.schema().storage(), table.schema().durability());
     let within_a_second = (Storage::Disc, Durability::Interval(1_000));
     let node = Node::builder().data(&data).start().await.unwrap();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::cluster::{cluster, stop};
+use crate::directory;
 use mnemon::cluster::{DownReason, Error, NodeEvent};
 use mnemon::otp::{
     Agent, CallOutcome, ChildSpec, Context, ExitReason, GenServer, Init, ReplyTo, Start, Strategy,
@@ -101,8 +102,7 @@ impl GenServer for Counter {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_of_a_program_can_save_their_state_when_their_node_stops() {
-    let data = std::path::PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("saving_servers");
-    drop(std::fs::remove_dir_all(&data));
+    let data = directory("saving_servers");
     for expected in 1..=3 {
         let node = Node::builder().name("n1").data(&data).start().await.unwrap();
         let saved = node.open_or_create::<(u8, u32)>("saved").disc(Durability::Commit).await.unwrap();

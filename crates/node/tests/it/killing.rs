@@ -126,8 +126,7 @@ async fn start(directory: &PathBuf) -> Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_process_can_be_killed_under_load_and_nothing_acknowledged_is_lost() {
-    let directory = std::env::temp_dir().join(format!("mnemon-killing-{}", std::process::id()));
-    drop(std::fs::remove_dir_all(&directory));
+    let directory = crate::place("killing");
     let node = start(&directory).await;
     let (resp, http) = (node.resp_addr().expect("RESP"), node.http_addr().expect("HTTP"));
     let line = node.line_addr().expect("the line protocol");
@@ -199,13 +198,11 @@ async fn each_process_can_be_killed_under_load_and_nothing_acknowledged_is_lost(
         crate::assert_replies(resp, &format!("GET c{client}\r\n"), &format!("${}\r\n{last}\r\n", last.len()));
     }
     node.shutdown().await;
-    std::fs::remove_dir_all(&directory).expect("the directory was made");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_writes_that_are_not_synced_yet_stops_in_order() {
-    let directory = std::env::temp_dir().join(format!("mnemon-unsynced-{}", std::process::id()));
-    drop(std::fs::remove_dir_all(&directory));
+    let directory = crate::place("unsynced");
     let start = || {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         // With an interval of one hour, only shutdown syncs the log.
@@ -218,7 +215,6 @@ async fn a_node_with_writes_that_are_not_synced_yet_stops_in_order() {
     let node = start().await.expect("a node");
     crate::assert_replies(node.resp_addr().expect("RESP"), "GET k\r\n", "$1\r\nv\r\n");
     tokio::time::timeout(DEADLINE, node.shutdown()).await.expect("it ends");
-    std::fs::remove_dir_all(&directory).expect("the directory was made");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

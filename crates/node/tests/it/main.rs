@@ -24,11 +24,9 @@ use mnemon_node::Node;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// An unused path for a node's data. The caller creates the directory if needed.
+/// An unused path for a node's data, removed when the test ends. The caller creates the directory if needed.
 fn place(name: &str) -> PathBuf {
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-    drop(std::fs::remove_dir_all(&path));
-    path
+    mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), name)
 }
 
 fn connect(addr: SocketAddr) -> TcpStream {

@@ -1,7 +1,6 @@
 //! Commands sent to a follower in a cluster of three nodes.
 
 use std::net::SocketAddr;
-use std::path::Path;
 
 use mnemon_node::Node;
 use mnemon_resp::protocol::Reply;
@@ -18,8 +17,7 @@ pub(crate) fn on_a_follower(directory: &str, test: impl FnOnce(SocketAddr)) {
 
 /// Starts a cluster and passes its nodes to `test`. Without `replicates_all`, its databases are local.
 pub(crate) fn on_three_nodes(directory: &str, replicates_all: bool, test: impl FnOnce(&[Node])) {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(directory);
-    drop(std::fs::remove_dir_all(&directory));
+    let directory = mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), directory);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let mut nodes: Vec<Node> = Vec::new();
     for name in ["n1", "n2", "n3"] {
@@ -32,7 +30,6 @@ pub(crate) fn on_three_nodes(directory: &str, replicates_all: bool, test: impl F
     }
     test(&nodes);
     nodes.into_iter().for_each(|node| runtime.block_on(node.shutdown()));
-    std::fs::remove_dir_all(directory).unwrap();
 }
 
 /// Runs the commands in a transaction and returns the reply to `EXEC`.
