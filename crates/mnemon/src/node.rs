@@ -298,7 +298,8 @@ impl Node {
 
     /// Replicates a local table, with all its records, to the nodes of `placement`. During the move, reads
     /// continue and writes wait. Writes fail with [`Error::Transforming`] after ten seconds, or after the
-    /// node's `quorum_wait` if that is longer. Handles and subscriptions remain valid.
+    /// node's `quorum_wait` if that is longer. Handles and subscriptions remain valid, but subscribers may
+    /// receive `Lagged`.
     ///
     /// This call also moves a replicated table to other nodes, and merges the partitions of a partitioned
     /// table. Neither needs a replica on this node.

@@ -235,7 +235,7 @@ impl Feed {
     }
 
     /// Moves the subscribers of table `from` to table `to`, which must already publish its commits. Pass
-    /// `is_whole: false` if some changes to `from` were not reported; the subscribers then receive `Lagged`.
+    /// `is_whole: false` if some changes may not have been reported; the subscribers then receive `Lagged`.
     pub(crate) fn hand_over(&self, from: TableId, to: TableId, is_whole: bool) {
         let mut subscribers = self.subscribers.lock();
         let mut of_table = subscribers.remove(&from).unwrap_or_default();
@@ -243,7 +243,7 @@ impl Feed {
         // subscription, so deliver them all.
         of_table.iter_mut().for_each(|subscriber| subscriber.after = 0);
         if !is_whole {
-            of_table.iter().for_each(|subscriber| subscriber.lagged.store(true, Ordering::SeqCst));
+            of_table.iter().for_each(Subscriber::report_gap);
         }
         subscribers.entry(to).or_default().extend(of_table);
     }
@@ -273,6 +273,13 @@ impl Sink for Feed {
 }
 
 impl Subscriber {
+    /// Queues `Lagged`, which wakes a waiting receiver. If the queue is full, it follows the queued events.
+    fn report_gap(&self) {
+        if self.queue.try_send(vec![Event::Lagged]).is_err() {
+            self.lagged.store(true, Ordering::SeqCst);
+        }
+    }
+
     /// Sends the batch's events for `table`. Returns `false` if the subscriber has closed.
     fn send(&mut self, table: TableId, batch: &Batch) -> bool {
         let of_table = batch.changes.iter().filter(|change| change.concerns(table));
@@ -307,6 +314,7 @@ fn event(change: &Change, clock: u64, detail: Detail) -> Event {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use mnemon_store::ManualClock;
     use mnemon_term::{Record, Term, TermRef};
 
@@ -422,5 +430,19 @@ mod tests {
         catalog.drop_table("t").await.unwrap();
         assert!(events.recv().await.is_none());
         assert!(matches!(table.dirty_read(&Term::Int(1)), Err(TableError::NoTable(_))));
+    }
+
+    #[tokio::test]
+    async fn a_move_to_an_independent_store_wakes_the_subscriber_with_lagged() {
+        let (_source, old) = catalog_with_table(Arc::new(ManualClock::at(1))).await;
+        let (_target, new) = catalog_with_table(Arc::new(ManualClock::at(1))).await;
+        // The row counts are equal, but the new replica has already applied an update.
+        old.write(record(1, 10).as_ref()).await.unwrap();
+        new.write(record(1, 11).as_ref()).await.unwrap();
+        let mut events = old.subscribe(Detail::Simple, None).unwrap();
+        let mut waiting = std::pin::pin!(events.recv());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        old.hand_over_subscribers(&new);
+        assert!(matches!(waiting.now_or_never(), Some(Some(Event::Lagged))));
     }
 }

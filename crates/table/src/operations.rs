@@ -266,16 +266,19 @@ impl TableVersion {
         self.feed.subscribe(self.id(), Detail::Simple, queue, || self.store().clock())
     }
 
-    /// Transfers the subscriptions to the version that replaces this one. Neither version may be written
-    /// during the call.
+    /// Transfers the subscriptions to the version that replaces this one. They receive `Lagged` unless it is
+    /// certain that they miss no change.
     pub(crate) fn hand_over_subscribers(&self, next: &Self) {
         let mut moved = self.subscribing.lock();
         *moved = true;
         if self.copy().is_subscribed() {
             self.store().set_subscribed(next.copy(), true);
-            // A move drops expired rows without sending events for them. Different row counts reveal this,
-            // and the subscribers then receive `Lagged`.
-            self.feed.hand_over(self.id(), next.id(), self.size() == next.size());
+            // A node applies the logs of different groups independently. At the switch, the old replica may
+            // therefore lack its last commits, and the new one may already have applied later ones.
+            let is_ordered = std::ptr::eq(self.store(), next.store())
+                || !self.id().is_shared() && next.schema().belongs_to_main_group();
+            // A move drops expired rows without sending events for them, which different row counts reveal.
+            self.feed.hand_over(self.id(), next.id(), is_ordered && self.size() == next.size());
         }
     }
 
