@@ -144,6 +144,11 @@ impl Schema {
         Some(self.0.partitions).filter(|count| *count > 0)
     }
 
+    /// Whether the schema was built with [`SchemaBuilder::of_database`].
+    pub(crate) fn is_of_database(&self) -> bool {
+        self.0.of_database
+    }
+
     /// Returns the schema of one partition, with the given placement and its share of the size limits.
     pub(crate) fn partition(&self, number: u32, placement: Placement) -> Result<Self, TableError> {
         self.alter().version(self.version()).of_partition(number).placement(placement).build()

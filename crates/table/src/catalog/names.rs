@@ -6,7 +6,7 @@ use super::{Catalog, database_number, partition_number, table_of_partition};
 use crate::schema::{Placement, Schema};
 
 /// No user table is named `dbN:M` with a partition number below this one.
-const FIRST_SHARED_NUMBER: u32 = 256;
+pub(super) const FIRST_SHARED_NUMBER: u32 = 256;
 
 impl Schema {
     /// Whether the name belongs to a database or a partition, so that no user table with this schema can be created.

@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering;
 use mnemon_store::Kind;
 use serde::{Deserialize, Serialize};
 
+use super::names::FIRST_SHARED_NUMBER;
 use super::placeholders::PARTITIONS;
 use super::{Catalog, database_number};
 use crate::error::TableError;
@@ -61,7 +62,9 @@ impl PartitionLayout {
     /// The schema of a database with this layout, or of one of its partitions.
     fn schema(self, name: &str, placement: Placement) -> SchemaBuilder {
         let storage = if self.in_ram { Storage::Ram } else { Storage::Disc };
-        keys_and_values(name).placement(placement).storage(storage).consistency(self.consistency)
+        let is_marked = partition_number(name).is_some_and(|(_, number)| number >= FIRST_SHARED_NUMBER);
+        let schema = keys_and_values(name).of_database(is_marked);
+        schema.placement(placement).storage(storage).consistency(self.consistency)
     }
 }
 
@@ -76,7 +79,8 @@ impl Schema {
             _ => false,
         };
         is_placed
-            && partition_number(self.name()).is_some()
+            && partition_number(self.name())
+                .is_some_and(|(_, number)| number < FIRST_SHARED_NUMBER || self.is_of_database())
             && self.kind() == Kind::Set
             && self.attribute_names() == ["key", "value"]
             && self.attributes().iter().all(is_untyped)
@@ -443,15 +447,24 @@ mod tests {
     #[test]
     fn a_database_partition_is_recognized_by_its_schema_and_has_no_fixed_table_number() {
         let nodes = || Placement::Nodes(vec!["n1".to_owned()]);
+        let layout = PartitionLayout {
+            first: 16,
+            count: 1_024,
+            copies: 1,
+            in_ram: true,
+            consistency: Consistency::Strong,
+        };
         for name in ["db1:16", "db1:1039"] {
-            let partition = keys_and_values(name).placement(nodes()).build().unwrap();
+            let stored = serde_json::to_string(&layout.schema(name, nodes()).build().unwrap()).unwrap();
+            let partition: Schema = serde_json::from_str(&stored).unwrap();
             assert!(partition.is_database_partition(), "{name}");
             assert_eq!(new_table(name, &partition).unwrap().number, None, "{name}");
         }
-        let eventual = keys_and_values("db1:300").consistency(Consistency::Eventual);
-        assert!(eventual.placement(Placement::Count(2)).build().unwrap().is_database_partition());
+        let eventual = PartitionLayout { consistency: Consistency::Eventual, ..layout };
+        assert!(eventual.schema("db1:300", Placement::Count(2)).build().unwrap().is_database_partition());
         for user_table in [
             keys_and_values("db1:300"),
+            keys_and_values("db1:300").placement(nodes()),
             keys_and_values("db1:300").placement(Placement::All),
             keys_and_values("db1:300").placement(Placement::Count(2)),
             keys_and_values("db1:3").placement(nodes()),

@@ -40,6 +40,7 @@ impl SchemaBuilder {
             fields: Vec::new(),
             consistency: Consistency::default(),
             partitions: 0,
+            of_database: false,
             record_type: RecordTypeCell::default(),
         };
         Self {
@@ -57,6 +58,12 @@ impl SchemaBuilder {
         let version = definition.version.saturating_add(1);
         let definition = Definition { version, ..definition.clone() };
         Self { definition, indexes, has_storage: true, default_placement: None, is_existing_table: true }
+    }
+
+    /// Marks a partition of a database whose name a user table could also have.
+    pub(crate) fn of_database(mut self, is_marked: bool) -> Self {
+        self.definition.of_database = is_marked;
+        self
     }
 
     /// Sets the table kind. Default: `set`.

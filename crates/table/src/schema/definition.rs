@@ -41,6 +41,9 @@ pub(crate) struct Definition {
     /// The number of partitions, or 0 if the table is not partitioned.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) partitions: u32,
+    /// Marks a partition of a database whose name a user table could also have.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) of_database: bool,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
 }
