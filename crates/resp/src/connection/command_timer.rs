@@ -30,6 +30,14 @@ pub(super) struct Timing {
     weight: u64,
 }
 
+impl Timing {
+    /// The timing of a command whose reply is pending. All such commands are timed, so a sample among them
+    /// represents only itself.
+    fn pending(sample: Option<Self>) -> Self {
+        Self { started: sample.map_or_else(Instant::now, |sample| sample.started), weight: 1 }
+    }
+}
+
 /// The timing state of a command whose reply is pending.
 #[derive(Debug)]
 pub(super) struct PendingTiming {
@@ -87,7 +95,7 @@ impl CommandTimer {
                 None
             }
             Execution::Later(_) => {
-                let timing = timing.unwrap_or_else(|| Timing { started: Instant::now(), weight: 1 });
+                let timing = Timing::pending(timing);
                 Some(PendingTiming { timing, place, args: slowlog::shorten(args) })
             }
             // Time spent blocked is not server latency.
@@ -143,5 +151,17 @@ fn note(
             (&client_handle.peer, &name),
             bounds.slowlog_max_len,
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_pending_command_is_weighted_once() {
+        let (mut timer, bounds) = (CommandTimer::default(), Bounds::default());
+        let weights = (0..SAMPLE_EVERY).map(|_| Timing::pending(timer.begin(None, 0, &bounds)).weight);
+        assert_eq!(weights.sum::<u64>(), u64::from(SAMPLE_EVERY));
     }
 }
