@@ -229,6 +229,11 @@ impl Router {
             _ if matches!(location, Location::Outdated) => Next::Split,
             Outcome::Unknown if call.only_reads() => Next::Retry,
             Outcome::Done | Outcome::Unknown => Next::Finish,
+            // Waiting for the move to end does not help, but the replica may have applied it before this node.
+            Outcome::Rejected(Rejected::Unsupported) if !matches!(location, Location::Missing(_)) => {
+                let is_current = !(was_moving || self.is_moving(to)) || self.moves.agreed().await.is_ok();
+                if is_current && call.locate().is_same(&location) { Next::Finish } else { Next::Retry }
+            }
             Outcome::Rejected(rejected) => {
                 let is_transient = was_moving || self.is_transient(call, &location, rejected, deadline).await;
                 if is_transient && rejected != Rejected::Unavailable { Next::Retry } else { Next::Finish }

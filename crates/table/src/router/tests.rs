@@ -139,6 +139,16 @@ async fn one_deadline_covers_all_layouts_and_retries() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unsupported_call_fails_at_once_while_its_table_is_moving() {
+    let (router, transport) = (Router::default(), Arc::new(TwoReplicas) as Arc<dyn Transport>);
+    assert!(router.transport.set(Arc::downgrade(&transport)).is_ok());
+    router.moves.begin("t");
+    let unsupported = Outcome::Rejected(Rejected::Unsupported);
+    let (call, outcome) = router.call(scripted(false, &[unsupported])).await.unwrap();
+    assert_eq!((outcome, call.tried.into_inner()), (unsupported, vec![1]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stalled_replica_fails_a_forwarded_request_after_its_own_timeout() {
     let (router, transport) = (Router::default(), Arc::new(TwoReplicas) as Arc<dyn Transport>);
     assert!(router.transport.set(Arc::downgrade(&transport)).is_ok());
