@@ -69,6 +69,16 @@ impl Clients {
         &self.accounts
     }
 
+    /// Rejects reloaded settings that have lost their password.
+    pub(crate) fn check_reload(&self, settings: &RespSettings) -> Result<(), NodeError> {
+        if self.accounts.has_configured_password() && settings.password.as_deref().is_none_or(str::is_empty) {
+            let cause =
+                "the settings no longer have a password; restore it, or restart the node to run without one";
+            return Err(NodeError::BadSetting { setting: "password", cause: cause.to_owned() });
+        }
+        Ok(())
+    }
+
     /// Replaces the users. A password is never removed, because the listeners stay open at addresses that may
     /// require one.
     pub(crate) fn reload_users(&self, settings: &RespSettings) {

@@ -218,9 +218,11 @@ impl Node {
     /// other settings are only validated. If `settings` has no new password, the current one remains.
     ///
     /// # Errors
-    /// `BadSetting`; `Links` if the cluster secret is empty, added or removed. Nothing has changed then.
+    /// `BadSetting`, also if `settings` omits the configured password or a restricted role of `default`; `Links`
+    /// if the cluster secret is empty, added or removed. Nothing has changed then.
     pub fn reload(&self, settings: &NodeBuilder) -> Result<(), NodeError> {
         settings.check()?;
+        self.servers.check_reload(&settings.servers)?;
         if let Some(cluster) = &self.cluster {
             cluster.reload_secrets(&settings.cluster)?;
         }

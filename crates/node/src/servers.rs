@@ -139,6 +139,20 @@ impl Servers {
         let _ = self.monitor.failure.set(tree.failure());
     }
 
+    /// Rejects reloaded settings that grant access by omission, as a truncated configuration file would.
+    ///
+    /// # Errors
+    /// `BadSetting`.
+    #[cfg_attr(not(feature = "resp"), allow(clippy::unnecessary_wraps, reason = "there are no users"))]
+    pub(crate) fn check_reload(&self, settings: &ServerSettings) -> Result<(), NodeError> {
+        #[cfg(feature = "resp")]
+        self.clients.check_reload(&settings.clients)?;
+        #[cfg(feature = "http")]
+        crate::users::check_reloaded_roles(&self.monitor.roles.read(), &settings.operators.roles)
+            .map_err(|(setting, cause)| NodeError::BadSetting { setting, cause })?;
+        Ok(())
+    }
+
     /// Applies the password, users and roles in `settings` to all servers.
     pub(crate) fn reload_users(&self, settings: &ServerSettings) {
         #[cfg(feature = "resp")]
@@ -267,8 +281,26 @@ mod tests {
         assert_eq!(monitor.role("ada"), Some(Role::Admin));
         assert_ne!(monitor.users_digest(), original);
 
-        node.reload(&Node::builder()).unwrap();
+        node.reload(&Node::builder().password("s3cret")).unwrap();
         assert!(monitor.is_protected() && !monitor.admits("ada", "first"));
+        node.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn a_reload_that_omits_the_password_or_the_role_of_default_changes_nothing() {
+        let protected = || Node::builder().password("s3cret");
+        let settings =
+            protected().user("ada:pw:r:*".parse().unwrap()).role("default=viewer".parse().unwrap());
+        let node = settings.start().await.unwrap();
+        let monitor = node.servers.monitor.clone();
+        for (truncated, omitted) in [(Node::builder(), "password"), (protected(), "role")] {
+            let result = node.reload(&truncated);
+            assert!(matches!(result, Err(NodeError::BadSetting { setting, .. }) if setting == omitted));
+            assert!(monitor.admits("ada", "pw"));
+            assert_eq!(monitor.role("default"), Some(Role::Viewer));
+        }
+        node.reload(&protected().role("default=admin".parse().unwrap())).unwrap();
+        assert_eq!(monitor.role("default"), Some(Role::Admin));
         node.shutdown().await;
     }
 }

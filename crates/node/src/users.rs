@@ -1,7 +1,7 @@
 //! Validates the user, role and password settings against each other.
 
 #[cfg(feature = "http")]
-use mnemon_http::RoleSpec;
+use mnemon_http::{Role, RoleSpec};
 use mnemon_resp::UserSpec;
 
 /// Whether there is a user of this name.
@@ -43,6 +43,29 @@ pub(crate) fn check_roles(users: &[UserSpec], roles: &[RoleSpec]) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Checks that reloaded roles do not make `default` an admin by omitting its role.
+///
+/// # Errors
+/// The name of the invalid setting and the reason.
+#[cfg(feature = "http")]
+pub(crate) fn check_reloaded_roles(
+    current: &[RoleSpec],
+    reloaded: &[RoleSpec],
+) -> Result<(), (&'static str, String)> {
+    let of_default =
+        |roles: &[RoleSpec]| roles.iter().find(|spec| spec.user == "default").map(|spec| spec.role);
+    match (of_default(current), of_default(reloaded)) {
+        (Some(role), None) if role < Role::Admin => {
+            let cause = format!(
+                "the settings no longer have default={role}, which would make the default user an admin; \
+                 restore it, or set default=admin"
+            );
+            Err(("role", cause))
+        }
+        _ => Ok(()),
+    }
 }
 
 #[cfg(all(test, feature = "http"))]

@@ -176,6 +176,11 @@ impl Users {
         self.default.load().secret.is_some()
     }
 
+    /// Whether a password is required and the settings had one.
+    pub(crate) fn has_configured_password(&self) -> bool {
+        self.need_password() && self.configured.lock().is_some()
+    }
+
     /// Sets the password of `default`; an empty string removes it. Connected clients stay authenticated.
     pub(crate) fn set_password(&self, password: &str) {
         self.default.store(Arc::new(User::default_with(Some(password))));

@@ -65,6 +65,12 @@ impl Host {
         self.users.need_password()
     }
 
+    /// Whether clients must authenticate, and not only because of `CONFIG SET requirepass`.
+    #[must_use]
+    pub fn has_configured_password(&self) -> bool {
+        self.users.has_configured_password()
+    }
+
     /// Replaces the named users and, if the settings have a new one, the password of `default`. As with
     /// Redis's `ACL LOAD`, clients of a removed user are disconnected, and other clients stay authenticated
     /// and get their new permissions immediately.
