@@ -105,7 +105,9 @@ impl<'c> Retry<'c> {
             rows.extend(touched.all);
         }
         let is_queued = self.turn.is_some() || self.rows.is_empty();
-        if is_queued && rows.is_subset(&self.rows) {
+        // A turn on a whole table covers its rows. Queueing again would admit the writers that are waiting.
+        let is_covered = |row: &ContestedRow| self.rows.contains(row) || self.rows.contains(&(row.0, None));
+        if is_queued && rows.iter().all(is_covered) {
             tokio::task::yield_now().await;
         } else {
             self.queue_for(rows).await;
@@ -161,4 +163,32 @@ pub(super) struct Touched {
     pub(super) all: Vec<ContestedRow>,
     /// Set if the attempt was remote.
     pub(super) site: Option<AttemptSite>,
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use mnemon_store::SystemClock;
+
+    use super::*;
+    use crate::catalog::Catalog;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_transaction_over_many_rows_keeps_its_turn_after_a_conflict() {
+        let table = Catalog::local(Box::new(SystemClock)).database(0).id();
+        let row =
+            |key: usize| -> ContestedRow { (table, Some(key.to_le_bytes().to_vec().into_boxed_slice())) };
+        let touched =
+            || Touched { conflicted_on: Some(row(0)), all: (0..=ROWS_MAX).map(row).collect(), site: None };
+        let queues = Arc::new(RetryQueues::default());
+        let mut retry = Retry::new(&queues, 1_000);
+        for _ in 0..CONFLICTS_BEFORE_BLOCKING {
+            retry.conflicted(0, touched()).await.unwrap();
+        }
+        let blocked = queues.blocked_among(&[(table, None)]);
+        let mut writer = std::pin::pin!(queues.take(&blocked));
+        assert!(writer.as_mut().now_or_never().is_none());
+        retry.conflicted(0, touched()).await.unwrap();
+        assert!(retry.has_turn() && writer.now_or_never().is_none());
+    }
 }
