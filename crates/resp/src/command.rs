@@ -37,6 +37,7 @@ mod set;
 mod slowlog;
 pub(crate) mod sort;
 mod sorted_set;
+mod splitting;
 pub(crate) mod stream;
 mod string;
 mod subscription;
@@ -62,6 +63,7 @@ pub(crate) use plan::{
 };
 pub(crate) use record::table as named_table;
 pub(crate) use request::{Request, aside};
+pub(crate) use splitting::Splitting;
 pub(crate) use subscription::{event_answer, event_message, table_dropped_message};
 pub(crate) use table::{COMMANDS, START_IDS};
 pub(crate) use table_query::search_of;

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::command::argument::arg;
-use crate::command::{self, Command, Family, Run, flag};
+use crate::command::{self, Command, Family, Run, Splitting, flag};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::session::{PendingReply, tables_of};
@@ -127,13 +127,7 @@ fn with_script_source(host: &Host, command: &'static Command, args: Args<'_>) ->
 
 /// The names of the tables whose rows or replicas a command needs.
 fn tables_to_reach(command: &Command, args: Args<'_>, database: usize) -> Vec<String> {
-    // These commands act on the session, or contact the table's nodes directly.
-    let runs_on_any_node = matches!(command.run, Run::Control(_))
-        || matches!(
-            command.name,
-            "subscribe" | "t.backup" | "t.conflicts" | "t.create" | "t.drop" | "t.wait"
-        );
-    if runs_on_any_node {
+    if matches!(command.run, Run::Control(_)) || command.splitting == Splitting::AnyNode {
         return Vec::new();
     }
     let names = tables_of(command, args, database).into_iter();
@@ -150,7 +144,7 @@ pub(crate) fn needs_router(
     let follows_moves = follows_moves && !matches!(command.run, Run::Schema(_));
     tables_to_reach(command, args, database).iter().any(|table| {
         // Any node can merge the partitions of a table.
-        let merges = command.name == "t.place" && catalog.partitioned_table(table).is_some();
+        let merges = command.splitting == Splitting::Place && catalog.partitioned_table(table).is_some();
         catalog.remote_group(table).is_some() && !merges || follows_moves && catalog.is_moving(table)
     })
 }

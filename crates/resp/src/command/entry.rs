@@ -3,6 +3,7 @@
 use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Plan};
 use crate::command::sort::store_key_index;
+use crate::command::splitting::Splitting;
 use crate::command::table_schema::SchemaFuture;
 use crate::host::Host;
 use crate::protocol::Args;
@@ -183,6 +184,8 @@ pub(crate) struct Command {
     pub(crate) movable: MovableKeys,
     /// Position of a blocking command's timeout, counted from the end if negative. 0 means it does not block.
     pub(crate) waits: i16,
+    /// How the command is split over partitions, and how the replies are merged.
+    pub(crate) splitting: Splitting,
     pub(crate) family: Family,
     pub(crate) summary: &'static str,
     /// Time complexity, as reported by `COMMAND DOCS`.

@@ -10,6 +10,7 @@ use crate::command::argument::{SeenOptions, arg, is, natural};
 use crate::command::plan::{Context, Plan};
 use crate::command::record;
 use crate::command::request::Request;
+use crate::command::splitting::Splitting;
 use crate::error_reply;
 use crate::protocol::Args;
 
@@ -119,11 +120,15 @@ fn index_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
 
 /// Builds the search of a query command for the given table, without a plan. Returns `None` for other
 /// commands.
-pub(crate) fn search_of(command: &str, table: &Table, args: Args<'_>) -> Option<Result<Search, Answer>> {
-    Some(match command {
-        "t.match" => match_search(table, args),
-        "t.range" => range_search(table, args),
-        "t.indexread" => index_search(table, args),
+pub(crate) fn search_of(
+    splitting: Splitting,
+    table: &Table,
+    args: Args<'_>,
+) -> Option<Result<Search, Answer>> {
+    Some(match splitting {
+        Splitting::Match => match_search(table, args),
+        Splitting::Range => range_search(table, args),
+        Splitting::IndexRead => index_search(table, args),
         _ => return None,
     })
 }

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::entry::MovableKeys;
-use crate::command::{Command, Family, Plan, Run, record, script, sort};
+use crate::command::{Command, Family, Plan, Run, Splitting, record, script, sort};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 use crate::session::{context, tables_of};
@@ -25,8 +25,7 @@ pub(crate) fn partitioning(
     database: usize,
 ) -> Option<Arc<Partitioned>> {
     if command.family == Family::Table {
-        let is_on_keys =
-            matches!(command.name, "t.write" | "t.counter" | "t.read" | "t.delete" | "t.deleteobject");
+        let is_on_keys = command.splitting.is_by_row();
         return catalog.partitioned_table(std::str::from_utf8(arg(args, 1)).ok().filter(|_| is_on_keys)?);
     }
     let is_on_keys = matches!(command.run, Run::Data(_)) || command.run.has_steps();
@@ -35,9 +34,9 @@ pub(crate) fn partitioning(
 
 /// Whether a command accesses a database other than the selected one.
 fn uses_other_database(command: &Command, args: Args<'_>, selected: usize) -> bool {
-    match command.name {
-        "flushall" | "swapdb" => true,
-        "copy" | "move" => tables_of(command, args, selected).windows(2).any(|pair| pair[0] != pair[1]),
+    match command.splitting {
+        Splitting::FlushAll | Splitting::TwoDatabases => true,
+        Splitting::Transfer => tables_of(command, args, selected).windows(2).any(|pair| pair[0] != pair[1]),
         _ => false,
     }
 }
@@ -53,12 +52,14 @@ pub(crate) fn slots(catalog: &Catalog, command: &Command, args: Args<'_>) -> Res
     let table = catalog.table_anywhere(&String::from_utf8_lossy(arg(args, 1)));
     let table = table.map_err(|refused| Answer::refused(&refused))?;
     let slot = |word: &[u8]| -> Result<u16, Answer> {
-        Ok(match command.name {
-            "t.write" | "t.deleteobject" => Partitioned::slot_of_key_bytes(&record::parse(&table, word)?.0),
+        Ok(match command.splitting {
+            Splitting::FirstRecord | Splitting::SumByRecord => {
+                Partitioned::slot_of_key_bytes(&record::parse(&table, word)?.0)
+            }
             _ => Partitioned::slot_of_key_bytes(&record::key_bytes(&table, word)?),
         })
     };
-    let takes_one = matches!(command.name, "t.write" | "t.counter");
+    let takes_one = matches!(command.splitting, Splitting::FirstKey | Splitting::FirstRecord);
     args.skip(2).iter().take(if takes_one { 1 } else { usize::MAX }).map(slot).collect()
 }
 

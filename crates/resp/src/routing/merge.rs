@@ -7,6 +7,7 @@ use mnemon_table::router::{Applied, Outcome, describe_partial_write};
 
 use super::call::CommandCall;
 use crate::answer::Answer;
+use crate::command::{Family, Splitting, find};
 use crate::failure::Failure;
 use crate::operator::decoded;
 use crate::protocol::Reply;
@@ -90,9 +91,9 @@ fn partial_write(replies: &[(CommandCall, Answer)]) -> Option<Answer> {
 /// The keys of a call or, if it has none or too many, its partition.
 fn label(call: &CommandCall) -> String {
     let args = call.commands[0].as_args();
-    let first_key = match args.name().to_ascii_lowercase().as_slice() {
-        b"del" | b"unlink" => 1,
-        b"t.delete" | b"t.deleteobject" => 2,
+    let first_key = match find(args.name()).map(|command| (command.splitting, command.family)) {
+        Some((Splitting::SumByKey | Splitting::SumByRecord, Family::Table)) => 2,
+        Some((Splitting::SumByKey, _)) => 1,
         _ => args.len(),
     };
     let keys = args.skip(first_key);

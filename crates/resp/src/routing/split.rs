@@ -16,7 +16,7 @@ use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::key::walk;
 use crate::command::request::Request;
-use crate::command::{Command, Family, describe_partitioned, flag, search_of};
+use crate::command::{Command, Family, Splitting, describe_partitioned, flag, search_of};
 use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::session::PendingReply;
 
@@ -46,12 +46,12 @@ pub(super) fn split(caller: &Caller, command: &Command, args: Args<'_>) -> Split
     if let Some(of) = partitioning(catalog, command, args, caller.database) {
         return splitter.by_keys(&of);
     }
-    if command.name == "flushall" {
+    if command.splitting == Splitting::FlushAll {
         return Ok(splitter.flush_all());
     }
     let tables = tables_to_reach(command, args, caller.database);
     if let Some((name, of)) = tables.iter().find_map(|name| Some((name, catalog.partitions_of(name)?))) {
-        if matches!(command.name, "copy" | "move" | "swapdb") {
+        if matches!(command.splitting, Splitting::Transfer | Splitting::TwoDatabases) {
             return Err(ready(TWO_DATABASES));
         }
         return splitter.on_all_partitions(name, &of);
@@ -104,15 +104,14 @@ impl Splitter<'_> {
         let keys = words.iter().zip(slots.iter().map(|slot| of.of_slot(*slot)));
         let refusal =
             || ready(syntax_error(&caller.host, command, args, caller.database).unwrap_or(CROSS_SLOT));
-        let merge = match command.name {
+        let merge = match command.splitting {
             _ if caller.speaks_cluster && command.has_keys() => return Err(refusal()),
-            // A key of a bag has any number of records, so only one call per key keeps them in key order.
-            "t.read" => {
+            Splitting::CallPerKey => {
                 let calls = keys.map(|(key, partition)| self.call_with(of.destination(partition), [key]));
                 return Ok((calls.collect(), Merge::Elements));
             }
-            "mget" => None,
-            "del" | "unlink" | "exists" | "touch" | "t.delete" | "t.deleteobject" => Some(Merge::Sum),
+            Splitting::ValuesByKey => None,
+            Splitting::SumByKey | Splitting::SumByRecord => Some(Merge::Sum),
             _ => return Err(refusal()),
         };
         let mut parts = BTreeMap::<usize, (Vec<usize>, Vec<&[u8]>)>::new();
@@ -130,12 +129,12 @@ impl Splitter<'_> {
     /// Splits a command on all keys of a database.
     fn without_keys(&self, of: &Partitioned) -> Split {
         let mut partitions = self.covered_partitions(of);
-        let merge = match self.command.name {
-            "dbsize" => Merge::Sum,
-            "flushdb" => Merge::AllOk,
-            "keys" => Merge::Elements,
-            "scan" => return self.scan(partitions),
-            "randomkey" => {
+        let merge = match self.command.splitting {
+            Splitting::SumOfAll => Merge::Sum,
+            Splitting::AllOk => Merge::AllOk,
+            Splitting::ElementsOfAll => Merge::Elements,
+            Splitting::Scan => return self.scan(partitions),
+            Splitting::RandomOfAll => {
                 let first = self.caller.host.rng.roll().checked_rem(partitions.len() as u64).unwrap_or(0);
                 partitions.rotate_left(usize::try_from(first).unwrap_or(0));
                 Merge::FirstNotNull
@@ -194,7 +193,7 @@ impl Splitter<'_> {
         let Self { caller, command, args } = *self;
         let (catalog, is_table) = (&caller.host.catalog, database_number(name).is_none());
         let table = catalog.table_as_whole(name).map_err(|cause| refused(&cause))?;
-        if command.name == "t.info" {
+        if command.splitting == Splitting::Describe {
             let risk = catalog.risk_of(of);
             return Err(Box::pin(async move {
                 match table.count_rows().await {
@@ -203,10 +202,10 @@ impl Splitter<'_> {
                 }
             }));
         }
-        if command.name == "t.clear" && is_table {
+        if command.splitting == Splitting::Clear && is_table {
             return Ok((of.destinations().map(|to| self.call_with(to, [])).collect(), Merge::Sum));
         }
-        let Some(search) = search_of(command.name, &table, args).filter(|_| is_table) else {
+        let Some(search) = search_of(command.splitting, &table, args).filter(|_| is_table) else {
             return Err(refused(&catalog.absence(name)));
         };
         let request = Request::search(table, search.map_err(ready)?).within(&caller.host.bounds());

@@ -79,7 +79,7 @@ pub(crate) fn destinations(
     let destination = |name: String| {
         let Some(of) = catalog.partitions_of(&name) else { return Ok(Destination::whole(name)) };
         let table = catalog.table_as_whole(&name).map_err(|refused| Answer::refused(&refused))?;
-        let search = search_of(command.name, &table, args).ok_or(CROSS_SLOT)??;
+        let search = search_of(command.splitting, &table, args).ok_or(CROSS_SLOT)??;
         Ok(of.destination(table.partition_of_search(&of, &search).ok_or(CROSS_SLOT)?))
     };
     tables_to_reach(command, args, database).into_iter().map(destination).collect()
