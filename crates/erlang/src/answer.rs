@@ -1,14 +1,11 @@
 //! Replies as encoded terms: `ok`, `{ok, Value}`, `{error, {Reason, Text}}`.
 
 use mnemon_etf::encode_bare;
-use mnemon_store::{OpError, StoreError};
 use mnemon_table::{Object, TableError};
 use mnemon_term::{Term, TermRef};
 
 use crate::encoding;
-
-/// The error reason for a transaction whose reads have changed.
-pub(crate) const CONFLICT: &str = "conflict";
+use crate::reason::Reason;
 
 /// The reply to a request, as an encoded term.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,18 +14,18 @@ pub(crate) struct Answer(Vec<u8>);
 /// An error reply: an atom for programs to match on, and a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ErrorReply {
-    pub(crate) reason: &'static str,
+    pub(crate) reason: Reason,
     pub(crate) text: String,
 }
 
 impl ErrorReply {
-    pub(crate) fn new(reason: &'static str, text: impl Into<String>) -> Self {
+    pub(crate) fn new(reason: Reason, text: impl Into<String>) -> Self {
         Self { reason, text: text.into() }
     }
 
     /// A malformed request.
     pub(crate) fn request(text: impl Into<String>) -> Self {
-        Self::new("bad_request", text)
+        Self::new(Reason::BadRequest, text)
     }
 }
 
@@ -99,7 +96,7 @@ impl From<ErrorReply> for Answer {
         encoding::tuple(2, &mut encoded);
         encoding::atom("error", &mut encoded);
         encoding::tuple(2, &mut encoded);
-        encoding::atom(refusal.reason, &mut encoded);
+        encoding::atom(refusal.reason.atom(), &mut encoded);
         encoding::term(TermRef::Binary(refusal.text.as_bytes()), &mut encoded);
         Self(encoded)
     }
@@ -138,7 +135,7 @@ pub(crate) fn list<T>(
 
 pub(crate) fn too_large(max_bytes: usize) -> ErrorReply {
     let text = format!("the reply exceeds {max_bytes} bytes; use a limit to request fewer records at once");
-    ErrorReply::new("too_large", text)
+    ErrorReply::new(Reason::TooLarge, text)
 }
 
 /// Encodes a record in Mnesia's form: a tuple of the table name and the attributes.
@@ -147,44 +144,14 @@ pub(crate) fn record(table: &str, object: &Object, out: &mut Vec<u8>) -> Result<
     encoding::tuple(1 + record.arity(), out);
     encoding::atom(table, out);
     for value in record.iter() {
-        encode_bare(value, out).map_err(|cause| ErrorReply::new("bad_record", cause.to_string()))?;
+        encode_bare(value, out).map_err(|cause| ErrorReply::new(Reason::BadRecord, cause.to_string()))?;
     }
     Ok(())
 }
 
 impl From<TableError> for ErrorReply {
     fn from(error: TableError) -> Self {
-        Self::new(reason(&error), error.to_string())
-    }
-}
-
-/// The atom that identifies an error to programs.
-fn reason(error: &TableError) -> &'static str {
-    match error {
-        TableError::NoTable(_) => "no_table",
-        TableError::NoCopy { .. } => "no_copy",
-        TableError::TableExists(_) | TableError::IndexExists { .. } | TableError::Occupied { .. } => {
-            "already_exists"
-        }
-        TableError::BadSchema(_) => "bad_schema",
-        TableError::BadRecord { .. } | TableError::Term(_) => "bad_record",
-        TableError::BadQuery(_) => "bad_query",
-        TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => "read_only",
-        TableError::NoIndex { .. } => "no_index",
-        TableError::Unsupported { .. } => "unsupported",
-        TableError::TooLarge(_) | TableError::Store(StoreError::TooLarge { .. }) => "too_large",
-        TableError::Conflict | TableError::Aborted(_) => CONFLICT,
-        TableError::SnapshotExpired(_) => "snapshot_expired",
-        TableError::DiscFull(_) => "disc_full",
-        TableError::OutcomeUnknown(_) => "outcome_unknown",
-        TableError::NoQuorum(_) => "no_quorum",
-        TableError::CrossGroup(_) => "cross_group",
-        TableError::Loading { .. } | TableError::NotLoaded { .. } => "loading",
-        TableError::Damaged { .. } => "damaged",
-        TableError::Transforming(_) => "transforming",
-        TableError::Refused { cause: OpError::Overflow, .. } => "overflow",
-        TableError::Refused { .. } => "refused",
-        _ => "failed",
+        Self::new(Reason::of(&error), error.to_string())
     }
 }
 
@@ -216,7 +183,7 @@ mod tests {
             out.extend([97, 1]);
             Ok(())
         });
-        assert_eq!(refused.unwrap_err().reason, "too_large");
+        assert_eq!(refused.unwrap_err().reason, Reason::TooLarge);
         assert_eq!(written, 3);
         assert_eq!(list(&[0; 0], 10, |_, _| Ok(())), Ok(vec![106]));
     }

@@ -6,6 +6,7 @@
 use mnemon_table::schema::{Placement, SchemaBuilder, Storage};
 
 use crate::answer::ErrorReply;
+use crate::reason::Reason;
 
 /// The storage and placement options parsed so far.
 #[derive(Debug, Default)]
@@ -41,7 +42,7 @@ impl Copies {
             (Some(earlier), added) if earlier != added => {
                 let text =
                     format!("cannot combine the placements {earlier} and {added}; use lists of node names");
-                return Err(ErrorReply::new("bad_schema", text));
+                return Err(ErrorReply::new(Reason::BadSchema, text));
             }
             (_, added) => added,
         });
@@ -61,9 +62,10 @@ impl Copies {
         }
         match self.placement {
             Some(placement) => Ok(builder.placement(placement)),
-            None if self.has_empty_list => {
-                Err(ErrorReply::new("bad_schema", "the table would have no copies; list at least one node"))
-            }
+            None if self.has_empty_list => Err(ErrorReply::new(
+                Reason::BadSchema,
+                "the table would have no copies; list at least one node",
+            )),
             None => Ok(builder),
         }
     }

@@ -58,6 +58,7 @@ mod peer;
 mod permits;
 mod queue;
 mod read;
+mod reason;
 mod registration;
 mod reply;
 mod rights;

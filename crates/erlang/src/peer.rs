@@ -20,6 +20,7 @@ use crate::job::{Call, Job, RequestKind};
 use crate::monitors::Monitors;
 use crate::outbox::{Outbox, outbox};
 use crate::queue::Queue;
+use crate::reason::Reason;
 use crate::service::Service;
 use crate::signal::{self, Name, Raw, Signal};
 
@@ -222,7 +223,7 @@ impl Peer {
                 let text = format!(
                     "the message of {length} bytes exceeds this node's size limit; split the request"
                 );
-                self.answer(job.refuse(&self.service, ErrorReply::new("too_large", text))).await;
+                self.answer(job.refuse(&self.service, ErrorReply::new(Reason::TooLarge, text))).await;
             }
         }
     }

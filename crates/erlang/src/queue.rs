@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use crate::answer::ErrorReply;
 use crate::job::Job;
 use crate::outbox::Outbox;
+use crate::reason::Reason;
 use crate::service::Service;
 
 /// The maximum number of running and queued requests per node.
@@ -91,7 +92,7 @@ impl Queue {
                 continue;
             }
             let text = "too many requests from your node are queued, so this one was not run; retry later";
-            if let Some(frame) = job.refuse(&self.service, ErrorReply::new("overloaded", text)) {
+            if let Some(frame) = job.refuse(&self.service, ErrorReply::new(Reason::Overloaded, text)) {
                 self.outbox.send(frame).await;
                 return Ok(());
             }

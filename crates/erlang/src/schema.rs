@@ -11,6 +11,7 @@ use mnemon_term::Term;
 use crate::answer::{Answer, ErrorReply};
 use crate::copies::Copies;
 use crate::read::parse_name;
+use crate::reason::Reason;
 use crate::tables::Tables;
 
 /// Executes a schema request. Returns `None` if the request is not one.
@@ -124,7 +125,10 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "attributes" => builder.attributes(attributes(value)?),
         "index" => {
             let Term::List(names) = value else {
-                return Err(ErrorReply::new("bad_schema", "the index option must be a list of attributes"));
+                return Err(ErrorReply::new(
+                    Reason::BadSchema,
+                    "the index option must be a list of attributes",
+                ));
             };
             let names = names.iter().map(|name| parse_name(name, "an attribute"));
             names.collect::<Result<Vec<_>, _>>()?.into_iter().fold(builder, SchemaBuilder::index)
@@ -132,11 +136,9 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "access_mode" => builder.access(word()?.parse::<AccessMode>()?),
         "load_order" => {
             let order = value.as_int().and_then(|order| i32::try_from(order).ok());
-            builder.load_order(
-                order.ok_or_else(|| {
-                    ErrorReply::new("bad_schema", "the load_order option must be an integer")
-                })?,
-            )
+            builder.load_order(order.ok_or_else(|| {
+                ErrorReply::new(Reason::BadSchema, "the load_order option must be an integer")
+            })?)
         }
         "durability" => builder.durability(parse_durability(&word()?)?),
         "consistency" => builder.consistency(word()?.parse()?),
@@ -145,7 +147,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "max_bytes" => builder.max_bytes(bound()?),
         _ => {
             let text = format!("unknown table option {option}; the options are {OPTIONS}");
-            return Err(ErrorReply::new("bad_schema", text));
+            return Err(ErrorReply::new(Reason::BadSchema, text));
         }
     })
 }
@@ -154,7 +156,7 @@ fn kind(word: &str) -> Result<Kind, ErrorReply> {
     let found = Kind::ALL.into_iter().find(|kind| kind.as_str() == word);
     found.ok_or_else(|| {
         ErrorReply::new(
-            "bad_schema",
+            Reason::BadSchema,
             format!("unknown table type {word:?}; expected set, ordered_set or bag"),
         )
     })
@@ -164,7 +166,7 @@ fn kind(word: &str) -> Result<Kind, ErrorReply> {
 fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
     let Term::List(attributes) = value else {
         return Err(ErrorReply::new(
-            "bad_schema",
+            Reason::BadSchema,
             "the attributes option must be a list of names or {Name, Type} pairs",
         ));
     };
@@ -174,7 +176,7 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
                 let takes: AttributeType = parse_name(takes, "a type")?.parse()?;
                 Ok(Attribute::new(parse_name(name, "an attribute")?, takes))
             }
-            _ => Err(ErrorReply::new("bad_schema", "a typed attribute must be {Name, Type}")),
+            _ => Err(ErrorReply::new(Reason::BadSchema, "a typed attribute must be {Name, Type}")),
         },
         name => Ok(Attribute::new(parse_name(name, "an attribute")?, AttributeType::Any)),
     };
@@ -222,7 +224,8 @@ mod tests {
     /// The storage and placement that the options result in, or the reason for which they are refused.
     fn copies(options: &[(&'static str, Term)]) -> Result<String, &'static str> {
         let pairs = options.iter().map(|(name, value)| Term::tuple([Term::atom(name), value.clone()]));
-        let builder = with_options(Schema::builder("t"), &Term::list(pairs)).map_err(|error| error.reason)?;
+        let builder =
+            with_options(Schema::builder("t"), &Term::list(pairs)).map_err(|error| error.reason.atom())?;
         let schema = builder.build().unwrap();
         Ok(format!("{} on {}", schema.storage(), schema.placement()))
     }

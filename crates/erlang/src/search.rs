@@ -14,6 +14,7 @@ use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::{Term, TermRef};
 
 use crate::answer::{self, ErrorReply};
+use crate::reason::Reason;
 use guard::Variables;
 use result::Shape;
 
@@ -70,7 +71,7 @@ impl Search {
         limit: Option<usize>,
     ) -> Result<Self, ErrorReply> {
         const FORM: &str = "a match specification must be a list of {Head, Guards, [Result]}";
-        let Term::List(specs) = specs else { return Err(ErrorReply::new("bad_query", FORM)) };
+        let Term::List(specs) = specs else { return Err(ErrorReply::new(Reason::BadQuery, FORM)) };
         let clause = |spec: &Term| match spec {
             Term::Tuple(parts) => match &**parts {
                 [pattern, Term::List(guards), Term::List(results)] if results.len() == 1 => {
@@ -82,9 +83,9 @@ impl Search {
                         results.first().map_or_else(|| Ok(Shape::record()), |term| Shape::of(term, &head));
                     Ok(Clause { head, guard, shape: shape? })
                 }
-                _ => Err(ErrorReply::new("bad_query", FORM)),
+                _ => Err(ErrorReply::new(Reason::BadQuery, FORM)),
             },
-            _ => Err(ErrorReply::new("bad_query", FORM)),
+            _ => Err(ErrorReply::new(Reason::BadQuery, FORM)),
         };
         Self::from_clauses(specs.iter().map(clause).collect::<Result<_, _>>()?, limit)
     }
@@ -173,7 +174,7 @@ impl Search {
         let wanted: Vec<_> = wanted.take(self.limit.unwrap_or(MAX_RECORDS + 1)).collect();
         if self.limit.is_none() && wanted.len() > MAX_RECORDS {
             let text = format!("more than {MAX_RECORDS} records match; set a limit or narrow the match");
-            return Err(ErrorReply::new("too_large", text));
+            return Err(ErrorReply::new(Reason::TooLarge, text));
         }
         answer::list(&wanted, max_bytes, |(object, clause), out| {
             clause.shape.write(table, object, &clause.head, out)
@@ -185,7 +186,7 @@ impl Search {
 fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
     let refused = |found: String| {
         ErrorReply::new(
-            "bad_query",
+            Reason::BadQuery,
             format!("a pattern must be a tuple {{{table}, Attribute, ...}}, found {found}"),
         )
     };
@@ -215,5 +216,5 @@ fn check_supported(term: &Term) -> Result<(), ErrorReply> {
         }
         _ => return Ok(()),
     };
-    Err(ErrorReply::new("bad_query", text))
+    Err(ErrorReply::new(Reason::BadQuery, text))
 }

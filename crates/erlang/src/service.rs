@@ -13,6 +13,7 @@ use crate::encoding;
 use crate::functions::Functions;
 use crate::handshake::Identity;
 use crate::permits::Permits;
+use crate::reason::Reason;
 use crate::reply::Reply;
 use crate::signal::Name;
 use crate::tables::{Tables, split_request};
@@ -144,7 +145,7 @@ impl Service {
             Ok(_) => raised(&Term::atom("badarg")),
             Err(cause) => {
                 let refusal = decode_error(&cause);
-                raised(&Term::tuple([Term::atom(refusal.reason), Term::from(refusal.text.as_str())]))
+                raised(&Term::tuple([Term::atom(refusal.reason.atom()), Term::from(refusal.text.as_str())]))
             }
         }
     }
@@ -162,6 +163,7 @@ pub(crate) fn stack(module: &Name, function: &Name, arguments: &[u8], out: &mut 
 }
 
 fn decode_error(cause: &Error) -> ErrorReply {
-    let reason = if matches!(cause, Error::Foreign { .. }) { "unsupported_term" } else { "bad_request" };
+    let reason =
+        if matches!(cause, Error::Foreign { .. }) { Reason::UnsupportedTerm } else { Reason::BadRequest };
     ErrorReply::new(reason, cause.to_string())
 }

@@ -9,6 +9,7 @@ use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
 use crate::read::{Read, parse_name};
+use crate::reason::Reason;
 use crate::reply::{Found, Reply};
 use crate::rights::Rights;
 use crate::transaction::incremental;
@@ -128,7 +129,7 @@ impl Tables {
         }
         let text =
             "the request was not run because the node has reached max_memory; delete some records first";
-        Err(ErrorReply::new("no_memory", text))
+        Err(ErrorReply::new(Reason::NoMemory, text))
     }
 
     /// Returns the table name if the caller may write to the table.
@@ -238,7 +239,7 @@ fn forbidden(what: &str, table: &str) -> ErrorReply {
     let text = format!(
         "Erlang nodes may not {what} the table {table:?}; they have the permissions of the user in the erlang_user setting"
     );
-    ErrorReply::new("no_permission", text)
+    ErrorReply::new(Reason::NoPermission, text)
 }
 
 fn unknown(verb: &str, count: usize, known: &str) -> ErrorReply {

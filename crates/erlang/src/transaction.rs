@@ -17,8 +17,9 @@ use std::sync::Arc;
 use mnemon_table::{Table, TableError, Transaction};
 use mnemon_term::Term;
 
-use crate::answer::{Answer, CONFLICT, ErrorReply};
+use crate::answer::{Answer, ErrorReply};
 use crate::read::{Read, token};
+use crate::reason::Reason;
 use crate::reply::{Found, Reply};
 use crate::tables::{Tables, split_request};
 use crate::write::Write;
@@ -187,12 +188,12 @@ fn step<'t>(table: Arc<Table>, request: &'t Term, token: &'t [u8]) -> Result<Ste
 
 fn conflict(table: &Table) -> ErrorReply {
     let text = format!("the data read from table {:?} has changed; retry the transaction", table.name());
-    ErrorReply::new(CONFLICT, text)
+    ErrorReply::new(Reason::Conflict, text)
 }
 
 fn too_many_steps() -> ErrorReply {
     let text = format!("a transaction is limited to {MAX_STEPS} reads and as many writes; split it");
-    ErrorReply::new("too_large", text)
+    ErrorReply::new(Reason::TooLarge, text)
 }
 
 fn malformed() -> ErrorReply {

@@ -7,6 +7,7 @@ use mnemon_term::{Record, Term};
 
 use crate::answer::{Answer, ErrorReply};
 use crate::read::parse_name;
+use crate::reason::Reason;
 
 /// A write to one table.
 #[derive(Debug)]
@@ -85,7 +86,7 @@ impl Write {
                     let known = table.schema().attribute_names().split_off(1).join(", ");
                     let text =
                         format!("there is no attribute {name:?} to increment; the attributes are {known}");
-                    ErrorReply::new("bad_record", text)
+                    ErrorReply::new(Reason::BadRecord, text)
                 })?;
                 Self::Count { key: key(counted), attribute: Prepared::new(epoch, place), by: increment(by)? }
             }
@@ -150,7 +151,7 @@ fn parse_record(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorRep
     let refused = |cause: String| {
         let attributes = schema.attribute_names().join(", ");
         let text = format!("a record of this table must be {{{}, {attributes}}}, {cause}", schema.name());
-        ErrorReply::new("bad_record", text)
+        ErrorReply::new(Reason::BadRecord, text)
     };
     let Term::Tuple(parts) = term else { return Err(refused(format!("found {term:.64?}"))) };
     let attributes = match parts.split_first() {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use mnemon_term::Term;
 
 use crate::answer::ErrorReply;
+use crate::reason::Reason;
 
 /// The digits of an atom such as `'$1'`.
 fn digits(term: &Term) -> Option<&str> {
@@ -26,7 +27,7 @@ pub(super) fn variable(term: &Term) -> Result<Option<u16>, ErrorReply> {
     let Some(digits) = digits(term).filter(|_| !has_leading_zero(term)) else { return Ok(None) };
     digits.parse().map(Some).map_err(|_| {
         let text = format!("the variable '${digits}' is out of range; use '$0' to '$65535'");
-        ErrorReply::new("bad_query", text)
+        ErrorReply::new(Reason::BadQuery, text)
     })
 }
 
@@ -41,7 +42,7 @@ pub(super) fn constant(term: &Term) -> Result<Term, ErrorReply> {
         let text = format!(
             "the variable {term:?} is not supported here; the value in a guard and the key of a map must be constants"
         );
-        return Err(ErrorReply::new("bad_query", text));
+        return Err(ErrorReply::new(Reason::BadQuery, text));
     }
     match term {
         Term::List(elements) => each(elements).map(Term::List),
@@ -52,7 +53,7 @@ pub(super) fn constant(term: &Term) -> Result<Term, ErrorReply> {
             _ => {
                 let text =
                     format!("the function call {term:.100?} is not supported; write a tuple as {{{{...}}}}");
-                Err(ErrorReply::new("bad_query", text))
+                Err(ErrorReply::new(Reason::BadQuery, text))
             }
         },
         value => Ok(value.clone()),
@@ -71,7 +72,7 @@ pub(super) fn map<V>(
     for (key, value) in pairs {
         if converted.insert(constant(key)?, convert(value)?).is_some() {
             return Err(ErrorReply::new(
-                "bad_query",
+                Reason::BadQuery,
                 format!("a map in the match specification has the key {key:.100?} twice"),
             ));
         }

@@ -6,6 +6,7 @@ use mnemon_term::Term;
 
 use super::expression::{constant, variable};
 use crate::answer::ErrorReply;
+use crate::reason::Reason;
 
 /// Maps each variable of a head to its attribute position.
 pub(super) struct Variables(Vec<(u16, u16)>);
@@ -26,7 +27,7 @@ impl Variables {
                 "the guard {guard:.100?} is not supported; use ==, =:=, /=, =/=, <, =<, >, >= between a \
                  variable and a value, and andalso, orelse, not"
             );
-            ErrorReply::new("bad_query", text)
+            ErrorReply::new(Reason::BadQuery, text)
         };
         let Term::Tuple(parts) = guard else { return Err(refused()) };
         let Some((Term::Atom(name), operands)) = parts.split_first() else { return Err(refused()) };
@@ -54,7 +55,7 @@ impl Variables {
         let known = self.0.iter().find(|(known, _)| *known == variable).map(|(_, place)| *place);
         known.map(Some).ok_or_else(|| {
             let text = format!("the guard uses '${variable}', which the head does not bind to an attribute");
-            ErrorReply::new("bad_query", text)
+            ErrorReply::new(Reason::BadQuery, text)
         })
     }
 }

@@ -9,6 +9,7 @@ use mnemon_term::{Term, TermRef};
 use super::expression::{self, variable};
 use crate::answer::{self, ErrorReply};
 use crate::encoding;
+use crate::reason::Reason;
 
 /// The result of a match specification.
 #[derive(Clone, Debug)]
@@ -58,7 +59,7 @@ impl Shape {
         match unbound {
             Some(variable) => {
                 let text = format!("the result uses '${variable}', which the head does not bind");
-                Err(ErrorReply::new("bad_query", text))
+                Err(ErrorReply::new(Reason::BadQuery, text))
             }
             None => Ok(Self(shape)),
         }
@@ -106,7 +107,7 @@ impl Part {
                         "the result {term:.100?} is a function call, which is not supported; write a \
                          tuple as {{{{...}}}}"
                     );
-                    return Err(ErrorReply::new("bad_query", text));
+                    return Err(ErrorReply::new(Reason::BadQuery, text));
                 }
             },
             value => Self::Value(value.clone()),

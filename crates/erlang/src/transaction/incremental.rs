@@ -13,9 +13,10 @@ use mnemon_term::Term;
 
 use super::open::{OpenAttempt, Size};
 use super::{MAX_STEPS, RollbackReason, Step, conflict, reply_after_rollback, step, too_many_steps};
-use crate::answer::{Answer, CONFLICT, ErrorReply};
+use crate::answer::{Answer, ErrorReply};
 use crate::encoding;
 use crate::read::content_token;
+use crate::reason::Reason;
 use crate::reply::{Found, Reply};
 use crate::tables::{Tables, is_long, split_request};
 
@@ -77,7 +78,7 @@ pub(crate) async fn next(
 ) -> Result<Reply, ErrorReply> {
     let not_open = || {
         let text = "the transaction is not open on this node; send all its steps with transaction_open";
-        ErrorReply::new("not_open", text)
+        ErrorReply::new(Reason::NotOpen, text)
     };
     let id = parse_id(id)?;
     let attempt = tables.attempts.take(id).ok_or_else(not_open)?;
@@ -145,7 +146,7 @@ impl<'t> ReadRequest<'t> {
                 tables.attempts.store(id, attempt);
                 Ok(Some(reply))
             }
-            Err(refusal) if refusal.reason == CONFLICT => Ok(None),
+            Err(refusal) if refusal.reason == Reason::Conflict => Ok(None),
             Err(refusal) => Err(refusal),
         }
     }
@@ -274,7 +275,7 @@ mod tests {
     }
 
     fn reason(reply: Result<Reply, ErrorReply>) -> &'static str {
-        reply.map_or_else(|refusal| refusal.reason, |_| "ok")
+        reply.map_or_else(|refusal| refusal.reason.atom(), |_| "ok")
     }
 
     async fn open_empty(tables: &Tables, number: u8) -> Term {

@@ -1,0 +1,103 @@
+//! The reasons of error replies. Clients receive them as atoms, and match on them.
+
+use mnemon_store::{OpError, StoreError};
+use mnemon_table::TableError;
+
+/// The `Reason` of `{error, {Reason, Text}}`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    AlreadyExists,
+    BadQuery,
+    BadRecord,
+    BadRequest,
+    BadSchema,
+    Conflict,
+    CrossGroup,
+    Damaged,
+    DiscFull,
+    Failed,
+    Loading,
+    NoCopy,
+    NoIndex,
+    NoMemory,
+    NoPermission,
+    NoQuorum,
+    NoTable,
+    NotOpen,
+    OutcomeUnknown,
+    Overflow,
+    Overloaded,
+    ReadOnly,
+    Refused,
+    SnapshotExpired,
+    TooLarge,
+    Transforming,
+    Unsupported,
+    UnsupportedTerm,
+}
+
+impl Reason {
+    /// The reason for a failed table operation.
+    pub(crate) fn of(error: &TableError) -> Self {
+        match error {
+            TableError::NoTable(_) => Self::NoTable,
+            TableError::NoCopy { .. } => Self::NoCopy,
+            TableError::TableExists(_) | TableError::IndexExists { .. } | TableError::Occupied { .. } => {
+                Self::AlreadyExists
+            }
+            TableError::BadSchema(_) => Self::BadSchema,
+            TableError::BadRecord { .. } | TableError::Term(_) => Self::BadRecord,
+            TableError::BadQuery(_) => Self::BadQuery,
+            TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => Self::ReadOnly,
+            TableError::NoIndex { .. } => Self::NoIndex,
+            TableError::Unsupported { .. } => Self::Unsupported,
+            TableError::TooLarge(_) | TableError::Store(StoreError::TooLarge { .. }) => Self::TooLarge,
+            TableError::Conflict | TableError::Aborted(_) => Self::Conflict,
+            TableError::SnapshotExpired(_) => Self::SnapshotExpired,
+            TableError::DiscFull(_) => Self::DiscFull,
+            TableError::OutcomeUnknown(_) => Self::OutcomeUnknown,
+            TableError::NoQuorum(_) => Self::NoQuorum,
+            TableError::CrossGroup(_) => Self::CrossGroup,
+            TableError::Loading { .. } | TableError::NotLoaded { .. } => Self::Loading,
+            TableError::Damaged { .. } => Self::Damaged,
+            TableError::Transforming(_) => Self::Transforming,
+            TableError::Refused { cause: OpError::Overflow, .. } => Self::Overflow,
+            TableError::Refused { .. } => Self::Refused,
+            _ => Self::Failed,
+        }
+    }
+
+    /// The atom that identifies the error to programs.
+    pub(crate) fn atom(self) -> &'static str {
+        match self {
+            Self::AlreadyExists => "already_exists",
+            Self::BadQuery => "bad_query",
+            Self::BadRecord => "bad_record",
+            Self::BadRequest => "bad_request",
+            Self::BadSchema => "bad_schema",
+            Self::Conflict => "conflict",
+            Self::CrossGroup => "cross_group",
+            Self::Damaged => "damaged",
+            Self::DiscFull => "disc_full",
+            Self::Failed => "failed",
+            Self::Loading => "loading",
+            Self::NoCopy => "no_copy",
+            Self::NoIndex => "no_index",
+            Self::NoMemory => "no_memory",
+            Self::NoPermission => "no_permission",
+            Self::NoQuorum => "no_quorum",
+            Self::NoTable => "no_table",
+            Self::NotOpen => "not_open",
+            Self::OutcomeUnknown => "outcome_unknown",
+            Self::Overflow => "overflow",
+            Self::Overloaded => "overloaded",
+            Self::ReadOnly => "read_only",
+            Self::Refused => "refused",
+            Self::SnapshotExpired => "snapshot_expired",
+            Self::TooLarge => "too_large",
+            Self::Transforming => "transforming",
+            Self::Unsupported => "unsupported",
+            Self::UnsupportedTerm => "unsupported_term",
+        }
+    }
+}
