@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::router::{Outcome, Rejected};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -201,10 +202,8 @@ impl TableVersion {
         let until = until.max(Instant::now() + SHORTEST_REMOTE_WAIT);
         loop {
             match timeout_at(until, self.count_rows()).await {
-                Ok(Err(cause)) if cause.is_retryable() && Instant::now() < until => {
-                    sleep(CHECK_INTERVAL).await
-                }
-                Ok(Err(cause)) if !cause.is_retryable() => return Err(cause),
+                Ok(Err(cause)) if !may_be_served_later(&cause) => return Err(cause),
+                Ok(Err(_)) if Instant::now() < until => sleep(CHECK_INTERVAL).await,
                 Ok(Ok(_)) => return Ok(()),
                 _ => return Err(TableError::Loading { table: self.name(), percent: 0 }),
             }
@@ -236,5 +235,36 @@ impl TableVersion {
         }
         let percent = self.copy().load_progress().map_or(99, LoadProgress::percent);
         TableError::Loading { table: self.name(), percent }
+    }
+}
+
+/// Whether a table may still become available after a routed read has failed with `cause`.
+fn may_be_served_later(cause: &TableError) -> bool {
+    matches!(
+        Outcome::of(cause),
+        Outcome::Unknown | Outcome::Rejected(Rejected::Locked | Rejected::Loading | Rejected::NoQuorum)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::StoreError;
+
+    use super::{TableError, may_be_served_later};
+
+    #[test]
+    fn a_wait_for_a_remote_table_continues_after_a_lost_reply_but_not_after_damage() {
+        let table = || "t".to_owned();
+        assert!(may_be_served_later(
+            &StoreError::OutcomeUnknown("the connection was lost".to_owned()).into()
+        ));
+        assert!(may_be_served_later(&StoreError::NoQuorum("n2 is down".to_owned()).into()));
+        assert!(may_be_served_later(&TableError::Loading { table: table(), percent: 0 }));
+        assert!(may_be_served_later(&TableError::Transforming(table())));
+        assert!(!may_be_served_later(&TableError::NoTable(table())));
+        assert!(!may_be_served_later(&TableError::Damaged {
+            table: table(),
+            cause: "bad checksum".to_owned()
+        }));
     }
 }
