@@ -233,6 +233,8 @@ impl Client {
             hello.extend(["AUTH", &server.user, password]);
         }
         match client.ask(&hello).map_err(failed)? {
+            // Only other servers send these, such as Redis 5 as the source of an import. The code `ERR` alone
+            // would also match errors that must be reported, such as the limit on clients.
             Reply::Error(text) if text.starts_with("ERR unknown command") || text.starts_with("NOPROTO") => {
                 if let Some(password) = &server.password {
                     let auth = client.ask(&["AUTH", password.as_str()]).map_err(failed)?;
