@@ -1,8 +1,11 @@
-//! The router, which runs a request where its rows are. All front ends use it, and it has their only retry
-//! loop.
+//! The router, which runs a request where its rows are. All front ends use it.
 //!
 //! A front end splits a request into [`Call`]s, one for each partition. An unpartitioned table counts as one
 //! partition. The router tries each call on the replicas of its partition, and repeats it while the rows move.
+//!
+//! This is the only loop that resends a call. Transactions and sessions restart above it, with new requests
+//! that have their own deadlines. Blocking commands and `wait_for_tables`, which can wait longer than one
+//! deadline, also send new requests.
 //!
 //! Invariants: a write is repeated only after a rejection, which means that it had no effect. No attempt
 //! starts after the request's deadline. A running attempt is interrupted only by [`Router::limit_wait`].
