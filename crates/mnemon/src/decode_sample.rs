@@ -1,7 +1,8 @@
 //! Samples a table's records to check that they decode as a type. Field names alone do not reveal a changed
 //! field type.
 
-use mnemon_table::schema::read_as;
+use mnemon_table::query::Query;
+use mnemon_table::schema::{FieldOrder, Schema, read_as};
 use mnemon_table::{Table, TableError as Error};
 use mnemon_term::RecordRef;
 use serde::de::DeserializeOwned;
@@ -29,19 +30,46 @@ impl DecodeSample {
         let (Ok(order), Ok(snapshot)) = (order_of::<T>(&schema), table.snapshot()) else { return trial };
         for row in table.pages(&snapshot).map_while(Result::ok).flatten() {
             for body in bodies(&row) {
-                match read_as::<T>(RecordRef::trusted(body), order.as_deref()) {
-                    Ok(_) => trial.read += 1,
-                    Err(error) => {
-                        trial.refused += 1;
-                        trial.error.get_or_insert_with(|| schema.explain(&error));
-                    }
-                }
+                trial.add::<T>(RecordRef::trusted(body), &schema, order.as_deref());
                 if trial.read + trial.refused == SAMPLE_SIZE {
                     return trial;
                 }
             }
         }
         trial
+    }
+
+    /// Like `of`, but fetches the records if this node has no replica.
+    ///
+    /// # Errors
+    /// The errors of a remote read.
+    pub(crate) async fn anywhere<T: DeserializeOwned>(table: &Table) -> Result<Self, Error> {
+        if !table.is_remote() {
+            return Ok(Self::of::<T>(table));
+        }
+        let objects = table.select(&Query::all().limit(SAMPLE_SIZE)).await?;
+        let (mut trial, schema) = (Self::default(), table.schema());
+        if let Ok(order) = order_of::<T>(&schema) {
+            for object in &objects {
+                trial.add::<T>(object.record(), &schema, order.as_deref());
+            }
+        }
+        Ok(trial)
+    }
+
+    fn add<T: DeserializeOwned>(
+        &mut self,
+        record: RecordRef<'_>,
+        schema: &Schema,
+        order: Option<&FieldOrder>,
+    ) {
+        match read_as::<T>(record, order) {
+            Ok(_) => self.read += 1,
+            Err(error) => {
+                self.refused += 1;
+                self.error.get_or_insert_with(|| schema.explain(&error));
+            }
+        }
     }
 
     /// Whether the sample is non-empty and every record was decoded.

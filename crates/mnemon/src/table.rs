@@ -7,6 +7,7 @@ mod builder;
 mod dirty;
 mod fetch;
 mod info;
+mod new_fields;
 mod opening;
 mod query;
 mod subscription;

@@ -42,7 +42,8 @@ impl Node {
     /// them, or lacks an indexed attribute (drop the index first); [`Error::Term`] if a record is not an
     /// `Old`; [`Error::Aborted`] if `change` panics. Also [`Error::NoTable`], and [`Error::Unsupported`] for
     /// `db0`…`db15`. [`Error::NoCopy`] if the records must be converted and this node has no replica, because
-    /// `change` cannot be sent to another node.
+    /// `change` cannot be sent to another node. Once a node with a replica has converted them, the call opens
+    /// the table on any node.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -95,7 +96,8 @@ impl Node {
         let old = Schema::clone(&table.schema());
         let is_done = order_of::<New>(&old).is_ok()
             && (order_of::<Old>(&old).is_err()
-                || DecodeSample::of::<Old>(&table).fails() && DecodeSample::of::<New>(&table).fits());
+                || DecodeSample::anywhere::<Old>(&table).await?.fails()
+                    && DecodeSample::anywhere::<New>(&table).await?.fits());
         if shape % 2 == 1 || table.shape() != shape {
             // The sampled records may belong to a transformation that is still running.
             return Err(Error::Transforming(name.to_owned()));
@@ -123,20 +125,25 @@ where
     F: Fn(Old) -> New + Send + 'static,
 {
     let name = old.name();
-    let read_in = match order_of::<Old>(&old) {
-        Ok(order) => order,
-        Err(LayoutMismatch::NewFields(_)) => {
-            let names = old.field_names().into_iter().map(str::to_owned).collect();
-            Some(Arc::new(FieldOrder { names, places: Vec::new() }))
-        }
-        Err(misfit) => return Err(misfit.into_error(name)),
-    };
+    let read_in = read_order::<Old>(&old)?;
     let write_in = order_of::<New>(&schema).map_err(|misfit| misfit.into_error(name))?;
     let change = move |record: RecordRef<'_>| {
         let new = change(read_as(record, read_in.as_deref())?);
         Ok(write_as(&new, write_in.as_deref())?)
     };
     catalog.transform_from(old, schema, change).await.map(drop)
+}
+
+/// Returns the order in which to read the records of `schema` as a `T` that may have additional fields.
+pub(crate) fn read_order<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Arc<FieldOrder>>, Error> {
+    match order_of::<T>(schema) {
+        Ok(order) => Ok(order),
+        Err(LayoutMismatch::NewFields(_)) => {
+            let names = schema.field_names().into_iter().map(str::to_owned).collect();
+            Ok(Some(Arc::new(FieldOrder { names, places: Vec::new() })))
+        }
+        Err(misfit) => Err(misfit.into_error(schema.name())),
+    }
 }
 
 /// Returns `old` with its attributes replaced by the fields of `T`.
@@ -173,12 +180,4 @@ fn attribute_names<'n, T: DeserializeOwned>(
         }
     }
     names
-}
-
-/// Returns `old` with an attribute appended for each of `fields`.
-pub(crate) fn extended(old: &Schema, fields: &[&'static str]) -> Result<Schema, Error> {
-    let new = fields.iter().map(|name| Attribute::new(*name, AttributeType::Any));
-    let attributes = old.attributes().iter().cloned().chain(new);
-    let names = old.field_names().into_iter().chain(fields.iter().copied());
-    old.alter().attributes(attributes).fields(names).build()
 }

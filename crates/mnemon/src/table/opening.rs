@@ -8,10 +8,10 @@ use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::new_fields::add_fields;
 use super::{Table, to_ms};
 use crate::decode_sample::DecodeSample;
 use crate::layout::{LayoutMismatch, order_of};
-use crate::node::transform::{extended, rewrite};
 
 /// The requested table settings, other than attributes and indexes.
 #[derive(Clone, Copy)]
@@ -46,10 +46,8 @@ where
     let schema = Schema::clone(&table.schema());
     match order_of::<T>(&schema) {
         Err(LayoutMismatch::NewFields(fields)) => {
-            let rewritten =
-                rewrite::<T, T, _>(catalog, schema.clone(), extended(&schema, &fields)?, |record| record)
-                    .await;
-            rewritten.map_err(|error| missing_default_error(name, &fields, error))?;
+            let added = add_fields::<T>(catalog, &schema, &fields).await;
+            added.map_err(|error| missing_default_error(name, &fields, error))?;
         }
         Err(misfit) => return Err(misfit.into_error(name)),
         Ok(_) => DecodeSample::of::<T>(&table).check(name)?,
