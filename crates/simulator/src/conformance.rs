@@ -72,7 +72,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
 
 /// Checks all features on one placement, and describes each result that the limitations do not predict.
 async fn surprises(cluster: &Rc<Cluster>, placement: Placement, backup_turn: &Mutex<()>) -> Vec<String> {
-    prepare(cluster, CREATOR, placement.place_command()).await;
+    prepare(cluster, CREATOR, placement.place_commands()).await;
     let (records, mut found) = (create_table(cluster, placement).await, Vec::new());
     for feature in [FrontEnd::Redis, FrontEnd::Tables].into_iter().filter_map(scripts::features).flatten() {
         for &has_replica in placement.replica_cases() {

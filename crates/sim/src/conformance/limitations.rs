@@ -1,7 +1,9 @@
 //! The features that do not work on some placements, each with its reason.
 
 use super::front_ends::FrontEnd::{self, Erlang, Redis, Rust, Tables};
-use super::placements::Placement::{self, Eventual, EventualPartitioned, Partitioned, Ram, SomeNodes};
+use super::placements::Placement::{
+    self, AllNodes, Eventual, EventualPartitioned, Local, Partitioned, Ram, SomeNodes,
+};
 use super::{Deviation, Feature};
 
 /// One reason why some features do not work.
@@ -48,6 +50,23 @@ const UNSUPPORTED: &[&str] = &["ERR", "Unsupported", "unsupported"];
 /// All limitations, in the order of the manual.
 pub const ALL: &[Limitation] = &[
     Limitation {
+        title: "Spans databases",
+        reason: "A command cannot use a partitioned database together with another database. This includes a RAM\n\
+                 database, which has one partition. Read the key from one database and write it to the other.",
+        placements: &[Ram, Partitioned, EventualPartitioned],
+        is_on_all_nodes: true,
+        errors: &["CROSSSLOT"],
+        features: &[(Redis, "`MOVE` and `COPY … DB`"), (Redis, "`SWAPDB`")],
+    },
+    Limitation {
+        title: "Local databases only",
+        reason: "`SWAPDB` exchanges the rows of two databases on one node, and is not replicated.",
+        placements: &[AllNodes, SomeNodes, Eventual],
+        is_on_all_nodes: true,
+        errors: UNSUPPORTED,
+        features: &[(Redis, "`SWAPDB`")],
+    },
+    Limitation {
         title: "Needs agreement",
         reason: "Each replica of an eventual table accepts writes on its own, so a write cannot depend on what\n\
                  it has read. Use a strong table for locks, unique names and transactions.",
@@ -57,6 +76,13 @@ pub const ALL: &[Limitation] = &[
         features: &[
             (Redis, "`SET NX`"),
             (Redis, "`RENAME` within a hash tag"),
+            (Redis, "`GETDEL`"),
+            (Redis, "`GETEX` with an expiry"),
+            (Redis, "`SMOVE` within a hash tag"),
+            (Redis, "`BITOP` within a hash tag"),
+            (Redis, "`SUNIONSTORE` and other `…STORE` commands within a hash tag"),
+            (Redis, "`SORT … STORE` within a hash tag"),
+            (Redis, "`MOVE` and `COPY … DB`"),
             (Redis, "`WATCH`"),
             (Redis, "Scripts that read and write"),
             (Tables, "`T.WRITE NX`"),
@@ -77,12 +103,29 @@ pub const ALL: &[Limitation] = &[
     },
     Limitation {
         title: "Fixed placement",
-        reason: "An eventual table is on all nodes, or partitioned as it was created. To change that, export\n\
-                 it and import it into a new table.",
+        reason: "An eventual table is in RAM, on all nodes or partitioned as it was created. To change that,\n\
+                 export it and import it into a new table.",
         placements: EVENTUAL,
         is_on_all_nodes: true,
         errors: &["BADSCHEMA", "ERR"],
-        features: &[(Tables, "`T.PLACE … COPIES`")],
+        features: &[(Tables, "`T.PLACE … COPIES`"), (Tables, "`T.COPY`"), (Tables, "`T.STORAGE`")],
+    },
+    Limitation {
+        title: "Fixed partitions",
+        reason: "The cluster places the replicas of each partition, and all partitions have the same storage.\n\
+                 [Merge the partitions](cluster.md#merging-partitions) first.",
+        placements: &[Partitioned],
+        is_on_all_nodes: true,
+        errors: UNSUPPORTED,
+        features: &[(Tables, "`T.COPY`"), (Tables, "`T.STORAGE`")],
+    },
+    Limitation {
+        title: "Not replicated",
+        reason: "A local table has no replicas to add, drop or move. Replicate it first with `T.PLACE`.",
+        placements: &[Local],
+        is_on_all_nodes: true,
+        errors: UNSUPPORTED,
+        features: &[(Tables, "`T.COPY`")],
     },
     Limitation {
         title: "Fixed schema",
@@ -96,6 +139,9 @@ pub const ALL: &[Limitation] = &[
             (Tables, "`T.ADDINDEX`, `T.DELINDEX` and `T.ACCESS`"),
             (Tables, "`T.TRANSFORM`"),
             (Rust, "`add_index`"),
+            (Rust, "`open_or_create` with new fields"),
+            (Rust, "`open_or_create` with a default that is not constant"),
+            (Rust, "`transform_table`"),
             (Erlang, "`add_table_index`"),
         ],
     },
@@ -133,5 +179,18 @@ pub const ALL: &[Limitation] = &[
         is_on_all_nodes: false,
         errors: &["NOCOPY", "NoCopy", "no_copy"],
         features: &[(Rust, "`dirty_read`"), (Erlang, "`dirty_read`")],
+    },
+    Limitation {
+        title: "Runs program code",
+        reason: "Only a replica can rewrite a table's records, and a closure or a function that computes a default\n\
+                 cannot be sent to it. These calls fail with `NoCopy`, which lists the nodes that have a replica.\n\
+                 Once one of those nodes has converted the records, the same call opens the table on any node.",
+        placements: SUBSET,
+        is_on_all_nodes: false,
+        errors: &["NoCopy"],
+        features: &[
+            (Rust, "`open_or_create` with a default that is not constant"),
+            (Rust, "`transform_table`"),
+        ],
     },
 ];

@@ -59,10 +59,10 @@ impl Placement {
         }
     }
 
-    /// The command that creates a table of records.
+    /// The command that creates a table of records. The key has no type, so that it can have a hash tag.
     #[must_use]
     pub fn create_command(self, table: &str) -> String {
-        let schema = "KIND ordered_set ATTRS id:int,name:string,n:int INDEX name";
+        let schema = "KIND ordered_set ATTRS id,name:string,n:int INDEX name";
         format!("T.CREATE {table} {schema} {}", self.table_options())
     }
 
@@ -72,16 +72,22 @@ impl Placement {
         format!("db{}", self as u8)
     }
 
-    /// The command that places the [database](Self::database), or `None` if it stays local.
+    /// The number of a second database with the same placement as database `number`.
+    pub(super) fn second_database(number: usize) -> usize {
+        number + Self::ALL.len()
+    }
+
+    /// The commands that place the [database](Self::database) and a second one. Local databases need none.
     #[must_use]
-    pub fn place_command(self) -> Option<String> {
+    pub fn place_commands(self) -> Vec<String> {
         let options = match self {
-            Self::Local => return None,
+            Self::Local => return Vec::new(),
             // A strong database can be in RAM only as a partition.
             Self::Ram => "PARTITIONS 1 COPIES 2 STORAGE ram",
             other => other.table_options(),
         };
-        Some(format!("T.PLACE {} {options}", self.database()))
+        let numbers = [self as usize, Self::second_database(self as usize)];
+        numbers.iter().map(|number| format!("T.PLACE db{number} {options}")).collect()
     }
 
     /// Whether the table can be used from a node with a replica (`true`), and from one without (`false`).

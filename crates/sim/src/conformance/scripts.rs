@@ -8,10 +8,13 @@
 //! | `a< REPLY` | Requires the client's next reply or notification. `…` matches any text. |
 //!
 //! `$table` is the table's name, `$db` its database number, and `$bucket` its name in the line protocol.
+//! `$second` is the number of another database with the same placement, which a script must leave empty.
 
 use std::time::Duration;
 
-use super::{Deviation, Feature, FrontEnd};
+use mnemon_table::database_number;
+
+use super::{Deviation, Feature, FrontEnd, Placement};
 
 /// How long to wait for a reply. A feature that is listed as silent waits this long in every run.
 pub const REPLY_WITHIN: Duration = Duration::from_secs(15);
@@ -86,7 +89,9 @@ pub fn steps(script: Script, table: &str) -> Vec<Step> {
         let text = line.get(3..).unwrap_or_default().to_owned();
         Step { client: char::from(line.as_bytes()[0]), action, text }
     };
+    let second = database_number(table).map(Placement::second_database).unwrap_or_default();
     let script = script
+        .replace("$second", &second.to_string())
         .replace("$table", table)
         .replace("$db", table.trim_start_matches("db"))
         .replace("$bucket", table.trim_start_matches("line."));

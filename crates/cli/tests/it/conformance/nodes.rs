@@ -91,7 +91,7 @@ impl Nodes {
     pub(super) fn create_tables(&self, placement: Placement) -> Tables {
         let (database, bucket) = (placement.database(), format!("line.b{}", placement as u8));
         let mut creator = Resp::connect(&self.nodes[CREATOR]);
-        if let Some(place) = placement.place_command() {
+        for place in placement.place_commands() {
             creator.must(&place);
         }
         creator.must(&format!("T.CREATE {bucket} ATTRS key,value {}", placement.table_options()));

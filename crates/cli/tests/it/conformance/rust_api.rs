@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt::Debug;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use mnemon::{Error, Event, Load, Table};
 use mnemon_sim::conformance::{Deviation, FrontEnd};
@@ -94,6 +95,12 @@ pub(super) fn features() -> Vec<Feature> {
             same(table.read(&4).await?, Some(row(4, "Eve", 40)))
         }),
         Feature { alters_table: true, ..feature("`add_index`", index) },
+        Feature { alters_table: true, ..feature("`open_or_create` with new fields", new_fields) },
+        Feature {
+            alters_table: true,
+            ..feature("`open_or_create` with a default that is not constant", varying_default)
+        },
+        Feature { alters_table: true, ..feature("`transform_table`", transformation) },
     ]
 }
 
@@ -145,4 +152,47 @@ async fn subscription(site: &Site<'_>, table: &Table<Row>) -> Checked {
 async fn index(site: &Site<'_>, table: &Table<Row>) -> Checked {
     site.node.add_index(site.table, "n").await?;
     same(table.index_read("n", &20).await?, vec![row(2, "Bob", 20)])
+}
+
+async fn new_fields(site: &Site<'_>, _: &Table<Row>) -> Checked {
+    #[derive(Serialize, Deserialize)]
+    struct Flagged {
+        id: i64,
+        #[serde(default)]
+        is_new: bool,
+        name: String,
+        n: i64,
+    }
+    let table = site.node.open_or_create::<Flagged>(site.table).await?;
+    same(table.read(&2).await?.map(|row| (row.is_new, row.n)), Some((false, 20)))
+}
+
+async fn varying_default(site: &Site<'_>, _: &Table<Row>) -> Checked {
+    #[derive(Serialize, Deserialize)]
+    struct Numbered {
+        id: i64,
+        name: String,
+        n: i64,
+        #[serde(default = "next_serial")]
+        serial: u32,
+    }
+    fn next_serial() -> u32 {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        NEXT.fetch_add(1, Ordering::Relaxed)
+    }
+    let table = site.node.open_or_create::<Numbered>(site.table).await?;
+    let (first, second) = (table.read(&1).await?, table.read(&2).await?);
+    same(first.zip(second).map(|(first, second)| first.serial == second.serial), Some(false))
+}
+
+async fn transformation(site: &Site<'_>, _: &Table<Row>) -> Checked {
+    #[derive(Serialize, Deserialize)]
+    struct Doubled {
+        id: i64,
+        name: String,
+        twice: i64,
+    }
+    let double = |old: Row| Doubled { id: old.id, name: old.name, twice: 2 * old.n };
+    let table = site.node.transform_table(site.table, double).await?;
+    same(table.read(&2).await?.map(|row| row.twice), Some(40))
 }
