@@ -23,6 +23,10 @@ type Check = Box<dyn Fn(&Site<'_>) -> Result<(), Deviation> + Sync>;
 /// A node takes one backup at a time, and all placements are checked concurrently.
 static BACKUP_TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
 
+/// Creating and dropping tables starts a rebalancing. While an eventual partition moves it has two replicas, so
+/// reads may be stale. A check that fails during such a move is repeated, up to this many attempts.
+const ATTEMPTS: u32 = 5;
+
 fn features() -> Vec<Feature> {
     FrontEnd::ALL
         .into_iter()
@@ -43,12 +47,19 @@ fn surprises(nodes: &Nodes, placement: Placement, features: &[Feature]) -> Vec<S
     let selected = features.iter().filter(|feature| is_selected(feature.front_end, placement));
     for feature in selected.filter(|feature| nodes.serves(feature.front_end)) {
         for &has_replica in placement.replica_cases() {
-            let own_table = feature.alters_table.then(|| nodes.create_table(placement));
-            let table = own_table.as_deref().unwrap_or(tables.of(feature.front_end));
-            let site = nodes.site(table, has_replica);
-            site.reset(feature.front_end);
-            let _turn = (feature.name == "`T.BACKUP`").then(|| BACKUP_TURN.lock());
-            found.extend(feature.surprise(placement, has_replica, (feature.check)(&site)));
+            for attempt in 1..=ATTEMPTS {
+                let own_table = feature.alters_table.then(|| nodes.create_table(placement));
+                let table = own_table.as_deref().unwrap_or(tables.of(feature.front_end));
+                let replicas = nodes.eventual_replicas(table);
+                let site = nodes.site(table, has_replica);
+                site.reset(feature.front_end);
+                let _turn = (feature.name == "`T.BACKUP`").then(|| BACKUP_TURN.lock());
+                let surprise = feature.surprise(placement, has_replica, (feature.check)(&site));
+                if surprise.is_none() || attempt == ATTEMPTS || !nodes.has_moved(table, &replicas) {
+                    found.extend(surprise);
+                    break;
+                }
+            }
         }
     }
     found

@@ -1,13 +1,15 @@
 //! The suite's cluster: three nodes in this process, with all front ends, and their tables.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use mnemon::Node;
 use mnemon::erlang::{Cookie, ErlangConfig};
 use mnemon_sim::conformance::{FrontEnd, Placement};
-use mnemon_table::database_number;
+use mnemon_table::{Partitioned, database_number};
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
@@ -20,6 +22,9 @@ const COOKIE: &str = "conformance";
 
 /// The node that creates the tables, and therefore has the local ones. It does not lead the main group.
 const CREATOR: usize = 1;
+
+/// The replica IDs of each eventual partition, by partition name.
+type EventualReplicas = BTreeMap<String, BTreeSet<u64>>;
 
 pub(super) struct Nodes {
     nodes: Vec<Node>,
@@ -125,15 +130,41 @@ impl Nodes {
             other_node: &self.nodes[(at + 1) % self.nodes.len()],
         }
     }
+
+    /// The replicas of a table's eventual partitions, as listed by any node.
+    pub(super) fn eventual_replicas(&self, table: &str) -> EventualReplicas {
+        let mut replicas = EventualReplicas::new();
+        for node in &self.nodes {
+            let (catalog, Some(partitions)) = (node.catalog(), partitions(node, table)) else { continue };
+            for name in partitions.names() {
+                let Some(partition) =
+                    catalog.group_of(name).and_then(|group| catalog.eventual_partition(group))
+                else {
+                    continue;
+                };
+                replicas.entry(name.clone()).or_default().extend(partition.replicas.iter().map(|of| of.id));
+            }
+        }
+        replicas
+    }
+
+    /// Whether an eventual partition of the table has had more than one replica since `before` was read.
+    pub(super) fn has_moved(&self, table: &str, before: &EventualReplicas) -> bool {
+        let now = self.eventual_replicas(table);
+        before.iter().any(|(name, ids)| ids.len() > 1 || now.get(name).is_some_and(|now| now != ids))
+    }
+}
+
+fn partitions(node: &Node, table: &str) -> Option<Arc<Partitioned>> {
+    match database_number(table) {
+        Some(number) => node.catalog().partitioned(number),
+        None => node.catalog().partitioned_table(table),
+    }
 }
 
 fn has_rows(node: &Node, table: &str) -> bool {
     let catalog = node.catalog();
-    let partitions = match database_number(table) {
-        Some(number) => catalog.partitioned(number),
-        None => catalog.partitioned_table(table),
-    };
-    match partitions {
+    match partitions(node, table) {
         Some(partitions) => partitions.names().iter().any(|name| catalog.partition_here(name).is_some()),
         None => catalog.remote_group(table).is_none(),
     }
