@@ -35,8 +35,25 @@ fn resident() -> Option<usize> {
     Some(line.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()? << 10)
 }
 
+/// Runs the current test in a new process, so that other tests do not affect its [`resident`] memory. Returns
+/// `false` in that process.
+fn has_passed_alone() -> bool {
+    const ALONE: &str = "MNEMON_TEST_ALONE";
+    if std::env::var_os(ALONE).is_some() {
+        return false;
+    }
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    test.args(["--exact", std::thread::current().name().unwrap(), "--nocapture"]).env(ALONE, "1");
+    let output = String::from_utf8(test.stderr(Stdio::inherit()).output().unwrap().stdout).unwrap();
+    assert!(output.contains("ok. 1 passed"), "{output}");
+    true
+}
+
 #[test]
 fn announced_lengths_use_no_memory() {
+    if has_passed_alone() {
+        return;
+    }
     let server = serve(|_| {});
     is_alive(&server);
     let before = resident();
@@ -48,8 +65,7 @@ fn announced_lengths_use_no_memory() {
     until("all of it is read", || server.host().stats().totals().bytes_in > 20 * 100_000);
     is_alive(&server);
     if let (Some(before), Some(after)) = (before, resident()) {
-        // The bound is loose because other tests run concurrently in this process. Allocating the 20
-        // announced values would take 8 GB.
+        // Allocating the 20 announced values would take 8 GB.
         let grown = after.saturating_sub(before);
         println!("20 half-sent values of 400 MB: {grown} bytes of memory");
         assert!(grown < 1 << 30, "{grown}");
@@ -70,6 +86,9 @@ fn send_part(server: &Server, mebibytes: usize) -> TcpStream {
 #[test]
 fn half_sent_requests_take_no_more_memory_than_all_clients_may() {
     const MAX: usize = 96 << 20;
+    if has_passed_alone() {
+        return;
+    }
     let server = serve(|config| config.bounds.max_client_memory = ClientMemoryLimit::Bytes(MAX as u64));
     let mut bystander = Client::connect(server.local_addr());
     let before = resident();
@@ -88,7 +107,7 @@ fn half_sent_requests_take_no_more_memory_than_all_clients_may() {
         println!(
             "20 values of 400 MB, 48 MB sent of each: {grown} bytes of memory, {evicted} clients sent away"
         );
-        // The bound is loose because other tests run concurrently in this process. The clients sent 960 MB in total.
+        // The clients sent 960 MB in total.
         assert!(grown < 4 * MAX, "{grown}");
     }
     assert!(evicted >= 10, "{evicted}");
@@ -153,6 +172,9 @@ fn a_subscriber_that_reads_no_messages_is_cut_off() {
 
 #[test]
 fn a_reply_above_the_output_limit_is_not_encoded() {
+    if has_passed_alone() {
+        return;
+    }
     let server = serve(|config| {
         config.bounds.output_normal = OutputLimit { hard: 8 << 20, soft: 0, soft_seconds: 0 };
     });
