@@ -4,6 +4,7 @@
 //! the `cluster` directory inside the data directory defines it. Membership is decided by consensus, never by
 //! the claim of a single node.
 
+mod addresses;
 mod alarms;
 mod balancing;
 mod client_ports;
@@ -23,7 +24,6 @@ mod leaving;
 mod local_databases;
 mod lost_groups;
 mod membership;
-mod moving;
 mod names;
 mod neighbours;
 mod outages;

@@ -3,6 +3,7 @@
 //! snapshots are frequent, and nodes (including leaders) are added and removed. After the faults stop, all
 //! replicas must converge and contain every acknowledged commit exactly once.
 
+mod addresses;
 mod announcing;
 mod leases;
 mod names;

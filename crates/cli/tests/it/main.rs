@@ -1,6 +1,7 @@
 //! Integration tests of the `mnemon` binary and of the workspace as a whole.
 
 #[cfg(unix)]
+mod addresses;
 mod alarms;
 mod backup;
 #[cfg(unix)]

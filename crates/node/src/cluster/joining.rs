@@ -15,12 +15,12 @@ use mnemon_table::schema::Placement;
 use mnemon_table::{Catalog, DATABASES, TableError};
 use tokio::sync::watch;
 
+use super::addresses::Announcer;
 use super::discovering::{Resolved, resolved};
 use super::eventual::EventualReplicas;
 use super::founding::is_founder;
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::groups::GroupController;
-use super::moving::Moving;
 use super::peers::Peers;
 use super::service::{Reply, Request, Service, decode, encode};
 use super::{State, announce, hash_seed, local_databases};
@@ -281,11 +281,11 @@ impl Entering {
             true
         };
         // Announce the address in the meantime, so that the other nodes can connect.
-        let moving =
-            Moving { peers: self.peers.clone(), join: self.join.clone(), address: self.address.clone() };
+        let announcer =
+            Announcer { peers: self.peers.clone(), join: self.join.clone(), address: self.address.clone() };
         let is_there = tokio::select! {
             is_there = others => is_there,
-            () = moving.announce_address() => false,
+            () = announcer.announce() => false,
         };
         if !is_there {
             return;
@@ -305,10 +305,7 @@ impl Entering {
                 }
             });
         }
-        let has_moved = status.address_of(own).is_some_and(|known| *known != self.address);
-        if has_moved && !self.address.starts_with("0.0.0.0") {
-            tokio::spawn(moving.agree(member.clone()));
-        }
+        announcer.record(member);
     }
 }
 

@@ -8,6 +8,7 @@ use mnemon_replica::{Member, Status};
 use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
 
+use super::addresses::as_seen;
 use super::group_links::GroupCopy;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
@@ -41,7 +42,7 @@ pub(super) async fn admit(
             node.name, holder.address
         ));
     }
-    let (node, own) = (with_address(node, from), copy.member.membership());
+    let (node, own) = (Member { address: as_seen(&node.address, from), ..node }, copy.member.membership());
     let propose = |now: &Status| {
         copy.member.add_member(node.clone(), replaced(copy.links.peers(), own.member, now, &node)?);
         Ok(())
@@ -143,17 +144,6 @@ async fn agree(
     Reply::Later(
         "timed out adding or removing a node; check that a majority of the nodes is running".to_owned(),
     )
-}
-
-/// Replaces an unspecified listen IP with the IP that the request came from.
-fn with_address(node: Member, from: &Peer) -> Member {
-    let address = match node.address.parse::<std::net::SocketAddr>() {
-        Ok(address) if address.ip().is_unspecified() => {
-            std::net::SocketAddr::new(from.address.ip(), address.port()).to_string()
-        }
-        _ => node.address,
-    };
-    Member { address, ..node }
 }
 
 /// The reason to reject a joining node whose local data would be shadowed by the cluster's tables.

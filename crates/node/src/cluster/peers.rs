@@ -17,6 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
+use super::addresses::lacks_ip;
 use super::client_ports::ClientPorts;
 use super::copies::Copies;
 use super::departures::Departures;
@@ -301,7 +302,11 @@ impl Peers {
     pub(super) fn follow_members<'n>(&self, members: &[Member], gone: impl Iterator<Item = &'n NodeId>) {
         self.introductions.set_members(members);
         for member in members.iter().filter(|member| NodeId(member.node) != self.own) {
-            self.links.know(NodeId(member.node), &member.address);
+            let node = NodeId(member.node);
+            // An address without an IP is valid only on its own machine, so prefer one that is already known.
+            if !lacks_ip(&member.address) || self.links.reachability_of(node).is_none() {
+                self.links.know(node, &member.address);
+            }
         }
         for node in gone {
             self.links.forget(*node);

@@ -11,6 +11,7 @@ use mnemon_table::router::Protocol;
 use mnemon_table::{Catalog, RemoteError, TableError};
 use serde::{Deserialize, Serialize};
 
+use super::addresses::receive_address;
 use super::alarms::receive_alarms;
 use super::copies::Copies;
 use super::eventual::{self, PartitionRequest};
@@ -131,7 +132,7 @@ pub(super) enum Reply {
     /// The reply for the client or program.
     #[serde(with = "serde_bytes")]
     Ran(Vec<u8>),
-    /// The addresses at which the receiver has found other nodes.
+    /// The addresses at which the receiver has found other nodes, including the sender.
     Found(Vec<(u128, String)>),
     /// The port, or `None` if the node does not serve Redis Cluster clients.
     ClientPort(Option<u16>),
@@ -196,14 +197,7 @@ impl Handler for Service {
             encode(&match request {
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
                 Some(Request::Meet) => Reply::Member,
-                Some(Request::Here(address)) => {
-                    if peers.members.number_of(from.node).is_some() {
-                        peers.links().know(from.node, &address);
-                        peers.leaving.remove(from.node);
-                    }
-                    let found = peers.links().found().into_iter();
-                    Reply::Found(found.map(|(node, address)| (node.0, address)).collect())
-                }
+                Some(Request::Here(address)) => receive_address(&peers, &from, &address),
                 Some(Request::Leaving) => {
                     peers.leaving.add(from.node);
                     peers.publish_leaving(&from.name);

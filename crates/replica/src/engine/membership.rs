@@ -64,7 +64,10 @@ impl Engine {
     pub(crate) fn publish_members(&self) {
         let mut members = self.machine.members.clone();
         // Include members added by unapplied entries: a restarted member may need them to form a quorum.
-        for entry in self.member.log().after(self.context.shared.applied()) {
+        // The applied index lags while a batch is being applied. An addition that was already applied must not
+        // override a later address or removal.
+        let applied = self.context.shared.applied().max(self.machine.changed_at);
+        for entry in self.member.log().after(applied) {
             if entry.get_entry_type() != EntryType::EntryNormal
                 && let Ok(Some(MemberChange::Add { member, .. })) = MemberChange::from_entry(&entry.context)
             {

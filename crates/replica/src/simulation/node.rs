@@ -35,6 +35,8 @@ pub(super) struct TestLinks {
     pub(super) present: Present,
     /// Whether urgent frames are delivered immediately instead of being queued with the others.
     pub(super) has_urgent_link: AtomicBool,
+    /// The members that the engine has last reported.
+    pub(super) members: Mutex<Vec<Member>>,
 }
 
 impl Links for TestLinks {
@@ -67,7 +69,9 @@ impl Links for TestLinks {
         None
     }
 
-    fn members_changed(&self, _members: &[Member]) {}
+    fn members_changed(&self, members: &[Member]) {
+        *self.members.lock() = members.to_vec();
+    }
 }
 
 /// A running member, with the workers that would normally be threads.
@@ -167,6 +171,7 @@ impl Node {
             frames: frames.clone(),
             present: present.clone(),
             has_urgent_link: AtomicBool::new(false),
+            members: Mutex::default(),
         });
         let timing = Timing {
             tick: Duration::from_millis(TICK_MS),
