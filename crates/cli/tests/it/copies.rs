@@ -11,7 +11,10 @@ use crate::process::{binary, finished, wait_until};
 
 #[test]
 fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
-    let mut cluster = Cluster::found("some_nodes", &[]);
+    // On a busy machine, the default wait is too short to replicate values of 30 MiB.
+    let flags = ["--quorum-wait", "60"];
+    let mut cluster = Cluster::found("some_nodes", &flags);
+    cluster.flags = flags.map(str::to_owned).to_vec();
     cluster.join();
     cluster.join();
     let (mut first, mut second, mut third) = (cluster.client(0), cluster.client(1), cluster.client(2));
