@@ -71,6 +71,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
 
 mod acceptor;
+mod address;
 mod calls;
 mod connection;
 mod dialling;
@@ -92,6 +93,7 @@ mod secret;
 mod shared_state;
 mod tls;
 
+pub use address::replace_unspecified_ip;
 pub use error::ClusterError;
 pub use frame::MAX_BODY_BYTES;
 pub use handler::{BoxFuture, Class, Handler};

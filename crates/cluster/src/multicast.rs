@@ -20,6 +20,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::address::replace_unspecified_ip;
 use crate::secret::Secret;
 
 const MAGIC: [u8; 8] = *b"mnemon?\x01";
@@ -145,15 +146,6 @@ impl Multicast {
                 }
             }
         }
-    }
-}
-
-/// Replaces an unspecified IP with the source of the response. A node that listens on all interfaces does not
-/// know which of its addresses this node can reach.
-fn replace_unspecified_ip(address: String, from: SocketAddr) -> String {
-    match address.parse::<SocketAddr>() {
-        Ok(named) if named.ip().is_unspecified() => SocketAddr::new(from.ip(), named.port()).to_string(),
-        _ => address,
     }
 }
 

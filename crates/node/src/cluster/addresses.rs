@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::{NodeId, Peer};
+use mnemon_cluster::{NodeId, Peer, replace_unspecified_ip};
 use mnemon_replica::RaftReplica;
 
 use super::discovering::resolved;
@@ -23,19 +23,9 @@ pub(super) fn lacks_ip(address: &str) -> bool {
     address.parse().is_ok_and(|address: SocketAddr| address.ip().is_unspecified())
 }
 
-/// The address that a node has sent, with an unspecified IP replaced by the IP of its connection.
-pub(super) fn as_seen(address: &str, from: &Peer) -> String {
-    match address.parse::<SocketAddr>() {
-        Ok(address) if address.ip().is_unspecified() => {
-            SocketAddr::new(from.address.ip().to_canonical(), address.port()).to_string()
-        }
-        _ => address.to_owned(),
-    }
-}
-
 /// Handles another node's announcement.
-pub(super) fn receive_address(peers: &Peers, from: &Peer, address: &str) -> Reply {
-    let address = as_seen(address, from);
+pub(super) fn receive_address(peers: &Peers, from: &Peer, address: String) -> Reply {
+    let address = replace_unspecified_ip(address, from.address);
     if peers.members.number_of(from.node).is_some() {
         peers.links().know(from.node, &address);
         peers.leaving.remove(from.node);

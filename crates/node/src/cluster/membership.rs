@@ -3,12 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_cluster::{NodeId, Peer};
+use mnemon_cluster::{NodeId, Peer, replace_unspecified_ip};
 use mnemon_replica::{Member, Status};
 use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
 
-use super::addresses::as_seen;
 use super::group_links::GroupCopy;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
@@ -42,7 +41,10 @@ pub(super) async fn admit(
             node.name, holder.address
         ));
     }
-    let (node, own) = (Member { address: as_seen(&node.address, from), ..node }, copy.member.membership());
+    let (node, own) = (
+        Member { address: replace_unspecified_ip(node.address, from.address), ..node },
+        copy.member.membership(),
+    );
     let propose = |now: &Status| {
         copy.member.add_member(node.clone(), replaced(copy.links.peers(), own.member, now, &node)?);
         Ok(())

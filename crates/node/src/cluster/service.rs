@@ -197,7 +197,7 @@ impl Handler for Service {
             encode(&match request {
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
                 Some(Request::Meet) => Reply::Member,
-                Some(Request::Here(address)) => receive_address(&peers, &from, &address),
+                Some(Request::Here(address)) => receive_address(&peers, &from, address),
                 Some(Request::Leaving) => {
                     peers.leaving.add(from.node);
                     peers.publish_leaving(&from.name);
