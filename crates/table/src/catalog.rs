@@ -28,6 +28,7 @@ mod read_hints;
 mod relocating;
 mod remote;
 mod reservation;
+mod settings;
 mod snapshot;
 mod storage;
 mod submission;

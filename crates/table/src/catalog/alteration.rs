@@ -1,34 +1,15 @@
-//! Schema changes that do not rewrite records: indexes, time to live and access mode. On a node without a
-//! replica, this module forwards all changes of schema, storage and placement.
-//!
-//! Each change resolves the table handle only once, so that all its steps work on the same rows even if the
-//! table moves during the change.
+//! Dispatches changes of schema, storage and placement. A node without a replica forwards them.
 
 use std::sync::Arc;
-
-use mnemon_store::{SchemaJob, StoreError};
 
 use super::{Catalog, check_whole};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::{Alteration, Reply, Request};
-use crate::schema::{AccessMode, Schema, SchemaBuilder};
-use crate::table_version::TableVersion;
+use crate::schema::Schema;
 use crate::transform::Reshape;
 
 impl Catalog {
-    /// Adds an index while the table stays in use, and returns when the index is ready. [`Catalog::changes`]
-    /// reports the progress, and the build can be cancelled. It continues if the future is dropped. O(n log
-    /// n), on a blocking thread. Must be called inside a tokio runtime.
-    ///
-    /// # Errors
-    /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
-    /// added in these cases.
-    pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
-        let here = Box::pin(self.add_index_in_background(name, attribute));
-        self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned()), here).await
-    }
-
     pub(crate) fn is_altered_elsewhere(&self, name: &str) -> bool {
         check_whole(name).is_ok() && matches!(self.absence(name), TableError::NoCopy { .. })
     }
@@ -98,98 +79,6 @@ impl Catalog {
             }
         }
         Ok(Reply::Flag(true))
-    }
-
-    async fn add_index_in_background(
-        self: &Arc<Self>,
-        name: &str,
-        attribute: &str,
-    ) -> Result<(), TableError> {
-        let (catalog, name, attribute) = (self.clone(), name.to_owned(), attribute.to_owned());
-        let adding = tokio::spawn(async move {
-            let listed = catalog.register_change(&name, format!("add index {attribute}"));
-            let _changing = catalog.changing.lock().await;
-            listed.begin()?;
-            listed.end(catalog.add_index(&name, &attribute, listed.job()).await)
-        });
-        adding.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
-    }
-
-    async fn add_index(&self, name: &str, attribute: &str, job: &Arc<SchemaJob>) -> Result<(), TableError> {
-        let table: &TableVersion = &*self.user_table(name)?;
-        if table.schema().place_of(attribute).is_some_and(|place| table.schema().indexes().contains(&place)) {
-            return Err(TableError::IndexExists { table: name.to_owned(), attribute: attribute.to_owned() });
-        }
-        let schema = table.schema().alter().index(attribute).version(table.next_schema_version()).build()?;
-        let Some(place) = schema.place_of(attribute) else {
-            return Ok(());
-        };
-        match self.build_index(table, place, job).await {
-            // The node crashed after building the index but before recording it in the schema.
-            Err(TableError::Store(StoreError::Exists(_))) => {}
-            other => other?,
-        }
-        let installed = match job.decide() {
-            Ok(()) => self.install(table, schema).await,
-            Err(cancelled) => Err(cancelled.into()),
-        };
-        let is_refused =
-            installed.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_)));
-        if is_refused && !table.schema().indexes().contains(&place) {
-            // Best effort: the original error is the one to return.
-            drop(self.drop_index(table, place).await);
-        }
-        installed
-    }
-
-    /// Drops an index.
-    ///
-    /// # Errors
-    /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
-    pub async fn del_table_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
-        let here = Box::pin(self.remove_index(name, attribute));
-        self.alter_anywhere(name, Alteration::DropIndex(attribute.to_owned()), here).await
-    }
-
-    async fn remove_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
-        let _changing = self.changing.lock().await;
-        let table: &TableVersion = &*self.user_table(name)?;
-        let place = table.indexed_place(attribute)?;
-        let schema =
-            table.schema().alter().unindex(attribute).version(table.next_schema_version()).build()?;
-        self.install(table, schema).await?;
-        self.drop_index(table, place)
-            .await
-            .map_err(|cause| cause.after_partial("the index was removed from the schema"))
-    }
-
-    /// Changes the time to live for future writes. Existing records keep their expiry.
-    ///
-    /// # Errors
-    /// `NoTable`; `BadSchema` for 0.
-    pub async fn change_table_ttl(&self, name: &str, ttl_ms: Option<u64>) -> Result<(), TableError> {
-        let here = Box::pin(self.change_setting(name, |schema| schema.ttl_ms(ttl_ms)));
-        self.alter_anywhere(name, Alteration::TimeToLive { ttl_ms }, here).await
-    }
-
-    /// Makes a table read-only, or writable again.
-    ///
-    /// # Errors
-    /// `NoTable`; `DiscFull`, `Store`: the mode is unchanged.
-    pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
-        let here = Box::pin(self.change_setting(name, |schema| schema.access(access)));
-        self.alter_anywhere(name, Alteration::Access(access), here).await
-    }
-
-    async fn change_setting(
-        &self,
-        name: &str,
-        change: impl FnOnce(SchemaBuilder) -> SchemaBuilder + Send,
-    ) -> Result<(), TableError> {
-        let _changing = self.changing.lock().await;
-        let table: &TableVersion = &*self.user_table(name)?;
-        let schema = change(table.schema().alter()).version(table.next_schema_version()).build()?;
-        self.install(table, schema).await
     }
 }
 
