@@ -25,6 +25,7 @@ mod scripts;
 mod settling;
 mod state;
 mod unavailable_tables;
+mod unknown_tables;
 mod waiting;
 mod watching;
 
@@ -316,7 +317,7 @@ impl Session {
                 return Execution::Done(Answer::NULL);
             }
         }
-        self.run_anywhere(command, args)
+        self.run_on_known_tables(command, args)
     }
 
     /// Runs a command on the node that has its rows.

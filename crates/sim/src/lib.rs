@@ -3,6 +3,7 @@
 //! - [`Triple`] sends every commit as bytes to three stores that hash and shard differently, and compares
 //!   them.
 //! - [`Late`] defers the replies to commits, like a replica that must reach consensus first.
+//! - [`Lagging`] is a main group whose new tables arrive only with a read barrier.
 //! - [`run_again_late`] runs tests a second time, over [`Late`].
 //! - [`TableState`] captures everything that readers can see of a table, and checks that its indexes match
 //!   its rows.
@@ -20,6 +21,7 @@
 pub mod conformance;
 mod difference;
 pub mod history;
+mod lagging;
 mod late;
 mod machine_clock;
 mod pause;
@@ -32,6 +34,7 @@ mod suites;
 mod triple;
 
 pub use history::History;
+pub use lagging::Lagging;
 pub use late::{Late, block_on};
 pub use machine_clock::MachineClock;
 pub use pause::Pause;

@@ -33,6 +33,7 @@ mod snapshot;
 mod storage;
 mod submission;
 mod uniting;
+mod unknown_names;
 
 pub use bulk_load::BulkLoad;
 pub use changes::TableChange;

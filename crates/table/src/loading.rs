@@ -156,13 +156,17 @@ impl Catalog {
     ///
     /// # Errors
     /// `Loading` for the first table that is still loading after `timeout`; `Damaged` or `NotLoaded` if a
-    /// table cannot be loaded; `NoTable`.
+    /// table cannot be loaded; `NoTable`. An unknown name is checked with the cluster regardless of `timeout`,
+    /// which may fail with `NoQuorum`.
     pub async fn wait_for_tables(
         &self,
         names: &[impl AsRef<str>],
         timeout: Duration,
     ) -> Result<(), TableError> {
         let until = Instant::now() + timeout.min(LONGEST_WAIT);
+        if names.iter().any(|name| self.is_unknown(name.as_ref())) {
+            self.catch_up_on_tables().await?;
+        }
         let tables: Vec<Arc<Table>> =
             names.iter().map(|name| self.table_as_whole(name.as_ref())).collect::<Result<_, _>>()?;
         let (remote, tables): (Vec<_>, Vec<_>) = tables.into_iter().partition(|table| table.is_remote());

@@ -19,6 +19,9 @@ pub type CatchUpFuture = Pin<Box<dyn Future<Output = Result<(), TableError>> + S
 /// table has not moved.
 type Source = (Option<u32>, bool);
 
+/// The check for a name that has no table on this node, and therefore no group.
+const TABLE_NAMES: Source = (None, true);
+
 /// The checks that were made since the current commands arrived.
 #[derive(Debug, Default)]
 pub(super) struct Freshness {
@@ -32,6 +35,24 @@ impl Freshness {
     pub(super) fn keep_only_outages(&mut self) {
         self.running = None;
         self.finished.retain(|(_, result)| matches!(result, Err(TableError::NoQuorum(_))));
+    }
+
+    /// Discards a successful check of the table names, because a command may have created a table through
+    /// another node since then.
+    #[inline]
+    pub(super) fn forget_table_names(&mut self) {
+        self.finished.retain(|(source, result)| *source != TABLE_NAMES || result.is_err());
+    }
+
+    /// The reply for a command whose check has failed; `None` if the check at `index` has passed.
+    fn refusal(&mut self, index: usize) -> Option<Execution> {
+        let error = self.finished[index].1.as_ref().err()?;
+        let answer = error_reply::from_table_error(error);
+        // The other commands share the wait for a quorum. Any other error may concern only this table.
+        if !matches!(error, TableError::NoQuorum(_)) {
+            drop(self.finished.swap_remove(index));
+        }
+        Some(Execution::Done(answer))
     }
 }
 
@@ -70,13 +91,19 @@ impl Session {
                 }
             },
         };
-        let error = finished[index].1.as_ref().err()?;
-        let answer = error_reply::from_table_error(error);
-        // The other commands share the wait for a quorum. Any other error may concern only this table.
-        if !matches!(error, TableError::NoQuorum(_)) {
-            drop(finished.swap_remove(index));
+        self.freshness.refusal(index)
+    }
+
+    /// The wait that a command needs before it reports a missing table; `None` if this node has already caught up.
+    #[cold]
+    pub(super) fn catch_up_on_tables(&mut self) -> Option<Execution> {
+        match self.freshness.finished.iter().position(|(checked, _)| *checked == TABLE_NAMES) {
+            Some(index) => self.freshness.refusal(index),
+            None => {
+                self.freshness.running = Some(TABLE_NAMES);
+                Some(Execution::Behind(Box::pin(self.host.catalog.catch_up_on_tables())))
+            }
         }
-        Some(Execution::Done(answer))
     }
 }
 

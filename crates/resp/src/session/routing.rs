@@ -121,6 +121,7 @@ impl Session {
     /// Called when the pending replies have arrived. Some of their commands may have run on other nodes.
     pub(crate) fn replies_arrived(&mut self) {
         self.in_flight.clear();
+        self.freshness.forget_table_names();
         if self.may_route() {
             self.freshness.keep_only_outages();
         }

@@ -93,11 +93,14 @@ impl Catalog {
         }
     }
 
-    /// Like `table_anywhere`, but also fetches the current schema of a remote table.
+    /// Like `table_anywhere`, but catches up with the cluster if the name is unknown, and fetches the current
+    /// schema of a remote table.
     ///
     /// # Errors
-    /// Same as `table_anywhere`; `NoQuorum` when no node that has the table can be reached.
+    /// Same as `table_anywhere`; `NoQuorum` without a quorum of the main group if the name is unknown, or when
+    /// no node that has the table can be reached.
     pub async fn open_anywhere(&self, name: &str) -> Result<Arc<Table>, TableError> {
+        self.catch_up_if_unknown(name).await?;
         let table = self.table_anywhere(name)?;
         if table.is_remote() {
             table.ask(Request::Schema).await?;

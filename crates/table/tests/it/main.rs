@@ -12,6 +12,7 @@ mod eviction;
 mod expired;
 mod fetching;
 mod histories;
+mod lagging;
 mod late;
 mod machine;
 mod model;
