@@ -26,6 +26,8 @@ use crate::signal::{self, Name, Raw, Signal};
 
 /// The capacity of the channel from the reader to the request queue.
 const JOB_CHANNEL_CAPACITY: usize = 64;
+/// How long a monitor on an unknown name waits for the cluster. It delays all later signals of the connection.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeouts and the message size limit of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -138,10 +140,7 @@ impl Peer {
                     tracing::debug!(%to, "dropped a message from an Erlang node that is not a request");
                 }
             },
-            Signal::Monitor { from, target, reference } => {
-                let refused = self.monitors.add(from, target, reference, |name| self.service.exists(name));
-                self.answer(refused).await;
-            }
+            Signal::Monitor { from, target, reference } => self.monitor(from, target, reference).await,
             Signal::Demonitor { reference } => self.monitors.remove(reference),
             // Links are not supported. A registered name has no real process, and the process of a function
             // call exits as soon as it returns, so reply with `noproc`.
@@ -176,6 +175,21 @@ impl Peer {
             }
         }
         Ok(())
+    }
+
+    /// Adds a monitor. Before it reports `noproc`, catches up with the cluster, because another node may have
+    /// just created the table. If that fails, it accepts the monitor, and the reply to the call that follows
+    /// reports the cause.
+    async fn monitor(&self, from: Raw<'_>, target: Raw<'_>, reference: Raw<'_>) {
+        let catalog = &self.service.tables.catalog;
+        let mut refused = self.monitors.add(from, target, reference, |name| self.service.exists(name));
+        if refused.is_some() && catalog.has_groups() {
+            let is_behind =
+                !matches!(timeout(CATCH_UP_TIMEOUT, catalog.catch_up_on_tables()).await, Ok(Ok(())));
+            refused =
+                self.monitors.add(from, target, reference, |name| is_behind || self.service.exists(name));
+        }
+        self.answer(refused).await;
     }
 
     /// Parses the arguments of `erpc:execute_call(Result, Module, Function,

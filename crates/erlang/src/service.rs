@@ -82,8 +82,8 @@ impl Service {
             (NET_KERNEL, Ok(("is_auth", [_]))) => return Answer::atom("yes").into(),
             (NET_KERNEL, _) => Err(ErrorReply::request("net_kernel on this node supports only is_auth")),
             (_, Err(refusal)) => Err(refusal),
-            (MNEMON, Ok((verb, args))) => self.tables.request(verb, args).await,
-            (table, Ok((verb, args))) => self.tables.request_to(&Term::from(table), verb, args).await,
+            (MNEMON, Ok((verb, args))) => self.tables.answer(None, verb, args).await,
+            (table, Ok((verb, args))) => self.tables.answer(Some(&Term::from(table)), verb, args).await,
         };
         answered.into()
     }
@@ -125,7 +125,9 @@ impl Service {
         let read = Reader::new(arguments, self.limits).term();
         if module.as_str() == MNEMON {
             return CallResult::Returned(match read {
-                Ok(Term::List(arguments)) => self.tables.request(function.as_str(), &arguments).await.into(),
+                Ok(Term::List(arguments)) => {
+                    self.tables.answer(None, function.as_str(), &arguments).await.into()
+                }
                 Ok(_) => ErrorReply::request("the arguments must be a list").into(),
                 Err(cause) => decode_error(&cause).into(),
             });

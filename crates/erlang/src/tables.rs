@@ -154,11 +154,37 @@ impl Tables {
         Ok(table)
     }
 
+    /// Executes a request that was sent to `table`, or to no table. If a table is missing, catches up with the
+    /// cluster and repeats the request, because another node may have just created the table. A repeated
+    /// `transaction_next` fails with `not_open`, so the client sends its steps again.
+    ///
+    /// # Errors
+    /// The error reply for the caller.
+    pub(crate) async fn answer(
+        &self,
+        table: Option<&Term>,
+        verb: &str,
+        args: &[Term],
+    ) -> Result<Reply, ErrorReply> {
+        let mut may_lag = self.catalog.has_groups();
+        loop {
+            let result = match table {
+                Some(table) => self.request_to(table, verb, args).await,
+                None => self.request(verb, args).await,
+            };
+            if !may_lag || !matches!(&result, Err(refusal) if refusal.reason == Reason::NoTable) {
+                return result;
+            }
+            self.catalog.catch_up_on_tables().await?;
+            may_lag = false;
+        }
+    }
+
     /// Executes a request that names its table, such as `{read, Table, Key}`, or that concerns no table.
     ///
     /// # Errors
     /// The error reply for the caller.
-    pub(crate) async fn request(&self, verb: &str, args: &[Term]) -> Result<Reply, ErrorReply> {
+    async fn request(&self, verb: &str, args: &[Term]) -> Result<Reply, ErrorReply> {
         match (verb, args) {
             ("transaction", [reads, writes]) => {
                 transaction::commit(self, reads, writes).await.map(Reply::from)
@@ -186,12 +212,7 @@ impl Tables {
     ///
     /// # Errors
     /// The error reply for the caller.
-    pub(crate) async fn request_to(
-        &self,
-        name: &Term,
-        verb: &str,
-        args: &[Term],
-    ) -> Result<Reply, ErrorReply> {
+    async fn request_to(&self, name: &Term, verb: &str, args: &[Term]) -> Result<Reply, ErrorReply> {
         let (verb, is_dirty) = match verb.strip_prefix("dirty_") {
             Some(verb) => (verb, true),
             None => (verb, false),

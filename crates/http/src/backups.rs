@@ -138,6 +138,9 @@ pub(crate) async fn export_table(
         Ok(options) => options,
         Err(cause) => return refusal(&cause),
     };
+    if let Err(cause) = shared.node.catalog().catch_up_if_unknown(&name).await {
+        return refusal(&cause.into());
+    }
     let catalog = shared.node.catalog().clone();
     let moment = catalog.moment_of(Some(std::slice::from_ref(&name)), SNAPSHOT_TTL_MS).await;
     let table = match moment.table(&catalog, &name) {
@@ -173,6 +176,9 @@ pub(crate) async fn import_table(
 ) -> Response {
     if let Err(refused) = caller.check_write(&*shared.node, &name) {
         return refused.into_response();
+    }
+    if let Err(cause) = shared.node.catalog().catch_up_if_unknown(&name).await {
+        return refusal(&cause.into());
     }
     // Refresh the schema, which other nodes may have changed. An error is ignored here, because the next
     // access to the table reports it.
@@ -244,7 +250,7 @@ fn shown(listed: Listed) -> api::Backup {
 }
 
 /// Converts a backup error to a response.
-fn refusal(cause: &BackupError) -> Response {
+pub(crate) fn refusal(cause: &BackupError) -> Response {
     let status = match cause {
         BackupError::Missing(_) | BackupError::Table(TableError::NoTable(_)) => StatusCode::NOT_FOUND,
         BackupError::Busy(_) | BackupError::Exists(_) => StatusCode::CONFLICT,

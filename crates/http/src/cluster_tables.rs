@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Caller;
 use crate::api::{self, ClusterTableSummary, TableSummary};
+use crate::backups;
 use crate::journal::to_json_line;
 use crate::monitored_node::MonitoredNode;
 use crate::peers;
@@ -218,6 +219,9 @@ pub(crate) async fn one(
 ) -> Response {
     if let Err(refused) = caller.check_read(&*shared.node, &name) {
         return refused.into_response();
+    }
+    if let Err(cause) = shared.node.catalog().catch_up_if_unknown(&name).await {
+        return backups::refusal(&cause.into());
     }
     let reports = Reports::gather(&shared.node, &name).await;
     run_blocking(shared.node, move |node| {

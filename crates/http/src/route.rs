@@ -22,7 +22,7 @@ use crate::metrics::{HttpStats, expose};
 use crate::monitored_node::MonitoredNode;
 use crate::sessions::Sessions;
 use crate::throttle::Throttle;
-use crate::{changes, exposition, show};
+use crate::{backups, changes, exposition, show};
 
 /// State shared by all requests.
 #[derive(Clone)]
@@ -91,6 +91,9 @@ pub(crate) async fn table(
 ) -> Response {
     if let Err(refused) = caller.check_read(&*shared.node, &name) {
         return refused.into_response();
+    }
+    if let Err(cause) = shared.node.catalog().catch_up_if_unknown(&name).await {
+        return backups::refusal(&cause.into());
     }
     let catalog = shared.node.catalog();
     let is_elsewhere = catalog.remote_group(&name).is_some() || show::partitions(catalog, &name).is_some();

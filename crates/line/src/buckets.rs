@@ -10,7 +10,7 @@ use mnemon_store::TableId;
 use mnemon_table::schema::Placement;
 use parking_lot::Mutex;
 
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, BucketError};
 use crate::bucket_state::{BucketState, Bytes};
 use crate::registrar::Registrar;
 use crate::server::{Backing, LineConfig};
@@ -133,6 +133,18 @@ impl Buckets {
                 Some(Bucket::Table(table, self.0.max_keys))
             }
         }
+    }
+
+    /// Like `find`, but catches up with the cluster before it reports a missing table.
+    pub(crate) async fn open(&self, name: &[u8]) -> Result<Bucket, BucketError> {
+        if let Some(bucket) = self.find(name) {
+            return Ok(bucket);
+        }
+        let (Backing::Table(catalog), Some(table)) = (&self.0.backing, table_name(name)) else {
+            return Err(BucketError::NotFound);
+        };
+        catalog.catch_up_if_unknown(&table).await?;
+        Ok(Bucket::Table(catalog.table_anywhere(&table)?, self.0.max_keys))
     }
 
     pub(crate) fn supervisor(&self) -> mnemon_otp::Result<DynamicSupervisor> {

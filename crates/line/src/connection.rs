@@ -10,7 +10,7 @@ use mnemon_otp::ExitReason;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::bucket::{Bucket, BucketError};
+use crate::bucket::BucketError;
 use crate::buckets::{Buckets, CreateError};
 use crate::command::Command;
 use crate::feed::{Change, Feed};
@@ -165,7 +165,7 @@ async fn subscribe(
     feeds: &mut Vec<(Box<[u8]>, Feed)>,
     name: &[u8],
 ) -> Result<(), BucketError> {
-    let bucket = buckets.find(name).ok_or(BucketError::NotFound)?;
+    let bucket = buckets.open(name).await?;
     if feeds.iter().any(|(known, _)| **known == *name) {
         return Ok(());
     }
@@ -178,8 +178,6 @@ async fn subscribe(
 
 /// Executes a command that has an immediate reply.
 async fn execute(buckets: &Buckets, command: Command<'_>, out: &mut Vec<u8>) -> Result<(), BucketError> {
-    let find =
-        |name: &[u8]| -> Result<Bucket, BucketError> { buckets.find(name).ok_or(BucketError::NotFound) };
     match command {
         Command::Create { bucket } => {
             buckets
@@ -187,13 +185,13 @@ async fn execute(buckets: &Buckets, command: Command<'_>, out: &mut Vec<u8>) -> 
                 .await
                 .map_err(|cause: CreateError| BucketError::Failed(cause.to_string()))?;
         }
-        Command::Put { bucket, key, value } => find(bucket)?.put(key, value).await?,
+        Command::Put { bucket, key, value } => buckets.open(bucket).await?.put(key, value).await?,
         Command::Get { bucket, key } => {
-            let value = find(bucket)?.get(key).await?;
+            let value = buckets.open(bucket).await?.get(key).await?;
             out.extend_from_slice(value.as_deref().unwrap_or_default());
             out.extend_from_slice(b"\r\n");
         }
-        Command::Delete { bucket, key } => find(bucket)?.delete(key).await?,
+        Command::Delete { bucket, key } => buckets.open(bucket).await?.delete(key).await?,
         // A subscription has no reply other than the changes that follow.
         Command::Subscribe { .. } => return Ok(()),
     }

@@ -211,6 +211,9 @@ impl Node {
     /// with. If they may have changed, use [`open_or_create`](Self::open_or_create), which queries those
     /// nodes. It also waits for the table's [`size`](Table::size), which this call requests in the background.
     ///
+    /// This call does not contact the cluster, so it may miss a table that another node has just created. Call
+    /// [`wait_for_tables`](Self::wait_for_tables) first to rule that out.
+    ///
     /// # Errors
     /// [`Error::NoTable`]; [`Error::BadSchema`] if the names or types of `T`'s fields do not match the
     /// attributes; [`Error::Unsupported`] for `db0`…`db15`, which hold strings and hashes instead of records.
@@ -233,7 +236,8 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Loading`] for the first table that is still loading after `timeout`; [`Error::NotLoaded`] if
-    /// a table cannot be loaded from disk; [`Error::NoTable`].
+    /// a table cannot be loaded from disk; [`Error::NoTable`]; [`Error::NoQuorum`] if this node does not know
+    /// a name and cannot catch up with the cluster.
     pub async fn wait_for_tables(&self, names: &[&str], timeout: Duration) -> Result<(), Error> {
         self.0.catalog.wait_for_tables(names, timeout).await
     }
@@ -251,6 +255,7 @@ impl Node {
     /// # Errors
     /// [`Error::NoTable`]; [`Error::Unsupported`] for `db0`…`db15`.
     pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(name).await?;
         self.0.catalog.drop_table(name).await
     }
 
@@ -261,6 +266,7 @@ impl Node {
     /// [`Error::NoTable`], [`Error::IndexExists`], or [`Error::BadSchema`] for an unknown attribute or a
     /// duplicate index.
     pub async fn add_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
         self.0.catalog.add_table_index(table, attribute).await
     }
 
@@ -286,6 +292,7 @@ impl Node {
     /// # Errors
     /// [`Error::NoTable`], [`Error::NoIndex`].
     pub async fn drop_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
         self.0.catalog.del_table_index(table, attribute).await
     }
 
@@ -294,6 +301,7 @@ impl Node {
     /// # Errors
     /// [`Error::NoTable`].
     pub async fn set_access(&self, table: &str, access: AccessMode) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
         self.0.catalog.change_table_access_mode(table, access).await
     }
 
@@ -310,6 +318,7 @@ impl Node {
     /// number; [`Error::NoQuorum`] if a node does not respond; [`Error::Unsupported`] if the table's storage
     /// is [`Storage::DiscOnly`](crate::Storage::DiscOnly) or the node is not in a cluster.
     pub async fn place_table(&self, table: &str, placement: Placement) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
         self.0.catalog.place_table(table, placement).await
     }
 
@@ -322,6 +331,7 @@ impl Node {
     /// already partitioned or the node is not in a cluster; [`Error::NoQuorum`], in which case the table is
     /// unchanged.
     pub async fn partition_table(&self, table: &str, partitions: u32, copies: u16) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
         self.0.catalog.partition_table(table, partitions, copies, None).await
     }
 
