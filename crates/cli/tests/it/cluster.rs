@@ -297,16 +297,15 @@ fn a_node_leaves_gracefully_and_a_lost_node_is_forgotten() {
         let output = finished(binary().args(words).args(["--connect", &node.http()]));
         (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
     };
-    let (status, text) = operator(cluster.node(0), &["check", "quorum"]);
-    assert!(status == Some(0) && text.contains("3 of 3"), "{text}");
+    let quorum = |node: &Running| operator(node, &["check", "quorum"]);
+    wait_until(|| matches!(quorum(cluster.node(0)), (Some(0), text) if text.contains("3 of 3")));
 
     // The founder is the leader, so it transfers leadership first.
     let (status, text) = operator(cluster.node(0), &["ctl", "leave"]);
     assert!(status == Some(0) && text.contains("n1 has left"), "{text}");
     let (ended, log) = cluster.nodes[0].take().unwrap().end();
     assert_eq!(ended.code(), Some(0), "{log}");
-    let (status, text) = operator(cluster.node(1), &["check", "quorum"]);
-    assert!(status == Some(1) && text.contains("add another node"), "{text}");
+    wait_until(|| matches!(quorum(cluster.node(1)), (Some(1), text) if text.contains("add another node")));
 
     // The data directory of the node that left can be reused for a new member.
     let again = start(&cluster.place.join("n1"), "n1", "127.0.0.1:0", &["--join", &cluster.addresses[1]]);

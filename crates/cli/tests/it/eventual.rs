@@ -109,6 +109,8 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
     }
     many.exec(&mut clients[1]).unwrap();
     ask::<()>(&mut clients[1], &["SET", "later", "1"]).unwrap();
+    // Either node may supply the rows.
+    wait_until(|| ask::<usize>(&mut clients[2], &["DBSIZE"]).unwrap() == 7 + MANY);
     cluster.restart(0);
     let mut back = client(&cluster, 0);
     assert_eq!(ask::<String>(&mut back, &["GET", "count"]).unwrap(), "32");

@@ -26,6 +26,14 @@ fn create(cluster: &Cluster, table: &str, options: &[&str]) {
     ask::<()>(&mut cluster.client(0), &create).expect("the table is created");
 }
 
+/// Retries `T.CREATE` until the table exists. An attempt with an unknown outcome may have created it.
+pub(crate) fn create_with_retries(client: &mut Connection, table: &str, copies: &str) {
+    wait_until(|| match ask::<()>(client, &["T.CREATE", table, "COPIES", copies]) {
+        Ok(()) => true,
+        Err(refused) => refused.code() == Some("EXISTS"),
+    });
+}
+
 fn write(client: &mut Connection, table: &str, id: usize) -> RedisResult<()> {
     ask(client, &["T.WRITE", table, &format!(r#"{{"id":{id},"v":1}}"#)])
 }
@@ -235,13 +243,18 @@ fn a_drop_or_flush_that_took_effect_does_not_return_noquorum() {
     ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "COPIES", "n1,n4,n5"]).unwrap();
     [3, 4].into_iter().for_each(|at| cluster.kill(at));
     let mut client = cluster.client(0);
-    wait_until(|| ask::<()>(&mut client, &["T.CREATE", "probe", "COPIES", "all"]).is_ok());
+    create_with_retries(&mut client, "probe", "all");
     wait_until(|| write(&mut client, "orders", 0).is_err_and(|refused| refused.code() == Some("NOQUORUM")));
     // `FLUSHALL` clears the local databases, but not the replicated one.
     assert!(refusal(&mut client, &["FLUSHALL"]).contains("OUTCOMEUNKNOWN"));
     ask::<()>(&mut client, &["T.DROP", "orders"]).unwrap();
     assert!(refusal(&mut client, &["T.READ", "orders", "0"]).contains("NOTABLE"));
     cluster.restart_all(&[3, 4]);
+    // The restarted nodes may be ready before the first node has reconnected to them.
+    wait_until(|| {
+        let nodes: serde_json::Value = serde_json::from_str(&get(cluster.node(0), "/api/v1/nodes")).unwrap();
+        nodes["nodes"].as_array().unwrap().iter().all(|node| node["state"] == "up")
+    });
     create(&cluster, "orders", &["COPIES", "n1,n4,n5"]);
     assert_eq!(size(&mut client, "orders"), Some(0));
 }

@@ -302,7 +302,7 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
 
 #[test]
 fn partitions_on_disc_are_there_after_a_restart_of_all_nodes_and_leave_with_a_node() {
-    let mut cluster = Cluster::found("divided_on_disc", &["--quorum-wait", "1"]);
+    let mut cluster = Cluster::found("divided_on_disc", &[]);
     cluster.join();
     cluster.join();
     let place = ["T.PLACE", "db1", "PARTITIONS", "6", "COPIES", "1"];

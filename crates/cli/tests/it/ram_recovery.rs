@@ -6,6 +6,7 @@ use std::time::Duration;
 use redis::{RedisResult, Value};
 
 use crate::cluster::{Cluster, ask, is_ready};
+use crate::interrupted_moves::create_with_retries;
 use crate::operator::get;
 use crate::process::wait_until;
 
@@ -93,7 +94,7 @@ fn a_ram_table_does_not_continue_from_a_removed_replica() {
     (0..2).for_each(|at| cluster.kill(at));
     cluster.cut(2, &[], false);
     (0..2).for_each(|at| cluster.restart_without_waiting(at));
-    wait_until(|| ask::<()>(&mut cluster.client(2), &["T.CREATE", "main", "COPIES", "n3"]).is_ok());
+    create_with_retries(&mut cluster.client(2), "main", "n3");
     for _ in 0..4 {
         cluster.node(2).idle_for_ms(500);
         assert_eq!(try_count(&cluster, 2, "t").ok(), None);

@@ -9,6 +9,7 @@ use mnemon::{Error, Node, NodeBuilder, Placement, Table, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::directory;
+use crate::processes::all_up;
 use crate::remote_commands::Client;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,6 +45,8 @@ pub(crate) async fn cluster_with(name: &str, nodes: usize, set: fn(NodeBuilder) 
     for number in 1..=nodes {
         all.push(start_member(set(Node::builder()), name, number, all.first()).await);
     }
+    // A schema change waits only for the nodes that are up, and `Node::table` does not catch up.
+    all_up(&all).await;
     all
 }
 
@@ -277,6 +280,16 @@ async fn a_write_or_a_pipeline_of_reads_without_a_quorum_fails_after_the_quorum_
     stop(nodes).await;
 }
 
+/// Retries a write, because on a busy machine the nodes may need longer than its timeout to reconnect.
+async fn write_once_reconnected(table: &Table<(u8, String)>, key: u8) {
+    let written = async {
+        while let Err(refused) = table.write(&(key, "value".to_owned())).await {
+            assert!(matches!(refused, Error::NoQuorum(_) | Error::OutcomeUnknown(_)), "{refused}");
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), written).await.expect("they find each other");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_come_back_at_other_addresses_find_each_other() {
     let mut nodes = cluster("moved_nodes", 3).await;
@@ -292,17 +305,11 @@ async fn nodes_that_come_back_at_other_addresses_find_each_other() {
     };
     let (one, other) = tokio::join!(start(&names[0]), start(&names[1]));
     // Write while the two restarted nodes are at their new addresses.
-    table.write(&(1, "here".to_owned())).await.unwrap();
+    write_once_reconnected(&table, 1).await;
     let (one, other) = (one.unwrap(), other.unwrap());
     kept.shutdown().await;
     let table = one.open_or_create::<(u8, String)>("t").copies(Placement::All).await.unwrap();
-    // On a busy machine, the nodes may need longer than a write's timeout to reconnect, so retry.
-    let find = async {
-        while let Err(refused) = table.write(&(2, "there".to_owned())).await {
-            assert!(matches!(refused, Error::NoQuorum(_) | Error::OutcomeUnknown(_)), "{refused}");
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), find).await.expect("they find each other");
+    write_once_reconnected(&table, 2).await;
     let table = other.open_or_create::<(u8, String)>("t").copies(Placement::All).await.unwrap();
     assert_eq!(table.fold(0, |count, _| count + 1).await.unwrap(), 2);
     stop(vec![one, other]).await;
