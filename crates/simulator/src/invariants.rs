@@ -49,7 +49,7 @@ pub enum Invariant {
     /// All nodes return the same rows once writes have stopped.
     Convergence,
     /// After the faults, every table is readable and writable through every node. No request fails with
-    /// `NOCOPY`.
+    /// `NOCOPY`, or with `NOTABLE` for a table that was never dropped.
     Availability,
     /// After the faults, every operation ends.
     Termination,

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::client::{Client, Failure, NOT_CONNECTED};
 use crate::cluster::Cluster;
 use crate::history::{Action, Call, Outcome};
+use crate::invariants::Invariant;
+use crate::machine;
 use crate::tables::Table;
 use crate::timeline::{self, Moment};
 
@@ -117,10 +119,30 @@ impl TableClient {
             let suitable: Vec<_> = cluster.scenario.workloads.iter().filter(|one| one.suits(table)).collect();
             if !suitable.is_empty() {
                 let workload = *self.random.pick(&suitable);
-                let has_succeeded = self.call(workload).await.is_ok();
-                timeline::with_report(|report| report.count(&format!("{workload:?}"), has_succeeded));
+                let did_exist = self.is_table_certain();
+                let result = self.call(workload).await;
+                if let Err(failure) = &result
+                    && failure.code == "NOTABLE"
+                    && did_exist
+                    && self.is_table_certain()
+                {
+                    let message = format!("{} denied that the table exists: {failure}", machine::name(node));
+                    Invariant::Availability.violated(Some(self.table()), message);
+                }
+                timeline::with_report(|report| report.count(&format!("{workload:?}"), result.is_ok()));
             }
         }
+    }
+
+    /// Whether the client's node must know the table: it has never been dropped, and the node is a member that is
+    /// not leaving.
+    fn is_table_certain(&self) -> bool {
+        let (table, node) = (self.table(), self.client.node);
+        table.drops.get() == 0
+            && table.era() == 0
+            && table.is_served_by(node)
+            && self.cluster.is_member(node)
+            && !self.cluster.nodes[node].may_leave.get()
     }
 
     async fn call(&mut self, workload: Workload) -> Result<(), Failure> {
