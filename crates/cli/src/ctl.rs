@@ -63,7 +63,7 @@ enum CtlCommand {
         #[command(flatten)]
         options: Options,
     },
-    /// Recovers a cluster that has permanently lost its quorum, with the connected node as its only member.
+    /// Recovers a cluster that has permanently lost its quorum, and keeps the nodes that are running.
     Recover(RecoverArgs),
     /// Lists the active alarms of the node and its cluster.
     Alarms(alarms::ListOptions),

@@ -355,12 +355,12 @@ pub fn tolerates_a_failure(nodes: &[Node], groups: &[Group]) -> bool {
     up > voters.count() / 2 + 1 && groups.iter().all(|group| group.spare().is_some_and(|spare| spare > 0))
 }
 
-/// `GET /api/v1/recovery`: the data that would survive if the cluster continued with a single node.
+/// `GET /api/v1/recovery`: the data that would survive a recovery from the nodes that are running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recovery {
     /// The members of the cluster.
     pub members: Vec<Survivor>,
-    /// Tables of which the queried node has no copy.
+    /// Tables of which no reachable node has a copy.
     pub without_copy: Vec<String>,
 }
 
@@ -379,7 +379,7 @@ pub struct Survivor {
 /// `POST /api/v1/recover`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recover {
-    /// The name of the queried node, which continues as the only member.
+    /// The name of the queried node. It stays a member, with all nodes that it can reach.
     pub keep: String,
 }
 

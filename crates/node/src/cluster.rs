@@ -22,7 +22,7 @@ mod introductions;
 mod joining;
 mod leaving;
 mod local_databases;
-mod lost_groups;
+mod lost_quorum;
 mod membership;
 mod names;
 mod neighbours;
@@ -43,6 +43,7 @@ mod splits;
 mod status;
 mod stopping;
 mod subscribers;
+mod survey;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

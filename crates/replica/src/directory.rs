@@ -55,10 +55,10 @@ impl SnapshotMeta {
     /// Encodes the metadata. Newer fields are appended at the end, where older versions ignore them.
     pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, StoreError> {
         let mut bytes = encode(self)?;
-        let in_ram = self.machine.groups.placed.iter().filter(|(_, placed)| placed.in_ram);
+        let groups = || self.machine.groups.placed.iter();
         let registries: BTreeMap<u32, &ReplicaRegistry> =
-            in_ram.map(|(group, placed)| (*group, &placed.registry)).collect();
-        let in_ram: BTreeSet<u32> = registries.keys().copied().collect();
+            groups().map(|(group, placed)| (*group, &placed.registry)).collect();
+        let in_ram: BTreeSet<u32> = groups().filter(|(_, of)| of.in_ram).map(|(group, _)| *group).collect();
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
         bytes.extend(encode(&(registries, &self.machine.guards))?);
         bytes.extend(encode(&self.machine.recent_writes)?);

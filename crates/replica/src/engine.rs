@@ -15,11 +15,12 @@ mod membership;
 mod peer_activity;
 mod proposing;
 mod quiescence;
-mod quorum_loss;
+mod recovery;
 mod resending;
 mod snapshots;
 mod thrifty;
 mod timeouts;
+mod two_voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -45,6 +46,7 @@ use crate::reads::Reads;
 use crate::shared::Shared;
 use crate::snapshots::{Done, Job, ReceivedSnapshot, SnapshotReceiver};
 use crate::state_machine::StateMachine;
+use crate::survivors::{LogSummary, Survivors};
 use crate::timing::Timing;
 use crate::wire::{Frame, encode_message};
 use announcing::Announcement;
@@ -74,8 +76,8 @@ pub(crate) enum Input {
     Resume,
     Change(MemberChange),
     HandOver(u64),
-    /// An operator forces this member to become the only voter.
-    ForceSingleVoter,
+    Summarize(tokio::sync::oneshot::Sender<LogSummary>),
+    Recover(Survivors),
     /// These members were excluded from voting.
     Excluded(BTreeSet<u64>),
     Fence,
@@ -128,8 +130,8 @@ pub(crate) struct Engine {
     reads: Reads,
     leasing: LeaseKeeper,
     leader_time: LeaderTime,
-    /// A forced recovery has changed the voters, and no applied entry records that yet.
-    is_recovery_unlogged: bool,
+    /// A recovery that has changed the voters, and that no applied entry records yet.
+    unlogged_recovery: Option<Survivors>,
     /// The last term in which this member, as leader, assigned timestamps to entries.
     timed_term: u64,
     /// Jobs to run on other threads; see [`Self::done`].
@@ -196,7 +198,7 @@ impl Engine {
             reads: Reads::new(proposer),
             leasing: LeaseKeeper::new(election_ms),
             leader_time: LeaderTime::Unknown,
-            is_recovery_unlogged: false,
+            unlogged_recovery: None,
             timed_term: 0,
             jobs: Vec::new(),
             writing: SnapshotState::None,
@@ -239,7 +241,8 @@ impl Engine {
             Input::CheckForWork | Input::Resume | Input::End => {}
             Input::Change(change) => self.change_members(change)?,
             Input::HandOver(to) => self.hand_over(to),
-            Input::ForceSingleVoter => self.force_leadership()?,
+            Input::Summarize(reply) => drop(reply.send(self.summarize_log())),
+            Input::Recover(survivors) => self.recover(survivors)?,
             Input::Excluded(members) => self.continue_without(&members)?,
             Input::Fence => self.close_fence(),
             Input::StartGeneration(own, last_member) => self.start_generation(own, last_member)?,
@@ -288,7 +291,7 @@ impl Engine {
                 if is_word && from == self.member.leader().1 {
                     self.heard = self.ticks;
                     // The group has a quorum under another leader, so the recovery no longer applies.
-                    self.is_recovery_unlogged = false;
+                    self.unlogged_recovery = None;
                     self.follow_time(time_ms);
                 }
             }

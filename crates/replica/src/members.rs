@@ -7,6 +7,7 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{decode, encode};
+use crate::survivors::Survivors;
 
 /// Maximum number of voters. More would slow every commit for little gain in safety. Other members are
 /// learners.
@@ -37,8 +38,10 @@ pub(crate) enum MemberChange {
     Remove(u64),
     /// Demotes a voter to a learner.
     Demote(u64),
-    /// Records a forced recovery, which has made this member the only voter.
+    /// Makes this member the only voter. Occurs only in logs of earlier versions.
     Force(u64),
+    /// Records a recovery from the loss of the quorum.
+    Recover(Survivors),
 }
 
 /// The name of a member's node, for log messages.
@@ -60,7 +63,9 @@ impl MemberChange {
             Self::Promote(number) => format!("{} is now a voter", node(*number)),
             Self::Remove(number) => format!("{} was removed", node(*number)),
             Self::Demote(number) => format!("{} is no longer a voter", node(*number)),
-            Self::Force(number) => format!("{} is the only voter after a forced recovery", node(*number)),
+            Self::Force(number) | Self::Recover(Survivors { voter: Member { number, .. }, .. }) => {
+                format!("{} is the only voter after a forced recovery", node(*number))
+            }
         }
     }
 
@@ -79,6 +84,7 @@ impl MemberChange {
                 removed.chain([single(learn, member.number)]).collect()
             }
             Self::Promote(number) | Self::Force(number) => vec![single(add, *number)],
+            Self::Recover(survivors) => vec![single(add, survivors.voter.number)],
             Self::Remove(number) => vec![single(remove, *number)],
             Self::Demote(number) => vec![single(learn, *number)],
         };

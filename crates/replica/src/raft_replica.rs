@@ -26,6 +26,7 @@ use crate::members::{self, MemberChange, Status};
 use crate::proposals::{AT_NEXT_TICK, Answer};
 use crate::shared::Shared;
 use crate::snapshots::SnapshotReceiver;
+use crate::survivors::{LogSummary, Survivors};
 use crate::wire::decode_frame;
 
 /// How often `idle` checks for pending proposals.
@@ -177,10 +178,19 @@ impl RaftReplica {
         self.send_input(Input::Excluded(excluded));
     }
 
-    /// Forces this member to be the only voter after the others are permanently lost, even if they committed
-    /// entries that it lacks. Repeat the call until it is the leader.
-    pub fn force_leadership(&self) {
-        self.send_input(Input::ForceSingleVoter);
+    /// Describes this replica's log, after all earlier calls have taken effect. `None` if the replica has closed.
+    pub fn summarize_log(&self) -> impl Future<Output = Option<LogSummary>> + Send + use<> {
+        let (reply, summary) = oneshot::channel();
+        self.send_input(Input::Summarize(reply));
+        async move { summary.await.ok() }
+    }
+
+    /// Continues a disk group with this member as its only voter, even if the lost members have committed
+    /// entries that it lacks. Has no effect within an election timeout of a leader's last message.
+    pub fn recover(&self, survivors: Survivors) {
+        if survivors.voter.number == self.membership.member && !self.awaits_first_snapshot() {
+            self.send_input(Input::Recover(survivors));
+        }
     }
 
     /// Stops this replica for a recovery. Once its [status](Self::status) reports `is_fenced`,
@@ -203,7 +213,7 @@ impl RaftReplica {
     }
 
     /// Whether this member has joined but has not received its first snapshot. It has none of the group's state,
-    /// not even the group number, so it must not be [forced to lead](Self::force_leadership).
+    /// not even the group number, so it cannot [recover](Self::recover) the group.
     #[must_use]
     pub fn awaits_first_snapshot(&self) -> bool {
         self.last_entry().1 == 0 && !self.shared.has_accepted_snapshot.load(Ordering::SeqCst)

@@ -164,6 +164,18 @@ impl ReplicaRegistry {
         true
     }
 
+    /// Starts the next generation of a disk group, or returns `false` if the request is outdated. The survivor
+    /// stays registered until it has acted, which keeps other survivors from starting a generation.
+    pub(crate) fn start_disc_generation(&mut self, generation: u64, member: u64, node: u128) -> bool {
+        if generation != self.generation || !self.replicas.is_empty() {
+            return false;
+        }
+        self.begin_generation();
+        self.first = Some(member);
+        self.replicas.insert(member, Registration { node, phase: ReplicaPhase::Active });
+        true
+    }
+
     /// Releases the replica of a node that was removed from the cluster.
     pub(crate) fn forget_node(&mut self, node: u128, wanted: &[u128]) {
         self.replicas.retain(|_, replica| replica.node != node);

@@ -418,6 +418,15 @@ impl StateMachine {
                 }
             }
             MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
+            MemberChange::Recover(survivors) => {
+                let voter = survivors.voter.number;
+                self.last_member = self.last_member.max(survivors.last_member);
+                self.members.entry(voter).or_insert_with(|| survivors.voter.clone());
+                let others = self.members.keys().copied().filter(|number| *number != voter);
+                for lost in others.filter(|number| !survivors.learners.contains(number)).collect::<Vec<_>>() {
+                    self.change_members(to, &MemberChange::Remove(lost))?;
+                }
+            }
             MemberChange::Remove(number) => {
                 if let Some(gone) = self.members.remove(number) {
                     self.groups.replace(gone.node, None, &self.members);

@@ -2,11 +2,7 @@
 //! new ones. Each has a scenario of the same name in `scenarios/known`, and an entry in
 //! `docs/internals/simulator.md`.
 
-use std::collections::BTreeMap;
-
-use crate::faults::Fault;
 use crate::invariants::Invariant;
-use crate::operations::{NodeOperation, Operation};
 use crate::report::{Report, Violation};
 use crate::scenario::Scenario;
 
@@ -19,25 +15,13 @@ pub struct Known {
 }
 
 /// All known failures.
-pub const ALL: &[Known] = &[
-    Known {
-        name: "one_of_two_voters_is_lost_while_a_learner_catches_up",
-        matches: |scenario, violation, timeline| {
-            violation.invariant == Invariant::Availability
-                && violation.table.is_some()
-                && violation.message.contains("(2 of 2 voting nodes)")
-                && loses_a_disk(scenario)
-                && has_unpromoted_learner(timeline)
-        },
+pub const ALL: &[Known] = &[Known {
+    name: "a_lagging_node_accepts_writes_to_a_dropped_table",
+    matches: |_, violation, timeline| {
+        table_with_wrong_rows(violation)
+            .is_some_and(|table| follows_a_drop_during_a_fault(table, &violation.message, timeline))
     },
-    Known {
-        name: "a_lagging_node_accepts_writes_to_a_dropped_table",
-        matches: |_, violation, timeline| {
-            table_with_wrong_rows(violation)
-                .is_some_and(|table| follows_a_drop_during_a_fault(table, &violation.message, timeline))
-        },
-    },
-];
+}];
 
 /// The table of a violation that a lost write or a stale read can cause. To the expiry check, a missing record
 /// has expired early.
@@ -52,24 +36,6 @@ fn table_with_wrong_rows(violation: &Violation) -> Option<&str> {
         _ => false,
     };
     violation.table.as_deref().filter(|_| has_wrong_rows)
-}
-
-fn loses_a_disk(scenario: &Scenario) -> bool {
-    let destroys = |operation: &Operation| {
-        matches!(operation, Operation::Nodes(NodeOperation::Forget(_) | NodeOperation::Replace(_)))
-    };
-    scenario.faults.iter().any(|planned| planned.fault == Fault::WipedDisk)
-        || scenario.operations.iter().any(|planned| destroys(&planned.operation))
-}
-
-/// Whether the last membership change of some data group added a learner.
-fn has_unpromoted_learner(timeline: &[String]) -> bool {
-    let changes = timeline.iter().filter(|line| line.contains("(member "));
-    let last: BTreeMap<&str, &str> = changes
-        .filter_map(|line| line.rsplit_once(" group="))
-        .map(|(change, group)| (group, change))
-        .collect();
-    last.iter().any(|(group, change)| *group != "0" && change.contains(" has joined"))
 }
 
 /// Whether `message` names a key of an era that began when the table was dropped during a fault. A table on

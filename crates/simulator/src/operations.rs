@@ -75,7 +75,7 @@ pub enum NodeOperation {
     Forget(usize),
     /// Destroys a machine, and starts a new node under the same name.
     Replace(usize),
-    /// Destroys all machines but one, recovers the cluster there, and lets new nodes join.
+    /// Destroys all machines but one or two, recovers the cluster there, and lets new nodes join.
     Recover,
     /// Restarts every node, and waits until it is ready before it stops the next.
     RollingRestart,

@@ -75,6 +75,8 @@ mod serve;
 mod settings;
 mod shell;
 mod spring;
+#[cfg(unix)]
+mod survivors;
 #[cfg(target_os = "linux")]
 mod suspend;
 mod tidy;

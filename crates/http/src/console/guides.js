@@ -75,7 +75,7 @@ export async function recovery(place) {
     const parts = [el("section", {}, el("h2", {}, "Nodes"), state)];
     if (kept) {
       parts.push(el("section", {}, el("h2", {}, "Next steps"),
-        el("p", { class: "good" }, `${kept} is now the only member and accepts writes.`),
+        el("p", { class: "good" }, `The cluster now consists of ${kept}, and accepts writes.`),
         el("p", {}, "Add new nodes. Former members can join only as new nodes, each with an empty data directory:"),
         el("pre", {}, `mnemon serve --name NAME --cluster ADDRESS --join ${nodes.find((node) => node.is_this)?.address} --data EMPTY_DIRECTORY`)));
     } else if (reached > voters.length / 2) {
@@ -85,18 +85,19 @@ export async function recovery(place) {
       parts.push(el("section", {}, el("h2", {}, "1. Restart the unreachable nodes"),
         el("p", {}, "No data is lost if enough nodes rejoin. Try this first for each unreachable node:"),
         lost.map((member) => shell(`${member.name}:`, nodes.find((node) => node.name === member.name)?.start || "start it on its machine with the same settings"))));
+      const own = found.members.find((member) => member.is_this).name;
+      const remaining = here.map((member) => member.name).join(", ");
       const goOn = async () => {
-        if (typed.value !== best.name) throw new Error(`Type ${best.name} to confirm.`);
-        await ask("recover", { keep: best.name });
-        kept = best.name;
+        if (typed.value !== own) throw new Error(`Type ${own} to confirm.`);
+        await ask("recover", { keep: own });
+        kept = remaining;
         await refresh();
       };
-      parts.push(el("section", {}, el("h2", {}, "2. Or recover from one remaining node"),
-        el("p", {}, `Do this only if the other nodes are permanently lost and none of them can start again. ${best.name} becomes the only member. Writes that only the lost nodes had committed are lost, and those nodes can join again only as new nodes.`),
-        found.without_copy.length > 0 && best.is_this && el("p", { class: "bad" }, `${best.name} has no copy of these tables, whose rows are lost: ${found.without_copy.join(", ")}`),
-        !best.is_this ? shell(`${best.name} has a more recent log than this node. On its machine:`, `mnemon ctl recover --keep ${best.name}`)
-          : may("admin") ? el("div", { class: "row" }, el("label", {}, `Type ${best.name} to confirm: `, typed), button(`Recover from ${best.name}`, goOn, { class: "risky" }))
-            : el("p", {}, "This requires the role admin.")));
+      parts.push(el("section", {}, el("h2", {}, "2. Or recover from the remaining nodes"),
+        el("p", {}, `Do this only if the other nodes are permanently lost and none of them can start again. The cluster continues with ${remaining}. Writes that only the lost nodes had committed are lost, and those nodes can join again only as new nodes.`),
+        found.without_copy.length > 0 && el("p", { class: "bad" }, `No remaining node has a copy of these tables, whose rows are lost: ${found.without_copy.join(", ")}`),
+        may("admin") ? el("div", { class: "row" }, el("label", {}, `Type ${own} to confirm: `, typed), button("Recover", goOn, { class: "risky" }))
+          : el("p", {}, "This requires the role admin.")));
     }
     const hadFocus = document.activeElement === typed;
     fill(place, el("h1", {}, "Recovery from a lost quorum"), parts);

@@ -207,10 +207,10 @@ fn cluster_routes() -> Vec<Entry> {
             .with_summary("Tables placed on a subset of the nodes, grouped by those nodes.")
             .answers::<api::Placement>(),
         show("/api/v1/recovery", Viewer, cluster::recovery)
-            .with_summary("Previews what would be preserved by a recovery that keeps only this node.")
+            .with_summary("Previews what would be preserved by a recovery from the nodes that are running.")
             .answers::<api::Recovery>(),
         act("/api/v1/recover", Admin, "recover", cluster::recover)
-            .with_summary("Recovers a cluster that has permanently lost its quorum, keeping only this node.")
+            .with_summary("Recovers a cluster that has permanently lost its quorum, keeping the nodes that are running.")
             .request_body::<api::Recover>()
             .answers::<api::Recover>(),
         act("/api/v1/cut-off", Admin, "cut off", cluster::cut_off)

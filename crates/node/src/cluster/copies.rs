@@ -66,7 +66,7 @@ impl Copies {
     pub(super) fn absence(&self, group: u32) -> Option<u64> {
         let is_empty = self.joining.read().contains(&group)
             || self.get(group).is_some_and(|copy| copy.member.awaits_first_snapshot())
-            || !self.has_directory(group);
+            || group != MAIN && !self.has_directory(group);
         is_empty.then(|| self.deletions.load(Ordering::SeqCst))
     }
 

@@ -155,6 +155,7 @@ impl GroupController {
     ) -> Result<(), String> {
         let own = self.peers.own();
         let is_wanted = placed.nodes.contains(&own.0);
+        self.end_own_turn(main, group, placed).await?;
         match self.copies.get(group) {
             // A replica that is no longer assigned here may still be the only one with the rows.
             None if is_wanted || self.copies.has_directory(group) => self.begin(main, group, placed).await,
@@ -172,6 +173,7 @@ impl GroupController {
                 }
                 if !copy.member.awaits_first_snapshot() {
                     self.continue_without_other_voter(main, &copy, &now, placed).await?;
+                    self.recover_if_most_advanced(main, &copy, placed).await?;
                 } else if now.leader.is_none() && self.is_lost(main, &copy, &now, placed).await? {
                     return self.end(&copy).await;
                 }
@@ -326,19 +328,6 @@ impl GroupController {
         main.group_was_founded(group).await.map(drop).map_err(|cause| cause.to_string())
     }
 
-    /// Whether all other nodes assigned to the group report that they have no replica of it.
-    async fn is_only_copy(&self, copy: &GroupCopy, placed: &Placed) -> bool {
-        let (own, group) = (self.peers.own(), copy.links.group());
-        let request = encode(&Request::IsMember { group, number: copy.member.membership().member });
-        for node in placed.nodes.iter().map(|node| NodeId(*node)).filter(|node| *node != own) {
-            let asked = self.peers.links().call(node, request.clone(), ANSWER_WITHIN).await;
-            if !matches!(asked.ok().as_deref().and_then(decode), Some(Reply::NoCopy)) {
-                return false;
-            }
-        }
-        true
-    }
-
     /// Lets this replica continue alone when the only other voter is gone.
     pub(super) async fn continue_without_other_voter(
         &self,
@@ -348,19 +337,6 @@ impl GroupController {
         placed: &Placed,
     ) -> Result<(), String> {
         let own = copy.member.membership().member;
-        let left_cluster = |member: &Member| {
-            member.number == own || self.peers.members.number_of(NodeId(member.node)).is_none()
-        };
-        if !placed.in_ram
-            && copy.member.without_leader_ms().is_some()
-            && !placed.excluded.contains(&own)
-            && now.members.iter().all(left_cluster)
-            && self.is_only_copy(copy, placed).await
-        {
-            // The operator has removed all other nodes that held the group.
-            copy.member.force_leadership();
-            return Ok(());
-        }
         let other = match now.voters[..] {
             [one, other] if one == own => other,
             [other, one] if one == own => other,

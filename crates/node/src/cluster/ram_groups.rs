@@ -121,7 +121,7 @@ impl GroupController {
     }
 
     /// A node of the cluster as a member of a group.
-    fn as_member(&self, number: u64, node: u128) -> Option<Member> {
+    pub(super) fn as_member(&self, number: u64, node: u128) -> Option<Member> {
         let known = self.copies.members().into_iter().find(|member| member.node == node)?;
         Some(Member { number, ..known })
     }

@@ -1,65 +1,55 @@
-//! Forced recovery after permanent quorum loss: an operator makes one survivor the only member.
+//! Recovery after the main group has permanently lost its quorum. The nodes that are running stay members, and
+//! continue from the most advanced log among them. The data groups follow by themselves (`lost_quorum.rs`).
 //!
 //! Invariants: recovery never starts automatically, nor while a quorum may still commit. Former members that
 //! return detect that they were removed.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
 use mnemon_http::api::{Failure, Recovery, Survivor};
+use mnemon_replica::{LogSummary, Member, RaftReplica, Status, Survivors};
 use mnemon_store::Replica as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
 use super::ClusterStatus;
+use super::group_links::MAIN;
 use super::leaving::refused;
-use super::service::{Reply, Request, decode, encode};
+use super::service::{Request, encode};
+use super::survey::Holding;
 
-/// Timeout for asking a survivor for its last log entry.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Timeout for this node to become the sole leader.
-const RECOVER_WITHIN: Duration = Duration::from_secs(8);
+/// How long one attempt waits for the survivors to have a leader.
+const ATTEMPT_WITHIN: Duration = Duration::from_secs(2);
+/// A replica ignores the request for an election timeout after it has started or heard from a leader.
+const ATTEMPTS: usize = 4;
 /// How long to wait for evidence that a quorum still exists.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl ClusterStatus {
-    /// Reports the last log entry of each reachable member.
+    /// Reports the last log entry of each reachable member, and the tables that none of them stores.
     pub(crate) async fn recovery(&self) -> Result<Recovery, Failure> {
-        let member = self.present()?;
-        let own = member.membership().member;
-        let mut members = Vec::new();
-        let known = member.status().borrow().members.clone();
-        for known in known {
-            let (name, is_this) = (known.name, known.number == own);
-            let last_entry = if is_this {
-                Some(member.last_entry())
-            } else if self.peers.can_reach(NodeId(known.node)) {
-                let asked = self
-                    .peers
-                    .links()
-                    .call(NodeId(known.node), encode(&Request::LastEntry), ANSWER_WITHIN)
-                    .await;
-                match asked.ok().as_deref().and_then(decode) {
-                    Some(Reply::LastEntry { term, number }) => Some((term, number)),
-                    _ => None,
-                }
-            } else {
-                None
-            };
-            members.push(Survivor { name, is_this, last_entry });
-        }
-        Ok(Recovery { members, without_copy: self.catalog.remote_tables() })
+        let known = self.present()?.status().borrow().members.clone();
+        let holdings = self.controller.survey(MAIN, &known).await;
+        let survives =
+            |node: &u128| known.iter().zip(&holdings).any(|(of, has)| of.node == *node && has.is_some());
+        let mut without_copy = self.catalog.remote_tables();
+        without_copy.retain(|table| {
+            let nodes = self.catalog.group_of(table).and_then(|group| self.controller.nodes_of(group));
+            nodes.is_some_and(|nodes| !nodes.iter().any(survives))
+        });
+        let describe = |(member, holding): (&Member, &Option<Holding>)| Survivor {
+            name: member.name.clone(),
+            is_this: member.node == self.peers.own().0,
+            last_entry: holding.as_ref().map(|holding| holding.log().map_or((0, 0), LogSummary::last_entry)),
+        };
+        Ok(Recovery { members: known.iter().zip(&holdings).map(describe).collect(), without_copy })
     }
 
-    /// Makes this node the cluster's only member.
+    /// Removes all members that this node cannot reach. `keep` must be this node's name.
     pub(crate) async fn recover(&self, keep: &str) -> Result<(), Failure> {
         let member = self.present()?;
-        let own = member.membership().member;
-        let name = |now: &mnemon_replica::Status| {
-            let this = now.members.iter().find(|member| member.number == own);
-            this.map(|this| this.name.clone()).unwrap_or_default()
-        };
-        let this = name(&member.status().borrow());
+        let this = self.copies.names_of(&[self.peers.own().0]).concat();
         if this != keep {
             let message = format!(
                 "this is node {this:?}; send the recover command to {keep:?}, the node that you want to \
@@ -67,24 +57,63 @@ impl ClusterStatus {
             );
             return Err(refused("OTHERNODE", message));
         }
-        let is_alone = member.status().borrow().voters == [own];
-        let agreed = tokio::time::timeout(QUORUM_TIMEOUT, member.read()).await;
+        let is_alone = member.status().borrow().voters == [member.membership().member];
+        let agreed = timeout(QUORUM_TIMEOUT, member.read()).await;
         if !is_alone && matches!(agreed, Ok(Ok(()))) {
             let message = "recovery is not needed, because the cluster still has a quorum. If nodes have just \
                  failed, retry in a few seconds. To remove a lost node, use `mnemon ctl forget`";
             return Err(refused("HASQUORUM", message));
         }
-        let until = Instant::now() + RECOVER_WITHIN;
-        while Instant::now() < until {
-            let now = member.status().borrow().clone();
-            let other = now.members.iter().find(|member| member.number != own);
-            match other {
-                None if now.leader == Some(own) => return Ok(()),
-                Some(other) if now.leader == Some(own) => member.remove_member(other.number),
-                _ => member.force_leadership(),
+        let survivors = self.choose_survivors(&member).await?;
+        let is_done = |now: &Status| {
+            let survives =
+                |of: &Member| of.number == survivors.voter.number || survivors.learners.contains(&of.number);
+            now.leader.is_some() && now.members.iter().all(survives)
+        };
+        let (voter, mut status) = (NodeId(survivors.voter.node), member.status());
+        for _ in 0..ATTEMPTS {
+            if voter == self.peers.own() {
+                member.recover(survivors.clone());
+            } else {
+                let request = encode(&Request::Recover(survivors.clone()));
+                // The status shows whether the request has had an effect.
+                drop(self.peers.links().call(voter, request, ATTEMPT_WITHIN).await);
             }
-            sleep(CHECK_INTERVAL).await;
+            if timeout(ATTEMPT_WITHIN, status.wait_for(is_done)).await.is_ok_and(|done| done.is_ok()) {
+                return Ok(());
+            }
         }
-        Err(refused("NOQUORUM", "recovery has not finished: this node is not the leader yet; retry shortly"))
+        Err(refused("NOQUORUM", "recovery has not finished: there is no leader yet; retry shortly"))
+    }
+
+    async fn choose_survivors(&self, main: &RaftReplica) -> Result<Survivors, Failure> {
+        let known = main.status().borrow().members.clone();
+        let holdings = self.controller.survey(MAIN, &known).await;
+        let mut survivors = Vec::new();
+        for (member, holding) in known.into_iter().zip(holdings) {
+            match holding {
+                Some(holding) => survivors.push((member, holding)),
+                None if self.peers.can_reach(NodeId(member.node)) => {
+                    let message = format!(
+                        "node {} is connected but does not report its log; retry, or stop that node to recover \
+                         without it",
+                        member.name
+                    );
+                    return Err(refused("NOQUORUM", message));
+                }
+                None => {}
+            }
+        }
+        let logs: Vec<LogSummary> =
+            survivors.iter().filter_map(|(_, holding)| holding.log().cloned()).collect();
+        let best = LogSummary::most_advanced(&logs, &BTreeSet::new()).map(|log| log.member);
+        let Some((voter, _)) = survivors.iter().find(|(member, _)| Some(member.number) == best) else {
+            return Err(refused("NOQUORUM", "no running node has the cluster's log; start one that has"));
+        };
+        Ok(Survivors {
+            voter: voter.clone(),
+            learners: survivors.iter().map(|(of, _)| of.number).filter(|of| *of != voter.number).collect(),
+            last_member: survivors.iter().map(|(_, holding)| holding.last_member()).max().unwrap_or(0),
+        })
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_cluster::{BoxFuture, Handler, NodeId, Peer};
-use mnemon_replica::{Member, RaftReplica};
+use mnemon_replica::{Member, RaftReplica, Survivors};
 use mnemon_store::Replica as _;
 use mnemon_table::router::Protocol;
 use mnemon_table::{Catalog, RemoteError, TableError};
@@ -22,6 +22,7 @@ use super::peers::Peers;
 use super::probe::ReplicaState;
 use super::questions::answer_question;
 use super::subscribers::{self, Report};
+use super::survey::Holding;
 
 /// How long a retiring replica waits for its in-flight writes.
 pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
@@ -49,8 +50,8 @@ pub(super) enum Request {
     Retire { group: u32 },
     /// Apply all entries that the group committed before this request.
     CatchUp { group: u32 },
-    /// Return the last entry of the main group's log.
-    LastEntry,
+    /// Recover the main group from the receiver's replica.
+    Recover(Survivors),
     /// Report whether the receiver is in a cluster.
     Meet,
     /// Report whether `number` is a member of the group.
@@ -84,8 +85,8 @@ pub(super) enum Request {
     Partition(PartitionRequest),
     /// The sender is about to stop, so data that would be lost with it must move.
     Stopping,
-    /// Report whether the receiver stores a replica of a disk group, open or not.
-    HasReplica { group: u32 },
+    /// Report what the receiver stores of a disk group.
+    Survey { group: u32 },
     /// Record the sender's pub/sub subscriber counts.
     Subscribers(Report),
 }
@@ -127,8 +128,6 @@ pub(super) enum Reply {
     Member,
     /// The node has no copy of the group, or not yet.
     NoCopy,
-    /// Term and index of the last entry.
-    LastEntry { term: u64, number: u64 },
     /// The reply for the client or program.
     #[serde(with = "serde_bytes")]
     Ran(Vec<u8>),
@@ -138,8 +137,8 @@ pub(super) enum Reply {
     ClientPort(Option<u16>),
     /// The reply to a probe.
     Replica(ReplicaState),
-    /// The node has no rows of the disk group. Holds a value that changes if the node deletes a replica or restarts.
-    Absent(u64),
+    /// The reply to a survey.
+    Holding(Option<Holding>),
     /// The node is a member of the cluster, whose stores hash keys with `seed`.
     Admitted { cluster: u128, number: u64, members: Vec<Member>, seed: [u64; 4] },
 }
@@ -207,18 +206,16 @@ impl Handler for Service {
                     peers.stopping.add(from.node);
                     Reply::Taken
                 }
-                Some(Request::HasReplica { group }) => {
-                    copies.absence(group).map_or(Reply::Member, Reply::Absent)
-                }
+                Some(Request::Survey { group }) => Reply::Holding(Holding::here(&copies, group).await),
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
                 Some(Request::Subscribers(report)) => subscribers::receive(&peers, from.node, &report),
                 Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
                 Some(Request::Partition(request)) => request.answer(&peers).await,
                 Some(Request::Question(question)) => answer_question(&peers, question).await,
                 Some(Request::Alarms(news)) => receive_alarms(&peers, from.node, news).await,
-                Some(Request::LastEntry) => {
-                    let (term, number) = main.member.last_entry();
-                    Reply::LastEntry { term, number }
+                Some(Request::Recover(survivors)) => {
+                    main.member.recover(survivors);
+                    Reply::Taken
                 }
                 Some(Request::CreateTable(schema)) => create_table(&catalog, &schema).await,
                 Some(Request::PlaceTable { table, placement }) => {

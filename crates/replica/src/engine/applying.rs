@@ -89,11 +89,15 @@ impl Engine {
             self.confirm_members(entry.index)?;
         }
         self.leasing.reset(&self.context.shared.lease, self.now_ms());
-        if let Some(MemberChange::Force(survivor)) = change {
-            self.force_single_voter(survivor)?;
-            self.is_recovery_unlogged = false;
+        match &change {
+            Some(MemberChange::Force(survivor)) => self.force_single_voter(*survivor)?,
+            Some(MemberChange::Recover(survivors)) => self.apply_recovery(survivors)?,
+            _ => {}
         }
-        if self.member.apply_change(change.as_ref())?
+        // The library refuses to remove the only voter. A replay of the log has the earlier voters, and removes it.
+        let removes_survivor =
+            self.unlogged_recovery.is_some() && change == Some(MemberChange::Remove(self.base.own));
+        if (self.member.apply_change(change.as_ref())? || removes_survivor)
             && let Some(change) = change
         {
             let EngineContext { shared, watcher, .. } = &self.context;
@@ -102,6 +106,7 @@ impl Engine {
             self.machine.change_members(&to, &change)?;
             tracing::info!(group = self.group(), "{description}");
         }
+        self.resume_recovery()?;
         self.publish_members();
         Ok(())
     }

@@ -25,10 +25,9 @@ impl Engine {
     }
 
     pub(super) fn change_members(&mut self, change: MemberChange) -> Result<(), GroupError> {
-        let change = match change {
-            // Log the forced recovery first. Later changes assume the forced configuration, so a replay of
-            // the log must apply it before them.
-            _ if self.is_recovery_unlogged => MemberChange::Force(self.base.own),
+        // Log a recovery first. Later changes assume its configuration, so a replay of the log must apply it
+        // before them.
+        let change = match self.unlogged_recovery.clone().map_or(change, MemberChange::Recover) {
             MemberChange::Add { mut member, replaces } => {
                 if self.machine.members.values().any(|known| known.node == member.node) {
                     return Ok(());
@@ -107,6 +106,9 @@ impl Engine {
 
     /// The next voter change to propose, if this member is the leader.
     pub(super) fn next_voter_change(&self) -> Option<MemberChange> {
+        if let Some(survivors) = &self.unlogged_recovery {
+            return Some(MemberChange::Recover(survivors.clone()));
+        }
         if self.machine.group > 0 {
             // Outside the main group, every replica up to `VOTERS_MAX` becomes a voter, so that the group can
             // tolerate the loss of any one replica.

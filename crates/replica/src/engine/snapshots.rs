@@ -111,7 +111,7 @@ impl Engine {
         }
         let is_due = is_wanted || self.journal.written() >= self.context.timing.snapshot_bytes;
         let may_start = matches!(self.writing, SnapshotState::None) && self.ticks >= self.next_snapshot;
-        if !is_due || !may_start || index <= self.base.index {
+        if !is_due || !may_start || self.unlogged_recovery.is_some() || index <= self.base.index {
             return Ok(());
         }
         let Ok(term) = raft::Storage::term(self.member.log(), index) else { return Ok(()) };

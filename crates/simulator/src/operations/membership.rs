@@ -10,7 +10,7 @@ use super::{Done, noted, skipped};
 use crate::client::http;
 use crate::cluster::{Cluster, POLL};
 use crate::machine;
-use crate::scenario::{Copies, Storage};
+use crate::scenario::{Copies, Placement, Storage};
 use crate::timeline;
 
 /// How long the operator waits before repeating a command that has failed.
@@ -104,28 +104,40 @@ pub(super) async fn replace(cluster: &Cluster, position: usize) -> Done {
     Ok(())
 }
 
-pub(super) async fn recover(cluster: &Cluster, survivor: usize) -> Done {
-    let lost: Vec<usize> = cluster.members().into_iter().filter(|node| *node != survivor).collect();
-    if lost.is_empty() || cluster.nodes[survivor].may_leave.get() {
+pub(super) async fn recover(cluster: &Cluster, via: usize) -> Done {
+    let mut lost: Vec<usize> = cluster.members().into_iter().filter(|node| *node != via).collect();
+    if lost.is_empty() || cluster.nodes[via].may_leave.get() {
         return skipped("the cluster is too small");
     }
-    // Only the main group's tables are certain to have a replica on the survivor, and it may lag.
+    let mut survivors = vec![via];
+    if lost.len() >= 4 {
+        survivors.extend(lost.pop_if(|node| !cluster.nodes[*node].may_leave.get()));
+    }
+    // A strong disk table stays usable if a survivor has a replica, but that replica may lag.
+    let survives = |of: &Placement| {
+        let has_survivor = match &of.copies {
+            Copies::All => true,
+            Copies::Named(machines) => {
+                !of.is_eventual && survivors.iter().any(|node| machines.contains(node))
+            }
+            Copies::Count(_) | Copies::Local(_) => false,
+        };
+        has_survivor && of.storage == Storage::Disc
+    };
     for table in &cluster.tables {
-        let is_in_main_group = table
-            .placements
-            .borrow()
-            .iter()
-            .all(|placement| placement.copies == Copies::All && placement.storage == Storage::Disc);
-        if is_in_main_group && table.turn.try_lock().is_ok() {
+        if table.placements.borrow().iter().all(survives) && table.turn.try_lock().is_ok() {
             table.distrust(timeline::now());
-        } else if table.home() != Some(survivor) {
+        } else if table.home() != Some(via) {
             table.abandon(timeline::now());
         }
     }
     cluster.calm.outages.begin();
     lost.iter().for_each(|node| cluster.destroy(*node));
-    let keep = json!({"keep": machine::name(survivor)});
-    while post(cluster, survivor, "/api/v1/recover", &keep).await.is_err() {
+    let keep = json!({"keep": machine::name(via)});
+    // The survivors have a quorum if an earlier request has succeeded, or if they are most of the voters. New
+    // nodes then replace any lost members by name.
+    while post(cluster, via, "/api/v1/recover", &keep).await.is_err_and(|failure| failure.code != "HASQUORUM")
+    {
         sleep(RETRY_AFTER).await;
     }
     cluster.calm.outages.end();

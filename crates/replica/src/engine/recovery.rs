@@ -1,0 +1,95 @@
+//! Continues a disk group from this replica after the group has permanently lost its quorum.
+//!
+//! The replica first makes itself the only voter in memory, so that it can be elected. It then logs the
+//! [`Survivors`], which gives the learners and a replay of the log the same configuration. Until that entry is
+//! applied, the replica writes no snapshot and proposes no other membership change, so a restart undoes the
+//! recovery.
+
+use super::Engine;
+use crate::error::GroupError;
+use crate::members::MemberChange;
+use crate::survivors::{LogSummary, Survivors};
+
+impl Engine {
+    pub(super) fn summarize_log(&self) -> LogSummary {
+        let (log, index) = (self.member.log(), self.member.log().hard().commit);
+        let mut tail: Vec<(u64, u64)> = Vec::new();
+        for entry in log.after(index) {
+            tail.pop_if(|(term, _)| *term == entry.term);
+            tail.push((entry.term, entry.index));
+        }
+        LogSummary {
+            member: self.base.own,
+            committed: (raft::Storage::term(log, index).unwrap_or(0), index),
+            tail,
+            voters: self.member.voters().voters.clone(),
+            last_member: self.machine.last_member.max(self.base.own),
+            has_leader: self.leader().1 > 0,
+            is_one_of_two: self.only_other_voter().is_some(),
+        }
+    }
+
+    /// Starts a recovery, unless other voters follow a leader.
+    pub(super) fn recover(&mut self, survivors: Survivors) -> Result<(), GroupError> {
+        // The only voter has every committed entry, so it loses nothing.
+        let voters = self.member.voters();
+        let is_only_voter = voters.voters == [self.base.own] && !voters.is_joint();
+        if !is_only_voter {
+            if self.has_recent_leader() {
+                return Ok(());
+            }
+            tracing::warn!(
+                group = self.group(),
+                "recovering from this node's replica; writes that only the lost nodes had are gone"
+            );
+        }
+        self.configure(&survivors)?;
+        self.unlogged_recovery = Some(survivors);
+        self.member.campaign_if_sole_voter(self.base.own);
+        Ok(())
+    }
+
+    /// Applies the entry that records a recovery.
+    pub(super) fn apply_recovery(&mut self, survivors: &Survivors) -> Result<(), GroupError> {
+        self.unlogged_recovery.take_if(|unlogged| unlogged == survivors);
+        if self.member.is_leader() && survivors.voter.number != self.base.own {
+            self.member.step_down();
+        }
+        self.configure(survivors)
+    }
+
+    /// Restores the configuration of a recovery after an earlier entry has changed it.
+    pub(super) fn resume_recovery(&mut self) -> Result<(), GroupError> {
+        self.unlogged_recovery.clone().map_or(Ok(()), |survivors| self.configure(&survivors))
+    }
+
+    fn configure(&mut self, survivors: &Survivors) -> Result<(), GroupError> {
+        self.force_single_voter(survivors.voter.number)?;
+        let before = self.member.voters().learners.clone();
+        let stays = |number: &&u64| survivors.learners.contains(*number);
+        for lost in before.iter().filter(|number| !stays(number)) {
+            self.member.apply_change(Some(&MemberChange::Remove(*lost)))?;
+        }
+        for learner in self.machine.members.keys().filter(stays).filter(|number| !before.contains(number)) {
+            self.member.apply_change(Some(&MemberChange::Demote(*learner)))?;
+        }
+        Ok(())
+    }
+
+    /// Makes `survivor` the only voter in this replica's Raft configuration.
+    pub(super) fn force_single_voter(&mut self, survivor: u64) -> Result<(), GroupError> {
+        if self.member.voters().is_joint() {
+            self.member.apply_change(None)?;
+        }
+        if !self.member.voters().voters.contains(&survivor) {
+            self.member.apply_change(Some(&MemberChange::Promote(survivor)))?;
+        }
+        let others: Vec<u64> =
+            self.member.voters().voters.iter().copied().filter(|voter| *voter != survivor).collect();
+        for other in others {
+            self.member.apply_change(Some(&MemberChange::Remove(other)))?;
+        }
+        self.leasing.reset(&self.context.shared.lease, self.now_ms());
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+use super::*;
+
+fn members(numbers: &[u64]) -> BTreeMap<u64, Member> {
+    let member = |number: &u64| Member {
+        number: *number,
+        node: u128::from(*number) * 10,
+        name: format!("n{number}"),
+        address: String::new(),
+    };
+    numbers.iter().map(|number| (*number, member(number))).collect()
+}
+
+#[test]
+fn an_excluded_ram_replica_never_survives_a_recovery() {
+    let mut groups = Groups::default();
+    let registry = |change| GroupChange::Registry { group: 1, change };
+    let changes = [
+        GroupChange::MakeInRam { nodes: vec![10, 20], copies: None },
+        registry(RegistryChange::Register(10)),
+        registry(RegistryChange::Register(20)),
+        GroupChange::Exclude { group: 1, member: 2, by: 1 },
+        // The first member acknowledges writes alone, and then its node restarts.
+        registry(RegistryChange::Release { generation: 1, member: 1 }),
+        registry(RegistryChange::Fence { generation: 1, last_member: 2 }),
+    ];
+    for change in changes {
+        groups.change(change, &members(&[])).unwrap();
+    }
+    assert_eq!(groups.placed[&1].registry.phase(2), None);
+}
+
+#[test]
+fn nodes_have_one_group_however_they_are_named() {
+    let mut groups = Groups::default();
+    let mut make = |nodes: &[u128], copies| {
+        groups.change(GroupChange::Make { nodes: nodes.to_vec(), copies }, &members(&[]))
+    };
+    assert_eq!(make(&[10, 20], None), Ok(1));
+    assert_eq!(make(&[20, 10], None), Ok(1));
+    assert_eq!(make(&[10, 20], Some(2)), Ok(2));
+    assert_eq!(make(&[10, 30], None), Ok(3));
+    let place = |group, nodes: &[u128]| GroupChange::Place { group, nodes: nodes.to_vec(), copies: None };
+    assert!(groups.change(place(1, &[30, 10]), &members(&[])).is_err(), "others have that group");
+    assert_eq!(groups.change(place(1, &[30]), &members(&[])), Ok(1));
+    assert_eq!(groups.change(GroupChange::Founded(9), &members(&[])), Err(StoreError::NoGroup(9)));
+    let exclude = |member, by| GroupChange::Exclude { group: 1, member, by };
+    assert_eq!(groups.change(exclude(2, 1), &members(&[])), Ok(1));
+    assert_eq!(groups.change(exclude(1, 2), &members(&[])), Err(StoreError::Closed), "of two one goes on");
+    assert_eq!(groups.change(exclude(1, 3), &members(&[])), Ok(1));
+}
+
+#[test]
+fn a_group_keeps_its_last_node_when_all_its_nodes_leave() {
+    let mut groups = Groups::default();
+    let changes = [
+        GroupChange::Make { nodes: vec![10, 20], copies: None },
+        GroupChange::Make { nodes: vec![10], copies: Some(1) },
+        GroupChange::Drain(10),
+        GroupChange::Drain(20),
+    ];
+    for change in changes {
+        groups.change(change, &members(&[1, 2, 3])).unwrap();
+    }
+    assert_eq!(groups.placed[&1].nodes, [20]);
+    assert_eq!(groups.placed[&2].nodes, [30]);
+}
+
+#[test]
+fn copies_of_a_node_that_is_gone_go_to_those_that_have_few() {
+    let mut groups = Groups::default();
+    for (nodes, copies) in [(vec![10, 20], Some(2)), (vec![20, 30], None), (vec![20, 40], Some(2))] {
+        groups.change(GroupChange::Make { nodes, copies }, &members(&[])).unwrap();
+    }
+    let nodes = |groups: &Groups| groups.placed.values().map(|of| of.nodes.clone()).collect::<Vec<_>>();
+    groups.replace(20, None, &members(&[1, 3, 4]));
+    // A group placed by name gets no replacement node.
+    assert_eq!(nodes(&groups), [vec![10, 30], vec![30], vec![40, 10]]);
+    groups.replace(10, Some(50), &members(&[3, 4, 5]));
+    assert_eq!(nodes(&groups), [vec![50, 30], vec![30], vec![40, 50]]);
+    groups.replace(40, None, &members(&[5]));
+    groups.replace(30, None, &members(&[5]));
+    assert_eq!(nodes(&groups), [vec![50], vec![], vec![50]], "no node remains for more replicas");
+    groups.fill(&members(&[5, 6]));
+    assert_eq!(nodes(&groups), [vec![50, 60], vec![], vec![50, 60]]);
+    groups.change(GroupChange::Vacate(50), &members(&[5, 6, 7])).unwrap();
+    assert_eq!(nodes(&groups), [vec![60, 70], vec![], vec![60, 70]]);
+}
+
+#[test]
+fn a_reinstated_member_returns_to_the_groups_that_have_too_few_replicas() {
+    let (mut groups, all) = (Groups::default(), members(&[1, 2, 3]));
+    for (nodes, copies) in [(vec![10, 20, 30], Some(3)), (vec![10, 20], Some(2)), (vec![10, 20], None)] {
+        groups.change(GroupChange::Make { nodes, copies }, &all).unwrap();
+    }
+    let nodes = |groups: &Groups| groups.placed.values().map(|of| of.nodes.clone()).collect::<Vec<_>>();
+    groups.change(GroupChange::Vacate(20), &all).unwrap();
+    // Neither another member nor an unknown node brings the leaving node back.
+    groups.change(GroupChange::Reinstate(10), &all).unwrap();
+    groups.change(GroupChange::Reinstate(40), &all).unwrap();
+    assert_eq!(nodes(&groups), [vec![10, 30], vec![10, 30], vec![10]]);
+    groups.change(GroupChange::Reinstate(20), &all).unwrap();
+    assert_eq!(nodes(&groups), [vec![10, 30, 20], vec![10, 30], vec![10]]);
+    assert!(!groups.placed.values().any(|placed| placed.needs(20)));
+}
+
+#[test]
+fn one_survivor_at_a_time_starts_a_generation_of_a_disk_group() {
+    let (mut groups, all) = (Groups::default(), members(&[2, 3]));
+    let start = |generation, member: u64, other| GroupChange::Generation {
+        group: 1,
+        generation,
+        member,
+        node: u128::from(member) * 10,
+        others: vec![other],
+    };
+    groups.change(GroupChange::Make { nodes: vec![10, 20, 30], copies: None }, &all).unwrap();
+    groups.change(GroupChange::Exclude { group: 1, member: 2, by: 1 }, &all).unwrap();
+    assert_eq!(groups.change(start(0, 1, 2), &all), Err(StoreError::Cancelled), "its node was removed");
+    assert_eq!(groups.change(start(0, 2, 3), &all), Ok(1));
+    assert_eq!(groups.placed[&1].excluded, BTreeSet::from([3]));
+    assert_eq!(groups.change(start(1, 3, 2), &all), Err(StoreError::Cancelled), "member 2 is not released");
+    let release = RegistryChange::Release { generation: 1, member: 2 };
+    groups.change(GroupChange::Registry { group: 1, change: release }, &all).unwrap();
+    assert_eq!(groups.change(start(0, 3, 2), &all), Err(StoreError::Cancelled), "the survey is outdated");
+    assert_eq!(groups.change(start(1, 3, 2), &all), Ok(1));
+}
