@@ -224,6 +224,12 @@ impl EventualReplica {
         self.peers.failed(peer);
     }
 
+    /// Discards the batch in flight to a peer, if any, so that its writes are sent again. Unlike
+    /// [`EventualReplica::mark_unanswered`], this does not count the peer as unresponsive.
+    pub fn abandon_batch(&self, peer: u64) {
+        self.peers.abandon_batch(peer);
+    }
+
     /// Handles a message from another node and returns the reply.
     #[must_use]
     pub fn answer(&self, from: u64, message: &[u8]) -> Vec<u8> {

@@ -279,6 +279,10 @@ impl Peers {
         self.answers.send_modify(|answers| *answers += 1);
     }
 
+    pub(crate) fn abandon_batch(&self, number: u64) {
+        self.state.lock().peers.entry(number).and_modify(|peer| peer.sent = None);
+    }
+
     pub(crate) fn failed(&self, number: u64) {
         if let Some(peer) = self.state.lock().peers.get_mut(&number) {
             (peer.sent, peer.answers) = (None, false);

@@ -43,6 +43,8 @@ mod splits;
 mod status;
 mod stopping;
 mod subscribers;
+mod supervision;
+mod tasks;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -52,13 +54,12 @@ use std::time::Duration;
 use mnemon_cluster::{Links, LinksConfig, NodeId};
 use mnemon_disc::volume;
 use mnemon_distribution::Cluster as Processes;
-use mnemon_otp::System;
-use mnemon_replica::{GroupDirectory, RaftReplica, Timing};
+use mnemon_otp::{ChildSpec, System};
+use mnemon_replica::{GroupDirectory, Timing};
 use mnemon_resp::{Host, Relay};
 use mnemon_table::router::Transport;
 use mnemon_table::{Catalog, Placer};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use crate::cluster_settings::{ClusterSettings, DIRECTORY, FOREIGN_DIRECTORY, multicast_group};
 use crate::disc::{Disc, random_uuid};
@@ -68,74 +69,20 @@ use copies::{Copies, close_all};
 use discovering::Beacon;
 use group_links::GroupCopy;
 use groups::GroupController;
-use joining::{Entering, enter};
-use leaving::notice_removal;
+use joining::Entering;
 use names::ClusterNames;
-use peers::{Absence, Peers};
+use peers::Peers;
 use placer::ClusterTables;
 use processes::ProcessNetwork;
-use splits::{ClockSample, Splits};
+use splits::Splits;
 pub(crate) use status::ClusterStatus;
+use supervision::Tasks;
 
 /// How long a stopping node waits for a leadership transfer.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(1);
 
 /// How often member reachability is updated.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-
-async fn check_reachability(
-    peers: Weak<Peers>,
-    copies: Arc<Copies>,
-    member: watch::Receiver<Option<Arc<RaftReplica>>>,
-    splits: Arc<Splits>,
-) {
-    while let Some(peers) = peers.upgrade() {
-        peers.check_reachability(peers.partners(&copies.all()));
-        if let Some(member) = &*member.borrow() {
-            let (absent, status) = (peers.absent(), member.status().borrow().clone());
-            let is_silent = |number| absent.get(&number).is_some_and(Absence::is_silent);
-            let silent = status.members.iter().filter(|member| is_silent(member.number));
-            let silent = silent.map(|member| member.name.clone()).collect();
-            peers.publish_node_states(&status.members);
-            let is_stopped = |name: &str| {
-                let member = status.members.iter().find(|member| member.name == name);
-                member.and_then(|member| absent.get(&member.number)).is_some_and(Absence::is_stopped)
-            };
-            splits.withdraw(is_stopped, &ClockSample::at(member));
-            splits.note(silent, &ClockSample::at(member));
-        }
-        drop(peers);
-        tokio::time::sleep(CHECK_INTERVAL).await;
-    }
-}
-
-/// Runs the group controller's tasks, including rebalancing, once this node is a member.
-async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Option<Arc<RaftReplica>>>) {
-    let main = match member.wait_for(Option::is_some).await {
-        Ok(main) => main.clone(),
-        Err(_) => return,
-    };
-    if let Some(main) = main {
-        tokio::join!(
-            controller.clone().keep(main.clone()),
-            controller.clone().replicate_eventual(main.clone()),
-            clean_up(controller.catalog.clone()),
-            controller.clone().send_read_hints(),
-            controller.clone().track_missing_replicas(main.clone()),
-            controller.clone().watch_outages(main.clone()),
-            controller.clone().reinstate_after_leave(main.clone()),
-            controller.balance(main)
-        );
-    }
-}
-
-/// Cleans up after interrupted moves and dropped tables until the node stops.
-async fn clean_up(catalog: Arc<Catalog>) {
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        catalog.clean_up().await;
-    }
-}
 
 /// If this node is the leader, transfers leadership so that the group avoids an election timeout.
 async fn hand_over(copy: &GroupCopy) {
@@ -204,7 +151,7 @@ pub(crate) struct Cluster {
     status: ClusterStatus,
     catalog: Arc<Catalog>,
     tables: Arc<ClusterTables>,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Tasks,
     address: SocketAddr,
     /// The directory that holds the node's replicas.
     path: PathBuf,
@@ -271,7 +218,7 @@ impl Cluster {
         let placer: Weak<dyn Placer> = Arc::downgrade(&tables) as Weak<dyn Placer>;
         catalog.router().connect(placer, Arc::downgrade(&tables) as Weak<dyn Transport>);
         let group = settings.join.iter().find_map(|word| multicast_group(word)?.ok());
-        let answering = beacon.zip(group).map(|(beacon, group)| beacon.answer(group, advertised.clone()));
+        let answering = beacon.zip(group).map(|(beacon, group)| (beacon, group, advertised.clone()));
         let entering = Entering {
             directory: Some(directory),
             path: path.clone(),
@@ -290,14 +237,6 @@ impl Cluster {
             state_sender: state_sender.clone(),
             give,
         };
-        let (splits, weak) = (Arc::new(Splits::default()), Arc::downgrade(&peers));
-        let mut tasks = vec![
-            tokio::spawn(enter(entering)),
-            tokio::spawn(check_reachability(weak.clone(), copies.clone(), member.clone(), splits.clone())),
-            tokio::spawn(notice_removal(weak, member.clone(), state_sender.clone())),
-            tokio::spawn(keep_groups(controller.clone(), member.clone())),
-        ];
-        tasks.extend(answering.map(tokio::spawn));
         let status = ClusterStatus {
             state,
             state_sender,
@@ -306,11 +245,23 @@ impl Cluster {
             catalog: catalog.clone(),
             peers,
             controller,
-            splits,
+            splits: Arc::new(Splits::default()),
             lab: settings.lab,
             start: settings.start_command,
         };
+        let mut tasks = Tasks::new(&status, entering);
+        if let Some(answering) = answering {
+            tasks.add("discovery", &answering, |(beacon, group, address)| {
+                Beacon::answer(beacon, group, address)
+            });
+        }
         Ok(Some(Self { links, status, catalog: catalog.clone(), tables, tasks, address, path }))
+    }
+
+    /// The supervisor of the cluster's tasks. Call this after [`Self::connect_clients`] and
+    /// [`Self::connect_processes`], which add tasks.
+    pub(crate) fn child(&self) -> ChildSpec {
+        self.tasks.supervisor()
     }
 
     /// Where other nodes reach this one.
@@ -339,10 +290,10 @@ impl Cluster {
         if let Some(port) = port {
             // Cannot fail: this is the only place that sets it.
             let _ = self.status.peers.client_ports.own.set(port);
-            self.tasks.push(tokio::spawn(client_ports::follow(Arc::downgrade(&self.status.peers))));
+            self.tasks.add("client-ports", &Arc::downgrade(&self.status.peers), client_ports::follow);
         }
         self.status.peers.connect_clients(host);
-        self.tasks.push(tokio::spawn(subscribers::exchange(Arc::downgrade(&self.status.peers))));
+        self.tasks.add("subscribers", &Arc::downgrade(&self.status.peers), subscribers::exchange);
         let relay: Weak<dyn Relay> = Arc::downgrade(&self.tables) as Weak<dyn Relay>;
         host.set_relay(relay);
     }
@@ -353,8 +304,8 @@ impl Cluster {
         let names = Arc::new(ClusterNames { own: name.to_owned(), copies: copies.clone() });
         let network = Arc::new(ProcessNetwork { peers, copies });
         let processes = Processes::connected(name, system, network, names);
-        self.tasks.push(tokio::spawn(processes.clone().keep_names()));
-        self.tasks.push(tokio::spawn(processes.clone().keep_groups()));
+        self.tasks.add("names", &processes, Processes::keep_names);
+        self.tasks.add("process-groups", &processes, Processes::keep_groups);
         self.status.peers.connect_processes(processes.clone());
         processes
     }
@@ -407,7 +358,8 @@ impl Cluster {
     /// Shuts down the cluster subsystem. The other members continue without this node.
     pub(crate) async fn shutdown(mut self) {
         self.status.controller.flush_eventual().await;
-        self.tasks.iter().for_each(JoinHandle::abort);
+        self.tasks.stop().await;
+        self.status.controller.eventual_stopped().await;
         let copies = self.status.copies.clone();
         if let Err(stopped) = mnemon_platform::spawn_blocking(move || close_all(&copies)).await {
             tracing::error!(cause = %stopped, "the replicated tables were not closed cleanly");
@@ -422,11 +374,5 @@ impl Cluster {
                  rejoins");
             }
         }
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
     }
 }

@@ -15,7 +15,7 @@ use mnemon_distribution::Cluster as Processes;
 use mnemon_http::api::{Alarm, CutOff, Failure, Group, Node, Recovery, Split};
 #[cfg(feature = "http")]
 use mnemon_http::{AlarmLog, MonitoredNode};
-use mnemon_otp::System;
+use mnemon_otp::{ChildSpec, System};
 #[cfg(feature = "resp")]
 use mnemon_resp::Host;
 
@@ -58,6 +58,10 @@ impl Cluster {
     }
 
     pub(crate) fn reload_secrets(&self, _settings: &ClusterSettings) -> Result<(), NodeError> {
+        match *self {}
+    }
+
+    pub(crate) fn child(&self) -> ChildSpec {
         match *self {}
     }
 

@@ -107,8 +107,8 @@ impl Node {
             let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await?;
             let (operators, others) = servers.children();
             // The supervisor stops its children in reverse order.
-            let parts =
-                operators.into_iter().chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
+            let parts = operators.into_iter().chain(cluster.as_ref().map(Cluster::child));
+            let parts = parts.chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
             let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;
             servers.watch(&tree);
             backups.start_schedule(&settings.backups, base.disc.clone());

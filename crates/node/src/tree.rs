@@ -5,6 +5,7 @@
 //! ├── http                      one_for_one. Stops last, so that health probes keep working
 //! │   ├── clients               dynamic: one process per connection
 //! │   └── door                  accepts connections
+//! ├── cluster                   one_for_one; see `cluster/tasks.rs`
 //! ├── disc                      one_for_one
 //! │   ├── committer             runs the log's committer; restarts on a new thread if killed
 //! │   ├── preparer              preallocates log segments; restarts the same way
@@ -27,8 +28,8 @@
 //!     └── door                  accepts connections
 //! ```
 //!
-//! Invariant: no process owns state that must outlive it. Rows, the log, listeners and I/O threads live
-//! outside the tree, so any process can be killed and clients see at most a closed connection. Ordinary reads
+//! Invariant: no process owns state that must outlive it. Rows, the log, replicas, listeners and I/O threads
+//! live outside the tree, so any process can be killed and clients see at most a closed connection. Ordinary reads
 //! and writes do not call any process.
 
 use std::sync::Arc;

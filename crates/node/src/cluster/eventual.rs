@@ -64,6 +64,8 @@ pub(super) struct EventualReplicas {
     refused: Mutex<Option<(Instant, u64)>>,
     /// The origin of the ticks at which all partitions send their batches.
     first_tick: OnceLock<Instant>,
+    /// Locked until all tasks of one run of `replicate_eventual` have ended.
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 fn new_replica(config: StoreConfig, member: u64, name: &str) -> EventualReplica {
@@ -94,6 +96,7 @@ impl EventualReplicas {
             partitions: Mutex::default(),
             refused: Mutex::default(),
             first_tick: OnceLock::new(),
+            turn: Arc::default(),
         }
     }
 
@@ -112,31 +115,42 @@ impl EventualReplicas {
 
 impl GroupController {
     /// Replicates this node's eventual tables, following membership and partition changes, until the node
-    /// stops.
+    /// stops. After a restart, it continues with the same replicas.
     pub(super) async fn replicate_eventual(self, main: Arc<RaftReplica>) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let mut status = main.status();
-        drop(timeout(CLUSTER_TIME_TIMEOUT, main.read()).await);
-        replicas.everywhere.begin_time(main.time_ms().0);
-        let route = Route { peers: self.peers.clone(), partition: None };
-        let mut replication = Replication::new(route, replicas.everywhere.clone());
+        let turn = Arc::new(replicas.turn.clone().lock_owned().await);
+        if !replicas.is_started.load(Ordering::SeqCst) {
+            drop(timeout(CLUSTER_TIME_TIMEOUT, main.read()).await);
+            replicas.everywhere.begin_time(main.time_ms().0);
+        }
+        let route = Route { peers: self.peers.clone(), partition: None, turn };
+        let mut replication = Replication::new(route.clone(), replicas.everywhere.clone());
         let remote =
             |member: Member| Remote { id: member.number, node: NodeId(member.node), name: member.name };
         let follow_members = async {
-            let mut is_first = true;
             loop {
                 let members = status.borrow_and_update().members.clone().into_iter();
                 replication
                     .set_remotes(members.filter(|of| of.number != replicas.member).map(remote).collect());
-                if std::mem::take(&mut is_first) {
-                    replicas.is_started.store(true, Ordering::SeqCst);
-                }
-                if status.changed().await.is_err() {
-                    return;
+                replicas.is_started.store(true, Ordering::SeqCst);
+                tokio::select! {
+                    biased;
+                    () = replication.monitor() => {}
+                    changed = status.changed() => if changed.is_err() {
+                        return;
+                    },
                 }
             }
         };
-        tokio::join!(follow_members, self.keep_eventual_partitions(&main));
+        tokio::join!(follow_members, self.keep_eventual_partitions(&main, &route));
+    }
+
+    /// Waits until the tasks that [`Self::replicate_eventual`] has spawned have ended. Call it after that task has.
+    pub(super) async fn eventual_stopped(&self) {
+        if let Some(replicas) = self.peers.eventual.get() {
+            drop(replicas.turn.lock().await);
+        }
     }
 
     /// Whether a node can confirm writes: it is reachable and not stopping.

@@ -4,7 +4,6 @@
 //! Invariants: a replica is deleted only after other nodes have its data. A group is founded once, by its
 //! first node.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +17,6 @@ use mnemon_replica::{
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::copies::Copies;
@@ -29,6 +27,7 @@ use super::peers::Peers;
 use super::ram_groups::has_registered_members;
 use super::readiness::MissingReplicas;
 use super::service::{RETIRE_WITHIN, Reply, Request, decode, encode};
+use super::supervision::Workers;
 use crate::disc::random_uuid;
 
 /// How often a group's membership is compared with its placement.
@@ -68,15 +67,20 @@ impl GroupController {
         groups.borrow().get(&group).map(|placed| placed.nodes.clone())
     }
 
-    /// Runs until dropped. Each group has its own task, so a group that waits for its nodes blocks no other.
-    pub(super) async fn keep(self, main: Arc<RaftReplica>) {
-        let (mut groups, mut tasks, mut known) = (main.groups(), JoinSet::new(), BTreeSet::new());
+    /// Runs until dropped. Each group has its own worker, so a group that waits for its nodes blocks no other.
+    /// Killing this task does not interrupt a worker, whose steps are not safe to cancel.
+    pub(super) async fn keep(self, main: Arc<RaftReplica>, workers: Arc<Workers>) {
+        let mut groups = main.groups();
         loop {
-            for group in groups.borrow_and_update().keys().copied().filter(|group| known.insert(*group)) {
-                tasks.spawn(self.clone().reconcile_group(main.clone(), group));
+            for group in groups.borrow_and_update().keys().copied() {
+                workers.ensure(group, || self.clone().reconcile_group(main.clone(), group));
             }
-            if groups.changed().await.is_err() {
-                return;
+            tokio::select! {
+                biased;
+                Some(()) = workers.join_next() => {}
+                changed = groups.changed() => if changed.is_err() {
+                    return;
+                },
             }
         }
     }

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::CHECK_INTERVAL;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
+use super::supervision::propagate_panic;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 const EXPIRE_AFTER: Duration = Duration::from_secs(3);
@@ -67,7 +68,7 @@ impl Subscribers {
     pub(super) fn changed(&self, kind: SubscriptionKind, name: &[u8]) {
         let name: Arc<[u8]> = name.into();
         for reporter in self.reporters.read().values() {
-            // Fails only while the node is stopping.
+            // Fails only while the reporter restarts, or the node is stopping.
             let _ = reporter.send(Job::Report((kind, name.clone())));
         }
     }
@@ -132,7 +133,8 @@ pub(super) async fn exchange(weak: Weak<Peers>) {
         let members: BTreeSet<NodeId> = peers.members.all().into_values().collect();
         {
             let mut reporters = peers.subscribers.reporters.write();
-            reporters.retain(|node, _| members.contains(node));
+            // A restart of this task closes the channels of its reporters.
+            reporters.retain(|node, jobs| members.contains(node) && !jobs.is_closed());
             for node in members {
                 reporters.entry(node).or_insert_with(|| {
                     let (sender, jobs) = mpsc::unbounded_channel();
@@ -141,7 +143,9 @@ pub(super) async fn exchange(weak: Weak<Peers>) {
                 });
             }
         }
-        while tasks.try_join_next().is_some() {}
+        while let Some(ended) = tasks.try_join_next() {
+            propagate_panic(ended);
+        }
         if let Some(host) = peers.clients() {
             let is_stopped = |node| peers.links().reachability_of(node) == Some(Reachability::Stopped);
             peers.subscribers.expire(&host, is_stopped);

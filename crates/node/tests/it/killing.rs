@@ -37,7 +37,7 @@ fn parts(system: &System) -> BTreeMap<String, Pid> {
 }
 
 /// Polls until `holds` returns true.
-async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let looked = async {
         let mut looks = tokio::time::interval(Duration::from_millis(2));
         while !holds() {
@@ -228,7 +228,7 @@ async fn the_tree_is_shown_over_http() {
 }
 
 /// Finds a process, which may be a connection, by its path from the root.
-fn find(system: &System, path: &[&str]) -> Option<Pid> {
+pub(crate) fn find(system: &System, path: &[&str]) -> Option<Pid> {
     let (mut level, mut found) = (system.tree(), None);
     for name in path {
         let tree = level.into_iter().find(|tree| {
@@ -240,7 +240,7 @@ fn find(system: &System, path: &[&str]) -> Option<Pid> {
 }
 
 /// Sends a line and reads one.
-fn ask(client: &mut BufReader<TcpStream>, line: &str) -> String {
+pub(crate) fn ask(client: &mut BufReader<TcpStream>, line: &str) -> String {
     client.get_mut().write_all(line.as_bytes()).expect("it reads");
     let mut answer = String::new();
     client.read_line(&mut answer).expect("it answers, or hangs up");

@@ -9,6 +9,8 @@ mod disc_only;
 mod disc_only_backups;
 mod held;
 mod killing;
+#[cfg(not(all(target_os = "macos", target_arch = "aarch64")))]
+mod killing_cluster;
 mod moving;
 mod refusals;
 mod released;

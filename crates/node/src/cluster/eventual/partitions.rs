@@ -26,6 +26,7 @@ use super::{EventualReplicas, PAUSE, new_replica, reply_blocking};
 use crate::cluster::groups::GroupController;
 use crate::cluster::peers::Peers;
 use crate::cluster::service::Reply;
+use crate::cluster::supervision::propagate_panic;
 
 /// How long a new replica waits for unreachable replicas. Its node may not have connected to them yet.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
@@ -147,54 +148,78 @@ impl GroupController {
     }
 
     /// Runs a replica for each partition assigned to this node, until the node stops.
-    pub(super) async fn keep_eventual_partitions(&self, main: &Arc<RaftReplica>) {
+    pub(super) async fn keep_eventual_partitions(&self, main: &Arc<RaftReplica>, route: &Route) {
+        let Some(replicas) = self.peers.eventual.get() else { return };
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
+        // The replicas that existed before this task restarted. They may no longer be assigned to this node.
+        let mut to_start: Vec<(u32, u64)> =
+            replicas.partitions.lock().iter().map(|(group, own)| (*group, own.id)).collect();
         loop {
             for group in self.catalog.eventual_partitions() {
                 if !running.contains(&group)
                     && let Some(id) = self.own_and_others(group).0
                 {
-                    running.insert(group);
+                    to_start.push((group, id));
+                }
+            }
+            for (group, id) in std::mem::take(&mut to_start) {
+                if running.insert(group) {
                     let (this, main) = (self.clone(), main.clone());
-                    tasks.spawn(async move { this.run_replica(&main, group, id).await.map(|()| group) });
+                    let route = Route { partition: Some((group, id)), ..route.clone() };
+                    tasks.spawn(
+                        async move { this.run_replica(&main, route, group, id).await.map(|()| group) },
+                    );
                 }
             }
             tokio::select! {
                 _ = tables.changed() => {}
                 _ = members.changed() => {}
-                Some(ended) = tasks.join_next() => match ended {
-                    Ok(Ok(group)) => drop(running.remove(&group)),
-                    Ok(Err(cause)) => tracing::error!(%cause, "the replica of an eventual partition failed; restart this node"),
-                    Err(cause) => tracing::error!(%cause, "the replica of an eventual partition was aborted; restart this node"),
+                Some(ended) = tasks.join_next() => match propagate_panic(ended) {
+                    Some(Ok(group)) => drop(running.remove(&group)),
+                    Some(Err(cause)) => tracing::error!(%cause, "the replica of an eventual partition failed; restart this node"),
+                    None => {}
                 },
             }
         }
     }
 
-    /// Runs one replica until it is removed from its partition or the partition is dropped.
-    async fn run_replica(&self, main: &RaftReplica, group: u32, id: u64) -> Result<(), TableError> {
+    /// Creates or resumes one replica, and runs it until it is removed from its partition or the partition is
+    /// dropped.
+    async fn run_replica(
+        &self,
+        main: &RaftReplica,
+        route: Route,
+        group: u32,
+        id: u64,
+    ) -> Result<(), TableError> {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
-        let Some((replicas, partition)) =
-            self.peers.eventual.get().zip(self.catalog.eventual_partition(group))
-        else {
-            return Ok(());
+        let Some(replicas) = self.peers.eventual.get() else { return Ok(()) };
+        let partition = self.catalog.eventual_partition(group);
+        let existing = replicas.partitions.lock().get(&group).cloned();
+        let (replica, mut phase) = match (existing, &partition) {
+            (Some(own), _) => (own.replica, own.phase),
+            (None, Some(partition)) => {
+                let replica = replicas.new_partition_replica(&self.catalog);
+                partition.create_in(&*replica).await?;
+                (replica, Phase::Loading)
+            }
+            (None, None) => return Ok(()),
         };
-        let replica = replicas.new_partition_replica(&self.catalog);
         let served: Arc<dyn Group> = replica.clone();
-        partition.create_in(&*served).await?;
-        let route = Route { peers: self.peers.clone(), partition: Some((group, id)) };
         let mut replication = Replication::new(route.clone(), replica.clone());
         let publish = |others: &[Remote], phase| {
             let others = others.iter().map(|other| other.id).collect();
             let own = LocalPartition { replica: replica.clone(), id, others, phase };
             replicas.partitions.lock().insert(group, own);
         };
-        let (began, mut phase) = (Instant::now(), Phase::Loading);
+        let began = Instant::now();
         // Register the replica first: a concurrent leave then either sees it, or has already paused writes
         // when the loop below checks for that.
         publish(&[], phase);
-        while let (Some(wanted), others) = self.own_and_others(group)
+        while phase != Phase::HandingOver
+            && let Some(partition) = &partition
+            && let (Some(wanted), others) = self.own_and_others(group)
             && wanted == id
         {
             replication.set_remotes(others.clone());
@@ -205,13 +230,14 @@ impl GroupController {
             };
             if phase == Phase::Loading && replicas.everywhere.takes_writes() && others.iter().all(is_settled)
             {
-                self.catalog.serve_eventual_partition(&partition, &served);
+                self.catalog.serve_eventual_partition(partition, &served);
                 phase = Phase::Serving;
             }
             publish(&others, phase);
             tokio::select! {
                 _ = tables.changed() => {}
                 _ = members.changed() => {}
+                () = replication.monitor() => {}
                 () = sleep(PAUSE / 4), if phase == Phase::Loading => {}
             }
         }

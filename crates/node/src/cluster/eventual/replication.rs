@@ -7,13 +7,14 @@ use std::time::Duration;
 use mnemon_cluster::NodeId;
 use mnemon_eventual::{BatchOutcome, EventualReplica};
 use mnemon_platform::spawn_blocking;
-use tokio::sync::watch;
+use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{PAUSE, PartitionRequest};
 use crate::cluster::peers::Peers;
 use crate::cluster::service::{Reply, Request, decode, encode};
+use crate::cluster::supervision::propagate_panic;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// How often replicas exchange their progress while one of them is waiting for it.
@@ -39,6 +40,8 @@ pub(super) struct Route {
     pub(super) peers: Arc<Peers>,
     /// The partition's group and this replica's ID, or `None` for the unpartitioned tables.
     pub(super) partition: Option<(u32, u64)>,
+    /// Delays a restart of replication until this route's tasks have ended, so that no peer has two senders.
+    pub(super) turn: Arc<OwnedMutexGuard<()>>,
 }
 
 impl Route {
@@ -73,12 +76,20 @@ impl Replication {
         Self { route, replica, remotes, tasks, senders: HashMap::new() }
     }
 
+    /// Never returns. Poll it to propagate the panics of the tasks.
+    pub(super) async fn monitor(&mut self) {
+        while let Some(ended) = self.tasks.join_next().await {
+            propagate_panic(ended);
+        }
+        std::future::pending().await
+    }
+
     /// Replaces the set of peer replicas.
     pub(super) fn set_remotes(&mut self, remotes: Vec<Remote>) {
-        if *self.remotes.borrow() == remotes {
+        // `self.remotes` is empty after a restart, while the replica may still have peers.
+        if !remotes.is_empty() && *self.remotes.borrow() == remotes {
             return;
         }
-        while self.tasks.try_join_next().is_some() {}
         for (gone, task) in self.senders.extract_if(|remote, _| !remotes.contains(remote)) {
             task.abort();
             // A new node with the same name inherits the ID and must not wait for the old node's reply.
@@ -90,7 +101,9 @@ impl Replication {
                 || self.tasks.spawn(send_writes(self.route.clone(), self.replica.clone(), remote.clone()));
             self.senders.entry(remote.clone()).or_insert_with(start);
         }
-        self.remotes.send_replace(remotes);
+        if *self.remotes.borrow() != remotes {
+            self.remotes.send_replace(remotes);
+        }
     }
 }
 
@@ -114,12 +127,19 @@ async fn next_message(
     {
         return message;
     }
-    let replica = replica.clone();
-    spawn_blocking(move || replica.next_message_for(to, is_due)).await.ok().flatten()
+    let (replica, turn) = (replica.clone(), route.turn.clone());
+    let message = spawn_blocking(move || {
+        // Aborting the sender does not stop this thread.
+        let _turn = turn;
+        replica.next_message_for(to, is_due)
+    });
+    propagate_panic(message.await).flatten()
 }
 
 /// Sends local writes to one peer. Runs until aborted.
 async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
+    // An earlier sender may have been aborted while it waited for a reply.
+    replica.abandon_batch(to.id);
     let mut last_sent_at = Instant::now();
     loop {
         let news = replica.writes_notified();
@@ -180,7 +200,7 @@ async fn maintain(route: Route, replica: Arc<EventualReplica>, mut remotes: watc
         if forgot_at.elapsed() >= PROGRESS_INTERVAL {
             forgot_at = Instant::now();
             let replica = replica.clone();
-            drop(spawn_blocking(move || replica.forget()).await);
+            propagate_panic(spawn_blocking(move || replica.forget()).await);
         }
     }
 }
@@ -195,8 +215,8 @@ async fn repair(route: &Route, replica: &Arc<EventualReplica>, from: &Remote) {
             let is_fine = repair.take(&replica, &answer);
             (repair, is_fine)
         });
-        match taken.await {
-            Ok((next, true)) => repair = next,
+        match propagate_panic(taken.await) {
+            Some((next, true)) => repair = next,
             _ => return,
         }
     }

@@ -1,0 +1,96 @@
+//! The list of the cluster's long-running tasks. `supervision.rs` runs each as a process.
+//!
+//! Invariant: a task keeps no state that it cannot rebuild, because it may be restarted at any time.
+
+use std::sync::Arc;
+
+use mnemon_replica::RaftReplica;
+
+use super::groups::GroupController;
+use super::joining::{Entering, enter};
+use super::leaving::notice_removal;
+use super::peers::Absence;
+use super::splits::ClockSample;
+use super::supervision::{Tasks, Workers};
+use super::{CHECK_INTERVAL, ClusterStatus, State, announce};
+
+impl Tasks {
+    /// Starts to enter the cluster, and lists the tasks that every cluster node has.
+    pub(super) fn new(status: &ClusterStatus, entering: Entering) -> Self {
+        let mut tasks = Self::default();
+        let (joining, groups) = (tasks.new_workers(), tasks.new_workers());
+        joining.ensure(0, || enter(entering));
+        tasks.add("joining", status, move |status| monitor_joining(status, joining.clone()));
+        tasks.add("reachability", status, check_reachability);
+        tasks.add("removal", status, |status: ClusterStatus| {
+            notice_removal(Arc::downgrade(&status.peers), status.member, status.state_sender)
+        });
+        tasks.add_for_member("groups", status, move |controller, main| controller.keep(main, groups.clone()));
+        tasks.add_for_member("eventual", status, GroupController::replicate_eventual);
+        tasks.add_for_member("cleanup", status, |controller, _| clean_up(controller));
+        tasks.add_for_member("read-hints", status, |controller, _| controller.send_read_hints());
+        tasks.add_for_member("readiness", status, GroupController::track_missing_replicas);
+        tasks.add_for_member("outages", status, GroupController::watch_outages);
+        tasks.add_for_member("reinstatement", status, GroupController::reinstate_after_leave);
+        tasks.add_for_member("balancing", status, GroupController::balance);
+        tasks
+    }
+
+    /// Adds a task that begins once this node's replica of the main group is running.
+    fn add_for_member<F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        id: &'static str,
+        status: &ClusterStatus,
+        run: impl Fn(GroupController, Arc<RaftReplica>) -> F + Clone + Send + Sync + 'static,
+    ) {
+        self.add(id, status, move |status: ClusterStatus| {
+            let (run, controller, mut member) = (run.clone(), status.controller, status.member);
+            async move {
+                let main = member.wait_for(Option::is_some).await.ok().and_then(|main| main.clone());
+                if let Some(main) = main {
+                    run(controller, main).await;
+                }
+            }
+        });
+    }
+}
+
+/// Waits until the node has entered its cluster. Entering cannot be repeated, so the node fails if it panics.
+async fn monitor_joining(status: ClusterStatus, joining: Arc<Workers>) {
+    joining.join_next().await;
+    let has_panicked = matches!(*status.state.borrow(), State::Entering(_));
+    if has_panicked {
+        status.catalog.groups_are_here();
+        let cause = "an internal error occurred while this node was joining its cluster; check its log and restart it";
+        announce(&status.state_sender, State::Refused(cause.to_owned()));
+    }
+}
+
+async fn check_reachability(cluster: ClusterStatus) {
+    let (peers, splits) = (&cluster.peers, &cluster.splits);
+    loop {
+        peers.check_reachability(peers.partners(&cluster.copies.all()));
+        if let Some(member) = &*cluster.member.borrow() {
+            let (absent, status) = (peers.absent(), member.status().borrow().clone());
+            let is_silent = |number| absent.get(&number).is_some_and(Absence::is_silent);
+            let silent = status.members.iter().filter(|member| is_silent(member.number));
+            let silent = silent.map(|member| member.name.clone()).collect();
+            peers.publish_node_states(&status.members);
+            let is_stopped = |name: &str| {
+                let member = status.members.iter().find(|member| member.name == name);
+                member.and_then(|member| absent.get(&member.number)).is_some_and(Absence::is_stopped)
+            };
+            splits.withdraw(is_stopped, &ClockSample::at(member));
+            splits.note(silent, &ClockSample::at(member));
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Cleans up after interrupted moves and dropped tables.
+async fn clean_up(controller: GroupController) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        controller.catalog.clean_up().await;
+    }
+}
