@@ -11,6 +11,7 @@ use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::merging::Origin;
 use crate::mode::{MAX_INLINE_BYTES, Mode, WouldBlock};
+use crate::peers::{MergePermit, View};
 use crate::repair::{Digests, Page, PageRequest};
 
 /// Maximum number of writes considered for one message.
@@ -20,7 +21,7 @@ pub(crate) const MESSAGE_TARGET_BYTES: usize = if cfg!(test) { 100 } else { 1 <<
 /// Timestamps further ahead than this are rejected, because they would advance every node's clock.
 const AHEAD_MAX: Duration = Duration::from_secs(60);
 /// Upper bound on the size of an encoded [`Header`].
-const MAX_HEADER_BYTES: usize = 64;
+const MAX_HEADER_BYTES: usize = 96;
 
 /// Finishes handling a message and returns the reply. Call it on a blocking thread, with the replica that
 /// returned it.
@@ -53,6 +54,7 @@ pub(crate) struct Header {
     /// The sender has the receiver's writes up to this time.
     heard: HybridTimestamp,
     waits: bool,
+    view: Option<View>,
 }
 
 /// A received batch whose header has been accepted.
@@ -63,6 +65,7 @@ struct IncomingBatch {
     name: String,
     /// The time up to which the sender's writes had been received before this batch.
     heard: HybridTimestamp,
+    _permit: MergePermit,
 }
 
 impl IncomingBatch {
@@ -159,9 +162,9 @@ impl EventualReplica {
         self.clock.limit(now_ms)
     }
 
-    /// The next message for a peer, if any. A message without writes is sent only on first contact, or if
-    /// `is_due` and a node is waiting for progress. One message may be in flight at a time; complete it with
-    /// [`EventualReplica::process_reply`] or [`EventualReplica::mark_unanswered`].
+    /// The next message for a peer, if any. A message without writes is sent only on first contact, after
+    /// a removal, or if `is_due` and a node is waiting for progress. One message may be in flight at a time;
+    /// complete it with [`EventualReplica::process_reply`] or [`EventualReplica::mark_unanswered`].
     pub fn next_message_for(&self, peer: u64, is_due: bool) -> Option<Vec<u8>> {
         self.collect();
         // Only `Mode::Inline` can fail.
@@ -181,7 +184,7 @@ impl EventualReplica {
         let Some(stretch) = self.peers.stretch(peer, MAX_BATCH_WRITES) else { return Ok(None) };
         let waits = self.waits();
         let is_awaited = is_due && (waits || stretch.is_unconfirmed || self.peers.any_awaits_watermarks());
-        if stretch.news.is_empty() && !stretch.is_first && !is_awaited {
+        if stretch.news.is_empty() && !stretch.is_announcement && !is_awaited {
             return Ok(None);
         }
         let (mut items, count) = self.encode_writes(&stretch.news, mode)?;
@@ -189,7 +192,8 @@ impl EventualReplica {
         let now = self.clock.limit(self.store.now_ms());
         let start = self.peers.start;
         let (_, heard) = self.peers.received_from(peer);
-        let header = Header { start, now, from, until, knows: self.peers.knows(), heard, waits };
+        let header =
+            Header { start, now, from, until, knows: self.peers.knows(), heard, waits, view: stretch.view };
         let mut message = append(&Message::News(header), Vec::with_capacity(MAX_HEADER_BYTES + items.len()));
         message.append(&mut items);
         Ok(Some(message))
@@ -281,6 +285,7 @@ impl EventualReplica {
         if let Some(by_ms) = self.ahead_by(header.now) {
             return Err(append(&Answer::Ahead { by_ms }, Vec::new()));
         }
+        let permit = self.peers.permit_merge(from).ok_or_else(|| append(&Answer::Unknown, Vec::new()))?;
         let (name, heard) = self.peers.received_from(from);
         if self.peers.is_stale_message(from, header.start, header.now) {
             // Ignore a stale message. It may contain rows that were deleted since, and whose tombstones are
@@ -290,7 +295,8 @@ impl EventualReplica {
         }
         self.clock.see(header.now);
         self.peers.meet(from, header.start);
-        Ok(IncomingBatch { from, header, name, heard })
+        self.peers.record_view(from, header.view);
+        Ok(IncomingBatch { from, header, name, heard, _permit: permit })
     }
 
     /// Merges a batch's remaining items, and records the batch as received.

@@ -5,6 +5,8 @@
 //! thus knows up to which time it has every node's writes, and reports this watermark to its peers. All nodes
 //! have everything older than the lowest watermark, so only tombstones below it may be purged.
 
+mod cut_off;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +16,8 @@ use tokio::sync::watch;
 
 use crate::hybrid_clock::HybridTimestamp;
 use crate::table::LocalWrite;
+use cut_off::Membership;
+pub(crate) use cut_off::{MergePermit, View};
 
 /// Maximum number of writes queued for lagging peers. Beyond that, they catch up by anti-entropy.
 const MAX_QUEUED_WRITES: usize = if cfg!(test) { 64 } else { 1 << 20 };
@@ -58,6 +62,11 @@ struct Peer {
     sent: Option<Sent>,
     /// The start number and send time of the latest message received from the peer.
     last_message: (u64, HybridTimestamp),
+    /// The view in the peer's latest batch.
+    view: Option<View>,
+    /// How many of this node's cut-offs the peer has received.
+    cut_offs_delivered: u64,
+    permit: MergePermit,
 }
 
 /// A batch in flight.
@@ -65,6 +74,7 @@ struct Peer {
 struct Sent {
     next: u64,
     until: HybridTimestamp,
+    view: Option<View>,
 }
 
 /// A batch of writes for one peer.
@@ -77,8 +87,9 @@ pub(crate) struct WriteBatch {
     until: HybridTimestamp,
     /// Whether the batch reaches the end of the queue.
     is_all: bool,
-    /// There has been no contact, so the peer may not know that this node has started.
-    pub(crate) is_first: bool,
+    /// The peer may not know that this node has started, or of its latest cut-off.
+    pub(crate) is_announcement: bool,
+    pub(crate) view: Option<View>,
     /// The peer has not confirmed everything sent to it, because it had to close a gap first.
     pub(crate) is_unconfirmed: bool,
 }
@@ -127,6 +138,7 @@ struct State {
     peers: BTreeMap<u64, Peer>,
     /// Recently removed peers, each with the time up to which its writes had been received.
     removed: VecDeque<(u64, HybridTimestamp)>,
+    membership: Membership,
 }
 
 /// The other nodes.
@@ -190,6 +202,7 @@ impl Peers {
         }
         old.iter().for_each(|(number, peer)| state.removed.push_front((*number, peer.heard)));
         state.removed.truncate(REMOVED_KEPT);
+        state.update_membership(old.values());
         if !old.is_empty() {
             // A removed peer may have sent some writes to only some of the nodes.
             state.peers.values_mut().for_each(Peer::schedule_repair);
@@ -231,8 +244,19 @@ impl Peers {
         let skipped = usize::try_from(first - state.first).ok()?;
         let news: Vec<LocalWrite> = state.news.iter().skip(skipped).take(most).cloned().collect();
         let is_all = skipped + news.len() >= state.news.len();
-        let (is_first, is_unconfirmed) = (peer.start == 0, !state.has_confirmed(peer));
-        Some(WriteBatch { first, news, from, until: state.limit, is_all, is_first, is_unconfirmed })
+        let (view, is_unconfirmed) = (state.view_for(number), !state.has_confirmed(peer));
+        let is_announcement =
+            peer.start == 0 || view.is_some_and(|view| view.cut_offs > peer.cut_offs_delivered);
+        Some(WriteBatch {
+            first,
+            news,
+            from,
+            until: state.limit,
+            is_all,
+            is_announcement,
+            view,
+            is_unconfirmed,
+        })
     }
 
     /// Whether any peer is waiting for watermarks. If so, every node must send its own to every other.
@@ -246,7 +270,7 @@ impl Peers {
         let Some(peer) = state.peers.get_mut(&number) else { return stretch.from };
         let is_all = stretch.is_all && count == stretch.news.len();
         let until = if is_all { stretch.until } else { stretch.from };
-        peer.sent = Some(Sent { next: stretch.first + count as u64, until });
+        peer.sent = Some(Sent { next: stretch.first + count as u64, until, view: stretch.view });
         until
     }
 
@@ -255,7 +279,7 @@ impl Peers {
     pub(crate) fn meet(&self, number: u64, start: u64) {
         let mut state = self.state.lock();
         if let Some(peer) = state.peers.get_mut(&number).filter(|peer| peer.start != start) {
-            (peer.start, peer.confirmed) = (start, HybridTimestamp::ZERO);
+            (peer.start, peer.confirmed, peer.view) = (start, HybridTimestamp::ZERO, None);
             state.peers.values_mut().for_each(Peer::schedule_repair);
         }
     }
@@ -267,6 +291,7 @@ impl Peers {
         let Some(peer) = state.peers.get_mut(&number) else { return };
         (peer.waits, peer.answers, peer.confirmed) = (waits, true, heard);
         if let Some(sent) = peer.sent.take() {
+            peer.cut_offs_delivered = sent.view.map_or(peer.cut_offs_delivered, |view| view.cut_offs);
             if heard >= sent.until || heard < lost {
                 // The peer is up to date, or must use anti-entropy for writes that are no longer queued here.
                 (peer.next, peer.sent_until) = (sent.next, sent.until);
@@ -413,7 +438,7 @@ impl Peers {
     /// may be missing.
     pub(crate) fn knows(&self) -> HybridTimestamp {
         let mut state = self.state.lock();
-        if !state.peers.values().any(Peer::is_incomplete) {
+        if !state.peers.values().any(Peer::is_incomplete) && state.is_membership_agreed() {
             state.known = state.peers.values().map(|peer| peer.heard).min().unwrap_or(state.limit);
         }
         state.known

@@ -306,9 +306,13 @@ impl Repair {
         }
     }
 
-    /// Processes the reply to the last request. Returns `false` and ends the repair if the reply is invalid.
-    /// May block for a full scan of the rows.
+    /// Processes the reply to the last request. Returns `false` and ends the repair if the reply is invalid,
+    /// or if the peer was removed. May block for a full scan of the rows.
     pub fn take(&mut self, own: &EventualReplica, answer: &[u8]) -> bool {
+        let Some(_permit) = own.peers.permit_merge(self.peer) else {
+            self.step = Step::Done;
+            return false;
+        };
         let answer = postcard::from_bytes(answer);
         self.step = match (std::mem::replace(&mut self.step, Step::Done), answer) {
             (Step::Compare, Ok(Answer::Digests(theirs))) => {

@@ -6,6 +6,7 @@ mod inline;
 mod last_write;
 mod leases;
 mod leaving;
+mod removal;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

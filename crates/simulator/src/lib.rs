@@ -20,6 +20,7 @@ mod report;
 mod run;
 pub mod scenario;
 mod schedule;
+mod scripts;
 mod search;
 mod tables;
 mod timeline;

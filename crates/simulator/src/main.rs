@@ -80,9 +80,9 @@ enum Command {
     /// Runs the scenario on standard input in this process.
     #[command(hide = true)]
     Worker {
-        /// Runs the conformance suite instead of the workloads.
-        #[arg(long)]
-        conformance: bool,
+        /// The work of the clients.
+        #[arg(value_enum)]
+        mode: Mode,
     },
 }
 
@@ -147,10 +147,7 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
             return reduce(&runner, scenario, report);
         }
         Command::Conformance => return Ok(show(&Scenario::for_conformance(), &runner.run_conformance())),
-        Command::Worker { conformance } => {
-            let mode = if conformance { Mode::Conformance } else { Mode::Workloads };
-            work(mode, if verbose { Level::DEBUG } else { Level::INFO })?;
-        }
+        Command::Worker { mode } => work(mode, if verbose { Level::DEBUG } else { Level::INFO })?,
     }
     let has_passed = summary.failures.is_empty();
     if let Some((scenario, report)) = summary.failures.first().filter(|_| !no_reduce) {

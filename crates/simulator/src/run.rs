@@ -16,6 +16,7 @@ use crate::machine::network::Network;
 use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
+use crate::scripts::forget_during_split;
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
 
@@ -23,12 +24,14 @@ use crate::workloads::{TableClient, Workload, subscriptions};
 const AFTERMATH: Duration = Duration::from_secs(1);
 
 /// The work that the clients of a run perform.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mode {
     /// The scenario's workloads, during its operations and faults.
     Workloads,
     /// The RESP scripts of the conformance suite, on [`Scenario::for_conformance`].
     Conformance,
+    /// The removal of a node that keeps writing during a split. Needs five nodes and no tables.
+    ForgetDuringSplit,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -63,13 +66,19 @@ pub fn run(scenario: Scenario, mode: Mode, level: Level) -> ! {
 }
 
 async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
-    let (cluster, nodes) = (&cluster, 0..cluster.nodes.len());
-    nodes.clone().for_each(|node| drop(spawn_local(cluster.clone().monitor(node))));
+    let cluster = &cluster;
+    (0..cluster.nodes.len()).for_each(|node| drop(spawn_local(cluster.clone().monitor(node))));
     availability::check_ready(cluster, 2 * WITHIN_MS).await;
-    if mode == Mode::Conformance {
-        conformance::check(cluster).await;
-        return Ok(());
+    match mode {
+        Mode::Workloads => run_workloads(cluster).await,
+        Mode::Conformance => conformance::check(cluster).await,
+        Mode::ForgetDuringSplit => forget_during_split::check(cluster).await,
     }
+    Ok(())
+}
+
+async fn run_workloads(cluster: &Rc<Cluster>) {
+    let nodes = 0..cluster.nodes.len();
     create_tables(cluster).await;
 
     note("run", "the clients start");
@@ -112,7 +121,6 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
     invariants::check_history(cluster);
     received.borrow().iter().for_each(|received| events::check(cluster, received));
     leftovers::check(cluster).await;
-    Ok(())
 }
 
 async fn create_tables(cluster: &Rc<Cluster>) {

@@ -7,6 +7,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use clap::ValueEnum as _;
 use parking_lot::Mutex;
 
 pub use summary::Summary;
@@ -40,7 +41,9 @@ impl Runner {
         self.run_in(&Scenario::for_conformance(), Mode::Conformance)
     }
 
-    fn run_in(&self, scenario: &Scenario, mode: Mode) -> Report {
+    /// Runs one scenario with the given work for its clients.
+    #[must_use]
+    pub fn run_in(&self, scenario: &Scenario, mode: Mode) -> Report {
         self.try_run(scenario, mode).unwrap_or_else(|cause| {
             let violation =
                 Violation { invariant: Invariant::NoCrashes, table: None, message: cause.to_string() };
@@ -51,7 +54,7 @@ impl Runner {
     fn try_run(&self, scenario: &Scenario, mode: Mode) -> io::Result<Report> {
         let mut command = Command::new(&self.binary);
         command.args(self.is_verbose.then_some("--verbose")).arg("worker");
-        command.args((mode == Mode::Conformance).then_some("--conformance"));
+        command.arg(mode.to_possible_value().expect("no mode is hidden").get_name());
         let mut worker = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         worker.stdin.take().expect("it is piped").write_all(&serde_json::to_vec(scenario)?)?;
         let output = worker.wait_with_output()?;

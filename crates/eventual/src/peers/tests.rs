@@ -64,5 +64,9 @@ fn a_gap_is_noticed_and_closed() {
     [2, 3]
         .into_iter()
         .for_each(|number| peers.caught_up(number, at(9), &[], peers.repairs_scheduled(number)));
+    assert_eq!(peers.knows(), HybridTimestamp::ZERO, "the peers have not reported their views");
+    for number in [2, 3] {
+        peers.record_view(number, peers.stretch(number, 0).unwrap().view);
+    }
     assert_eq!((peers.knows(), peers.global_watermark()), (at(9), HybridTimestamp::ZERO));
 }

@@ -5,6 +5,7 @@
 
 mod conformance;
 mod handles;
+mod scripts;
 mod seeds;
 mod stored;
 

@@ -1,0 +1,3 @@
+//! Runs that a scenario's operations and faults cannot express. Each is a [`Mode`](crate::Mode).
+
+pub(crate) mod forget_during_split;
