@@ -8,7 +8,7 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, but with a fresh seed, and what takes too long for it.
-all: _verify-long (differential "20000") (crash "200") (nemesis "200") (sim "600")
+all: _verify-long (differential "20000") (crash "200") (nemesis "200") (sim "600") sim-scale
 
 _verify-long:
     MNEMON_LONG_TESTS=1 MNEMON_SEED="$(date +%s)" bash .ci/run
@@ -57,6 +57,10 @@ sim-replay SCENARIO *ARGS:
 # Injects a fault at every step of an operation: `just sim-sweep --operation leave --fault cut`.
 sim-sweep *ARGS:
     cargo run --profile sim -p mnemon-simulator -- sweep {{ ARGS }}
+
+# Grows a simulated cluster to 100 nodes, and prints the idle traffic per node.
+sim-scale:
+    cargo test --profile sim -p mnemon-simulator --test it a_hundred_nodes -- --ignored --nocapture
 
 # Benchmarks beside the peers that are installed: `just bench --quick --only resp`.
 bench *ARGS:

@@ -1,5 +1,5 @@
 //! The invariants of every run. Each is checked by the file of the same name; `conformance.rs` is in the
-//! parent directory.
+//! parent directory, and `scripts/scale.rs` checks the idle traffic.
 
 pub(crate) mod alarms;
 pub(crate) mod availability;
@@ -65,6 +65,8 @@ pub enum Invariant {
     NoCrashes,
     /// Each script of the conformance suite gives its expected result.
     Conformance,
+    /// The idle traffic per node does not grow with the cluster.
+    IdleTraffic,
 }
 
 /// The result of a check, with the evidence of a violation.

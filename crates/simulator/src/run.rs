@@ -16,7 +16,7 @@ use crate::machine::network::Network;
 use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
-use crate::scripts::forget_during_split;
+use crate::scripts::{forget_during_split, scale};
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
 
@@ -32,6 +32,8 @@ pub enum Mode {
     Conformance,
     /// The removal of a node that keeps writing during a split. Needs five nodes and no tables.
     ForgetDuringSplit,
+    /// Growth to 100 nodes, with leaves, kills and measurements of the idle traffic.
+    Scale,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -46,16 +48,18 @@ pub fn run(scenario: Scenario, mode: Mode, level: Level) -> ! {
     tracing::subscriber::set_global_default(NodeLogs(level)).expect("each run has its own process");
     let settings = scenario.settings;
     let tick = Duration::from_millis(settings.tick_ms.max(1));
+    let spares: usize = scenario.operations.iter().map(|planned| planned.operation.spare_machines()).sum();
+    let machines = if mode == Mode::Scale { scale::MACHINES } else { scenario.nodes + spares };
     let mut sim = turmoil::Builder::new()
         .rng_seed(scenario.seed)
         .epoch(SystemTime::UNIX_EPOCH)
         .simulation_duration(Duration::MAX)
         .tick_duration(tick)
         .max_message_latency(Duration::from_millis(settings.max_latency_ms))
+        // This is also the backlog of a port, and every node may open three connections to it at once.
+        .tcp_capacity((3 * machines).max(64))
         .enable_random_order()
         .build();
-    let spares: usize = scenario.operations.iter().map(|planned| planned.operation.spare_machines()).sum();
-    let machines = scenario.nodes + spares;
     let cluster = Rc::new(Cluster::new(scenario, Network::new(&mut sim, machines), machines));
     sim.client("clients", phases(cluster.clone(), mode));
     while !sim.step().expect("the hosts return no errors") {
@@ -73,6 +77,10 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::Workloads => run_workloads(cluster).await,
         Mode::Conformance => conformance::check(cluster).await,
         Mode::ForgetDuringSplit => forget_during_split::check(cluster).await,
+        Mode::Scale => {
+            create_tables(cluster).await;
+            scale::check(cluster).await;
+        }
     }
     Ok(())
 }

@@ -4,7 +4,7 @@
 //! `turmoil`'s own partitions are not used, because they refuse connections, which tells a node that its peer
 //! has stopped.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -44,6 +44,7 @@ struct Kernel {
     ports: RefCell<BTreeMap<u16, mpsc::UnboundedSender<Connection>>>,
     sockets: RefCell<Vec<Descriptor>>,
     resets: Notify,
+    sent_bytes: Cell<u64>,
 }
 
 /// All machines' kernels, and the state of the links between them.
@@ -61,8 +62,8 @@ impl Network {
     pub(crate) fn new(sim: &mut turmoil::Sim<'_>, machines: usize) -> Rc<Self> {
         let kernel = |index| {
             let (dials, requests) = mpsc::unbounded_channel();
-            let (ports, sockets, resets) = Default::default();
-            (Kernel { address: sim.lookup(name(index)), dials, ports, sockets, resets }, requests)
+            let (ports, sockets, resets, sent_bytes) = Default::default();
+            (Kernel { address: sim.lookup(name(index)), dials, ports, sockets, resets, sent_bytes }, requests)
         };
         let (kernels, requests): (_, Vec<_>) = (0..machines).map(kernel).unzip();
         let (cuts, healed, throttles) = Default::default();
@@ -76,6 +77,11 @@ impl Network {
 
     pub(crate) fn cluster_address(&self, machine: usize) -> SocketAddr {
         SocketAddr::new(self.kernels[machine].address, CLUSTER_PORT)
+    }
+
+    /// The number of bytes that a machine has sent to other machines.
+    pub(crate) fn sent_bytes(&self, machine: usize) -> u64 {
+        self.kernels[machine].sent_bytes.get()
     }
 
     /// Blocks the direction from one machine to another.
@@ -215,6 +221,7 @@ impl Network {
         let outgoing = async {
             let mut buffer = vec![0; SEGMENT_BYTES];
             while let Ok(count @ 1..) = from_process.read(&mut buffer).await {
+                self.kernels[here].sent_bytes.update(|bytes| bytes + count as u64);
                 self.throttle(here, there, count).await;
                 if to_peer.write_all(&buffer[..count]).await.is_err() {
                     break;
