@@ -62,6 +62,18 @@ pub enum GuardedChange {
         /// A value of [`Group::position`](crate::Group::position).
         as_of: u64,
     },
+    /// Replaces a table's definition and indexes, and increments its schema version. Refused with `Conflict` if
+    /// the table has another definition than `expected`, and with `WriteLocked` if it is locked.
+    Redefine {
+        /// The table.
+        table: TableId,
+        /// The definition from which the new one was derived.
+        expected: Vec<u8>,
+        /// The new definition.
+        definition: Vec<u8>,
+        /// The positions of all attributes to index.
+        indexes: Vec<u16>,
+    },
 }
 
 impl GuardedChange {
@@ -72,6 +84,7 @@ impl GuardedChange {
             Self::Fence { table, .. }
             | Self::Unfence { table, .. }
             | Self::Replace { table, .. }
+            | Self::Redefine { table, .. }
             | Self::Release(table)
             | Self::Revoke(table)
             | Self::Drop { table, .. } => *table,

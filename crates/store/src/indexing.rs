@@ -51,6 +51,21 @@ impl Store {
         Ok(())
     }
 
+    /// Builds and drops indexes until exactly these attributes are indexed. The changes are not logged.
+    ///
+    /// # Errors
+    /// Same as [`Store::add_index`].
+    pub fn align_indexes(&self, copy: &TableReplica, wanted: &[u16]) -> Result<(), StoreError> {
+        let built = copy.indexed();
+        for attribute in built.iter().filter(|attribute| !wanted.contains(attribute)) {
+            self.del_index(copy, *attribute)?;
+        }
+        for attribute in wanted.iter().filter(|attribute| !built.contains(attribute)) {
+            self.add_index(copy, *attribute)?;
+        }
+        Ok(())
+    }
+
     /// Drops an index.
     ///
     /// # Errors

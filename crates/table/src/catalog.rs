@@ -11,6 +11,7 @@ mod dropping;
 mod eventual;
 mod eventual_partitions;
 mod fencing;
+mod goal;
 mod groups;
 mod lifecycle;
 mod maintenance;
@@ -18,6 +19,7 @@ mod moving;
 mod name_conflicts;
 mod names;
 mod opened;
+mod partition_settings;
 mod partitioned_tables;
 mod partitioning;
 mod partitions;
@@ -203,14 +205,7 @@ impl Catalog {
         if schema.storage() != Storage::Ram {
             return Ok(());
         }
-        let (there, wanted) = (copy.indexed(), schema.indexes());
-        for attribute in there.iter().filter(|attribute| !wanted.contains(attribute)) {
-            self.store().del_index(copy, *attribute)?;
-        }
-        for attribute in wanted.iter().filter(|attribute| !there.contains(attribute)) {
-            self.store().add_index(copy, *attribute)?;
-        }
-        Ok(())
+        Ok(self.store().align_indexes(copy, schema.indexes())?)
     }
 
     /// Creates an empty catalog on the engine returned by `engine`. The configuration passed to `engine`

@@ -222,14 +222,13 @@ impl TableVersion {
     /// `BadQuery` when there is no such attribute, `NoIndex`.
     pub(crate) fn indexed_place(&self, attribute: &str) -> Result<u16, TableError> {
         let schema = self.schema();
-        let Some(place) = schema.place_of(attribute) else {
-            let names = schema.attribute_names().join(", ");
-            return Err(TableError::BadQuery(format!(
-                "there is no attribute {attribute:?}; the attributes are {names}"
-            )));
-        };
+        let place = schema.checked_place_of(attribute)?;
         // Check both: after a crash while adding or dropping an index, the store and the schema may disagree.
         if !schema.indexes().contains(&place) || !self.copy().indexed().contains(&place) {
+            if self.expects_index(place) {
+                // The router retries the read until the partition has built the index.
+                return Err(TableError::Transforming(self.name()));
+            }
             return Err(TableError::NoIndex { table: self.name(), attribute: attribute.to_owned() });
         }
         Ok(place)

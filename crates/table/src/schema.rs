@@ -9,6 +9,7 @@ mod check;
 mod choice;
 mod definition;
 mod record_type;
+mod settings;
 
 pub use attribute::{Attribute, AttributeType, parse_attributes};
 pub use builder::SchemaBuilder;

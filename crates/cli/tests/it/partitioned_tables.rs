@@ -73,9 +73,7 @@ fn a_partitioned_table_works_from_every_node_and_survives_a_kill() {
         ask::<usize>(client, &["T.COUNTER", "carts", "7", "seen", "2"]).unwrap();
         assert_eq!(ask::<Vec<String>>(client, &["T.LIST"]).unwrap().last().unwrap(), "carts");
         // Unsupported operations return an error and have no visible effect.
-        for words in [&["T.ADDINDEX", "carts", "seen"][..], &["T.COPY", "ADD", "carts", "n1"]] {
-            assert!(refusal(client, words).contains("partitioned"), "{words:?}");
-        }
+        assert!(refusal(client, &["T.COPY", "ADD", "carts", "n1"]).contains("partitioned"));
         ask::<()>(client, &["MULTI"]).unwrap();
         assert!(refusal(client, &["T.MATCH", "carts", "{}"]).contains("partitioned"));
         ask::<()>(client, &["DISCARD"]).unwrap();

@@ -72,9 +72,18 @@ async fn a_partitioned_table_supports_reads_writes_and_queries() {
     let refused = |error: Error| assert!(error.to_string().contains("is partitioned"), "{error}");
     refused(one.snapshot().await.unwrap_err());
     refused(one.dirty_read(&1).unwrap_err());
-    refused(nodes[0].add_index("visits", "times").await.unwrap_err());
     let unconfined = nodes[0].transaction(async |tx| tx.first::<u32>(&one).await).await.unwrap_err();
     assert!(unconfined.to_string().contains("within one partition"), "{unconfined}");
+
+    // Any node can change the settings, and open handles follow.
+    nodes[0].add_index("visits", "times").await.unwrap();
+    assert!(matches!(nodes[1].add_index("visits", "times").await, Err(Error::IndexExists { .. })));
+    assert!(!two.index_read("times", &5).await.unwrap().is_empty());
+    nodes[2].drop_index("visits", "times").await.unwrap();
+    assert!(matches!(one.index_read("times", &5).await, Err(Error::NoIndex { .. })));
+    nodes[1].set_access("visits", mnemon::AccessMode::ReadOnly).await.unwrap();
+    assert!(matches!(three.delete(&1).await, Err(Error::ReadOnly(_))));
+    nodes[0].set_access("visits", mnemon::AccessMode::ReadWrite).await.unwrap();
 
     assert_eq!(nodes[1].table_names(), ["visits"]);
     // Expired records may not have been deleted yet.

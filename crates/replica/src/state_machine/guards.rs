@@ -118,6 +118,18 @@ impl StateMachine {
                 }
                 SchemaChange::Replace { table, definition, replaces }
             }
+            GuardedChange::Redefine { table, expected, definition, indexes } => {
+                let copy = to.store.copy(table)?;
+                if self.sealed.contains_key(&table) {
+                    return Err(StoreError::WriteLocked(table));
+                }
+                if *copy.definition() != expected {
+                    return Err(StoreError::Conflict { table, key: None });
+                }
+                to.store.align_indexes(&copy, &indexes)?;
+                self.change_schema(to, index, &SchemaChange::Define { table, definition }, by)?;
+                SchemaChange::Version { table, version: next_version(table)?, sealed: false }
+            }
             GuardedChange::Release(table) if self.is_reserved_by(table, by) => SchemaChange::Drop { table },
             GuardedChange::Revoke(table) if self.reserved.contains_key(&table) => {
                 SchemaChange::Drop { table }

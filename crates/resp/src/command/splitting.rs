@@ -52,7 +52,7 @@ pub(crate) enum Splitting {
     Range,
     /// A search by index, which the table's handle splits.
     IndexRead,
-    /// Like `AnyNode` for a partitioned table, whose partitions any node can merge. Otherwise like `Never`.
+    /// Like `AnyNode` for a partitioned table, which any node can alter or merge. Otherwise like `Never`.
     Place,
 }
 

@@ -28,7 +28,7 @@ use crate::table::Table;
 
 /// The error cause for operations that partitioned tables do not support.
 pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does not support snapshots, `dirty_` \
- operations, or changes to its schema, storage or copies. To merge its partitions, use \
+ operations, or changes to its attributes, storage or copies. To merge its partitions, use \
  `Node::place_table` (command: T.PLACE table COPIES n)";
 
 /// The number of hash slots, as in Redis Cluster.

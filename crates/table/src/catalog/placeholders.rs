@@ -251,6 +251,7 @@ impl Catalog {
             };
             let located = serde_json::from_slice::<Located<Schema>>(&main.store().copy(id)?.definition());
             let Located { schema, .. } = located.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+            let schema = self.with_table_settings(schema);
             let superseded = self.places.lock().superseded_table(number, &name);
             if let Some(table) = superseded {
                 group.change_guarded(GuardedChange::Drop { table, as_of: group.position() }).await?;
@@ -291,6 +292,7 @@ impl Catalog {
         if group == PARTITIONS {
             self.give_way_to_partitions(&name);
         }
+        self.follow_goal(id, &schema);
         if !self.take_in_opened(&name, group) {
             if let Some(own) = self.handle_here(&name).filter(|own| own.is_numbered() && !own.is_shared()) {
                 // The clients of the empty local database continue on the replicated one.

@@ -1,7 +1,7 @@
 //! Schema changes that do not rewrite records: indexes, time to live and access mode.
 //!
 //! Each change resolves the table handle only once, so that all its steps work on the same rows even if the
-//! table moves during the change.
+//! table moves during the change. Tables without a single log are changed through `goal.rs`.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use mnemon_store::{SchemaJob, StoreError};
 use super::Catalog;
 use crate::error::TableError;
 use crate::remote::Alteration;
-use crate::schema::{AccessMode, SchemaBuilder};
+use crate::schema::{AccessMode, Schema, SchemaBuilder};
 use crate::table_version::TableVersion;
 
 impl Catalog {
@@ -20,7 +20,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
-    /// added in these cases.
+    /// added in these cases. `OutcomeUnknown` if a partition is unavailable; it builds the index later.
     pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
         let here = Box::pin(self.add_index_in_background(name, attribute));
         self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned()), here).await
@@ -34,6 +34,11 @@ impl Catalog {
         let (catalog, name, attribute) = (self.clone(), name.to_owned(), attribute.to_owned());
         let adding = tokio::spawn(async move {
             let listed = catalog.register_change(&name, format!("add index {attribute}"));
+            if catalog.has_goal(&name) {
+                listed.begin()?;
+                let add = |schema: &Schema| with_index(schema, &attribute, schema.version() + 1);
+                return listed.end(catalog.change_goal(&name, listed.job(), add).await);
+            }
             let _changing = catalog.changing.lock().await;
             listed.begin()?;
             listed.end(catalog.add_index(&name, &attribute, listed.job()).await)
@@ -43,10 +48,7 @@ impl Catalog {
 
     async fn add_index(&self, name: &str, attribute: &str, job: &Arc<SchemaJob>) -> Result<(), TableError> {
         let table: &TableVersion = &*self.user_table(name)?;
-        if table.schema().place_of(attribute).is_some_and(|place| table.schema().indexes().contains(&place)) {
-            return Err(TableError::IndexExists { table: name.to_owned(), attribute: attribute.to_owned() });
-        }
-        let schema = table.schema().alter().index(attribute).version(table.next_schema_version()).build()?;
+        let schema = with_index(&table.schema(), attribute, table.next_schema_version())?;
         let Some(place) = schema.place_of(attribute) else {
             return Ok(());
         };
@@ -78,6 +80,10 @@ impl Catalog {
     }
 
     pub(super) async fn remove_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
+        if self.has_goal(name) {
+            let remove = |schema: &Schema| without_index(schema, attribute);
+            return self.change_goal(name, &SchemaJob::default(), remove).await;
+        }
         let _changing = self.changing.lock().await;
         let table: &TableVersion = &*self.user_table(name)?;
         let place = table.indexed_place(attribute)?;
@@ -112,9 +118,30 @@ impl Catalog {
         name: &str,
         change: impl FnOnce(SchemaBuilder) -> SchemaBuilder + Send,
     ) -> Result<(), TableError> {
+        if self.has_goal(name) {
+            let alter = |schema: &Schema| change(schema.alter()).build();
+            return self.change_goal(name, &SchemaJob::default(), alter).await;
+        }
         let _changing = self.changing.lock().await;
         let table: &TableVersion = &*self.user_table(name)?;
         let schema = change(table.schema().alter()).version(table.next_schema_version()).build()?;
         self.install(table, schema).await
     }
+}
+
+fn with_index(schema: &Schema, attribute: &str, version: u64) -> Result<Schema, TableError> {
+    if schema.place_of(attribute).is_some_and(|place| schema.indexes().contains(&place)) {
+        return Err(TableError::IndexExists {
+            table: schema.name().to_owned(),
+            attribute: attribute.to_owned(),
+        });
+    }
+    schema.alter().index(attribute).version(version).build()
+}
+
+fn without_index(schema: &Schema, attribute: &str) -> Result<Schema, TableError> {
+    if !schema.indexes().contains(&schema.checked_place_of(attribute)?) {
+        return Err(TableError::NoIndex { table: schema.name().to_owned(), attribute: attribute.to_owned() });
+    }
+    schema.alter().unindex(attribute).build()
 }

@@ -66,9 +66,14 @@ impl Catalog {
         let of = self.partitioned_table(&name).ok_or_else(|| TableError::NoTable(name.clone()))?;
         let changing = self.changing.lock().await;
         listed.begin()?;
+        let settings = schema.settings();
         let mut bulk_load = self.reserve_moved(changing, schema, place).await?;
         let moving = self.moving(&name);
         let fence = bulk_load.fence_replaced(table).await?;
+        if table.schema().settings() != settings {
+            // Another node has altered the table, and the merge would undo that.
+            return Err(TableError::Transforming(name));
+        }
         let partitions = FencedPartitions { table, of, fence };
         let placeholders = self.partition_placeholders(&name);
         let united = match partitions.copy_all(&mut bulk_load, listed).await {

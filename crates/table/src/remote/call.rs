@@ -80,7 +80,7 @@ impl TableCall {
         (call.to, reply.map_err(TableError::after_routing))
     }
 
-    /// The schema version that the replica must have. The schema of a partition never changes.
+    /// The schema version that the replica must have. The attributes of a partition never change.
     ///
     /// # Errors
     /// `Transforming` if the request is not valid for that schema.

@@ -86,6 +86,8 @@ pub(crate) enum Request {
     Close {
         session: u64,
     },
+    /// Gives a partition the current settings of its table: see `catalog/partition_settings.rs`.
+    ApplySettings,
 }
 
 /// A read of records or keys.
@@ -164,6 +166,7 @@ impl Request {
             | Self::JoinQueue(_)
             | Self::TakeTurn(_)
             | Self::KeepAlive { .. }
+            | Self::ApplySettings
             | Self::Close { .. } => true,
         }
     }
@@ -186,6 +189,7 @@ impl Request {
                 | Self::AwaitElement { .. }
                 | Self::TakeTurn(_)
                 | Self::KeepAlive { .. }
+                | Self::ApplySettings
                 | Self::Close { .. }
         )
     }

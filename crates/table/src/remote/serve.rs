@@ -114,6 +114,7 @@ impl TableVersion {
             Request::AwaitElement { session } => self.await_element(*session).await,
             Request::Transaction(step) => self.run_transaction_step(step, epoch).await,
             Request::TakeTurn(turn) => self.catalog()?.open_turn(self, turn).await,
+            Request::ApplySettings => Box::pin(self.apply_table_settings()).await,
             Request::KeepAlive { session } => Ok(Reply::Flag(self.router.sessions.keep_alive(*session))),
             Request::Close { session } => {
                 Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })

@@ -206,3 +206,25 @@ fn a_fill_is_rejected_after_a_delete_that_its_proposer_had_not_applied() {
         assert_eq!(matches!(answer, Answer::Commit(Ok(_))), !is_outdated);
     }
 }
+
+#[test]
+fn a_delayed_or_fenced_redefinition_has_no_effect() {
+    let (mut group, table) = Group::with_table();
+    let redefine = |expected: &[u8], definition: &[u8], indexes: &[u16]| GuardedChange::Redefine {
+        table,
+        expected: expected.to_vec(),
+        definition: definition.to_vec(),
+        indexes: indexes.to_vec(),
+    };
+    group.guarded(MOVER, redefine(b"", b"first", &[1])).unwrap();
+    group.guarded(MOVER, redefine(b"first", b"second", &[2])).unwrap();
+    let delayed = group.guarded(OTHER, redefine(b"first", b"delayed", &[]));
+    assert!(matches!(delayed, Err(StoreError::Conflict { .. })), "{delayed:?}");
+    group.guarded(MOVER, GuardedChange::Fence { table, fence: DECIDING }).unwrap();
+    let fenced = group.guarded(OTHER, redefine(b"second", b"fenced", &[]));
+    assert!(matches!(fenced, Err(StoreError::WriteLocked(_))), "{fenced:?}");
+    let copy = group.shared.store.copy(table).unwrap();
+    assert_eq!(*copy.definition(), b"second".to_vec());
+    assert_eq!(copy.indexed(), [2]);
+    assert!(group.is_locked(table));
+}
