@@ -315,7 +315,7 @@ impl Replica for EventualReplica {
         CommitResult::Ready(self.write(copy.id(), given, time_ms, op))
     }
 
-    /// Refuses every change except dropping a table, because schema changes are not replicated.
+    /// Refuses every change except dropping a table, because the main group decides the schema.
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
         CommitResult::Ready(match change {
             SchemaChange::Drop { table } => self.drop_table(*table),

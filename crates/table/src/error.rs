@@ -228,7 +228,7 @@ fn table_exists_advice(name: &str) -> &'static str {
 
 /// The explanation in the error for an operation that an eventually consistent table does not support.
 pub(crate) const NEEDS_CONSENSUS: &str = "it is eventually consistent and each node writes it independently, so \
-    conditional writes, reads in transactions and schema changes are unavailable; use a table with consistency strong";
+    conditional writes, reads in transactions and transformations are unavailable; use a table with consistency strong";
 
 impl TableError {
     /// The error for an operation that needs consensus on an eventual table.

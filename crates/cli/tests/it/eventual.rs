@@ -146,7 +146,10 @@ fn an_eventual_table_is_created_dropped_and_restored_on_all_nodes() {
                 .is_ok_and(|rows| rows.len() == 2)
         });
     }
-    assert!(refusal(&mut clients[1], &["T.ADDINDEX", "seen", "times"]).contains("each node writes it"));
+    ask::<()>(&mut clients[1], &["T.ADDINDEX", "seen", "times"]).unwrap();
+    for client in &mut clients {
+        wait_until(|| ask::<Vec<Value>>(client, &["T.INDEXREAD", "seen", "times", "1"]).is_ok());
+    }
     ctl(&cluster, 0, &["backup", "create", "both"]);
     ask::<()>(&mut clients[0], &["T.DELETE", "seen", "ada"]).unwrap();
     ctl(&cluster, 0, &["restore", "both"]);

@@ -185,7 +185,7 @@ impl<T> TableBuilder<T> {
     /// Selects whether replicas agree on each write (the default) or accept writes independently. With
     /// [`Consistency::Eventual`], the table is stored in RAM, either on all nodes or on a subset per
     /// [partition](Self::partitioned), and stays writable during network failures. Reads may be stale, so
-    /// transactions that read the table, `insert_new` and schema changes are rejected.
+    /// transactions that read the table, `insert_new` and transformations are rejected.
     pub fn consistency(self, consistency: Consistency) -> Self {
         self.with(|schema| schema.consistency(consistency))
     }

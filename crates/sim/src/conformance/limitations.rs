@@ -128,18 +128,6 @@ pub const ALL: &[Limitation] = &[
         features: &[(Tables, "`T.COPY`")],
     },
     Limitation {
-        title: "Fixed settings",
-        reason: "An eventual table has no log that orders a change of its settings.",
-        placements: EVENTUAL,
-        is_on_all_nodes: true,
-        errors: UNSUPPORTED,
-        features: &[
-            (Tables, "`T.ADDINDEX`, `T.DELINDEX` and `T.ACCESS`"),
-            (Rust, "`add_index`"),
-            (Erlang, "`add_table_index`"),
-        ],
-    },
-    Limitation {
         title: "Fixed schema",
         reason: "A change of attributes is one entry in one log. A partitioned table has several logs, and an\n\
                  eventual table has none. [Merge the partitions](cluster.md#merging-partitions) first, or export\n\

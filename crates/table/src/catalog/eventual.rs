@@ -1,7 +1,8 @@
 //! Eventually consistent tables, which every node can write independently, even during network failures.
 //!
 //! The main group stores their names and schemas as placeholders. Each node keeps the rows in a separate
-//! group, which converges with the other nodes' replicas.
+//! group, which converges with the other nodes' replicas. A replica takes its settings from the table's placeholder
+//! whenever its node applies a change of it. Settings do not affect how rows merge, so nodes may differ meanwhile.
 
 use std::sync::Arc;
 
@@ -74,6 +75,28 @@ impl Catalog {
             Some(Err(StoreError::Exists(_))) | None => {}
             Some(Err(cause)) => {
                 tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventually consistent table");
+            }
+        }
+    }
+
+    /// Applies the settings of an eventual table to this node's replica of it, or of its partitions.
+    pub(super) fn follow_eventual_goal(&self, goal: &Schema) {
+        let partitions = self.partitioned_table(goal.name());
+        let names = partitions.map_or_else(|| vec![goal.name().to_owned()], |of| of.names().to_vec());
+        let settings = goal.partition_settings();
+        for table in names.iter().filter_map(|name| self.handle_here(name)) {
+            let present = Arc::clone(&table.schema());
+            let is_replica = present.is_eventual() && !table.is_remote();
+            if !is_replica || present.attributes() != goal.attributes() {
+                continue;
+            }
+            let applied = present.with_settings(settings.clone(), goal.version()).and_then(|schema| {
+                table.store().align_indexes(table.copy(), schema.indexes())?;
+                table.set_schema(schema);
+                Ok(())
+            });
+            if let Err(cause) = applied {
+                tracing::error!(table = goal.name(), %cause, "could not change the settings of this node's replica");
             }
         }
     }

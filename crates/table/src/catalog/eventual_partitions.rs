@@ -99,10 +99,25 @@ impl Catalog {
 
     /// Serves an eventual partition from this node's replica, until [`remove_group`](Self::remove_group).
     pub fn serve_eventual_partition(&self, partition: &EventualPartition, replica: &Arc<dyn Group>) {
+        // The table's settings must not change until the replica is in the catalog, where a change finds it.
+        let _following = self.following.lock();
+        let schema = self.align_eventual_partition(partition, &**replica);
         self.add_group(replica.clone());
         for copy in replica.store().copies() {
-            self.take_in(replica.store(), copy, partition.schema.clone());
+            self.take_in(replica.store(), copy, schema.clone());
         }
+    }
+
+    /// Gives a replica that does not serve yet the current indexes of its table, and returns the partition's
+    /// current schema. This is cheap while the replica is empty.
+    pub fn align_eventual_partition(&self, partition: &EventualPartition, replica: &dyn Group) -> Schema {
+        let schema = self.with_table_settings(partition.schema.clone());
+        for copy in replica.store().copies() {
+            if let Err(cause) = replica.store().align_indexes(&copy, schema.indexes()) {
+                tracing::error!(table = schema.name(), %cause, "could not build the indexes of a partition");
+            }
+        }
+        schema
     }
 }
 

@@ -1,11 +1,12 @@
-//! Changes the settings of a table that has no single log.
+//! Changes the settings of a partitioned or eventual table, which has no single log.
 //!
 //! The schema in such a table's placeholder is the *goal*. One conditional entry in the main group changes it,
 //! and the change is then certain to take effect, even if this node stops. `partition_settings.rs` applies the
-//! goal to the partitions.
+//! goal to strong partitions, and `eventual.rs` to eventual replicas.
 
 use std::sync::Arc;
 
+use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{GuardedChange, SchemaJob, StoreError, TableId};
 
 use super::placeholders::{Located, PARTITIONS};
@@ -47,10 +48,8 @@ impl Catalog {
     /// The placeholder that holds a table's goal, if the table has one.
     fn goal_placeholder(&self, name: &str) -> Option<TableId> {
         let placeholder = self.places.lock().placeholders.get(name).copied()?;
-        let has_goal =
-            self.partitioned_table(name).is_some_and(|of| of.partition_layout.consistency.is_strong());
-        (has_goal && placeholder.group == PARTITIONS && database_number(name).is_none())
-            .then_some(placeholder.id)
+        let has_goal = [PARTITIONS, EVENTUAL_GROUP].contains(&placeholder.group);
+        (has_goal && database_number(name).is_none()).then_some(placeholder.id)
     }
 
     /// Whether a table's settings are changed with [`change_goal`](Self::change_goal).
@@ -116,10 +115,13 @@ impl Catalog {
         }
     }
 
-    /// Applies the schema of a placeholder that has opened or changed to this node's handle.
+    /// Applies the schema of a placeholder that has opened or changed to this node's handle and eventual replicas.
     pub(super) fn follow_goal(&self, placeholder: TableId, goal: &Schema) {
         if self.goal_placeholder(goal.name()) != Some(placeholder) {
             return;
+        }
+        if goal.is_eventual() {
+            self.follow_eventual_goal(goal);
         }
         let remote = self.places.lock().remote.get(goal.name()).cloned();
         let Some(table) = remote.filter(|table| table.id() == placeholder) else { return };

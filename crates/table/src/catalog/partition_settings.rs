@@ -1,4 +1,4 @@
-//! Brings the settings of partitions up to their table's goal (`goal.rs`).
+//! Brings the settings of strong partitions up to their table's goal (`goal.rs`).
 //!
 //! The node that changes the goal asks each partition to apply it. The leader of a partition's group also does so
 //! whenever it finds a difference, which completes interrupted changes and repairs outdated copies.
@@ -42,7 +42,8 @@ impl Catalog {
     /// occupies the thread of the partition's group.
     pub(super) async fn update_partitions(&self, name: &str) -> Result<(), TableError> {
         let table = self.table_anywhere(name)?;
-        let Some(of) = table.partitions().cloned() else { return Ok(()) };
+        let is_strong = !table.schema().is_eventual();
+        let Some(of) = table.partitions().filter(|_| is_strong).cloned() else { return Ok(()) };
         for index in 0..of.names().len() {
             table.ask_at(of.destination(index), Request::ApplySettings).await?.flag()?;
         }
@@ -53,7 +54,7 @@ impl Catalog {
     pub(super) async fn repair_partition_settings(&self) -> Result<(), TableError> {
         let tables = self.partitioned_tables.load_full();
         for (name, of) in tables.iter() {
-            let Some(goal) = self.goal(name) else { continue };
+            let Some(goal) = self.goal(name).filter(|goal| !goal.schema().is_eventual()) else { continue };
             let wanted = goal.schema().partition_settings();
             for partition in of.names().iter() {
                 let Some(partition) = self.partition_here(partition) else { continue };

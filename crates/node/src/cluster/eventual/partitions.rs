@@ -183,6 +183,7 @@ impl GroupController {
         let replica = replicas.new_partition_replica(&self.catalog);
         let served: Arc<dyn Group> = replica.clone();
         partition.create_in(&*served).await?;
+        self.catalog.align_eventual_partition(&partition, &*served);
         let route = Route { peers: self.peers.clone(), partition: Some((group, id)) };
         let mut replication = Replication::new(route.clone(), replica.clone());
         let publish = |others: &[Remote], phase| {
