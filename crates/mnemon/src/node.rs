@@ -297,6 +297,20 @@ impl Node {
         self.0.catalog.change_table_access_mode(table, access).await
     }
 
+    /// Replaces the maximum number of records and of bytes of a table; `None` means no limit. Excess records are
+    /// evicted in the background.
+    ///
+    /// # Errors
+    /// [`Error::NoTable`]; [`Error::BadSchema`] for 0, and for a bound on a disk-only table.
+    pub async fn set_bounds(
+        &self,
+        table: &str,
+        max_entries: Option<u64>,
+        max_bytes: Option<u64>,
+    ) -> Result<(), Error> {
+        self.0.catalog.change_table_bounds(table, max_entries, max_bytes).await
+    }
+
     /// Replicates a local table, with all its records, to the nodes of `placement`. During the move, reads
     /// continue and writes wait. Writes fail with [`Error::Transforming`] after ten seconds, or after the
     /// node's `quorum_wait` if that is longer. Handles and subscriptions remain valid, but subscribers may

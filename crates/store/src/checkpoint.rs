@@ -74,7 +74,12 @@ impl TableImage {
     pub(crate) fn of(copy: &TableReplica) -> Self {
         Self {
             table: copy.id(),
-            spec: TableOptions { disc: copy.disc(), ..copy.spec().clone() },
+            spec: TableOptions {
+                disc: copy.disc(),
+                max_entries: copy.bounds.max_entries(),
+                max_bytes: copy.bounds.max_bytes(),
+                ..copy.spec().clone()
+            },
             indexes: copy.indexed(),
             schema_version: copy.schema_version(),
             definition: Vec::clone(&copy.definition.load()),

@@ -15,7 +15,7 @@ use crate::disc_only::DiscOnlyTable;
 use crate::durability::{AtomicDurability, Durability};
 use crate::error::StoreError;
 use crate::event::TableId;
-use crate::eviction::{Policy, S3Fifo};
+use crate::eviction::{Bounds, Policy};
 use crate::freeing;
 use crate::gate::Gate;
 use crate::hash_rows::Hasher;
@@ -90,10 +90,11 @@ pub struct TableReplica {
     /// The row count, maintained only for tables with size limits. Other tables sum their shards on demand.
     pub(crate) entries: AtomicI64,
     /// The total size of the rows, maintained only for tables with size limits.
-    bytes: AtomicI64,
+    pub(crate) bytes: AtomicI64,
+    pub(crate) bounds: Bounds,
     /// The number of shards that eviction has sampled, from which it derives the next sample.
     pub(crate) shards_sampled: AtomicU64,
-    /// The buffer that reports reads to other replicas. `None` for a local or unbounded table.
+    /// The buffer that reports reads to other replicas. `None` for a local table.
     pub(crate) read_hints: Option<Arc<HintBuffer>>,
     /// Cached totals over all shards.
     pub(crate) totals: CachedTotals,
@@ -134,10 +135,7 @@ impl TableReplica {
                 Kind::OrderedSet => Rows::Ordered(std::collections::BTreeSet::new()),
                 Kind::Set | Kind::Bag => Rows::hashed(number, shard_bits, hasher.clone()),
             };
-            let policy = spec.is_bounded().then(|| match spec.kind {
-                Kind::OrderedSet => Policy::Ordered(S3Fifo::new()),
-                Kind::Set | Kind::Bag => Policy::Hashed(S3Fifo::new()),
-            });
+            let policy = spec.is_bounded().then(|| Policy::new(spec.kind));
             CachePadded::new(RwLock::new(Shard::new(rows, policy)))
         };
         Self {
@@ -145,7 +143,8 @@ impl TableReplica {
             shards: (0..1u64 << shard_bits).map(shard).collect(),
             kept: AtomicDurability::new(spec.disc),
             unlogged: AtomicBool::new(false),
-            read_hints: (id.is_shared() && spec.is_bounded()).then(|| counters.read_hints.clone()),
+            read_hints: id.is_shared().then(|| counters.read_hints.clone()),
+            bounds: Bounds::new(&spec),
             spec,
             shard_bits,
             hasher,
@@ -175,7 +174,7 @@ impl TableReplica {
         self.id
     }
 
-    /// Returns the options at creation. The durability may have changed since; see [`Self::disc`].
+    /// Returns the options at creation. The bounds and durability may have changed since; see [`Self::disc`].
     #[must_use]
     pub fn spec(&self) -> &TableOptions {
         &self.spec
@@ -247,7 +246,7 @@ impl TableReplica {
     #[must_use]
     #[inline]
     pub fn is_bounded(&self) -> bool {
-        self.spec.is_bounded()
+        self.bounds.is_tracked()
     }
 
     #[inline]
@@ -369,7 +368,7 @@ impl TableReplica {
     /// Updates the totals after a change to a shard, which must be locked.
     pub(crate) fn count(&self, entries: i64, bytes: i64) {
         self.invalidate_totals();
-        if self.spec.is_bounded() {
+        if self.is_bounded() {
             self.entries.fetch_add(entries, Ordering::Relaxed);
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -392,7 +391,8 @@ impl TableReplica {
                 u64::try_from(value.load(Ordering::Relaxed)).is_ok_and(|value| is_over(value, max))
             })
         };
-        over(&self.entries, self.spec.max_entries, rows) || over(&self.bytes, self.spec.max_bytes, bytes)
+        over(&self.entries, self.bounds.max_entries(), rows)
+            || over(&self.bytes, self.bounds.max_bytes(), bytes)
     }
 
     /// Returns the rows of one shard that have expired at `now_ms`, earliest first.

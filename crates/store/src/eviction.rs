@@ -1,10 +1,13 @@
 //! Eviction from full tables. The only policy is [`S3Fifo`], which runs per shard of a bounded table.
 
+mod bounds;
 mod s3fifo;
 mod victim;
 
+pub(crate) use bounds::Bounds;
 pub(crate) use s3fifo::{Probe, S3Fifo};
 
+use crate::kind::Kind;
 use crate::rows::HashedKey;
 
 /// The policy of one shard. The variants differ in how the queues identify rows.
@@ -16,6 +19,13 @@ pub(crate) enum Policy {
 }
 
 impl Policy {
+    pub(crate) fn new(kind: Kind) -> Self {
+        match kind {
+            Kind::OrderedSet => Self::Ordered(S3Fifo::new()),
+            Kind::Set | Kind::Bag => Self::Hashed(S3Fifo::new()),
+        }
+    }
+
     pub(crate) fn inserted(&mut self, at: HashedKey<'_>) {
         match self {
             Self::Hashed(queues) => queues.insert(at.hash),

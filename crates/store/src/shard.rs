@@ -252,6 +252,19 @@ impl Shard {
         Some(victim)
     }
 
+    /// Replaces the eviction policy, and returns the old one.
+    pub(crate) fn replace_policy(&mut self, policy: Option<Policy>) -> Option<Policy> {
+        self.pending_victims = 0;
+        std::mem::replace(&mut self.policy, policy)
+    }
+
+    /// Adds a row that is older than the eviction policy to it.
+    pub(crate) fn queue_for_eviction(&mut self, at: HashedKey<'_>) {
+        if let Some(policy) = &mut self.policy {
+            policy.inserted(at);
+        }
+    }
+
     /// Returns a row to the eviction queue after it was selected for eviction but not removed.
     pub(crate) fn keep(&mut self, at: HashedKey<'_>) {
         if self.rows.rows.get(at).is_some()

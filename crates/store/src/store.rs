@@ -38,7 +38,7 @@ pub(crate) type Tables = GenericHashMap<TableId, Arc<TableReplica>, Hasher, Defa
 pub struct Store {
     copies: ArcSwap<Tables>,
     /// Whether any table has bounds.
-    any_bounded: AtomicBool,
+    pub(crate) any_bounded: AtomicBool,
     pub(crate) counters: Arc<Counters>,
     pub(crate) changing_copies: Mutex<()>,
     /// Padded because every commit writes it, so it must not share a cache line with read-only fields.
@@ -173,7 +173,7 @@ impl Store {
         self.copies.load()
     }
 
-    /// Whether a table with a size limit was ever created in this store.
+    /// Whether a table of this store has ever had a size limit.
     #[must_use]
     pub fn has_bounded_tables(&self) -> bool {
         self.any_bounded.load(Ordering::Relaxed)

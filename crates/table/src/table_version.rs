@@ -231,6 +231,7 @@ impl TableVersion {
             self.store().begin_schema_epoch(&self.copy);
         }
         self.ttl_ms.store(schema.ttl_ms().unwrap_or(NO_TTL), Ordering::SeqCst);
+        self.store().set_bounds(&self.copy, schema.max_entries(), schema.max_bytes());
         let is_synced = schema.storage().is_on_disc() && schema.durability() == Durability::Commit;
         self.synced.store(is_synced, Ordering::SeqCst);
         self.schema.store(Arc::new(schema));

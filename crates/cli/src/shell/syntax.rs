@@ -5,6 +5,7 @@ const COMMANDS: &[&str] = &[
     "T.ACCESS table rw|ro",
     "T.ADDINDEX table attribute",
     "T.BACKUP [name [table ...]]",
+    "T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]",
     "T.CANCEL table",
     "T.CLEAR table",
     "T.CONFLICTS table",

@@ -338,6 +338,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("t.place", -4, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::place), "Replicate or partition a table or database across cluster nodes").splits(Splitting::Place).cost("O(N)"),
     entry("t.copy", -4, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::copy), "Add, drop or move a replica of a table").cost("O(N)"),
     entry("t.access", 3, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::set_access), "Make a table read-only or writable").splits(Splitting::Place).cost("O(1)"),
+    entry("t.bounds", -2, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::set_bounds), "Change the size limits of a table").splits(Splitting::Place).cost("O(n) if the table had no limits, otherwise O(1)"),
     entry("t.transform", -2, WRITE | DENYOOM | NO_MULTI, NO_KEYS, Table, Run::Schema(table_transform::transform), "Convert a table's records to a new schema").cost("O(n); reads continue, writes are rejected until it completes"),
     entry("t.wait", -3, READONLY | LOADING | NO_MULTI, NO_KEYS, Table, Run::Schema(table_wait::wait), "Wait until tables are loaded from disk").splits(Splitting::AnyNode).cost("O(t) in the number of tables named"),
     entry("t.backup", -1, ADMIN | DANGEROUS | NO_MULTI, NO_KEYS, Table, Run::Schema(table_backup::backup), "Take a backup of tables").splits(Splitting::AnyNode).cost("O(n); reads and writes continue"),

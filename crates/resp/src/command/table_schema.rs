@@ -102,16 +102,19 @@ fn check_durability_allowed(storage: Storage) -> Result<(), Answer> {
     )))
 }
 
+/// Parses the value of an option that must be above 0.
+fn positive(option: &[u8], value: &[u8]) -> Result<u64, Answer> {
+    let refused = || error_reply::with_quoted_input("BADSCHEMA ", option, " takes a number above 0");
+    natural(value).filter(|bound| *bound > 0).ok_or_else(refused)
+}
+
 /// Applies one option to the builder; `None` if the option is unknown.
 fn apply_create_option(
     builder: SchemaBuilder,
     option: &[u8],
     value: &[u8],
 ) -> Option<Result<SchemaBuilder, Answer>> {
-    let bound = || {
-        let refused = || error_reply::with_quoted_input("BADSCHEMA ", option, " takes a number above 0");
-        natural(value).filter(|bound| *bound > 0).ok_or_else(refused)
-    };
+    let bound = || positive(option, value);
     let words = String::from_utf8_lossy(value);
     Some(if is("KIND", option) {
         kind(value).map(|kind| builder.kind(kind))
@@ -184,6 +187,32 @@ pub(super) fn del_index(context: &Context<'_>, args: Args<'_>) -> Result<SchemaF
 pub(super) fn set_access(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let (name, mode) = (text(args, 1), access(arg(args, 2))?);
     Ok(change(context, |catalog| async move { catalog.change_table_access_mode(&name, mode).await }))
+}
+
+/// `T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]`
+pub(super) fn set_bounds(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
+    let (name, mut once) = (text(args, 1), SeenOptions::default());
+    let (mut max_entries, mut max_bytes) = (None, None);
+    for place in (2..args.len()).step_by(2) {
+        let option = arg(args, place);
+        match args.get(place + 1) {
+            Some(value) if is("MAXENTRIES", option) => max_entries = Some(positive(option, value)?),
+            Some(value) if is("MAXBYTES", option) => max_bytes = Some(positive(option, value)?),
+            _ => {
+                let usage = "'; usage: T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]";
+                return Err(error_reply::with_quoted_input(
+                    "ERR unknown or incomplete option '",
+                    option,
+                    usage,
+                ));
+            }
+        }
+        once.insert_unique(option)?;
+    }
+    Ok(change(
+        context,
+        |catalog| async move { catalog.change_table_bounds(&name, max_entries, max_bytes).await },
+    ))
 }
 
 /// `T.STORAGE table ram|disc|disc_only [DURABILITY d]`

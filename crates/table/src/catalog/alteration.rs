@@ -62,6 +62,10 @@ impl Catalog {
                 self.change_setting(name, |schema| schema.ttl_ms(*ttl_ms)).await?;
             }
             Alteration::Access(access) => self.change_setting(name, |schema| schema.access(*access)).await?,
+            Alteration::Bounds { max_entries, max_bytes } => {
+                self.change_setting(name, |schema| schema.max_entries(*max_entries).max_bytes(*max_bytes))
+                    .await?;
+            }
             Alteration::Place(placement) => self.place_table(name, placement.clone()).await?,
             Alteration::Copies(change) => self.change_copies(name, change.clone()).await?,
             Alteration::Partition { count, copies, storage } => {

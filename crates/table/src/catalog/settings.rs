@@ -1,4 +1,4 @@
-//! Schema changes that do not rewrite records: indexes, time to live and access mode.
+//! Schema changes that do not rewrite records: indexes, time to live, access mode and bounds.
 //!
 //! Each change resolves the table handle only once, so that all its steps work on the same rows even if the
 //! table moves during the change. Tables without a single log are changed through `goal.rs`.
@@ -111,6 +111,23 @@ impl Catalog {
     pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
         let here = Box::pin(self.change_setting(name, |schema| schema.access(access)));
         self.alter_anywhere(name, Alteration::Access(access), here).await
+    }
+
+    /// Replaces both bounds of a table; `None` means no limit. Excess rows are evicted in the background. O(n) if
+    /// the table had no bounds.
+    ///
+    /// # Errors
+    /// `NoTable`; `BadSchema` for 0, and for a bound on a disk-only table.
+    pub async fn change_table_bounds(
+        &self,
+        name: &str,
+        max_entries: Option<u64>,
+        max_bytes: Option<u64>,
+    ) -> Result<(), TableError> {
+        let here = Box::pin(
+            self.change_setting(name, |schema| schema.max_entries(max_entries).max_bytes(max_bytes)),
+        );
+        self.alter_anywhere(name, Alteration::Bounds { max_entries, max_bytes }, here).await
     }
 
     pub(super) async fn change_setting(

@@ -186,7 +186,7 @@ impl Catalog {
     ) -> Vec<(Arc<Table>, Option<Vec<u8>>)> {
         let commit_tables = self.commit_tables(commit);
         let written = |table: TableId, key: Option<&[u8]>| {
-            let is_bounded = store.copy(table).is_ok_and(|copy| copy.spec().is_bounded());
+            let is_bounded = store.copy(table).is_ok_and(|copy| copy.is_bounded());
             let table = commit_tables.table(table).filter(|_| is_bounded)?;
             Some((table.clone(), key.map(<[u8]>::to_vec)))
         };

@@ -142,6 +142,10 @@ pub(crate) enum Alteration {
         schema: String,
         columns: Vec<Column>,
     },
+    Bounds {
+        max_entries: Option<u64>,
+        max_bytes: Option<u64>,
+    },
 }
 
 impl Request {

@@ -21,6 +21,9 @@ const EVICTION_BATCH: usize = 16;
 /// Maximum number of evictions per proposal.
 const PROPOSED_EVICTIONS: usize = 64;
 
+/// Maximum number of unanswered proposals before eviction waits. Lowering a bound can leave millions of victims.
+const MAX_PENDING_REMOVALS: usize = 1_024;
+
 /// The approximate time limit of one expiry pass over a table.
 const EXPIRY_PASS_MS: u64 = 100;
 
@@ -114,6 +117,7 @@ impl TableVersion {
         }
         let now_ms = self.store().now_ms();
         let until_ms = self.store().monotonic_ms().saturating_add(EXPIRY_PASS_MS);
+        self.evict_excess(until_ms);
         let mut gone = 0;
         let mut shards: Vec<usize> = (0..self.copy.shard_count()).collect();
         while !shards.is_empty() && self.store().monotonic_ms() < until_ms {
@@ -129,6 +133,17 @@ impl TableVersion {
             self.expired.fetch_add(gone as u64, Ordering::Relaxed);
         }
         gone
+    }
+
+    /// Evicts until the table is within its bounds, no row can be evicted, or the monotonic time is `until_ms`.
+    fn evict_excess(&self, until_ms: u64) {
+        while self.copy.is_over_bounds() && self.store().monotonic_ms() < until_ms {
+            let before = self.evicted.load(Ordering::Relaxed);
+            self.evict(&[]);
+            if self.evicted.load(Ordering::Relaxed) == before {
+                return;
+            }
+        }
     }
 
     /// Deletes an expired row. Returns `true` if it was deleted or has been overwritten.
@@ -147,7 +162,7 @@ impl TableVersion {
         self.settle_removals(&mut removals);
         let mut rows = removals.iter().map(|removal| removal.keys.len() as u64).sum();
         let mut bytes = removals.iter().map(|removal| removal.bytes).sum();
-        loop {
+        while removals.len() < MAX_PENDING_REMOVALS {
             let mut victims = Vec::new();
             while victims.len() < PROPOSED_EVICTIONS && self.copy.is_over_bounds_without(rows, bytes) {
                 let Some(row) = self.copy.victim(near) else { break };

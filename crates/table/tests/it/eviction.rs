@@ -105,3 +105,27 @@ async fn a_full_scan_does_not_protect_records_from_eviction() {
         assert_eq!(left(kind, Read::Scan).await, 0, "{kind:?}");
     }
 }
+
+#[tokio::test]
+async fn bounds_can_be_added_lowered_and_removed_while_the_table_has_records() {
+    for kind in [Kind::Set, Kind::OrderedSet] {
+        let catalog = Catalog::local(Box::new(ManualClock::at(1)));
+        let table = catalog.create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
+        for (bound, size) in [(None, 1_000), (Some(600), 600), (Some(10), 10), (None, 1_000)] {
+            catalog.change_table_bounds("t", bound, None).await.unwrap();
+            if bound.is_none() {
+                for key in 0..1_000 {
+                    table.write(record(key).as_ref()).await.unwrap();
+                }
+            }
+            table.expire(256);
+            assert_eq!(table.size(), size, "{kind:?}, {bound:?}");
+        }
+        let half = table.info().memory_bytes / 2;
+        catalog.change_table_bounds("t", None, Some(half as u64)).await.unwrap();
+        table.expire(256);
+        assert!((400..600).contains(&table.size()), "{kind:?}: {}", table.size());
+        let refused = catalog.change_table_bounds("t", Some(0), None).await;
+        assert!(matches!(refused, Err(TableError::BadSchema(_))), "{refused:?}");
+    }
+}
