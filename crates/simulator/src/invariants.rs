@@ -16,6 +16,7 @@ mod queues;
 pub(crate) mod quorum_check;
 pub(crate) mod readiness;
 mod serializability;
+pub(crate) mod settings;
 pub(crate) mod termination;
 
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,8 @@ pub enum Invariant {
     Events,
     /// All nodes return the same rows once writes have stopped.
     Convergence,
+    /// All nodes and partitions end with the same indexes, TTL and bounds.
+    Settings,
     /// After the faults, every table is readable and writable through every node. No request fails with
     /// `NOCOPY`.
     Availability,

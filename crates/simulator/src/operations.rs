@@ -4,6 +4,7 @@
 mod backups;
 pub(crate) mod membership;
 mod restarts;
+mod settings;
 pub(crate) mod tables;
 
 use std::rc::Rc;
@@ -18,6 +19,7 @@ use crate::kinds::define_kinds;
 use crate::machine;
 use crate::scenario::{Copies, Placement, Storage, TableSpec};
 use crate::timeline::note;
+pub use settings::Setting;
 
 /// How long the operator waits for the reply to a command.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -62,6 +64,8 @@ pub enum TableOperation {
         /// Whether to use the mode `recreate` instead of `clear`.
         recreate: bool,
     },
+    /// Changes an index, the TTL or the bounds.
+    ChangeSetting(Setting),
 }
 
 /// An operation on nodes. Numbers are positions among the members.
@@ -117,6 +121,7 @@ impl Operation {
             AddCopy, ChangeStorage, Clear, DropCopy, MoveCopy, Partition, Place, Recreate, Restore, Transform,
         };
         match self {
+            Self::Table(_, TableOperation::ChangeSetting(_)) => 1,
             Self::Nodes(Forget(_) | Replace(_)) => 3,
             Self::Nodes(Leave | Recover) | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
             Self::Nodes(Join | RollingRestart | StopIfAllowed(_))
@@ -181,6 +186,7 @@ impl TableOperation {
         Self::ChangeStorage(_) => "storage",
         Self::Clear => "clear",
         Self::Restore { .. } => "restore",
+        Self::ChangeSetting(_) => "settings",
     }
 
     /// Whether the product supports the operation on the table as it is created.
@@ -188,7 +194,7 @@ impl TableOperation {
         let (has_records, is_strong) = (!name.starts_with("db"), !placement.is_eventual);
         let is_whole = is_strong && placement.partitions.is_none();
         match self {
-            Self::Recreate(_) => has_records,
+            Self::Recreate(_) | Self::ChangeSetting(_) => has_records,
             Self::Place(_) => is_whole || (is_strong && has_records),
             Self::Partition { .. } => is_strong && has_records,
             Self::AddCopy(_) | Self::DropCopy(_) => is_whole && !matches!(placement.copies, Copies::Local(_)),

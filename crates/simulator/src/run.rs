@@ -103,6 +103,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
     for (index, table) in cluster.tables.iter().enumerate().filter(|(_, table)| table.is_in_service.get()) {
         if let Some(keys) = convergence::check(cluster, index).await {
             durability::check(cluster, table, &keys);
+            invariants::settings::check(cluster, table).await;
             if has_subscribers(index) {
                 events::check_delivery(cluster, index, &received).await;
             }

@@ -50,6 +50,7 @@ pub(super) async fn run(
         TableOperation::MoveCopy(from, to) => {
             change_copies(cluster, table, via, Some(*from), Some(*to)).await
         }
+        TableOperation::ChangeSetting(setting) => super::settings::change(cluster, name, *setting, via).await,
         TableOperation::Transform => {
             let added = cluster.history.new_value();
             command(cluster, via, None, &format!("T.TRANSFORM {name} ATTRS {ATTRIBUTES},added{added}")).await

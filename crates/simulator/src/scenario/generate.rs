@@ -10,7 +10,7 @@ use super::{
     Trigger,
 };
 use crate::faults::Fault;
-use crate::operations::{NodeOperation, Operation, TableOperation};
+use crate::operations::{NodeOperation, Operation, Setting, TableOperation};
 use crate::workloads::Workload;
 
 /// Positions are drawn below this number, which most cluster sizes divide.
@@ -216,6 +216,7 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
         ])),
         TableOperation::Clear,
         TableOperation::Restore { recreate: random.chance(30) },
+        TableOperation::ChangeSetting(Setting::ALL[first % Setting::ALL.len()]),
     ];
     if let Some(operation) = on_tables.into_iter().find(|operation| operation.kind() == kind) {
         let suitable: Vec<_> = tables.iter().filter(|table| operation.suits(table)).collect();

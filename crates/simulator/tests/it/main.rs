@@ -6,6 +6,7 @@
 mod conformance;
 mod handles;
 mod seeds;
+mod settings;
 mod stored;
 
 use mnemon_simulator::{Runner, Summary};
