@@ -7,6 +7,7 @@ mod conformance;
 mod handles;
 mod scripts;
 mod seeds;
+mod settings;
 mod stored;
 
 use mnemon_simulator::{Runner, Summary};

@@ -86,6 +86,8 @@ pub(crate) enum Request {
     Close {
         session: u64,
     },
+    /// Gives a partition the current settings of its table: see `catalog/partition_settings.rs`.
+    ApplySettings,
 }
 
 /// A read of records or keys.
@@ -140,6 +142,10 @@ pub(crate) enum Alteration {
         schema: String,
         columns: Vec<Column>,
     },
+    Bounds {
+        max_entries: Option<u64>,
+        max_bytes: Option<u64>,
+    },
 }
 
 impl Request {
@@ -164,6 +170,7 @@ impl Request {
             | Self::JoinQueue(_)
             | Self::TakeTurn(_)
             | Self::KeepAlive { .. }
+            | Self::ApplySettings
             | Self::Close { .. } => true,
         }
     }
@@ -186,6 +193,7 @@ impl Request {
                 | Self::AwaitElement { .. }
                 | Self::TakeTurn(_)
                 | Self::KeepAlive { .. }
+                | Self::ApplySettings
                 | Self::Close { .. }
         )
     }

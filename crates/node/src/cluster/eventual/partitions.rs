@@ -202,6 +202,7 @@ impl GroupController {
             (None, Some(partition)) => {
                 let replica = replicas.new_partition_replica(&self.catalog);
                 partition.create_in(&*replica).await?;
+                self.catalog.align_eventual_partition(partition, &*replica);
                 (replica, Phase::Loading)
             }
             (None, None) => return Ok(()),
