@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mnemon_platform::net::{TcpListener, TcpStream};
@@ -43,8 +44,10 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
             Ok((stream, from)) => {
                 has_failed = false;
                 let local = local.clone();
+                local.former_peers.handshakes.fetch_add(1, Relaxed);
                 handshakes.spawn(async move {
                     handshake_inbound(&local, stream, from).await;
+                    local.former_peers.handshakes.fetch_sub(1, Relaxed);
                     drop(place);
                 });
             }

@@ -9,7 +9,9 @@ use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::{client, server};
 
+use crate::address::replace_unspecified_ip;
 use crate::error::ClusterError;
+use crate::former_peers::FormerPeer;
 use crate::hello::{
     Admission, Claim, Greeting, Introduction, MAX_MESSAGE_BYTES, Purpose, RUN_BYTES, VERSIONS,
     check_same_cluster,
@@ -46,13 +48,18 @@ pub(crate) async fn dial(
     let theirs = receive(stream).await.map_err(broken)?;
     let other = Greeting::decode(&theirs).ok_or_else(|| protocol_error(address))?;
     greeting.agree(&other, address)?;
+    let binding = Binding { session: &session, dialler: &ours, acceptor: &theirs };
+    let mut claim = Claim { introduction: introduce(local, Side::Dialler, &binding), purpose, sought: None };
     if let Some(expected) = expected.filter(|expected| *expected != other.node) {
+        claim.sought = local.former_peers.sought(greeting.node, expected);
+        if claim.sought.is_some() && send(stream, &encode(&claim)).await.is_ok() {
+            // Closing before the acceptor has replied could reset the connection and discard the claim.
+            drop(receive(stream).await);
+        }
         return Err(ClusterError::OtherNode { address: address.to_owned(), expected, found: other.node });
     }
     local.shared_state.wait_until_receivable(other.node).await;
 
-    let binding = Binding { session: &session, dialler: &ours, acceptor: &theirs };
-    let claim = Claim { introduction: introduce(local, Side::Dialler, &binding), purpose };
     send(stream, &encode(&claim)).await.map_err(broken)?;
     let wrong = || ClusterError::WrongSecret { address: address.to_owned() };
     let admission = receive(stream).await.map_err(broken)?;
@@ -96,6 +103,14 @@ pub(crate) async fn accept(
     let welcome = Admission::Welcome(introduce(local, Side::Acceptor, &binding));
     send(stream, &encode(&welcome)).await.map_err(broken)?;
     let them = claim.introduction;
+    if let Some(sought) = claim.sought {
+        if let Some(NodeId(cluster)) = them.cluster.filter(|_| sought.name == local.name) {
+            let address = replace_unspecified_ip(sought.dialler_address, from);
+            local.former_peers.record(other.node, FormerPeer { cluster, name: them.name, address });
+        }
+        let cause = format!("it expected another node, named {:?}, at this address", sought.name);
+        return Err(unnamed(ClusterError::Unreachable { address: address.clone(), cause }));
+    }
     check_same_cluster(local.shared_state.cluster(), them.cluster, address).map_err(named)?;
     let peer = Peer { node: other.node, name: them.name, address: from };
     Ok((HandshakeResult { peer, cluster: them.cluster }, claim.purpose))

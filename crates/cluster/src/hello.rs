@@ -62,6 +62,16 @@ pub(crate) struct Introduction {
 pub(crate) struct Claim {
     pub(crate) introduction: Introduction,
     pub(crate) purpose: Purpose,
+    /// Set if the acceptor is not the expected node. The connection then ends after the handshake.
+    pub(crate) sought: Option<Sought>,
+}
+
+/// The member that a dialler expected in place of the acceptor; see [`crate::former_peers`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sought {
+    pub(crate) name: String,
+    /// The address at which the dialler listens.
+    pub(crate) dialler_address: String,
 }
 
 /// The acceptor's response to a claim.

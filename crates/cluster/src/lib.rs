@@ -16,7 +16,8 @@
 //!
 //! [`Links::send`] adds a message to a bounded queue and returns. The connection's task writes all queued
 //! messages in one batch. Without a connection, the queue is kept for ten seconds and the node is redialled
-//! with a back-off from 50 ms to one second, or immediately when it dials this node.
+//! with a back-off from 50 ms to one second, or immediately when it dials this node. While its machine refuses
+//! the connection, the limit is 150 ms, so that a node that starts there soon meets its [former peers](FormerPeer).
 //!
 //! # Guarantees
 //!
@@ -77,6 +78,7 @@ mod connection;
 mod dialling;
 mod endpoint;
 mod error;
+mod former_peers;
 mod frame;
 mod handler;
 mod handshake;
@@ -95,6 +97,7 @@ mod tls;
 
 pub use address::replace_unspecified_ip;
 pub use error::ClusterError;
+pub use former_peers::FormerPeer;
 pub use frame::MAX_BODY_BYTES;
 pub use handler::{BoxFuture, Class, Handler};
 pub use identity::{NodeId, ParseNodeIdError, Peer};

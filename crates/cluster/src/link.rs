@@ -34,6 +34,9 @@ const QUEUE_RETENTION: Duration = Duration::from_secs(10);
 
 const FIRST_DELAY: Duration = Duration::from_millis(50);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// The longest delay of one link per node after a refused connection, which costs one packet each way. A node that
+/// founds a cluster waits for twice this time; see [`crate::former_peers`].
+pub(crate) const MAX_REFUSED_DELAY: Duration = Duration::from_millis(150);
 
 /// The state of the connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,6 +213,9 @@ impl Link {
                 }
                 Err(error) => {
                     local.link_log.failed(self.node, &error);
+                    if self.is_monitored() && matches!(error, ClusterError::NotRunning { .. }) {
+                        delay = delay.min(MAX_REFUSED_DELAY);
+                    }
                     *self.while_down.lock() = Reachability::after(&error);
                     self.is_awaited.store(false, Ordering::Relaxed);
                     let is_long_away =

@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::acceptor;
 use crate::error::ClusterError;
+use crate::former_peers::FormerPeers;
 use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::{Class, Handler};
 use crate::handshake;
@@ -50,6 +51,8 @@ pub(crate) struct Owner {
     pub(crate) local: Arc<Local>,
     listener: Mutex<Option<TcpListener>>,
     address: SocketAddr,
+    /// Whether the port was configured, as opposed to chosen by the system.
+    pub(crate) has_fixed_port: bool,
 }
 
 impl Links {
@@ -92,8 +95,10 @@ impl Links {
             answers: Mutex::new(JoinSet::new()),
             acceptor: Mutex::new(None),
             link_log: LinkLog::default(),
+            former_peers: FormerPeers::default(),
         };
-        Ok(Self(Arc::new(Owner { local: Arc::new(local), listener: Mutex::new(Some(listener)), address })))
+        let (local, listener) = (Arc::new(local), Mutex::new(Some(listener)));
+        Ok(Self(Arc::new(Owner { local, listener, address, has_fixed_port: listen.port() != 0 })))
     }
 
     /// Starts accepting connections and passes inbound messages and requests to `handler`.

@@ -9,6 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::former_peers::FormerPeers;
 use crate::handler::{Class, Handler};
 use crate::hello::RUN_BYTES;
 use crate::identity::NodeId;
@@ -41,6 +42,7 @@ pub(crate) struct Local {
     pub(crate) answers: Mutex<JoinSet<()>>,
     pub(crate) acceptor: Mutex<Option<Task>>,
     pub(crate) link_log: LinkLog,
+    pub(crate) former_peers: FormerPeers,
 }
 
 /// A node that can be dialled.

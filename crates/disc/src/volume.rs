@@ -9,7 +9,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::disc::Disc;
+use crate::disc::{Disc, replace};
 use crate::error::DiscError;
 use crate::fs_disc::FsDisc;
 use crate::rows::{LsmTrees, RowTrees};
@@ -60,6 +60,14 @@ pub fn current() -> Rc<dyn Volume> {
 /// Replaces the file system for the calling thread, or restores it.
 pub fn set(simulated: Option<Rc<dyn Volume>>) {
     SIMULATED.set(simulated);
+}
+
+/// Atomically and durably replaces a small file in a directory, which may be locked.
+///
+/// # Errors
+/// `Io`.
+pub fn write_file(directory: &Path, name: &str, bytes: &[u8]) -> Result<(), DiscError> {
+    replace(&*current().open_shared(directory)?, name, bytes)
 }
 
 struct FileSystem;

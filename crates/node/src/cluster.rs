@@ -36,6 +36,7 @@ mod ram_groups;
 mod read_hints;
 mod readiness;
 mod recovering;
+mod rejoining;
 mod secrets;
 mod service;
 mod sightings;

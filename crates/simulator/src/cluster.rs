@@ -254,6 +254,11 @@ impl Cluster {
         self.calm.outages.end();
     }
 
+    /// Makes a node start without `--join`.
+    pub(crate) fn clear_seeds(&self, node: usize) {
+        self.nodes[node].seeds.take();
+    }
+
     /// A machine that has never had a node.
     pub(crate) fn spare(&self) -> Option<usize> {
         (self.scenario.nodes..self.nodes.len()).find(|node| self.nodes[*node].started_ms.get() == 0)

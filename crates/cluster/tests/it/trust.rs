@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use mnemon_cluster::{ClusterError, Links, LinksConfig, NodeId, Secret};
+use mnemon_cluster::{ClusterError, FormerPeer, Links, LinksConfig, NodeId, Secret};
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -85,6 +85,25 @@ async fn a_call_fails_if_another_node_has_taken_the_address() {
     let refused = one.links.call(NodeId(3), Vec::new(), TEST_TIMEOUT).await;
     let expected = ClusterError::OtherNode { address: two.address(), expected: NodeId(3), found: NodeId(2) };
     assert_eq!(refused, Err(expected));
+}
+
+#[tokio::test]
+async fn a_new_node_with_the_name_and_address_of_a_member_meets_its_former_peers() {
+    let (one, lost) = (Node::with_secret(1).await, Node::with_secret(2).await);
+    let (listen, address) = (lost.links.local_addr(), lost.address());
+    one.links.join_cluster(10);
+    let members = [(1, one.address()), (2, address.clone())];
+    one.links.set_members(members.map(|(node, address)| (NodeId(node), format!("n{node}"), address)));
+    lost.links.shutdown().await;
+    let new = Node::start(LinksConfig { listen, name: "n2".to_owned(), ..config(3, Some("cobalt")) }).await;
+    one.links.know(NodeId(2), &address);
+
+    new.until("the former peer", |_| !new.links.former_peers().is_empty()).await;
+    let expected = FormerPeer { cluster: 10, name: "n1".to_owned(), address: one.address() };
+    assert_eq!(new.links.former_peers(), [expected]);
+    assert_eq!(one.links.connected(), []);
+    new.links.join_cluster(10);
+    assert_eq!(new.links.former_peers(), []);
 }
 
 /// Collects the warnings logged on this thread.

@@ -57,6 +57,7 @@ impl ClusterStatus {
         let single = all.filter(|(_, of)| of.partition_layout.copies == 1);
         alarms.extend(one_copy(&single.map(|(name, _)| name).collect::<Vec<_>>()));
         alarms.extend(self.users_differ(&members));
+        alarms.extend(super::rejoining::second_cluster_alarm(&self.peers.links().former_peers()));
         alarms
     }
 

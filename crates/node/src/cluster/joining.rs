@@ -88,6 +88,9 @@ impl Entering {
         self.peers.has_cluster.store(has_cluster, Ordering::SeqCst);
         let service = Arc::new(Service::new(&self.peers, &self.controller.copies, &self.catalog));
         self.peers.links().serve(service);
+        if !has_cluster {
+            self.prefer_former_cluster().await?;
+        }
         let empty_store = || Store::new(self.catalog.group_store(Box::new(clock.clone())));
         let seed = match directory.membership() {
             Some(own) => hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster)),
@@ -110,7 +113,7 @@ impl Entering {
     }
 
     /// Repeats a write for as long as it fails because the disk is full.
-    async fn write_when_possible(
+    pub(super) async fn write_when_possible(
         &self,
         mut write: impl FnMut() -> Result<(), GroupError>,
     ) -> Result<(), String> {

@@ -301,6 +301,8 @@ impl Peers {
     /// Records the members' addresses and forgets the nodes in `gone`.
     pub(super) fn follow_members<'n>(&self, members: &[Member], gone: impl Iterator<Item = &'n NodeId>) {
         self.introductions.set_members(members);
+        self.links
+            .set_members(members.iter().map(|of| (NodeId(of.node), of.name.clone(), of.address.clone())));
         for member in members.iter().filter(|member| NodeId(member.node) != self.own) {
             let node = NodeId(member.node);
             // An address without an IP is valid only on its own machine, so prefer one that is already known.

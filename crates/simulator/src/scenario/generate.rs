@@ -230,6 +230,7 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
         NodeOperation::Recover,
         NodeOperation::RollingRestart,
         NodeOperation::StopIfAllowed(first),
+        NodeOperation::Wipe(first),
     ];
     on_nodes.into_iter().find(|operation| operation.kind() == kind).map(Operation::Nodes)
 }

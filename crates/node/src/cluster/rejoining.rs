@@ -1,0 +1,107 @@
+//! Returns a node that has lost its membership to its cluster, as a new member with the same name.
+//!
+//! Invariant: the cluster is recorded on disk before the node asks to join it. A node without `--join` would
+//! otherwise found a second cluster if it crashed just after its admission.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use mnemon_cluster::FormerPeer;
+use mnemon_disc::volume;
+use mnemon_http::api::{Alarm, Severity};
+use mnemon_replica::GroupError;
+use serde::{Deserialize, Serialize};
+
+use super::joining::Entering;
+use super::service::{decode, encode};
+
+/// The file that names the cluster to join. It is ignored once the directory belongs to a member.
+pub(super) const REJOIN: &str = "rejoin";
+
+/// A cluster that has a member with this node's name.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct FormerCluster {
+    pub(super) id: u128,
+    /// The addresses of some of its members.
+    pub(super) addresses: Vec<String>,
+}
+
+impl FormerCluster {
+    /// The cluster of the first peer.
+    pub(super) fn of(peers: &[FormerPeer]) -> Option<Self> {
+        let id = peers.first()?.cluster;
+        let members = peers.iter().filter(|peer| peer.cluster == id);
+        Some(Self { id, addresses: members.map(|peer| peer.address.clone()).collect() })
+    }
+
+    pub(super) fn read(directory: &Path, name: &str) -> Option<Self> {
+        let mut bytes = Vec::new();
+        volume::current().read(&directory.join(name)).ok()?.read_to_end(&mut bytes).ok()?;
+        decode(&bytes)
+    }
+
+    pub(super) fn write(&self, directory: &Path, name: &str) -> Result<(), GroupError> {
+        Ok(volume::write_file(directory, name, &encode(self))?)
+    }
+}
+
+impl Entering {
+    /// If this node has a former cluster, makes it join that one instead of founding a cluster.
+    pub(super) async fn prefer_former_cluster(&mut self) -> Result<(), String> {
+        let mut former = FormerCluster::read(&self.path, REJOIN);
+        if former.is_none() && self.join.is_empty() {
+            former = FormerCluster::of(&self.peers.links().wait_for_former_peers().await);
+            if let Some(former) = &former {
+                tracing::warn!(
+                    members = former.addresses.join(", "),
+                    "this node has no cluster data, but a running cluster expects a node with its name at its \
+                     address; rejoining that cluster as a new member instead of founding another"
+                );
+                self.write_when_possible(|| former.write(&self.path, REJOIN)).await?;
+            }
+        }
+        if let Some(former) = former {
+            self.peers.links().join_cluster(former.id);
+            self.join.extend(former.addresses);
+            self.expect = None;
+        }
+        Ok(())
+    }
+}
+
+/// The alarm of a member that another cluster also takes for its own.
+pub(super) fn second_cluster_alarm(peers: &[FormerPeer]) -> Option<Alarm> {
+    let former = FormerCluster::of(peers)?;
+    let names: Vec<&str> = peers.iter().map(|peer| peer.name.as_str()).collect();
+    Some(Alarm {
+        name: "second_cluster".to_owned(),
+        text: format!(
+            "members of another cluster ({}) expect a node with this name at this address: this node has \
+             probably lost its data directory and founded a second cluster, so its clients see different data",
+            names.join(", ")
+        ),
+        severity: Severity::Critical,
+        cure: format!(
+            "Export the data that you need from this node. Then stop it, move the directory `cluster` out of \
+             its data directory, and start it with --join {}. If two clusters are intended, run `mnemon ctl \
+             forget` with this node's name in the other cluster.",
+            former.addresses.join(",")
+        ),
+        ..Alarm::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn former_peers_raise_a_critical_alarm_that_names_their_addresses() {
+        let peer =
+            |name: &str| FormerPeer { cluster: 1, name: name.to_owned(), address: format!("{name}:7101") };
+        assert_eq!(second_cluster_alarm(&[]), None);
+        let alarm = second_cluster_alarm(&[peer("n2"), peer("n3")]).unwrap();
+        assert_eq!(alarm.severity, Severity::Critical);
+        assert!(alarm.cure.contains("--join n2:7101,n3:7101"), "{}", alarm.cure);
+    }
+}
