@@ -19,6 +19,7 @@ use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::Handler;
 use crate::handshake::{self, HandshakeResult};
 use crate::hello::Purpose;
+use crate::identity::NodeId;
 use crate::local::{HANDSHAKE_WITHIN, Local, Task};
 use crate::queue::Queue;
 use crate::tls::{Socket, prepare};
@@ -64,6 +65,7 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
 
 /// Performs the handshake and, if it succeeds, spawns a task for the connection.
 async fn handshake_inbound(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
+    let own = local.node();
     let handshake = async {
         let mut stream = local.tls.acceptor.accept(prepare(stream)?).await?;
         let met = handshake::accept(&mut stream, local, from).await;
@@ -74,7 +76,7 @@ async fn handshake_inbound(local: &Arc<Local>, stream: TcpStream, from: SocketAd
         io::Result::Ok((stream, met))
     };
     match timeout(HANDSHAKE_WITHIN, handshake).await {
-        Ok(Ok((stream, Ok((met, purpose))))) => admit(local, stream, met, purpose),
+        Ok(Ok((stream, Ok((met, purpose))))) => admit(local, own, stream, met, purpose),
         // A node's `join` list may contain its own address. The dialler reports any error.
         Ok(Ok((_, Err((_, ClusterError::Itself { .. }))))) => {}
         Ok(Ok((_, Err((Some(node), error))))) => local.link_log.failed(node, &error),
@@ -84,11 +86,15 @@ async fn handshake_inbound(local: &Arc<Local>, stream: TcpStream, from: SocketAd
     }
 }
 
-fn admit(local: &Arc<Local>, stream: TlsStream<Socket>, met: HandshakeResult, purpose: Purpose) {
+/// Serves a connection whose handshake began while this node had the ID `own`.
+fn admit(local: &Arc<Local>, own: NodeId, stream: TlsStream<Socket>, met: HandshakeResult, purpose: Purpose) {
     let node = met.peer.node;
     let mut incoming = local.incoming.lock();
     // Check under the lock: once the handler is removed, no connection may be added to the set being closed.
     let Some(handler) = local.handler.read().clone() else { return };
+    if local.node() != own {
+        return;
+    }
     incoming.retain(|_, task| !task.is_finished());
     let place = match purpose {
         Purpose::Consensus => 0,
@@ -206,7 +212,6 @@ mod tests {
     use mnemon_platform::net::BoundListener;
 
     use super::*;
-    use crate::identity::NodeId;
     use crate::links::{Links, LinksConfig};
 
     /// Makes `dialler` connect to `acceptor`, and returns the dialler's error.

@@ -126,7 +126,7 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
 fn greet(local: &Local) -> Greeting {
     let mut nonce: [u8; 32] = random();
     nonce[..RUN_BYTES].copy_from_slice(&local.run);
-    Greeting { versions: VERSIONS, node: local.node, has_secret: local.secret.is_some(), nonce }
+    Greeting { versions: VERSIONS, node: local.node(), has_secret: local.secret.is_some(), nonce }
 }
 
 fn introduce(local: &Local, side: Side, binding: &Binding<'_>) -> Introduction {

@@ -81,7 +81,7 @@ impl Links {
         let bound = BoundListener::bind(listen).map_err(refused)?;
         let (listener, address) = (bound.register().map_err(refused)?, bound.local_addr());
         let local = Local {
-            node,
+            node: Mutex::new(node),
             name,
             secret,
             tls: Tls::new()?,
@@ -138,11 +138,21 @@ impl Links {
         self.0.local.shared_state.join(NodeId(cluster));
     }
 
+    /// Gives this node another ID and closes its inbound connections, so that the node with the old ID counts as
+    /// stopped. Call it before any node is [known](Links::know).
+    pub fn change_node(&self, node: NodeId) {
+        let local = &self.0.local;
+        // Change the ID first; see `acceptor::admit`.
+        *local.node.lock() = node;
+        let incoming = std::mem::take(&mut *local.incoming.lock());
+        drop(incoming);
+    }
+
     /// Sets the address (host and port) at which `node` is dialled. The host is resolved on each attempt.
     /// This replaces any previous address but does not close an open connection.
     pub fn know(&self, node: NodeId, address: &str) {
         let local = &self.0.local;
-        if node == local.node {
+        if node == local.node() {
             return;
         }
         let mut known = local.known.write();
@@ -273,7 +283,7 @@ impl Links {
 impl std::fmt::Debug for Links {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Links")
-            .field("node", &self.0.local.node)
+            .field("node", &self.0.local.node())
             .field("address", &self.0.address)
             .finish_non_exhaustive()
     }

@@ -23,7 +23,7 @@ use crate::tls::Tls;
 pub(crate) const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) struct Local {
-    pub(crate) node: NodeId,
+    pub(crate) node: Mutex<NodeId>,
     pub(crate) name: String,
     pub(crate) secret: Option<Secret>,
     pub(crate) tls: Tls,
@@ -80,6 +80,10 @@ impl Known {
 pub(crate) struct Task(JoinHandle<()>);
 
 impl Local {
+    pub(crate) fn node(&self) -> NodeId {
+        *self.node.lock()
+    }
+
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Task {
         Task(self.runtime.spawn(work))
     }

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 use std::fs;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -45,6 +45,12 @@ pub trait Volume {
     /// # Errors
     /// `NotFound` or any other operating system error.
     fn remove(&self, directory: &Path) -> io::Result<()>;
+
+    /// Atomically renames a directory. The change is durable once a directory with the same parent is opened.
+    ///
+    /// # Errors
+    /// `NotFound` or any other operating system error.
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 }
 
 thread_local! {
@@ -68,6 +74,18 @@ pub fn set(simulated: Option<Rc<dyn Volume>>) {
 /// `Io`.
 pub fn write_file(directory: &Path, name: &str, bytes: &[u8]) -> Result<(), DiscError> {
     replace(&*current().open_shared(directory)?, name, bytes)
+}
+
+/// Renames a directory `NAME` to the first unused `NAME.old-N`, and returns that path.
+///
+/// # Errors
+/// `Io`.
+pub fn move_aside(directory: &Path) -> Result<PathBuf, DiscError> {
+    let volume = current();
+    let mut paths = (1..1_000).map(|number| directory.with_extension(format!("old-{number}")));
+    let unused = paths.find(|path| !volume.exists(path)).ok_or(io::Error::from(io::ErrorKind::AlreadyExists));
+    let moved = unused.and_then(|path| volume.rename(directory, &path).map(|()| path));
+    moved.map_err(DiscError::io("rename", &directory.display().to_string()))
 }
 
 struct FileSystem;
@@ -96,5 +114,9 @@ impl Volume for FileSystem {
 
     fn remove(&self, directory: &Path) -> io::Result<()> {
         fs::remove_dir_all(directory)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
     }
 }

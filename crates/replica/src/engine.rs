@@ -12,6 +12,7 @@ mod large_appends;
 mod leader_time;
 mod links;
 mod membership;
+mod outdated;
 mod peer_activity;
 mod proposing;
 mod quiescence;
@@ -86,6 +87,7 @@ pub(crate) enum Input {
     Disconnected(u64, u64),
     ReceivedSnapshot(Box<ReceivedSnapshot>),
     Done(Done),
+    Footprint(u64, tokio::sync::oneshot::Sender<crate::Footprint>),
     End,
 }
 
@@ -235,7 +237,7 @@ impl Engine {
             self.record_activity();
         }
         match input {
-            Input::Frame(frame) => self.handle_frame(frame),
+            Input::Frame(frame) => self.check_acknowledged(&frame).map(|()| self.handle_frame(frame))?,
             Input::CheckForWork | Input::Resume | Input::End => {}
             Input::Change(change) => self.change_members(change)?,
             Input::HandOver(to) => self.hand_over(to),
@@ -247,6 +249,7 @@ impl Engine {
             Input::Disconnected(member, silent_ms) => self.parted(member, silent_ms)?,
             Input::ReceivedSnapshot(arrived) => self.handle_snapshot(*arrived)?,
             Input::Done(done) => self.done(done),
+            Input::Footprint(member, reply) => reply.send(self.footprint(member)).unwrap_or_default(),
         }
         Ok(())
     }
@@ -308,6 +311,7 @@ impl Engine {
             self.member.tick();
         }
         self.ticks += 1;
+        self.check_proposed()?;
         self.check_disc_space();
         self.free_names()?;
         self.context.shared.ahead.store(self.member.max_follower_lag(), Relaxed);

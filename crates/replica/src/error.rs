@@ -19,6 +19,12 @@ pub enum GroupError {
          out of the data directory, so that the node rejoins as a new member"
     )]
     Damaged(String),
+    /// The directory lacks entries that the member has acknowledged or proposed.
+    #[error(
+        "this replica's directory is an older copy, which lacks writes that it has acknowledged; the replica \
+         must rejoin as a new member"
+    )]
+    Outdated,
     /// A snapshot transfer was abandoned in favor of another snapshot. The replica is unaffected.
     #[error("the snapshot transfer was superseded by another snapshot")]
     SnapshotSuperseded,

@@ -74,6 +74,11 @@ impl Proposals {
         self.proposer
     }
 
+    /// The start number of this run, and the number of its latest proposal.
+    pub(crate) fn latest(&self) -> (u64, u64) {
+        (self.proposer.start, self.last)
+    }
+
     /// Queues a proposal and returns the receiver for its result, or `None` if the replica is closed.
     /// Dropping the receiver does not withdraw the proposal.
     pub(crate) fn add(

@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) ahead: AtomicU64,
     /// See [`StateMachine::has_confirmed_members`].
     pub(crate) has_confirmed_members: AtomicBool,
+    /// Whether the engine has failed because the directory is an older copy.
+    pub(crate) is_outdated: AtomicBool,
     /// The known leader, or 0 if there is none.
     leader: AtomicU64,
     /// The monotonic time at which this replica started, or last lost its leader.
@@ -72,6 +74,7 @@ impl Shared {
             has_accepted_snapshot: AtomicBool::new(false),
             ahead: AtomicU64::new(0),
             has_confirmed_members: AtomicBool::new(false),
+            is_outdated: AtomicBool::new(false),
             leader: AtomicU64::new(0),
             lease: Lease::default(),
             refused: AtomicU64::new(0),

@@ -8,6 +8,7 @@ mod announcing;
 mod leases;
 mod names;
 mod node;
+mod outdated;
 mod quiescence;
 mod resending;
 

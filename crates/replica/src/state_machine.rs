@@ -112,6 +112,11 @@ impl StateMachine {
         self.applied.get(&member).filter(|(known, _)| *known == start).map_or(0, |(_, number)| *number)
     }
 
+    /// The start number and the number of the member's last applied proposal.
+    pub(crate) fn last_proposal(&self, member: u64) -> Option<(u64, u64)> {
+        self.applied.get(&member).copied()
+    }
+
     /// Whether the table refuses plain writes.
     pub(crate) fn is_sealed(&self, table: TableId) -> bool {
         self.sealed.contains_key(&table)

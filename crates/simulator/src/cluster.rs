@@ -59,6 +59,8 @@ pub(crate) struct NodeState {
     has_joined: Cell<bool>,
     /// Whether the node was asked to leave, so that it may find itself removed.
     pub(crate) may_leave: Cell<bool>,
+    /// Whether the node may refuse to start from its directory. The operator then erases it.
+    pub(crate) may_refuse: Cell<bool>,
     /// When the latest request to leave ended, or `u64::MAX` while one is in flight.
     pub(crate) leave_ended_ms: Cell<u64>,
     /// The number of faults and operations that keep the node from being restarted.
@@ -100,6 +102,7 @@ impl Cluster {
                 is_ready,
                 has_joined,
                 may_leave,
+                may_refuse: Cell::new(false),
                 leave_ended_ms: Cell::new(0),
                 holds,
                 restart_at_ms,
@@ -275,6 +278,8 @@ impl Cluster {
         if *exit == Exit::Left || (has_failed && node.may_leave.get() && !is_disk_full) {
             node.is_member.set(false);
             self.tables.iter().for_each(|table| table.note_departure(index, self.members().len()));
+        } else if has_failed && !is_disk_full && node.may_refuse.take() {
+            node.machine.disk.wipe();
         } else if has_failed && !is_disk_full {
             Invariant::NoCrashes.violated(None, format!("{name} exited: {exit:?}"));
         } else if node.has_joined.get() {

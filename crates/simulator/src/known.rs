@@ -57,7 +57,7 @@ fn table_with_wrong_rows(violation: &Violation) -> Option<&str> {
 fn loses_a_disk(scenario: &Scenario) -> bool {
     let destroys = |operation: &Operation| {
         matches!(operation, Operation::Nodes(NodeOperation::Forget(_) | NodeOperation::Replace(_)))
-            || matches!(operation, Operation::Nodes(NodeOperation::Wipe(_)))
+            || matches!(operation, Operation::Nodes(NodeOperation::Wipe(_) | NodeOperation::Revert(_)))
     };
     scenario.faults.iter().any(|planned| planned.fault == Fault::WipedDisk)
         || scenario.operations.iter().any(|planned| destroys(&planned.operation))

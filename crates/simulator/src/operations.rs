@@ -84,6 +84,8 @@ pub enum NodeOperation {
     StopIfAllowed(usize),
     /// Erases a machine's disk, and starts its node without `--join`, as if it were the founder.
     Wipe(usize),
+    /// Copies a stopped node's cluster data, lets the node run, and then starts it from that copy.
+    Revert(usize),
 }
 
 /// Whether an operation took effect. An error does not violate an invariant by itself.
@@ -115,12 +117,14 @@ impl Operation {
 
     /// The size of the smallest cluster in which the operation is possible.
     pub(crate) fn min_nodes(&self) -> usize {
-        use NodeOperation::{Forget, Join, Leave, Recover, Replace, RollingRestart, StopIfAllowed, Wipe};
+        use NodeOperation::{
+            Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+        };
         use TableOperation::{
             AddCopy, ChangeStorage, Clear, DropCopy, MoveCopy, Partition, Place, Recreate, Restore, Transform,
         };
         match self {
-            Self::Nodes(Forget(_) | Replace(_) | Wipe(_)) => 3,
+            Self::Nodes(Forget(_) | Replace(_) | Wipe(_) | Revert(_)) => 3,
             Self::Nodes(Leave | Recover) | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
             Self::Nodes(Join | RollingRestart | StopIfAllowed(_))
             | Self::Table(_, Recreate(_) | Place(_) | Partition { .. } | Transform)
@@ -130,20 +134,24 @@ impl Operation {
 
     /// Whether the operation loses a machine, which the guarantees cover only in a calm cluster.
     pub(crate) fn needs_calm(&self) -> bool {
-        use NodeOperation::{Forget, Join, Leave, Recover, Replace, RollingRestart, StopIfAllowed, Wipe};
+        use NodeOperation::{
+            Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+        };
         match self {
-            Self::Nodes(Forget(_) | Replace(_) | Recover | Wipe(_)) => true,
+            Self::Nodes(Forget(_) | Replace(_) | Recover | Wipe(_) | Revert(_)) => true,
             Self::Nodes(Join | Leave | RollingRestart | StopIfAllowed(_)) | Self::Table(..) => false,
         }
     }
 
     /// The number of machines that the operation takes from [`Cluster::spare`]. A run creates them at its start.
     pub(crate) fn spare_machines(&self) -> usize {
-        use NodeOperation::{Forget, Join, Leave, Recover, Replace, RollingRestart, StopIfAllowed, Wipe};
+        use NodeOperation::{
+            Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+        };
         match self {
             Self::Nodes(Join) => 1,
             Self::Nodes(Leave | Forget(_) | Replace(_) | Recover | RollingRestart | StopIfAllowed(_))
-            | Self::Nodes(Wipe(_))
+            | Self::Nodes(Wipe(_) | Revert(_))
             | Self::Table(..) => 0,
         }
     }
@@ -165,6 +173,7 @@ impl Operation {
             Self::Nodes(NodeOperation::Forget(position)) => membership::forget(cluster, *position, via).await,
             Self::Nodes(NodeOperation::Replace(position)) => membership::replace(cluster, *position).await,
             Self::Nodes(NodeOperation::Wipe(position)) => identity::wipe(cluster, *position).await,
+            Self::Nodes(NodeOperation::Revert(position)) => identity::revert(cluster, *position).await,
             Self::Nodes(NodeOperation::Recover) => membership::recover(cluster, via).await,
             Self::Nodes(NodeOperation::RollingRestart) => restarts::roll(cluster).await,
             Self::Nodes(NodeOperation::StopIfAllowed(position)) => {
@@ -217,6 +226,7 @@ impl NodeOperation {
         Self::RollingRestart => "rolling-restart",
         Self::StopIfAllowed(_) => "stop-if-allowed",
         Self::Wipe(_) => "wipe",
+        Self::Revert(_) => "revert",
     }
 }
 

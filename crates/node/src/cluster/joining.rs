@@ -8,7 +8,7 @@ use std::time::Duration;
 use mnemon_cluster::ClusterError;
 use mnemon_disc::volume;
 use mnemon_replica::{
-    GroupClock, GroupDirectory, GroupError, Member, Membership, RaftReplica, Setup, Timing,
+    GroupClock, GroupDirectory, GroupError, Member, Membership, Opening, RaftReplica, Setup, Timing,
 };
 use mnemon_store::{Replica as _, Store};
 use mnemon_table::schema::Placement;
@@ -21,7 +21,9 @@ use super::eventual::EventualReplicas;
 use super::founding::is_founder;
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::groups::GroupController;
+use super::outdated::OUTDATED;
 use super::peers::Peers;
+use super::rejoining::FormerCluster;
 use super::service::{Reply, Request, Service, decode, encode};
 use super::{State, announce, hash_seed, local_databases};
 use crate::disc::{Disc, random_uuid};
@@ -88,19 +90,43 @@ impl Entering {
         self.peers.has_cluster.store(has_cluster, Ordering::SeqCst);
         let service = Arc::new(Service::new(&self.peers, &self.controller.copies, &self.catalog));
         self.peers.links().serve(service);
-        if !has_cluster {
-            self.prefer_former_cluster().await?;
+        if let Some(own) = directory.membership() {
+            let cluster = match FormerCluster::read(&self.path, OUTDATED) {
+                Some(cluster) => {
+                    drop(directory);
+                    cluster
+                }
+                None => {
+                    let seed = hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster));
+                    let (opening, links) = self.open(directory, seed, &clock).await?;
+                    let others = opening.members().into_iter().filter(|member| member.number != own.member);
+                    let addresses = others.map(|member| member.address).collect();
+                    let (cluster, log) = (FormerCluster { id: own.cluster, addresses }, opening.extent());
+                    if !self.is_outdated(&cluster, log).await {
+                        return self.serve(opening, links, clock).await;
+                    }
+                    blocking(move || {
+                        drop(opening);
+                        Ok(())
+                    })
+                    .await?;
+                    cluster
+                }
+            };
+            directory = self.give_up_membership(cluster).await?;
         }
-        let empty_store = || Store::new(self.catalog.group_store(Box::new(clock.clone())));
-        let seed = match directory.membership() {
-            Some(own) => hash_seed::of_member(&directory, &self.path, self.derive_seed(own.cluster)),
-            None if self.join.is_empty() => self.found(&mut directory, &empty_store()).await?,
-            None => self.join(&mut directory, &empty_store()).await?,
+        self.prefer_former_cluster().await?;
+        let seed = if self.join.is_empty() {
+            self.found(&mut directory, &self.empty_store(&clock)).await?
+        } else {
+            self.join(&mut directory, &self.empty_store(&clock)).await?
         };
-        // The seed must be final before the store of any replica is created.
-        self.catalog.set_group_hash_seed(seed);
-        let store = empty_store();
-        self.serve(directory, store, clock).await
+        let (opening, links) = self.open(directory, seed, &clock).await?;
+        self.serve(opening, links, clock).await
+    }
+
+    fn empty_store(&self, clock: &Arc<GroupClock>) -> Store {
+        Store::new(self.catalog.group_store(Box::new(clock.clone())))
     }
 
     fn derive_seed(&self, cluster: u128) -> [u64; 4] {
@@ -113,10 +139,10 @@ impl Entering {
     }
 
     /// Repeats a write for as long as it fails because the disk is full.
-    pub(super) async fn write_when_possible(
+    pub(super) async fn write_when_possible<T>(
         &self,
-        mut write: impl FnMut() -> Result<(), GroupError>,
-    ) -> Result<(), String> {
+        mut write: impl FnMut() -> Result<T, GroupError>,
+    ) -> Result<T, String> {
         loop {
             match write() {
                 Err(cause) if cause.is_disc_full() => self.wait_to_retry(cause.to_string()).await,
@@ -126,7 +152,7 @@ impl Entering {
     }
 
     /// Reports why this node has not entered the cluster yet, and waits before the next attempt.
-    async fn wait_to_retry(&self, causes: String) {
+    pub(super) async fn wait_to_retry(&self, causes: String) {
         let state = State::Entering(causes.clone());
         if !causes.is_empty() && *self.state_sender.borrow() != state {
             tracing::warn!(causes, "waiting to join the cluster");
@@ -201,25 +227,36 @@ impl Entering {
         }
     }
 
-    /// Starts the main group's replica as the member recorded in the directory.
-    async fn serve(
+    /// Opens the main group's replica, which neither sends nor receives anything yet.
+    async fn open(
         &self,
         directory: GroupDirectory,
-        store: Store,
-        clock: Arc<GroupClock>,
-    ) -> Result<(), String> {
-        let Self { peers, catalog, timing, .. } = self;
-        let links = Arc::new(GroupLinks::new(peers, MAIN));
+        seed: [u64; 4],
+        clock: &Arc<GroupClock>,
+    ) -> Result<(Opening, Arc<GroupLinks>), String> {
+        // The seed must be final before the store of any replica is created.
+        self.catalog.set_group_hash_seed(seed);
+        let links = Arc::new(GroupLinks::new(&self.peers, MAIN));
         let setup = Setup {
-            store,
+            store: self.empty_store(clock),
             links: links.clone(),
-            watcher: Some(catalog.follower()),
+            watcher: Some(self.catalog.follower()),
             clock: Some(clock.clone()),
-            timing: *timing,
+            timing: self.timing,
             in_ram: false,
         };
         // Replaying the log can be slow.
-        let opening = blocking(move || RaftReplica::open(directory, setup)).await?;
+        Ok((blocking(move || RaftReplica::open(directory, setup)).await?, links))
+    }
+
+    /// Starts the main group's replica as the member recorded in the directory.
+    async fn serve(
+        &self,
+        opening: Opening,
+        links: Arc<GroupLinks>,
+        clock: Arc<GroupClock>,
+    ) -> Result<(), String> {
+        let Self { peers, catalog, .. } = self;
         let member = opening.member().clone();
         links.set_own(member.membership().member);
         peers.links().join_cluster(member.membership().cluster);
@@ -234,9 +271,12 @@ impl Entering {
         ));
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
+        self.stop_when_outdated(&member);
         self.give.send_replace(Some(member.clone()));
         announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));
         self.catch_up(&member).await;
+        // Any proposal records this run's start number, by which the other members recognise an older directory.
+        tokio::spawn(member.confirm_members());
         if let Err(cause) = member.free_earlier_names().await {
             tracing::warn!(%cause, "cannot release the global process names that this node held before it restarted; they \
                  will be released later");

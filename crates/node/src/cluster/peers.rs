@@ -77,6 +77,8 @@ impl Absence {
 pub(crate) struct Peers {
     links: Links,
     own: NodeId,
+    /// Replaces `own` if the node has given up its membership at startup.
+    renewed: OnceLock<NodeId>,
     /// Multicast discovery. `None` if the node has no secret.
     pub(super) beacon: Option<Beacon>,
     /// The members of the main group.
@@ -123,6 +125,7 @@ impl Peers {
         Self {
             links,
             own,
+            renewed: OnceLock::new(),
             beacon,
             members: Arc::default(),
             introductions: Introductions::default(),
@@ -152,7 +155,12 @@ impl Peers {
     }
 
     pub(super) fn own(&self) -> NodeId {
-        self.own
+        self.renewed.get().copied().unwrap_or(self.own)
+    }
+
+    /// Changes this node's ID. This is possible once, before the main group's replica starts.
+    pub(super) fn renew(&self, node: NodeId) {
+        self.links.change_node(*self.renewed.get_or_init(|| node));
     }
 
     /// Must be called from a thread outside the runtime.
@@ -162,7 +170,7 @@ impl Peers {
 
     /// Whether `node` is this node, is connected, or is believed to be reachable on demand.
     pub(super) fn can_reach(&self, node: NodeId) -> bool {
-        node == self.own
+        node == self.own()
             || match self.links.reachability_of(node) {
                 Some(Reachability::Connected) => true,
                 Some(Reachability::Unused) => self.sightings.of(node) == NodeLiveness::Present,
@@ -303,7 +311,7 @@ impl Peers {
         self.introductions.set_members(members);
         self.links
             .set_members(members.iter().map(|of| (NodeId(of.node), of.name.clone(), of.address.clone())));
-        for member in members.iter().filter(|member| NodeId(member.node) != self.own) {
+        for member in members.iter().filter(|member| NodeId(member.node) != self.own()) {
             let node = NodeId(member.node);
             // An address without an IP is valid only on its own machine, so prefer one that is already known.
             if !lacks_ip(&member.address) || self.links.reachability_of(node).is_none() {

@@ -21,6 +21,7 @@ use super::membership::{admit, admit_to_group, remove};
 use super::peers::Peers;
 use super::probe::ReplicaState;
 use super::questions::answer_question;
+use super::standing::{self, Standing};
 use super::subscribers::{self, Report};
 
 /// How long a retiring replica waits for its in-flight writes.
@@ -88,6 +89,8 @@ pub(super) enum Request {
     HasReplica { group: u32 },
     /// Record the sender's pub/sub subscriber counts.
     Subscribers(Report),
+    /// Report what the receiver knows about the sender, which is about to resume its membership.
+    Standing,
 }
 
 impl Request {
@@ -142,6 +145,8 @@ pub(super) enum Reply {
     Absent(u64),
     /// The node is a member of the cluster, whose stores hash keys with `seed`.
     Admitted { cluster: u128, number: u64, members: Vec<Member>, seed: [u64; 4] },
+    /// The reply to [`Request::Standing`].
+    Standing(Standing),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -197,6 +202,7 @@ impl Handler for Service {
             encode(&match request {
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
                 Some(Request::Meet) => Reply::Member,
+                Some(Request::Standing) => standing::describe(&main, &catalog, from.node).await,
                 Some(Request::Here(address)) => receive_address(&peers, &from, address),
                 Some(Request::Leaving) => {
                     peers.leaving.add(from.node);

@@ -29,6 +29,7 @@ impl Engine {
             last = Some(entry.index);
         }
         let Some(last) = last else { return Ok(()) };
+        self.check_proposed()?;
         self.member.applied(last);
         self.has_committed = self.member.is_leader();
         self.context.shared.publish_machine(&self.machine);

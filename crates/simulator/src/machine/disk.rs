@@ -48,6 +48,9 @@ impl State {
     }
 }
 
+/// A copy of some directories.
+pub(crate) struct Image(Vec<(PathBuf, FaultyDisc)>);
+
 #[derive(Clone, Default)]
 struct Directory {
     files: FaultyDisc,
@@ -75,6 +78,19 @@ impl Disk {
     pub(crate) fn wipe(&self) {
         self.directories.take();
         self.rows.take();
+    }
+
+    /// Copies the directories at and below `path`. No process may be running.
+    pub(crate) fn copy(&self, path: &Path) -> Image {
+        let directories = self.directories.borrow();
+        let below = directories.iter().filter(|(known, _)| known.starts_with(path));
+        Image(below.map(|(known, directory)| (known.clone(), directory.files.restart(Fate::Kept))).collect())
+    }
+
+    /// Puts copied directories back. No process may be running.
+    pub(crate) fn restore(&self, Image(copies): Image) {
+        let unlocked = |(path, files)| (path, Directory { files, is_locked: Arc::default() });
+        self.directories.borrow_mut().extend(copies.into_iter().map(unlocked));
     }
 
     fn directory(&self, path: &Path) -> Directory {
@@ -116,6 +132,19 @@ impl Volume for Disk {
             return Err(io::ErrorKind::NotFound.into());
         }
         self.directories.borrow_mut().retain(|known, _| !known.starts_with(path));
+        Ok(())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        if !self.exists(from) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        let renamed = |(path, directory): (PathBuf, Directory)| {
+            let new = path.strip_prefix(from).map(|rest| to.join(rest));
+            (new.unwrap_or(path), directory)
+        };
+        let directories = self.directories.take().into_iter().map(renamed).collect();
+        *self.directories.borrow_mut() = directories;
         Ok(())
     }
 }

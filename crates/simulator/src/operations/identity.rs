@@ -1,10 +1,18 @@
 //! Mistakes with a node's data directory, after which the node must rejoin as a new member.
 
+use std::path::Path;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
 use super::membership::{can_lose_a_node, until_ready};
 use super::{Done, skipped};
 use crate::cluster::Cluster;
 use crate::faults::Fault;
-use crate::scenario::{PlannedFault, Target};
+use crate::scenario::{Copies, Placement, PlannedFault, Target};
+
+/// How long a node runs between the copy of its directory and its restart from that copy.
+const COPY_AGE: Duration = Duration::from_secs(2);
 
 /// Whether a starting node is certain to reach its former peers. If not, it cannot detect the mistake in time, and
 /// the guarantees do not apply.
@@ -30,5 +38,32 @@ pub(super) async fn wipe(cluster: &Cluster, position: usize) -> Done {
         cluster.clear_seeds(node);
     }
     until_ready(cluster, node).await;
+    Ok(())
+}
+
+/// Falls back to an ordinary replacement like [`wipe`]. The node's local tables are lost in either case.
+pub(super) async fn revert(cluster: &Cluster, position: usize) -> Done {
+    let node = cluster.member(position);
+    let disk = &cluster.nodes[node].machine.disk;
+    cluster.coordinator.set(node);
+    cluster.terminate(node).await;
+    // The node restarts only in the next tick.
+    let older = disk.copy(Path::new("/data/cluster"));
+    until_ready(cluster, node).await;
+    sleep(COPY_AGE).await;
+    if !cluster.calm.is_calm() || !cluster.is_member(node) || !can_lose_a_node(cluster) {
+        return skipped("the cluster cannot lose a node");
+    }
+    // The node refuses to rejoin if it has the only replica of a table.
+    let is_on_all = |placement: &Placement| placement.copies == Copies::All && placement.partitions.is_none();
+    let is_replicated = cluster.scenario.operations.len() == 1
+        && cluster.tables.iter().all(|table| table.placements.borrow().iter().all(is_on_all));
+    cluster.nodes[node].may_refuse.set(!is_replicated);
+    cluster.replace(node);
+    if are_peers_reachable(cluster) {
+        disk.restore(older);
+    }
+    until_ready(cluster, node).await;
+    cluster.nodes[node].may_refuse.set(false);
     Ok(())
 }

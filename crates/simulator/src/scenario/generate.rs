@@ -231,6 +231,7 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
         NodeOperation::RollingRestart,
         NodeOperation::StopIfAllowed(first),
         NodeOperation::Wipe(first),
+        NodeOperation::Revert(first),
     ];
     on_nodes.into_iter().find(|operation| operation.kind() == kind).map(Operation::Nodes)
 }
