@@ -37,6 +37,7 @@ mod ram_groups;
 mod read_hints;
 mod readiness;
 mod recovering;
+mod refetching;
 mod rejoining;
 mod secrets;
 mod service;

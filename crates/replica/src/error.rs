@@ -43,6 +43,16 @@ pub enum GroupError {
 }
 
 impl GroupError {
+    /// Whether the replica's files are damaged, so that opening them again cannot succeed.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Damaged(_) | Self::Store(StoreError::Encoding(_)) => true,
+            Self::Disc(cause) => cause.is_damage(),
+            _ => false,
+        }
+    }
+
     /// Whether a write failed because the disk is full. It can be repeated once there is space.
     #[must_use]
     pub fn is_disc_full(&self) -> bool {

@@ -8,7 +8,7 @@ use redis::{Connection, RedisResult};
 use crate::cluster::{Cluster, ask, refusal};
 use crate::operator::get;
 use crate::partitioned_tables::{ids, size};
-use crate::process::wait_until;
+use crate::process::{binary, finished, wait_until};
 
 const FLAGS: [&str; 3] = ["--lab", "--quorum-wait", "2"];
 
@@ -247,9 +247,12 @@ fn a_drop_or_flush_that_took_effect_does_not_return_noquorum() {
 }
 
 #[test]
-fn a_node_with_an_unreadable_replica_becomes_ready() {
+fn a_node_with_an_unreadable_replica_becomes_ready_and_copies_it_again() {
     let mut cluster = cluster("unreadable_replica", 3);
     create(&cluster, "orders", &["COPIES", "n1,n2,n3"]);
+    // The other two replicas must be voters, or they could not remove the third.
+    let target = cluster.node(0).http();
+    wait_until(|| finished(binary().args(["check", "quorum", "--connect", &target])).status.success());
     cluster.stop(2);
     for file in std::fs::read_dir(cluster.data(2).join("cluster/groups/1")).unwrap() {
         let file = file.unwrap();
@@ -260,4 +263,7 @@ fn a_node_with_an_unreadable_replica_becomes_ready() {
     cluster.restart(2);
     create(&cluster, "other", &["COPIES", "all"]);
     write(&mut cluster.client(2), "other", 0).unwrap();
+    let groups = cluster.data(2).join("cluster/groups");
+    wait_until(|| groups.join("1.old-1").exists() && groups.join("1").exists());
+    wait_until(|| write(&mut cluster.client(2), "orders", 0).is_ok());
 }

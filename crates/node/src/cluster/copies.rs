@@ -11,6 +11,7 @@ use mnemon_replica::Member;
 use parking_lot::RwLock;
 
 use super::group_links::{GroupCopy, MAIN};
+use super::refetching::FailedReplicas;
 
 /// The subdirectory of the cluster directory that holds the groups.
 const DIRECTORY: &str = "groups";
@@ -28,6 +29,7 @@ pub(crate) struct Copies {
     pub(super) joining: RwLock<BTreeSet<u32>>,
     /// Incremented before a group's directory is deleted. It starts at a random value, so a restart changes it too.
     pub(super) deletions: AtomicU64,
+    pub(super) failed: FailedReplicas,
     is_closed: AtomicBool,
 }
 
@@ -41,6 +43,7 @@ impl Copies {
             unreadable: RwLock::default(),
             joining: RwLock::default(),
             deletions: AtomicU64::new(RandomState::new().hash_one(())),
+            failed: FailedReplicas::default(),
             is_closed: AtomicBool::new(false),
         }
     }

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::copies::Copies;
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
-use super::joining::{ANSWER_WITHIN, blocking};
+use super::joining::ANSWER_WITHIN;
 use super::membership::remove;
 use super::peers::Peers;
 use super::ram_groups::has_registered_members;
@@ -155,6 +155,9 @@ impl GroupController {
     ) -> Result<(), String> {
         let own = self.peers.own();
         let is_wanted = placed.nodes.contains(&own.0);
+        if self.discard_if_failed(group, placed).await? {
+            return Ok(());
+        }
         match self.copies.get(group) {
             // A replica that is no longer assigned here may still be the only one with the rows.
             None if is_wanted || self.copies.has_directory(group) => self.begin(main, group, placed).await,
@@ -197,8 +200,10 @@ impl GroupController {
         let note_unreadable = |_: &String| {
             self.copies.unreadable.write().insert(group);
         };
-        let mut directory =
-            blocking(move || GroupDirectory::open(&path, random_uuid)).await.inspect_err(note_unreadable)?;
+        let mut directory = self
+            .open_step(group, move || GroupDirectory::open(&path, random_uuid))
+            .await
+            .inspect_err(note_unreadable)?;
         let (store, clock) = self.new_store();
         if directory.membership().is_none() {
             if !placed.nodes.contains(&self.peers.own().0) {
@@ -257,13 +262,13 @@ impl GroupController {
             timing: self.timing,
             in_ram,
         };
-        let opening = blocking(move || RaftReplica::open(directory, setup)).await?;
+        let opening = self.open_step(group, move || RaftReplica::open(directory, setup)).await?;
         let member = opening.member().clone();
         links.set_own(member.membership().member);
         let copy = GroupCopy { member: member.clone(), links };
         if self.copies.insert(copy.clone()) {
             self.catalog.add_group(member.clone());
-            let started = blocking(move || opening.start()).await;
+            let started = self.open_step(group, move || opening.start()).await;
             if started.is_err() && in_ram {
                 // A replica that failed to start could never report its log position during a recovery, so
                 // delete it.

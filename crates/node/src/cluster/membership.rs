@@ -105,6 +105,21 @@ pub(super) async fn remove(copy: &GroupCopy, number: u64) -> Reply {
     }
 }
 
+/// Removes the member on a node, which may be unable to read its own member ID.
+pub(super) async fn remove_node(copy: &GroupCopy, node: NodeId) -> Reply {
+    if copy.member.leader().is_none() {
+        return Reply::Later("the group has no leader".to_owned());
+    }
+    // An outdated list of members could lack the node.
+    if let Err(cause) = copy.member.read().await {
+        return Reply::Later(cause.to_string());
+    }
+    let members = copy.member.status().borrow().members.clone();
+    // The ID 0 counts as removed, so a repeated request still waits until a quorum has applied the removal.
+    let number = members.iter().find(|member| member.node == node.0).map_or(0, |member| member.number);
+    remove(copy, number).await
+}
+
 /// Proposes a change, or forwards it to the leader, until `done` returns a reply.
 async fn agree(
     copy: &GroupCopy,

@@ -17,7 +17,7 @@ use super::copies::Copies;
 use super::eventual::{self, PartitionRequest};
 use super::forwarding;
 use super::group_links::{GroupCopy, MAIN};
-use super::membership::{admit, admit_to_group, remove};
+use super::membership::{admit, admit_to_group, remove, remove_node};
 use super::peers::Peers;
 use super::probe::ReplicaState;
 use super::questions::answer_question;
@@ -91,6 +91,8 @@ pub(super) enum Request {
     Subscribers(Report),
     /// Report what the receiver knows about the sender, which is about to resume its membership.
     Standing,
+    /// Remove the sender's member from a disk group, because its replica is unusable.
+    RemoveSender { group: u32 },
 }
 
 impl Request {
@@ -100,6 +102,7 @@ impl Request {
             Self::JoinGroup { group, .. }
             | Self::Part { group, .. }
             | Self::Remove { group, .. }
+            | Self::RemoveSender { group }
             | Self::Retire { group }
             | Self::CatchUp { group }
             | Self::IsMember { group, .. }
@@ -282,6 +285,7 @@ async fn handle_group_request(catalog: &Catalog, copy: GroupCopy, request: Reque
             remove(&copy, number).await
         }
         Request::IsMember { .. } => Reply::Member,
+        Request::RemoveSender { .. } => remove_node(&copy, from.node).await,
         Request::Retire { group } => {
             catalog.leave_group(group, true);
             // Requests still in flight after the timeout fail with an unknown outcome.
