@@ -102,7 +102,7 @@ impl Entering {
                     let others = opening.members().into_iter().filter(|member| member.number != own.member);
                     let addresses = others.map(|member| member.address).collect();
                     let (cluster, log) = (FormerCluster { id: own.cluster, addresses }, opening.extent());
-                    if !self.is_outdated(&cluster, log).await {
+                    if !self.is_outdated(&cluster, log).await? {
                         return self.serve(opening, links, clock).await;
                     }
                     blocking(move || {

@@ -31,14 +31,15 @@ const RESTART_OUTDATED: &str = "this node was started from an older copy of its 
      process has used a copy of it; start the node again, and it rejoins the cluster as a new member";
 
 impl Entering {
-    /// Whether another member knows of a start or an acknowledgement that the main group's log lacks.
-    pub(super) async fn is_outdated(&self, cluster: &FormerCluster, log: LogExtent) -> bool {
+    /// Whether another member knows of a start or an acknowledgement that the main group's log lacks. Fails if the
+    /// directory is a copy of a running node's.
+    pub(super) async fn is_outdated(&self, cluster: &FormerCluster, log: LogExtent) -> Result<bool, String> {
         if cluster.addresses.is_empty() && self.join.is_empty() {
-            return false;
+            return Ok(false);
         }
         self.peers.links().join_cluster(cluster.id);
-        let standings = self.ask_members(&cluster.addresses).await;
-        standings.iter().any(|standing| log.is_older_than(&standing.footprint))
+        let standings = self.ask_members(&cluster.addresses).await?;
+        Ok(standings.iter().any(|standing| log.is_older_than(&standing.footprint)))
     }
 
     /// Moves the closed directory aside, and returns an empty one that is bound to the cluster. Waits for a leader
@@ -46,7 +47,7 @@ impl Entering {
     pub(super) async fn give_up_membership(&self, cluster: FormerCluster) -> Result<GroupDirectory, String> {
         self.peers.links().join_cluster(cluster.id);
         let standing = loop {
-            let standings = self.ask_members(&cluster.addresses).await;
+            let standings = self.ask_members(&cluster.addresses).await?;
             match standings.into_iter().find(|standing| standing.footprint.is_from_leader) {
                 Some(standing) => break standing,
                 None => self.wait_to_retry(NO_LEADER.to_owned()).await,

@@ -1,10 +1,12 @@
 //! A starting member asks the other members what they know about it, before it takes part in any group.
+//! That reveals an older copy of its directory (`outdated.rs`), and a copy whose original is running.
 //!
 //! The node does not wait for unreachable members, because it may be needed for a quorum or for `ctl recover`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_cluster::{ClusterError, NodeId};
 use mnemon_replica::Footprint;
 use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
@@ -18,6 +20,8 @@ use super::service::{Reply, Request, decode, encode};
 
 /// How long silent members delay the start if the leader does not reply.
 const REPLY_WITHIN: Duration = Duration::from_secs(2);
+/// How long the node's previous address delays the start if its machine has just become silent.
+const ORIGINAL_WITHIN: Duration = Duration::from_secs(1);
 
 /// What one member knows about a starting node.
 #[derive(Debug, Serialize, Deserialize)]
@@ -28,6 +32,8 @@ pub(super) struct Standing {
     pub(super) addresses: Vec<String>,
     /// The disk tables and partitions that are placed on the node alone.
     pub(super) only_copies: Vec<String>,
+    /// The address at which the member believes the node to be running.
+    running_at: Option<String>,
 }
 
 /// Replies to [`Request::Standing`].
@@ -40,9 +46,14 @@ pub(super) async fn describe(main: &GroupCopy, catalog: &Catalog, node: NodeId) 
     };
     let mut groups = main.member.groups().borrow().clone();
     groups.retain(|_, placed| placed.is_founded && !placed.in_ram && placed.nodes == [node.0]);
+    let peers = main.links.peers();
+    let connected = peers.links().found().into_iter().find(|(found, _)| *found == node);
+    let recorded = members.iter().find(|member| member.node == node.0 && peers.can_reach(node));
+    let running_at = connected.map(|(_, address)| address).or(recorded.map(|member| member.address.clone()));
     let others = members.into_iter().filter(|member| member.node != node.0);
     Reply::Standing(Standing {
         footprint,
+        running_at,
         addresses: others.map(|member| member.address).collect(),
         only_copies: groups.into_keys().flat_map(|group| catalog.tables_of_group(group)).collect(),
     })
@@ -50,9 +61,9 @@ pub(super) async fn describe(main: &GroupCopy, catalog: &Catalog, node: NodeId) 
 
 impl Entering {
     /// Asks the members at the `known` addresses. Unless the leader is among them, also asks those that they or the
-    /// join entries name.
-    pub(super) async fn ask_members(&self, known: &[String]) -> Vec<Standing> {
-        let mut standings = self.ask_at(known.to_vec()).await;
+    /// join entries name. Fails if another process is running with this node's ID.
+    pub(super) async fn ask_members(&self, known: &[String]) -> Result<Vec<Standing>, String> {
+        let mut standings = self.ask_at(known.to_vec()).await?;
         if !standings.iter().any(|standing| standing.footprint.is_from_leader) {
             let discovered = timeout(REPLY_WITHIN, resolved(&self.peers, &self.join)).await;
             let mut others = discovered.unwrap_or_default().addresses;
@@ -60,13 +71,25 @@ impl Entering {
             others.retain(|address| !known.contains(address));
             others.sort_unstable();
             others.dedup();
-            standings.extend(self.ask_at(others).await);
+            standings.extend(self.ask_at(others).await?);
         }
-        standings
+        let addresses: BTreeSet<String> = standings.iter().filter_map(|of| of.running_at.clone()).collect();
+        for address in addresses {
+            self.check_no_original(&address).await?;
+        }
+        Ok(standings)
+    }
+
+    /// Dials an address at which this node is believed to run. After a restart, that reaches this process or none.
+    async fn check_no_original(&self, address: &str) -> Result<(), String> {
+        match self.peers.links().call_address(address, encode(&Request::Meet), ORIGINAL_WITHIN).await {
+            Err(ClusterError::DuplicateId { .. }) => Err(copy_of_running_node(address)),
+            _ => Ok(()),
+        }
     }
 
     /// Asks at all addresses concurrently, until the leader has replied.
-    async fn ask_at(&self, addresses: Vec<String>) -> Vec<Standing> {
+    async fn ask_at(&self, addresses: Vec<String>) -> Result<Vec<Standing>, String> {
         let mut calls = JoinSet::new();
         for address in addresses {
             let links = self.peers.links().clone();
@@ -77,7 +100,11 @@ impl Entering {
         }
         let mut standings = Vec::new();
         while let Some(called) = calls.join_next().await {
-            if let Ok((address, Ok((_, reply)))) = called
+            let Ok((address, reply)) = called else { continue };
+            if matches!(reply, Err(ClusterError::DuplicateId { .. })) {
+                return Err(copy_of_running_node(&address));
+            }
+            if let Ok((_, reply)) = reply
                 && let Some(Reply::Standing(mut standing)) = decode(&reply)
             {
                 // The member's recorded address may be outdated.
@@ -91,6 +118,14 @@ impl Entering {
                 }
             }
         }
-        standings
+        Ok(standings)
     }
+}
+
+fn copy_of_running_node(address: &str) -> String {
+    format!(
+        "this data directory was copied from the node that is running at {address}, and two nodes cannot share \
+         one identity; to add a node, start it with an empty data directory and its own --name; to move the \
+         node, stop the original and copy its directory again"
+    )
 }

@@ -8,6 +8,7 @@ mod damage;
 mod disc_only;
 mod disc_only_backups;
 mod held;
+mod identity;
 mod killing;
 mod moving;
 mod refusals;
