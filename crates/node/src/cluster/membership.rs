@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_cluster::{NodeId, Peer, replace_unspecified_ip};
+use mnemon_cluster::{NodeId, Peer, Reachability, replace_unspecified_ip};
 use mnemon_replica::{Member, Status};
 use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
@@ -202,15 +202,45 @@ async fn find_running_holder(copy: &GroupCopy, node: &Member) -> Option<Member> 
 }
 
 /// The unreachable member, if any, that a new node with the same name replaces. The new node must retry
-/// while that member appears to be reachable.
+/// while that member appears to be reachable, and until an attempt to reconnect to it has failed.
 fn replaced(peers: &Peers, own: u64, now: &Status, node: &Member) -> Result<Option<u64>, Reply> {
+    let is_reconnecting = |holder: &Member| {
+        peers.links().reachability_of(NodeId(holder.node)) == Some(Reachability::Connecting)
+    };
     match now.members.iter().find(|known| known.name == node.name) {
-        Some(holder) if holder.number == own || peers.is_connected(holder.number) => {
+        Some(holder)
+            if holder.number == own || is_reconnecting(holder) || peers.is_connected(holder.number) =>
+        {
             Err(Reply::Later(format!(
                 "the name {:?} belongs to the cluster node at {}, which may still be running",
                 node.name, holder.address
             )))
         }
         other => Ok(other.map(|holder| holder.number)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_cluster::{Links, LinksConfig};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_is_not_replaced_while_its_link_is_connecting() {
+        let listen = ([127, 0, 0, 1], 0).into();
+        let config = LinksConfig { listen, node: NodeId(1), name: "n1".to_owned(), secret: None };
+        let peers = Peers::new(Links::bind(config).await.unwrap(), NodeId(1), None);
+        let address = peers.links().local_addr().to_string();
+        let holder = Member { number: 2, node: 2, name: "n2".to_owned(), address };
+        let (mut now, new) = (Status::default(), Member { number: 0, node: 3, ..holder.clone() });
+        peers.members.meet(2, NodeId(2));
+        // The link's task does not run, because the test never yields again.
+        peers.links().know(NodeId(2), &holder.address);
+        now.members.push(holder);
+        assert!(matches!(replaced(&peers, 1, &now, &new), Err(Reply::Later(_))));
+
+        peers.links().forget(NodeId(2));
+        assert!(matches!(replaced(&peers, 1, &now, &new), Ok(Some(2))));
     }
 }
