@@ -285,6 +285,7 @@ impl Entering {
         self.controller.eventual_caught_up().await;
         self.catalog.groups_are_here();
         self.place_databases(&member).await?;
+        self.stop_when_founded_by_mistake(&member);
         peers.has_joined.store(true, Ordering::SeqCst);
         Ok(())
     }

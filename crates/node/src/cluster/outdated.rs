@@ -57,8 +57,8 @@ impl Entering {
         let kept_in = self.write_when_possible(|| Ok(volume::move_aside(&self.path)?)).await?;
         tracing::warn!(
             kept_in = %kept_in.display(),
-            "this node's cluster data is an older copy of what the cluster knows; it was moved aside, and the node \
-             rejoins as a new member"
+            "this node's cluster data is outdated, for example an older copy of its directory; it was moved aside, \
+             and the node rejoins as a new member"
         );
         let cluster = FormerCluster { id: cluster.id, addresses: standing.addresses };
         self.write_when_possible(|| cluster.write(&self.path, REJOIN)).await?;

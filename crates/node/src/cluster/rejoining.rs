@@ -5,18 +5,27 @@
 
 use std::io::Read as _;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
 use mnemon_cluster::FormerPeer;
 use mnemon_disc::volume;
 use mnemon_http::api::{Alarm, Severity};
-use mnemon_replica::GroupError;
+use mnemon_replica::{GroupError, RaftReplica};
+use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
 use super::joining::Entering;
+use super::outdated::stop_to_rejoin;
 use super::service::{decode, encode};
 
 /// The file that names the cluster to join. It is ignored once the directory belongs to a member.
 pub(super) const REJOIN: &str = "rejoin";
+/// How often a founder that is still alone checks for former peers.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+const RESTART_FOUNDER: &str = "this node has founded an empty cluster, but another cluster expects a node with its \
+     name at its address; start the node again, and it rejoins that cluster as a new member";
 
 /// A cluster that has a member with this node's name.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +76,43 @@ impl Entering {
         }
         Ok(())
     }
+
+    /// Stops a founder whose former peers reach it too late, if it is still alone and empty. Its next start rejoins
+    /// them. Any other founder keeps running, and raises the [alarm](second_cluster_alarm).
+    pub(super) fn stop_when_founded_by_mistake(&self, main: &RaftReplica) {
+        let (ended, status) = (main.ended(), main.status());
+        let (peers, catalog) = (Arc::downgrade(&self.peers), Arc::downgrade(&self.catalog));
+        let (path, state_sender) = (self.path.clone(), self.state_sender.clone());
+        let check = async move {
+            loop {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                if status.borrow().last_member != 1 {
+                    return;
+                }
+                let former =
+                    peers.upgrade().and_then(|peers| FormerCluster::of(&peers.links().former_peers()));
+                if let Some(former) = former
+                    && catalog.upgrade().is_some_and(|catalog| is_empty(&catalog))
+                {
+                    return stop_to_rejoin(former, path, &state_sender, RESTART_FOUNDER).await;
+                }
+            }
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = ended => {}
+                () = check => {}
+            }
+        });
+    }
+}
+
+/// Whether the node has no table other than empty databases. A write that races with this check is not destroyed,
+/// because the node's files are only moved aside.
+fn is_empty(catalog: &Catalog) -> bool {
+    catalog.remote_tables().is_empty()
+        && catalog.everything_partitioned().is_empty()
+        && catalog.tables().iter().all(|table| table.is_database() && table.size() == 0)
 }
 
 /// The alarm of a member that another cluster also takes for its own.
