@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::acceptor;
 use crate::error::ClusterError;
+use crate::former_peers::FormerPeers;
 use crate::frame::{Kind, MAX_BODY_BYTES};
 use crate::handler::{Class, Handler};
 use crate::handshake;
@@ -50,6 +51,8 @@ pub(crate) struct Owner {
     pub(crate) local: Arc<Local>,
     listener: Mutex<Option<TcpListener>>,
     address: SocketAddr,
+    /// Whether the port was configured, as opposed to chosen by the system.
+    pub(crate) has_fixed_port: bool,
 }
 
 impl Links {
@@ -78,7 +81,7 @@ impl Links {
         let bound = BoundListener::bind(listen).map_err(refused)?;
         let (listener, address) = (bound.register().map_err(refused)?, bound.local_addr());
         let local = Local {
-            node,
+            node: Mutex::new(node),
             name,
             secret,
             tls: Tls::new()?,
@@ -92,8 +95,10 @@ impl Links {
             answers: Mutex::new(JoinSet::new()),
             acceptor: Mutex::new(None),
             link_log: LinkLog::default(),
+            former_peers: FormerPeers::default(),
         };
-        Ok(Self(Arc::new(Owner { local: Arc::new(local), listener: Mutex::new(Some(listener)), address })))
+        let (local, listener) = (Arc::new(local), Mutex::new(Some(listener)));
+        Ok(Self(Arc::new(Owner { local, listener, address, has_fixed_port: listen.port() != 0 })))
     }
 
     /// Starts accepting connections and passes inbound messages and requests to `handler`.
@@ -133,11 +138,21 @@ impl Links {
         self.0.local.shared_state.join(NodeId(cluster));
     }
 
+    /// Gives this node another ID and closes its inbound connections, so that the node with the old ID counts as
+    /// stopped. Call it before any node is [known](Links::know).
+    pub fn change_node(&self, node: NodeId) {
+        let local = &self.0.local;
+        // Change the ID first; see `acceptor::admit`.
+        *local.node.lock() = node;
+        let incoming = std::mem::take(&mut *local.incoming.lock());
+        drop(incoming);
+    }
+
     /// Sets the address (host and port) at which `node` is dialled. The host is resolved on each attempt.
     /// This replaces any previous address but does not close an open connection.
     pub fn know(&self, node: NodeId, address: &str) {
         let local = &self.0.local;
-        if node == local.node {
+        if node == local.node() {
             return;
         }
         let mut known = local.known.write();
@@ -268,7 +283,7 @@ impl Links {
 impl std::fmt::Debug for Links {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Links")
-            .field("node", &self.0.local.node)
+            .field("node", &self.0.local.node())
             .field("address", &self.0.address)
             .finish_non_exhaustive()
     }

@@ -9,6 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::former_peers::FormerPeers;
 use crate::handler::{Class, Handler};
 use crate::hello::RUN_BYTES;
 use crate::identity::NodeId;
@@ -22,7 +23,7 @@ use crate::tls::Tls;
 pub(crate) const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) struct Local {
-    pub(crate) node: NodeId,
+    pub(crate) node: Mutex<NodeId>,
     pub(crate) name: String,
     pub(crate) secret: Option<Secret>,
     pub(crate) tls: Tls,
@@ -41,6 +42,7 @@ pub(crate) struct Local {
     pub(crate) answers: Mutex<JoinSet<()>>,
     pub(crate) acceptor: Mutex<Option<Task>>,
     pub(crate) link_log: LinkLog,
+    pub(crate) former_peers: FormerPeers,
 }
 
 /// A node that can be dialled.
@@ -78,6 +80,10 @@ impl Known {
 pub(crate) struct Task(JoinHandle<()>);
 
 impl Local {
+    pub(crate) fn node(&self) -> NodeId {
+        *self.node.lock()
+    }
+
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) -> Task {
         Task(self.runtime.spawn(work))
     }

@@ -19,6 +19,12 @@ pub enum GroupError {
          out of the data directory, so that the node rejoins as a new member"
     )]
     Damaged(String),
+    /// The directory lacks entries that the member has acknowledged or proposed.
+    #[error(
+        "this replica's directory is an older copy, which lacks writes that it has acknowledged; the replica \
+         must rejoin as a new member"
+    )]
+    Outdated,
     /// A snapshot transfer was abandoned in favor of another snapshot. The replica is unaffected.
     #[error("the snapshot transfer was superseded by another snapshot")]
     SnapshotSuperseded,
@@ -37,6 +43,16 @@ pub enum GroupError {
 }
 
 impl GroupError {
+    /// Whether the replica's files are damaged, so that opening them again cannot succeed.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Damaged(_) | Self::Store(StoreError::Encoding(_)) => true,
+            Self::Disc(cause) => cause.is_damage(),
+            _ => false,
+        }
+    }
+
     /// Whether a write failed because the disk is full. It can be repeated once there is space.
     #[must_use]
     pub fn is_disc_full(&self) -> bool {

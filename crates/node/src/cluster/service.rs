@@ -17,10 +17,11 @@ use super::copies::Copies;
 use super::eventual::{self, PartitionRequest};
 use super::forwarding;
 use super::group_links::{GroupCopy, MAIN};
-use super::membership::{admit, admit_to_group, remove};
+use super::membership::{admit, admit_to_group, remove, remove_node};
 use super::peers::Peers;
 use super::probe::ReplicaState;
 use super::questions::answer_question;
+use super::standing::{self, Standing};
 use super::subscribers::{self, Report};
 use super::survey::Holding;
 
@@ -89,6 +90,10 @@ pub(super) enum Request {
     Survey { group: u32 },
     /// Record the sender's pub/sub subscriber counts.
     Subscribers(Report),
+    /// Report what the receiver knows about the sender, which is about to resume its membership.
+    Standing,
+    /// Remove the sender's member from a disk group, because its replica is unusable.
+    RemoveSender { group: u32 },
 }
 
 impl Request {
@@ -98,6 +103,7 @@ impl Request {
             Self::JoinGroup { group, .. }
             | Self::Part { group, .. }
             | Self::Remove { group, .. }
+            | Self::RemoveSender { group }
             | Self::Retire { group }
             | Self::CatchUp { group }
             | Self::IsMember { group, .. }
@@ -141,6 +147,8 @@ pub(super) enum Reply {
     Holding(Option<Holding>),
     /// The node is a member of the cluster, whose stores hash keys with `seed`.
     Admitted { cluster: u128, number: u64, members: Vec<Member>, seed: [u64; 4] },
+    /// The reply to [`Request::Standing`].
+    Standing(Standing),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -196,6 +204,7 @@ impl Handler for Service {
             encode(&match request {
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
                 Some(Request::Meet) => Reply::Member,
+                Some(Request::Standing) => standing::describe(&main, &catalog, from.node).await,
                 Some(Request::Here(address)) => receive_address(&peers, &from, address),
                 Some(Request::Leaving) => {
                     peers.leaving.add(from.node);
@@ -273,6 +282,7 @@ async fn handle_group_request(catalog: &Catalog, copy: GroupCopy, request: Reque
             remove(&copy, number).await
         }
         Request::IsMember { .. } => Reply::Member,
+        Request::RemoveSender { .. } => remove_node(&copy, from.node).await,
         Request::Retire { group } => {
             catalog.leave_group(group, true);
             // Requests still in flight after the timeout fail with an unknown outcome.

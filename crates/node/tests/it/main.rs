@@ -8,6 +8,7 @@ mod damage;
 mod disc_only;
 mod disc_only_backups;
 mod held;
+mod identity;
 mod killing;
 #[cfg(not(all(target_os = "macos", target_arch = "aarch64")))]
 mod killing_cluster;
