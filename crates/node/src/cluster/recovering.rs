@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_cluster::{NodeId, Reachability};
 use mnemon_http::api::{Failure, Recovery, Survivor};
 use mnemon_replica::{LogSummary, Member, RaftReplica, Status, Survivors};
 use mnemon_store::Replica as _;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::ClusterStatus;
 use super::group_links::MAIN;
@@ -58,8 +58,7 @@ impl ClusterStatus {
             return Err(refused("OTHERNODE", message));
         }
         let is_alone = member.status().borrow().voters == [member.membership().member];
-        let agreed = timeout(QUORUM_TIMEOUT, member.read()).await;
-        if !is_alone && matches!(agreed, Ok(Ok(()))) {
+        if !is_alone && self.has_quorum(&member).await {
             let message = "recovery is not needed, because the cluster still has a quorum. If nodes have just \
                  failed, retry in a few seconds. To remove a lost node, use `mnemon ctl forget`";
             return Err(refused("HASQUORUM", message));
@@ -86,14 +85,29 @@ impl ClusterStatus {
         Err(refused("NOQUORUM", "recovery has not finished: there is no leader yet; retry shortly"))
     }
 
+    /// Whether a quorum is still running. A leader serves reads until its lease ends, so one read proves nothing.
+    async fn has_quorum(&self, main: &RaftReplica) -> bool {
+        let can_read = async || matches!(timeout(QUORUM_TIMEOUT, main.read()).await, Ok(Ok(())));
+        if !can_read().await {
+            return false;
+        }
+        sleep(Duration::from_millis(self.controller.timing.election_ms())).await;
+        can_read().await
+    }
+
     async fn choose_survivors(&self, main: &RaftReplica) -> Result<Survivors, Failure> {
         let known = main.status().borrow().members.clone();
         let holdings = self.controller.survey(MAIN, &known).await;
+        // Not `can_reach`, which trusts reports that are not updated without a quorum.
+        let is_connected = |node| {
+            node == self.peers.own()
+                || self.peers.links().reachability_of(node) == Some(Reachability::Connected)
+        };
         let mut survivors = Vec::new();
         for (member, holding) in known.into_iter().zip(holdings) {
             match holding {
                 Some(holding) => survivors.push((member, holding)),
-                None if self.peers.can_reach(NodeId(member.node)) => {
+                None if is_connected(NodeId(member.node)) => {
                     let message = format!(
                         "node {} is connected but does not report its log; retry, or stop that node to recover \
                          without it",
