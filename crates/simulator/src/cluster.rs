@@ -239,7 +239,9 @@ impl Cluster {
         self.nodes[node].is_member.set(false);
         self.nodes[node].has_joined.set(false);
         let members = self.members();
-        self.tables.iter().for_each(|table| table.note_lost_disk(node, members.len()));
+        let leaving: Vec<_> =
+            members.iter().copied().filter(|other| self.nodes[*other].may_leave.get()).collect();
+        self.tables.iter().for_each(|table| table.note_lost_disk(node, members.len(), &leaving));
     }
 
     /// Starts a node that joins through all members.
@@ -282,9 +284,11 @@ impl Cluster {
             node.machine.disk.wipe();
         } else if has_failed && !is_disk_full {
             Invariant::NoCrashes.violated(None, format!("{name} exited: {exit:?}"));
-        } else if node.has_joined.get() {
+        } else {
             let members = self.members().len();
-            self.tables.iter().for_each(|table| table.note_lost_memory(index, exit, &self.calm, members));
+            // A node accepts writes to eventual tables before the monitor has seen that it joined.
+            let affected = self.tables.iter().filter(|table| node.has_joined.get() || table.is_eventual());
+            affected.for_each(|table| table.note_lost_memory(index, exit, &self.calm, members));
         }
         if has_failed {
             node.restart_at_ms.set(timeline::now().ms + RESTART_AFTER_MS);

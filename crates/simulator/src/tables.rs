@@ -200,8 +200,15 @@ impl Table {
     }
 
     /// Records that a machine is lost with its disk, and that `members` remain.
-    pub(crate) fn note_lost_disk(&self, machine: usize, members: usize) {
-        let is_last = |of: &Placement| of.may_use(machine) && of.replicas(members + 1) <= 1;
+    pub(crate) fn note_lost_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
+        // A node that is leaving may have given up its replica already.
+        let is_last = |of: &Placement| {
+            let given_up = match &of.copies {
+                Copies::Named(named) => leaving.iter().filter(|node| named.contains(node)).count(),
+                _ => 0,
+            };
+            of.may_use(machine) && of.replicas(members + 1) <= 1 + given_up
+        };
         let is_only_there = |of: &Placement| {
             of.copies == Copies::Named(vec![machine])
                 && of.storage == Storage::Disc

@@ -1,6 +1,7 @@
 //! A restarted node is not ready before it has its replicas, however slow the transfer is.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::Invariant;
 use crate::client::http;
@@ -28,6 +29,8 @@ pub(crate) async fn check(cluster: &Rc<Cluster>, node: usize) {
                 && table.is_served_by(node)
                 && table.turn.try_lock().is_ok()
                 && cluster.calm.outages.is_over()
+                // With a slow disk, the node may miss the deadline for its own report.
+                && state.machine.disk.state.latency_ms.load(Relaxed) == 0
                 && cluster.is_ready(node)
         }
         _ => false,

@@ -113,6 +113,37 @@ pub(super) async fn recover(cluster: &Cluster, via: usize) -> Done {
     if lost.len() >= 4 {
         survivors.extend(lost.pop_if(|node| !cluster.nodes[*node].may_leave.get()));
     }
+    expect_only(cluster, &survivors);
+    // Recovery removes a survivor that a fault hides from it.
+    let was_calm = cluster.calm.is_calm();
+    survivors[1..].iter().for_each(|node| cluster.nodes[*node].may_leave.set(true));
+    cluster.calm.outages.begin();
+    lost.iter().for_each(|node| cluster.destroy(*node));
+    let faults = cluster.calm.faults();
+    let keep = json!({"keep": machine::name(via)});
+    // The survivors have a quorum if an earlier request has succeeded, or if they are most of the voters. New
+    // nodes then replace any lost members by name.
+    while post(cluster, via, "/api/v1/recover", &keep).await.is_err_and(|failure| failure.code != "HASQUORUM")
+    {
+        sleep(RETRY_AFTER).await;
+    }
+    if let [_, second] = survivors[..] {
+        if was_calm && cluster.calm.faults() == faults {
+            cluster.nodes[second].may_leave.set(false);
+        } else {
+            expect_only(cluster, &[via]);
+        }
+    }
+    cluster.calm.outages.end();
+    for node in lost {
+        cluster.join(node);
+        until_ready(cluster, node).await;
+    }
+    Ok(())
+}
+
+/// Records that only these machines survive. Recovery runs on the first.
+fn expect_only(cluster: &Cluster, survivors: &[usize]) {
     // A strong disk table stays usable if a survivor has a replica, but that replica may lag.
     let survives = |of: &Placement| {
         let has_survivor = match &of.copies {
@@ -127,23 +158,8 @@ pub(super) async fn recover(cluster: &Cluster, via: usize) -> Done {
     for table in &cluster.tables {
         if table.placements.borrow().iter().all(survives) && table.turn.try_lock().is_ok() {
             table.distrust(timeline::now());
-        } else if table.home() != Some(via) {
+        } else if table.home() != survivors.first().copied() {
             table.abandon(timeline::now());
         }
     }
-    cluster.calm.outages.begin();
-    lost.iter().for_each(|node| cluster.destroy(*node));
-    let keep = json!({"keep": machine::name(via)});
-    // The survivors have a quorum if an earlier request has succeeded, or if they are most of the voters. New
-    // nodes then replace any lost members by name.
-    while post(cluster, via, "/api/v1/recover", &keep).await.is_err_and(|failure| failure.code != "HASQUORUM")
-    {
-        sleep(RETRY_AFTER).await;
-    }
-    cluster.calm.outages.end();
-    for node in lost {
-        cluster.join(node);
-        until_ready(cluster, node).await;
-    }
-    Ok(())
 }
