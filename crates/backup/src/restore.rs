@@ -1,14 +1,13 @@
 //! Restores a backup: the whole file is verified first, then the tables are filled one by one.
 //!
 //! Invariant: nothing is changed until every byte of the file is verified and every record is known to fit
-//! its destination table. A created or recreated table is filled separately and swapped in atomically. An
-//! existing table that is kept is filled in place and rejects writes in the meantime (see
-//! `mnemon_table::BulkLoad`).
+//! its destination table. A created or recreated table is filled separately and swapped in atomically, and so are
+//! the partitions of an existing table that is cleared. Other tables, including eventual and new partitioned ones,
+//! are filled in place (see `mnemon_table::BulkLoad`).
 
-use std::collections::BTreeMap;
-use std::fmt;
+mod plan;
+
 use std::io::Read;
-use std::str::FromStr;
 
 use mnemon_store::Row;
 use mnemon_table::schema::{Schema, Storage};
@@ -20,87 +19,8 @@ use crate::entry::check_row;
 use crate::error::BackupError;
 use crate::format::BackedTable;
 use crate::reader::{BackupReader, Part, RowBlock};
-
-/// How a table is restored, as in `mnesia:restore`. Every mode except `skip` creates a missing table.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum Mode {
-    /// Replaces the rows with those of the backup. The schema, handles and subscriptions are kept.
-    #[default]
-    Clear,
-    /// Keeps existing rows unless the backup has the same key. A bag keeps its records and gains those of the backup.
-    Keep,
-    /// Recreates the table with the schema and rows of the backup, which invalidates handles and
-    /// subscriptions. For `db0`…`db15`, partitioned and eventual tables, and tables on other nodes, this acts
-    /// as `clear`.
-    Recreate,
-    /// Leaves the table unchanged.
-    Skip,
-}
-
-impl Mode {
-    const NAMES: [(Self, &'static str); 4] =
-        [(Self::Clear, "clear"), (Self::Keep, "keep"), (Self::Recreate, "recreate"), (Self::Skip, "skip")];
-}
-
-impl fmt::Display for Mode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(Self::NAMES.iter().find(|(mode, _)| mode == self).map_or("clear", |(_, name)| name))
-    }
-}
-
-impl FromStr for Mode {
-    type Err = BackupError;
-
-    /// # Errors
-    /// `Unsupported` for any word that `Display` does not produce.
-    fn from_str(text: &str) -> Result<Self, BackupError> {
-        let found = Self::NAMES.iter().find(|(_, name)| *name == text).map(|(mode, _)| *mode);
-        found.ok_or_else(|| {
-            BackupError::Unsupported(format!(
-                "unknown restore mode {text:?}; use clear, keep, recreate or skip"
-            ))
-        })
-    }
-}
-
-/// The restore mode of each table.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(default)]
-pub struct RestorePlan {
-    /// The mode of tables that are not listed in `tables`.
-    pub default: Mode,
-    /// The modes of individual tables.
-    pub tables: BTreeMap<String, Mode>,
-}
-
-impl RestorePlan {
-    /// Restores all tables with this mode.
-    #[must_use]
-    pub fn all(mode: Mode) -> Self {
-        Self { default: mode, tables: BTreeMap::new() }
-    }
-
-    /// Restores these tables with this mode, and skips the rest.
-    #[must_use]
-    pub fn only(tables: impl IntoIterator<Item = impl Into<String>>, mode: Mode) -> Self {
-        let tables = tables.into_iter().map(|name| (name.into(), mode)).collect();
-        Self { default: Mode::Skip, tables }
-    }
-
-    /// Overrides the mode of one table.
-    #[must_use]
-    pub fn with(mut self, table: impl Into<String>, mode: Mode) -> Self {
-        self.tables.insert(table.into(), mode);
-        self
-    }
-
-    fn mode_of(&self, table: &str) -> Mode {
-        self.tables.get(table).copied().unwrap_or(self.default)
-    }
-}
+use plan::Partitions;
+pub use plan::{Mode, RestorePlan};
 
 /// The result of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,7 +42,7 @@ pub struct RestoredTable {
     pub mode: Mode,
     /// Whether the restore created the table.
     pub made: bool,
-    /// The number of rows in the backup, including expired ones.
+    /// The number of rows taken from the backup, including expired ones.
     pub rows: u64,
 }
 
@@ -185,6 +105,7 @@ pub(crate) async fn restore_noting<R: Read + Send>(
 ) -> Result<Restored, BackupError> {
     let reader = open()?;
     let names = reader.header().meta.tables.clone();
+    let (plan, partitions) = &plan.resolve_partitions(catalog, &names)?;
     for name in names {
         // Records are verified against the current schema, which other nodes may have changed.
         if plan.mode_of(&name) != Mode::Skip
@@ -201,8 +122,17 @@ pub(crate) async fn restore_noting<R: Read + Send>(
         return Err(BackupError::Unsupported(cause.to_owned()));
     }
     let restored = Restored::default();
-    let mut run =
-        Run { catalog, epoch, reader, plan, progress, notes, restored, is_filling_elsewhere: false };
+    let mut run = Run {
+        catalog,
+        epoch,
+        reader,
+        plan,
+        partitions,
+        progress,
+        notes,
+        restored,
+        is_filling_elsewhere: false,
+    };
     loop {
         match run.next_table().await {
             Ok(true) => {}
@@ -350,6 +280,7 @@ struct Run<'r, R> {
     epoch: u64,
     reader: BackupReader<R>,
     plan: &'r RestorePlan,
+    partitions: &'r Partitions,
     progress: &'r Progress,
     notes: &'r dyn RestoreJournal,
     restored: Restored,
@@ -407,6 +338,18 @@ impl<R: Read> Run<'_, R> {
         action: &Action,
         clear: bool,
     ) -> Result<u64, BackupError> {
+        if let Action::InPlace { schema, clear: true } = action
+            && !self.partitions.contains_key(table.name())
+            && let Some(replacement) = self.catalog.replace_rows(schema).await?
+        {
+            let mut count = 0;
+            while let Some(rows) = self.next_rows(table, action, count)? {
+                count += rows.len() as u64;
+                replacement.put(rows).await?;
+            }
+            replacement.finish().await?;
+            return Ok(count);
+        }
         let mut bulk_load = self.catalog.bulk_load_in_place(table.name()).await?;
         let has_attributes = |schema: &Schema| bulk_load.table().schema().attributes() == schema.attributes();
         let is_as_checked = matches!(action, Action::InPlace { schema, .. } if has_attributes(schema));
@@ -423,6 +366,7 @@ impl<R: Read> Run<'_, R> {
         let notes: &dyn RestoreJournal = if is_own { self.notes } else { &NoJournal };
         notes.begin(self.reader.header().id, table.name(), self.plan.mode_of(table.name()))?;
         self.is_filling_elsewhere = bulk_load.is_elsewhere();
+        bulk_load.select_partitions(self.partitions.get(table.name()).map_or(&[], Vec::as_slice)).await?;
         if clear {
             bulk_load.clear().await?;
         }
@@ -440,24 +384,32 @@ impl<R: Read> Run<'_, R> {
         table: &BackedTable,
         action: &Action,
     ) -> Result<u64, BackupError> {
-        let (mut count, mut rows) = (0, Vec::new());
-        loop {
-            match self.reader.next_part()? {
-                Some(Part::Rows(block)) => {
-                    rows.clear();
-                    for row in block.rows() {
-                        let row = row?;
-                        // Check again, because the file may have been overwritten since it was verified.
-                        check_against(table, action, &block, &row)?;
-                        rows.push(row);
-                    }
-                    bulk_load.put(&rows).await?;
-                    count += rows.len() as u64;
-                    self.progress.note(count, self.reader.offset());
-                }
-                Some(Part::TableEnd { rows }) => return Ok(rows),
-                _ => return Err(self.reader.incomplete_table_error()),
+        let mut count = 0;
+        while let Some(mut rows) = self.next_rows(table, action, count)? {
+            rows.retain(|row| bulk_load.selects(row));
+            bulk_load.put(&rows).await?;
+            count += rows.len() as u64;
+        }
+        Ok(count)
+    }
+
+    /// Reports that `done` rows of the current table are loaded, and returns its next rows, if there are any.
+    fn next_rows(
+        &mut self,
+        table: &BackedTable,
+        action: &Action,
+        done: u64,
+    ) -> Result<Option<Vec<Row>>, BackupError> {
+        self.progress.note(done, self.reader.offset());
+        match self.reader.next_part()? {
+            Some(Part::Rows(block)) => {
+                let rows = block.rows().collect::<Result<Vec<_>, _>>()?;
+                // Check again, because the file may have been overwritten since it was verified.
+                rows.iter().try_for_each(|row| check_against(table, action, &block, row))?;
+                Ok(Some(rows))
             }
+            Some(Part::TableEnd { .. }) => Ok(None),
+            _ => Err(self.reader.incomplete_table_error()),
         }
     }
 }

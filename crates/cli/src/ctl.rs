@@ -3,6 +3,7 @@
 mod alarms;
 mod audit;
 mod backup;
+mod changes;
 mod cluster;
 mod import;
 mod leaving;
@@ -18,8 +19,8 @@ mod tree;
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{
-    Audit, BackupStatus, Cancelled, Change, Changes, Client, Clients, ClusterTables, Disc, LetGo, Nodes,
-    Placement, Splits, Status, Table, TableSummary, Tree,
+    Audit, BackupStatus, Cancelled, Client, Clients, ClusterTables, Disc, LetGo, Nodes, Placement, Splits,
+    Status, Table, TableSummary, Tree,
 };
 use serde::Serialize;
 
@@ -87,8 +88,14 @@ enum CtlCommand {
         #[command(flatten)]
         options: Options,
     },
-    /// Lists table changes in progress: index builds, transformations, and moves between RAM and disk.
-    Changes(Options),
+    /// Lists the cluster's jobs and this node's table changes: moves, index builds and transformations.
+    Changes {
+        /// Shows their progress until all have ended, successfully or not.
+        #[arg(long)]
+        follow: bool,
+        #[command(flatten)]
+        options: Options,
+    },
     /// Cancels a table change in progress and restores the table's previous state.
     Cancel {
         /// The table.
@@ -173,10 +180,8 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             let found: Table = target.read(&format!("/api/v1/tables/{}", percent_encode(name)))?;
             show(*output, &found, format_table_details);
         }
-        CtlCommand::Changes(Options { output, target }) => {
-            let changes: Changes = target.read("/api/v1/changes")?;
-            show(*output, &changes.changes, |changes| list_changes(changes));
-        }
+        CtlCommand::Changes { follow: true, options } => changes::follow(options)?,
+        CtlCommand::Changes { follow: false, options } => changes::list(options)?,
         CtlCommand::Cancel { name, options: Options { output, target } } => {
             let path = format!("/api/v1/tables/{}/cancel-change", percent_encode(name));
             let cancelled: Cancelled = target.decode_response(&target.post(&path, b"{}")?)?;
@@ -325,22 +330,6 @@ fn list_tables(tables: &[TableSummary]) -> String {
     let damaged =
         damaged.map(|(name, cause)| crate::output::printable(&format!("DAMAGED {name}: {cause}")) + "\n");
     table(&header, rows) + &damaged.collect::<String>()
-}
-
-fn list_changes(changes: &[Change]) -> String {
-    let header = ["table", "what", "phase", "rows done", "of", "since", "cancelled"];
-    let rows = changes.iter().map(|change| {
-        vec![
-            change.table.clone(),
-            change.what.clone(),
-            change.phase.clone(),
-            change.done.to_string(),
-            change.total.to_string(),
-            human_seconds(change.age_s),
-            if change.cancelled { "yes" } else { "no" }.to_owned(),
-        ]
-    });
-    table(&header, rows)
 }
 
 fn cancel_message(cancelled: &Cancelled) -> &'static str {

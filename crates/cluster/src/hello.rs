@@ -16,7 +16,7 @@ use crate::identity::NodeId;
 use crate::secret::Proof;
 
 /// The oldest and newest protocol versions that this node supports.
-pub(crate) const VERSIONS: (u16, u16) = (4, 4);
+pub(crate) const VERSIONS: (u16, u16) = (5, 5);
 
 /// The maximum length of a handshake message.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 1024;

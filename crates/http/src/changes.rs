@@ -64,6 +64,9 @@ pub(crate) fn shown(catalog: &Catalog) -> Vec<api::Change> {
         total: change.total,
         age_s: change.age_ms / 1_000,
         cancelled: change.is_cancelled,
+        job: change.job,
+        node: change.node,
+        last_error: change.last_error,
     };
     catalog.changes().into_iter().map(show).collect()
 }

@@ -56,7 +56,11 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
     write_table_metrics(&node.catalog().tables_here(), &mut text);
     write_damage_metrics(node.catalog(), &mut text);
     let help = "Running or queued table changes: index builds, transforms, and moves between RAM and disk.";
-    text.single("mnemon_table_changes", Kind::Gauge, help, node.catalog().changes().len());
+    // Every node lists all jobs, but counts only its own.
+    let changes = node.catalog().changes();
+    let own =
+        changes.iter().filter(|change| change.job.is_none() || change.node.as_deref() == Some(node.name()));
+    text.single("mnemon_table_changes", Kind::Gauge, help, own.count());
     if let Some(facts) = node.disc() {
         data_directory::write_disc_metrics(&facts, &mut text);
     }

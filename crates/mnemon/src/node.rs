@@ -270,8 +270,8 @@ impl Node {
         self.0.catalog.add_table_index(table, attribute).await
     }
 
-    /// Returns the table changes that are running or queued on this node, with their progress. A change of a
-    /// remote table runs on a node that has a replica.
+    /// Returns the table changes that are running or queued on this node, and the jobs of the whole cluster,
+    /// with their progress.
     #[must_use]
     pub fn changes(&self) -> Vec<TableChange> {
         self.0.catalog.changes()
@@ -319,13 +319,12 @@ impl Node {
         self.0.catalog.change_table_bounds(table, max_entries, max_bytes).await
     }
 
-    /// Replicates a local table, with all its records, to the nodes of `placement`. During the move, reads
-    /// continue and writes wait. Writes fail with [`Error::Transforming`] after ten seconds, or after the
-    /// node's `quorum_wait` if that is longer. Handles and subscriptions remain valid, but subscribers may
-    /// receive `Lagged`.
+    /// Replicates a local table, with all its records, to the nodes of `placement`. Reads and writes continue
+    /// while the records are copied, and wait briefly at the switch. Handles and subscriptions remain valid, but
+    /// subscribers may receive `Lagged`.
     ///
     /// This call also moves a replicated table to other nodes, and merges the partitions of a partitioned
-    /// table. Neither needs a replica on this node.
+    /// table. Neither needs a replica on this node, and another node finishes the change if this one fails.
     ///
     /// # Errors
     /// [`Error::Occupied`] if another node has a table with this name, or has keys in the database with this
@@ -338,12 +337,13 @@ impl Node {
 
     /// Splits a table and its records into `partitions` partitions with `copies` replicas each, while it
     /// stays readable and writable. Handles remain valid, and subscribers receive `Lagged`. The restrictions
-    /// of [a partitioned table](crate::TableBuilder::partitioned) apply afterwards.
+    /// of [a partitioned table](crate::TableBuilder::partitioned) apply afterwards. For a table that is already
+    /// partitioned, this changes the number of partitions or replicas.
     ///
     /// # Errors
     /// [`Error::BadSchema`] if `copies` exceeds the number of nodes; [`Error::Unsupported`] if the table is
-    /// already partitioned or the node is not in a cluster; [`Error::NoQuorum`], in which case the table is
-    /// unchanged.
+    /// eventual or the node is not in a cluster; [`Error::NoQuorum`], in which case the table is unchanged;
+    /// [`Error::OutcomeUnknown`] if the change continues in the background (see [`changes`](Self::changes)).
     pub async fn partition_table(&self, table: &str, partitions: u32, copies: u16) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
         self.0.catalog.partition_table(table, partitions, copies, None).await

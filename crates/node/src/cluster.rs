@@ -195,6 +195,7 @@ impl Cluster {
             catalog.groups_are_here();
             return Ok(None);
         };
+        catalog.hold_empty_databases();
         let directory = open_directory(path.clone()).await?;
         let node = NodeId(directory.node());
         let secret = secrets::from_settings(&settings);

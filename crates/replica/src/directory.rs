@@ -63,6 +63,7 @@ impl SnapshotMeta {
         bytes.extend(encode(&(registries, &self.machine.guards))?);
         bytes.extend(encode(&self.machine.recent_writes)?);
         bytes.extend(encode(&self.machine.guards.origins)?);
+        bytes.extend(encode(&self.machine.jobs)?);
         Ok(bytes)
     }
 
@@ -91,6 +92,7 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     (registries, machine.guards) = take_or_default(&mut rest)?;
     machine.recent_writes = take_or_default(&mut rest)?;
     machine.guards.origins = take_or_default(&mut rest)?;
+    machine.jobs = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
         placed.in_ram = in_ram.contains(group);
         placed.registry = registries.remove(group).unwrap_or_default();

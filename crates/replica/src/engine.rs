@@ -54,6 +54,8 @@ use announcing::Announcement;
 pub(crate) use driver::Driver;
 use driver::{Runner, fits_in_task};
 use fencing::Fence;
+use full_disc::FullDiscs;
+pub(crate) use full_disc::Refusal;
 use installing::Installing;
 use large_appends::LargeAppends;
 use leader_time::LeaderTime;
@@ -66,7 +68,7 @@ use thrifty::Delayed;
 /// Ticks between attempts to write the log on a full disk.
 const FULL_DISC_TICKS: u64 = 4;
 /// Ticks between checks for a voter change.
-const PROMOTION_TICKS: u64 = 4;
+const PROMOTION_TICKS: u64 = 2;
 
 /// An event that wakes the engine.
 pub(crate) enum Input {
@@ -159,8 +161,7 @@ pub(crate) struct Engine {
     /// before any other work.
     unapplied: VecDeque<raft::eraftpb::Entry>,
     ticks: u64,
-    /// The earliest tick for the next leadership transfer caused by a full disk.
-    next_hand_over: u64,
+    full_discs: FullDiscs,
     /// The earliest tick for retrying a log write after the disk was full.
     next_write: u64,
     /// The tick of the last message from a leader.
@@ -215,7 +216,7 @@ impl Engine {
             postponed: None,
             unapplied: VecDeque::new(),
             ticks: 0,
-            next_hand_over: 0,
+            full_discs: FullDiscs::default(),
             next_write: 0,
             heard: 0,
             peer_activity: PeerActivity::default(),
@@ -269,6 +270,7 @@ impl Engine {
                 self.accept(proposals);
             }
             Frame::Inquiry(inquiry) => self.handle_inquiry(inquiry),
+            Frame::DiscFull(member) => self.handle_disc_full(member),
             Frame::Resend(round) => self.handle_resend(round),
             // Addressed to the member ID that this node had before it restarted.
             Frame::Raft { message, .. } if message.to != self.base.own => {}
@@ -352,6 +354,7 @@ impl Engine {
             return Ok(());
         }
         self.work_on(Runner::Thread)?;
+        self.check_disc_space();
         self.make_snapshot()
     }
 

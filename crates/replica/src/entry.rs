@@ -1,7 +1,10 @@
 //! The contents of a log entry: a batch of proposals and the leader's time.
 
+use mnemon_control::{AttemptId, JobChange};
+use mnemon_disc::log::Purpose;
 use mnemon_store::{
     Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId, TableOp,
+    purpose_of,
 };
 use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
@@ -85,9 +88,34 @@ pub(crate) enum Body<'a> {
     },
     /// A commit that is rejected if its keys may have been written after [`Proposal::made_at`].
     Fill(#[serde(borrow)] Commit<'a>),
+    /// Changes the jobs.
+    Job(JobChange),
+    /// A step of a job, which is rejected if the attempt has ended.
+    JobStep(AttemptId, JobStep),
+}
+
+/// A step of a job in the main group. Only append variants.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum JobStep {
+    /// Like [`Body::Table`].
+    Reserve(NewTable),
+    /// Like [`Body::GroupAsOf`].
+    MoveGroup { change: GroupChange, as_of: u64 },
 }
 
 impl Body<'_> {
+    /// Whether this adds or deletes data. Entries that only keep the cluster running have the highest priority.
+    pub(crate) fn purpose(&self) -> Purpose {
+        match self {
+            Self::Commit(commit) if commit.ops.iter().all(|op| op.op.is_read()) => Purpose::Delete,
+            Self::Commit(commit) => purpose_of(commit.ops.iter().map(|op| &op.op).filter(|op| !op.is_read())),
+            Self::Fill(_) | Self::Table(_) | Self::JobStep(..) | Self::Job(JobChange::Submit(..)) => {
+                Purpose::Write
+            }
+            _ => Purpose::Clear,
+        }
+    }
+
     /// Whether this undoes an earlier step. Such a proposal is accepted even when the disk is full, because
     /// its author does not retry.
     pub(crate) fn is_rollback(&self) -> bool {

@@ -12,8 +12,9 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
-use mnemon_disc::log::{Content, Opened};
+use mnemon_disc::log::{Content, Opened, Purpose, Reservation};
 use mnemon_disc::time::MonotonicClock;
 use mnemon_disc::{DataDirectory, DiscError, Durability, Log, LogConfig, Position, StreamId, Synced};
 use raft::eraftpb::Entry;
@@ -30,6 +31,9 @@ const STREAM: StreamId = match StreamId::new(2) {
     Some(stream) => stream,
     None => StreamId::LOCAL,
 };
+
+/// The disk space that is kept for writing the snapshot of nearly empty tables.
+const SNAPSHOT_RESERVE_BYTES: u64 = 256 << 10;
 
 /// The on-disk form of a record.
 #[derive(Serialize, Deserialize)]
@@ -71,8 +75,6 @@ pub(crate) struct Journal {
     syncs: VecDeque<Synced>,
     /// Bytes written since the last snapshot started.
     written: u64,
-    /// Whether the current wait for disk space has been logged.
-    pub(crate) has_warned_of_no_space: bool,
 }
 
 /// The position at which the log continues after a snapshot.
@@ -91,7 +93,6 @@ impl Journal {
             unsynced: VecDeque::new(),
             syncs: VecDeque::new(),
             written: 0,
-            has_warned_of_no_space: false,
         }
     }
 
@@ -104,7 +105,7 @@ impl Journal {
     /// # Errors
     /// `Disc`, or `Store` for unreadable records.
     pub(crate) fn open(
-        directory: DataDirectory,
+        mut directory: DataDirectory,
         snapshot: &SnapshotMeta,
         config: LogConfig,
         monotonic_clock: Box<dyn MonotonicClock>,
@@ -124,6 +125,7 @@ impl Journal {
             }
             Ok::<_, GroupError>(())
         })?;
+        directory.keep_reserve(SNAPSHOT_RESERVE_BYTES);
         found.entries.retain(|entry| entry.index > snapshot.index);
         let bytes = encode(&LogRecord { age: snapshot.age, hard: found.hard, entries: Vec::new() })?;
         let start = Unwritten { number: 0, term: found.hard.term, is_awaited: true, bytes };
@@ -136,7 +138,6 @@ impl Journal {
             unwritten: VecDeque::from([start]),
             unsynced: VecDeque::new(),
             written: 0,
-            has_warned_of_no_space: false,
         };
         Ok((journal, opened, found))
     }
@@ -183,7 +184,7 @@ impl Journal {
     pub(crate) fn write(&mut self) -> Result<(), GroupError> {
         let Some(log) = &self.log else { return Ok(()) };
         while let Some(record) = self.unwritten.front() {
-            let room = match log.try_reserve(record.bytes.len()) {
+            let room = match reserve(log, record.bytes.len()) {
                 Ok(room) => room,
                 Err(DiscError::Busy { .. } | DiscError::Full { .. }) => return Ok(()),
                 Err(cause) => return Err(cause.into()),
@@ -212,6 +213,14 @@ impl Journal {
     /// The cause, if the log is full or nearly full and cannot grow.
     pub(crate) fn allocation_failure(&self) -> Option<String> {
         self.log.as_ref()?.status().no_space
+    }
+
+    /// Whether the log has more space than it keeps for clearing tables.
+    pub(crate) fn has_space_for_deletes(&self) -> bool {
+        let is_full = |log: &Log| {
+            matches!(log.reserve_for(Purpose::Delete, 0, Duration::ZERO), Err(DiscError::Full { .. }))
+        };
+        !self.log.as_ref().is_some_and(is_full)
     }
 
     /// The cause, if records are waiting for disk space.
@@ -255,7 +264,7 @@ impl Journal {
         }
         let bytes = self.encode(hard, entries)?;
         let Some(log) = &self.log else { return Ok(Some(ResumePosition(None))) };
-        let Ok(room) = log.try_reserve(bytes.len()) else { return Ok(None) };
+        let Ok(room) = reserve(log, bytes.len()) else { return Ok(None) };
         let position = log.append(room, STREAM, &bytes, Durability::Commit)?;
         self.syncs.push_back(log.synced(position));
         self.written = 0;
@@ -314,5 +323,14 @@ impl Journal {
             // If there is no space to record the purge, the next snapshot repeats it.
             _ => Ok(()),
         }
+    }
+}
+
+/// Reserves log space without waiting. On a full disk, any record may use the log's reserve, because a member
+/// cannot skip one. `engine/full_disc.rs` limits what is proposed.
+fn reserve(log: &Log, bytes: usize) -> Result<Reservation<'_>, DiscError> {
+    match log.try_reserve(bytes) {
+        Err(DiscError::Full { .. }) => log.reserve_for(Purpose::Clear, bytes, Duration::ZERO),
+        reserved => reserved,
     }
 }

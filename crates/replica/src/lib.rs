@@ -19,6 +19,7 @@ mod engine;
 mod entry;
 mod error;
 mod footprint;
+mod job_log;
 mod journal;
 mod lease;
 mod lease_clock;

@@ -195,10 +195,14 @@ impl Member {
     }
 
     /// Another voter that has recently replied to this leader.
-    pub(crate) fn active_voter(&self) -> Option<u64> {
+    pub(crate) fn active_voter(&self, qualifies: impl Fn(u64) -> bool) -> Option<u64> {
         let (prs, own) = (self.node.raft.prs(), self.node.raft.id);
         let is_present = |number: &u64| prs.get(*number).is_some_and(|progress| progress.recent_active);
-        self.voters.voters.iter().copied().find(|number| *number != own && is_present(number))
+        self.voters
+            .voters
+            .iter()
+            .copied()
+            .find(|number| *number != own && is_present(number) && qualifies(*number))
     }
 
     /// On the leader, the number of entries by which the slowest recently active member lags.

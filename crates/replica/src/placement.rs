@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 
+use mnemon_control::AttemptId;
 use mnemon_store::StoreError;
 use mnemon_store::group::EVENTUAL_GROUP;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::entry::Body;
+use crate::entry::{Body, JobStep};
 use crate::members::Member;
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
@@ -393,18 +394,17 @@ impl RaftReplica {
     /// checked the group's tables.
     ///
     /// # Errors
-    /// As `place_group`; `Cancelled` if any table has been created or reserved since.
+    /// As `place_group`; `Cancelled` if any table has been created or reserved since, or the attempt has ended.
     pub fn place_group_as_of(
         &self,
+        attempt: AttemptId,
         group: u32,
         nodes: Vec<u128>,
         copies: Option<u16>,
         as_of: u64,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_for_group(&Body::GroupAsOf {
-            change: GroupChange::Place { group, nodes, copies },
-            as_of,
-        })
+        let change = GroupChange::Place { group, nodes, copies };
+        self.propose_for_group(&Body::JobStep(attempt, JobStep::MoveGroup { change, as_of }))
     }
 
     fn propose_group_change(

@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 
+use mnemon_control::JobReply;
 use mnemon_store::{Applied, StoreError, TableId};
 use tokio::sync::oneshot;
 
@@ -27,6 +28,7 @@ pub(crate) enum Answer {
     Table(Result<TableId, StoreError>),
     Group(Result<u32, StoreError>),
     Name(Option<(Claim, bool)>),
+    Job(JobReply),
     /// The proposal timed out or its result is unknown.
     Failed(StoreError),
 }

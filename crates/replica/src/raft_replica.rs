@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use mnemon_disc::log::Purpose;
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
 use mnemon_platform::thread::JoinHandle;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Lease, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreError, TableId, TableReplica,
+    SchemaChange, Store, StoreError, TableId, TableReplica, purpose_of,
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -58,16 +59,17 @@ impl Shared {
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
         if !body.is_rollback() {
-            self.check_disc_space()?;
+            self.check_disc_space(|| body.purpose())?;
         }
         self.queue_encoded(made_at, EncodedBody::of(body)?, self.store.monotonic_ms())
     }
 
-    fn check_disc_space(&self) -> Result<(), StoreError> {
+    fn check_disc_space(&self, purpose: impl FnOnce() -> Purpose) -> Result<(), StoreError> {
         if self.is_full.load(Ordering::Relaxed)
-            && let Some(cause) = self.full.lock().clone()
+            && let Some(refusal) = self.refusal.lock().clone()
+            && purpose() <= refusal.up_to
         {
-            return Err(StoreError::DiscFull(cause));
+            return Err(StoreError::DiscFull(refusal.cause));
         }
         Ok(())
     }
@@ -367,7 +369,7 @@ impl RaftReplica {
         self.shared.store.check_epoch(table, given.schema_epoch)?;
         // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
         given.lease.map_or(Ok(()), Lease::check)?;
-        self.shared.check_disc_space()?;
+        self.shared.check_disc_space(|| purpose_of([op]))?;
         let body = EncodedBody::of_op(given.lease.is_some(), time_ms, table, op)?;
         // A slow disk can delay the next tick, so only a RAM group defers the timeout.
         let now_ms = if self.task.get().is_some() { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };

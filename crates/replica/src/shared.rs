@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use mnemon_control::Jobs;
 use mnemon_store::{SchemaWatcher, Store, TableId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::engine::Refusal;
 use crate::entry::Proposer;
 use crate::lease::Lease;
 use crate::members::Status;
@@ -23,10 +25,9 @@ pub(crate) struct Shared {
     pub(crate) readers: Mutex<Vec<Reader>>,
     /// The store's applied index.
     applied: AtomicU64,
-    /// Whether this member is the leader and its disk is full.
+    /// Whether `refusal` is set. Checking this first avoids its lock.
     pub(crate) is_full: AtomicBool,
-    /// The error that the full disk caused, while `is_full` is set.
-    pub(crate) full: Mutex<Option<String>>,
+    pub(crate) refusal: Mutex<Option<Refusal>>,
     /// The error that keeps this member, in any role, from extending its log or installing a snapshot.
     pub(crate) allocation_failure: Mutex<Option<String>>,
     /// Term and index of this member's last log entry.
@@ -54,6 +55,8 @@ pub(crate) struct Shared {
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
     /// An incrementally updated copy of the state machine's names.
     pub(crate) names: watch::Sender<Names>,
+    /// A copy of the state machine's jobs, updated by each entry that changes them.
+    pub(crate) jobs: watch::Sender<Jobs>,
     /// Set when the engine stops, with the cause if it failed.
     pub(crate) closed: watch::Sender<Option<Option<String>>>,
 }
@@ -68,7 +71,7 @@ impl Shared {
             readers: Mutex::default(),
             applied: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
-            full: Mutex::default(),
+            refusal: Mutex::default(),
             allocation_failure: Mutex::default(),
             last: Mutex::default(),
             has_accepted_snapshot: AtomicBool::new(false),
@@ -84,6 +87,7 @@ impl Shared {
             write_locks: Mutex::default(),
             groups: watch::Sender::default(),
             names: watch::Sender::default(),
+            jobs: watch::Sender::default(),
             closed: watch::Sender::default(),
         }
     }
@@ -119,7 +123,7 @@ impl Shared {
 
     /// The store, proposals and watchers that applying an entry updates.
     pub(crate) fn effects<'e>(&'e self, watcher: Option<&'e dyn SchemaWatcher>) -> Effects<'e> {
-        Effects { store: &self.store, own: &self.proposals, watcher, names: &self.names }
+        Effects { store: &self.store, own: &self.proposals, watcher, names: &self.names, jobs: &self.jobs }
     }
 
     /// Publishes the reservations, write locks and groups. Call this before `set_applied`, so that a reader
@@ -147,7 +151,7 @@ impl Shared {
 }
 
 /// Publishes `value` if it has changed.
-fn note<T: Clone + PartialEq>(to: &watch::Sender<T>, value: &T) {
+pub(crate) fn note<T: Clone + PartialEq>(to: &watch::Sender<T>, value: &T) {
     to.send_if_modified(|known| {
         let is_new = known != value;
         if is_new {

@@ -2,10 +2,12 @@
 
 mod commits;
 mod guards;
+mod jobs;
 mod recent_writes;
 
 use std::collections::BTreeMap;
 
+use mnemon_control::Jobs;
 use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
 use mnemon_store::{Applied, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
 use parking_lot::Mutex;
@@ -16,7 +18,7 @@ use tokio::sync::watch;
 use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, Proposer};
 use crate::members::{Member, MemberChange};
 use crate::names::{Claims, Names};
-use crate::placement::Groups;
+use crate::placement::{GroupChange, Groups};
 use crate::proposals::{Answer, Proposals};
 use commits::{PREFETCHED, prefetch};
 use guards::Guards;
@@ -63,6 +65,9 @@ pub(crate) struct StateMachine {
     /// When keys were last written. Snapshots store this after the guards.
     #[serde(skip)]
     pub(crate) recent_writes: RecentWrites,
+    /// Main group only: the jobs. Snapshots store them last.
+    #[serde(skip)]
+    pub(crate) jobs: Jobs,
 }
 
 /// A table that is reserved but not yet open.
@@ -81,6 +86,7 @@ pub(crate) struct Effects<'e> {
     pub(crate) own: &'e Mutex<Proposals>,
     pub(crate) watcher: Option<&'e dyn SchemaWatcher>,
     pub(crate) names: &'e watch::Sender<Names>,
+    pub(crate) jobs: &'e watch::Sender<Jobs>,
 }
 
 impl Effects<'_> {
@@ -262,14 +268,25 @@ impl StateMachine {
                 Answer::Schema(Ok(()))
             }
             Body::Nothing => Answer::Schema(Ok(())),
-            Body::GroupAsOf { as_of, .. } if self.guards.has_table_newer_than(as_of) => {
-                Answer::Group(Err(StoreError::Cancelled))
+            Body::Group(change) => Answer::Group(self.groups.change(change, &self.members)),
+            Body::GroupAsOf { change, as_of } => Answer::Group(self.change_groups(change, as_of)),
+            Body::Job(change) => {
+                let now_ms = self.time_ms;
+                Answer::Job(
+                    self.change_jobs(to, (index, proposal.proposer), |jobs| jobs.apply(change, now_ms))?,
+                )
             }
-            Body::Group(change) | Body::GroupAsOf { change, .. } => {
-                Answer::Group(self.groups.change(change, &self.members))
-            }
+            Body::JobStep(attempt, step) => self.apply_step(to, (index, proposal.proposer), attempt, step),
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
+    }
+
+    /// Changes the placement of groups, unless a table was created after log index `as_of`.
+    fn change_groups(&mut self, change: GroupChange, as_of: u64) -> Result<u32, StoreError> {
+        if self.guards.has_table_newer_than(as_of) {
+            return Err(StoreError::Cancelled);
+        }
+        self.groups.change(change, &self.members)
     }
 
     fn change_schema(
@@ -285,6 +302,7 @@ impl StateMachine {
                 self.reserved.remove(table);
                 self.sealed.remove(table);
                 to.notify_changed(*table);
+                self.change_jobs(to, (index, by), |jobs| jobs.opened(*table))?;
             }
             SchemaChange::Version { table, sealed: true, .. } => {
                 self.sealed.insert(*table, by);
@@ -316,9 +334,11 @@ impl StateMachine {
                 if let Some(watcher) = to.watcher {
                     watcher.table_replaced(to.store, *replaces, *table);
                 }
+                self.change_jobs(to, (index, by), |jobs| jobs.opened(*table))?;
             }
             SchemaChange::Drop { table } => {
-                self.names.retain(|_, named| named != table);
+                let name = self.names.extract_if(.., |_, named| named == table).next();
+                let open_name = name.filter(|_| !self.reserved.contains_key(table));
                 self.sealed.remove(table);
                 self.reshaped_at.remove(table);
                 self.guards.forget(*table);
@@ -328,6 +348,10 @@ impl StateMachine {
                     }
                     _ => to.notify_changed(*table),
                 }
+                self.change_jobs(to, (index, by), |jobs| match open_name {
+                    Some((name, _)) => jobs.dropped(&name),
+                    None => jobs.released(*table),
+                })?;
             }
             _ => {}
         }
@@ -375,7 +399,7 @@ impl StateMachine {
         }
     }
 
-    /// Releases the reservations, write locks and global names of a member that has restarted or was removed.
+    /// Releases the reservations, write locks, global names and jobs of a member that has restarted or was removed.
     fn release_all(&mut self, to: &Effects<'_>, member: u64) -> Result<(), StoreError> {
         let ended: Vec<TableId> = self
             .reserved
@@ -393,7 +417,8 @@ impl StateMachine {
             self.change_schema(to, 0, &SchemaChange::Version { table, version, sealed: false }, by)?;
         }
         self.claims.release_member_names(member, to.names);
-        Ok(())
+        let Some(node) = self.members.get(&member).map(|member| member.name.clone()) else { return Ok(()) };
+        self.change_jobs(to, (0, by), |jobs| jobs.node_lost(&node))
     }
 
     /// Applies a membership change.

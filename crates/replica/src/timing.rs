@@ -36,7 +36,8 @@ impl Timing {
     }
 
     /// The minimum election timeout in milliseconds.
-    pub(crate) fn election_ms(&self) -> u64 {
+    #[must_use]
+    pub fn election_ms(&self) -> u64 {
         self.tick_ms().saturating_mul(self.election_ticks as u64)
     }
 

@@ -263,6 +263,8 @@ enum Sent<'a> {
     Inquiry(Inquiry),
     /// The leader lacks a proposal. The number is the inquiry's round.
     Resend(u64),
+    /// The sender has no disk space for its log.
+    DiscFull,
 }
 
 /// Asks the leader whether it has all of a proposer's proposals up to `number`.
@@ -291,6 +293,7 @@ pub(crate) enum Frame {
     Quiesce { from: u64, to: u64, term: u64, word: Quiesce },
     Inquiry(Inquiry),
     Resend(u64),
+    DiscFull(u64),
 }
 
 /// Encodes a message. Returns `None` for message types that members do not send.
@@ -314,6 +317,10 @@ pub(crate) fn encode_resend(round: u64) -> Result<Vec<u8>, StoreError> {
     encode(&Sent::Resend(round))
 }
 
+pub(crate) fn encode_disc_full() -> Result<Vec<u8>, StoreError> {
+    encode(&Sent::DiscFull)
+}
+
 /// Decodes a frame from member `from`.
 ///
 /// # Errors
@@ -323,6 +330,7 @@ pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError>
         Sent::Proposals(proposals) => Ok(Frame::Proposals(proposals.into_owned())),
         Sent::Quiesce(to, term, word) => Ok(Frame::Quiesce { from, to, term, word }),
         Sent::Inquiry(inquiry) => Ok(Frame::Inquiry(inquiry)),
+        Sent::DiscFull => Ok(Frame::DiscFull(from)),
         Sent::Resend(round) => Ok(Frame::Resend(round)),
         Sent::Raft(time_ms, message) => {
             let message = message.into_message().filter(|message| message.from == from);

@@ -143,8 +143,8 @@ pub(crate) fn needs_router(
 ) -> bool {
     let follows_moves = follows_moves && !matches!(command.run, Run::Schema(_));
     tables_to_reach(command, args, database).iter().any(|table| {
-        // Any node can alter a partitioned table, or merge its partitions.
-        let merges = command.splitting == Splitting::Place && catalog.partitioned_table(table).is_some();
-        catalog.remote_group(table).is_some() && !merges || follows_moves && catalog.is_moving(table)
+        // Any node can alter a partitioned table.
+        let alters = command.splitting == Splitting::Alter && catalog.partitioned_table(table).is_some();
+        catalog.remote_group(table).is_some() && !alters || follows_moves && catalog.is_moving(table)
     })
 }

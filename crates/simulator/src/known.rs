@@ -2,7 +2,6 @@
 //! new ones. Each has a scenario of the same name in `scenarios/known`, and an entry in
 //! `docs/internals/simulator.md`.
 
-use crate::invariants::Invariant;
 use crate::report::{Report, Violation};
 use crate::scenario::Scenario;
 
@@ -15,61 +14,7 @@ pub struct Known {
 }
 
 /// All known failures.
-pub const ALL: &[Known] = &[Known {
-    name: "a_lagging_node_accepts_writes_to_a_dropped_table",
-    matches: |_, violation, timeline| {
-        table_with_wrong_rows(violation)
-            .is_some_and(|table| follows_a_drop_during_a_fault(table, &violation.message, timeline))
-    },
-}];
-
-/// The table of a violation that a lost write or a stale read can cause. To the expiry check, a missing record
-/// has expired early.
-fn table_with_wrong_rows(violation: &Violation) -> Option<&str> {
-    let has_wrong_rows = match violation.invariant {
-        Invariant::Linearizability
-        | Invariant::Durability
-        | Invariant::Counters
-        | Invariant::Serializability
-        | Invariant::Fetches => true,
-        Invariant::Expiry => violation.message.contains("Exists(false)"),
-        _ => false,
-    };
-    violation.table.as_deref().filter(|_| has_wrong_rows)
-}
-
-/// Whether `message` names a key of an era that began when the table was dropped during a fault. A table on
-/// all nodes does not count, because a quorum of its replicas has the drop.
-fn follows_a_drop_during_a_fault(table: &str, message: &str, timeline: &[String]) -> bool {
-    let mut active_faults = 0_usize;
-    let (mut is_on_all_nodes, mut is_dropped) = (false, false);
-    for line in timeline {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        match words[..] {
-            [_, "FAULT", .., "begins"] => active_faults += 1,
-            [_, "FAULT", .., "ends"] => active_faults = active_faults.saturating_sub(1),
-            [_, "operator", _, "T.CREATE", name, ..] if name == table => {
-                is_on_all_nodes = line.contains(" COPIES all");
-            }
-            // A placement that has not succeeded may leave the table where it was.
-            [_, "operator", _, "T.PLACE", name, .., last] if name == table => {
-                is_on_all_nodes = line.contains(" COPIES all") && (is_on_all_nodes || last == "OK");
-            }
-            [_, "operator", _, "T.COPY", _, name, ..] if name == table => is_on_all_nodes = false,
-            [_, "operator", _, "T.DROP", name, "OK"] if name.strip_suffix(':') == Some(table) => {
-                is_dropped = active_faults > 0 && !is_on_all_nodes;
-            }
-            [_, "model", name, .., "era", era, "begins"] if name.strip_suffix(':') == Some(table) => {
-                if is_dropped && message.contains(&format!(" of e{era}:")) {
-                    return true;
-                }
-                is_dropped = false;
-            }
-            _ => {}
-        }
-    }
-    false
-}
+pub const ALL: &[Known] = &[];
 
 /// The name of the known failure that has ended a run, if any.
 #[must_use]

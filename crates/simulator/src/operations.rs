@@ -41,7 +41,7 @@ pub enum TableOperation {
     Recreate(Placement),
     /// Replicates a local table, moves a replicated one, or merges partitions.
     Place(Copies),
-    /// Partitions the table, after merging its partitions if it has any.
+    /// Partitions the table, or changes the number of its partitions or their copies.
     Partition {
         /// The number of partitions.
         partitions: usize,
@@ -209,14 +209,16 @@ impl TableOperation {
         let is_whole = is_strong && placement.partitions.is_none();
         match self {
             Self::Recreate(_) | Self::ChangeSetting(_) => has_records,
-            Self::Place(_) => is_whole || (is_strong && has_records),
-            Self::Partition { .. } => is_strong && has_records,
+            Self::Place(_) | Self::Partition { .. } => is_strong,
             Self::AddCopy(_) | Self::DropCopy(_) => is_whole && !matches!(placement.copies, Copies::Local(_)),
             Self::MoveCopy(..) => is_whole && matches!(placement.copies, Copies::Count(_) | Copies::Named(_)),
             Self::ChangeStorage(Storage::DiscOnly) => {
                 has_records && matches!(placement.copies, Copies::Local(_))
             }
-            Self::Transform | Self::ChangeStorage(_) => is_whole && has_records,
+            Self::ChangeStorage(_) => {
+                is_strong && (has_records || !matches!(placement.copies, Copies::Local(_)))
+            }
+            Self::Transform => is_strong && has_records,
             Self::Clear | Self::Restore { .. } => true,
         }
     }

@@ -5,10 +5,11 @@ pub(crate) mod elements;
 mod record;
 mod string;
 
-use crate::collection::{hash, list, set, sorted_set, stream};
+use crate::collection::{List, hash, list, set, sorted_set, stream};
 use crate::event::Cause;
 use crate::op::{ExpireWhen, Op, OpError, Outcome, When};
 use crate::row::Row;
+use crate::row_image;
 use crate::row_slot::RowSlot;
 
 /// Applies one operation on one key.
@@ -20,7 +21,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         live.iter().for_each(|row| slot.record_access(row));
         return Ok(Outcome::Row(live.cloned()));
     }
-    slot.end_leases(op);
+    slot.begin_write(op);
     // The most common operations check expiry themselves, which saves a lookup.
     if !matches!(op, Op::Put { .. } | Op::Increment { .. }) {
         slot.expire();
@@ -56,6 +57,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         Op::ChangeSet { step, .. } => set::apply::change(slot, step),
         Op::ChangeSortedSet { step, .. } => sorted_set::apply::change(slot, step),
         Op::ChangeStream { step, .. } => stream::apply::change(slot, step),
+        Op::Assemble { length, .. } => assemble(slot, *length),
         // `Get` is handled above. Whole-table operations are handled by the commit code.
         Op::Get { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
     }
@@ -74,6 +76,19 @@ fn delete(slot: &mut impl RowSlot, cause: Cause, version: u64) -> Outcome {
         return Outcome::Removed(None);
     }
     Outcome::Removed(slot.remove(cause))
+}
+
+fn assemble(slot: &mut impl RowSlot, length: u64) -> Result<Outcome, OpError> {
+    let chunks: &List = elements::present(slot)?.ok_or(OpError::Missing)?;
+    let image = chunks.iter().collect::<Vec<_>>().concat();
+    if image.len() as u64 != length {
+        return Err(OpError::Missing);
+    }
+    let row =
+        row_image::decode(&image).ok().filter(|row| row.key() == slot.key()).ok_or(OpError::WrongType)?;
+    let chunks = slot.put(row.restamped(slot.version(), row.expires_at()));
+    slot.free(chunks);
+    Ok(Outcome::Changed(true))
 }
 
 fn expire_at(slot: &mut impl RowSlot, at_ms: Option<u64>, when: ExpireWhen) -> bool {

@@ -11,7 +11,7 @@ use crate::event::TableId;
 /// Blocks writes and schema changes on a table while its rows are copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
-    /// Identifies one attempt to move the table. Chosen at random.
+    /// Identifies one attempt to move or drop the table.
     pub id: u64,
     /// The main group's placeholder for this table. The placeholder has a fence with the same ID, called the
     /// deciding fence, which determines whether the move completes.
@@ -74,6 +74,15 @@ pub enum GuardedChange {
         /// The positions of all attributes to index.
         indexes: Vec<u16>,
     },
+    /// Opens a reserved table. Refused with `Cancelled` unless the proposer still holds its reservation.
+    Open(TableId),
+    /// Drops a fenced table. Refused with `Cancelled` if the fence was lifted.
+    DropFenced {
+        /// The table.
+        table: TableId,
+        /// The ID of the fence.
+        fence: u64,
+    },
 }
 
 impl GuardedChange {
@@ -85,6 +94,8 @@ impl GuardedChange {
             | Self::Unfence { table, .. }
             | Self::Replace { table, .. }
             | Self::Redefine { table, .. }
+            | Self::DropFenced { table, .. }
+            | Self::Open(table)
             | Self::Release(table)
             | Self::Revoke(table)
             | Self::Drop { table, .. } => *table,

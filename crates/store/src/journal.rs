@@ -231,7 +231,7 @@ fn strictest(known: Option<Durability>, own: Durability) -> Durability {
 /// Classifies a commit as a write, a deletion or a clear, which determines how much reserved log space it may
 /// use. Expiry and eviction count as writes, because they are unbounded and would use up the space reserved
 /// for explicit deletions.
-pub(crate) fn purpose_of<'o, 'a: 'o>(ops: impl IntoIterator<Item = &'o Op<'a>>) -> Purpose {
+pub fn purpose_of<'o, 'a: 'o>(ops: impl IntoIterator<Item = &'o Op<'a>>) -> Purpose {
     let purpose = |op: &Op<'_>| match op {
         Op::Clear => Purpose::Clear,
         Op::Delete { cause: Cause::Delete, .. } => Purpose::Delete,

@@ -41,6 +41,7 @@
 
 mod apply;
 pub mod bits;
+mod change_tracker;
 mod checkpoint;
 pub mod clock;
 pub mod collection;
@@ -96,6 +97,7 @@ mod store;
 mod table_totals;
 mod versioned;
 
+pub use change_tracker::{ChangeTracker, Keys};
 pub use checkpoint::CheckpointReport;
 pub use clock::{Clock, ClockEvent, ClockStatus, ManualClock, SystemClock};
 pub use collection::Collection;
@@ -110,6 +112,7 @@ pub use group::{Conflict, Conflicts, Group, Holders, NewTable, Occupied, SchemaW
 pub use group_snapshot::GroupSnapshot;
 pub use guarded_change::{Fence, GuardedChange};
 pub use index::entry_keys;
+pub use journal::purpose_of;
 pub use key_waiters::{Awaited, Demand, KeyWaiter};
 pub use kind::Kind;
 pub use lease::Lease;

@@ -300,6 +300,15 @@ pub enum Op<'a> {
         /// The stream operation, boxed so that it does not enlarge the other variants.
         step: Box<StreamStep<'a>>,
     },
+    /// Replaces a list with the row whose [image](crate::row_image) is the concatenation of its elements. This
+    /// stores a row that is too large for one commit. Fails with `Missing` if the list is incomplete.
+    Assemble {
+        /// The row's key.
+        #[serde(borrow, with = "serde_bytes")]
+        key: Bytes<'a>,
+        /// The length of the image.
+        length: u64,
+    },
 }
 
 impl Op<'_> {
@@ -324,6 +333,7 @@ impl Op<'_> {
             | Self::SetRange { key, .. }
             | Self::Bits { key, .. }
             | Self::PutCollection { key, .. }
+            | Self::Assemble { key, .. }
             | Self::ChangeList { key, .. }
             | Self::ChangeSet { key, .. }
             | Self::ChangeSortedSet { key, .. }

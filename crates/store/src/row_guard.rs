@@ -84,8 +84,9 @@ impl RowSlot for RowGuard<'_, '_> {
         self.copy.record_access(row);
     }
 
-    fn end_leases(&mut self, op: &Op<'_>) {
+    fn begin_write(&mut self, op: &Op<'_>) {
         self.shard.leases.end(self.at.key, op);
+        self.shard.trackers.record(self.at.key);
     }
 
     fn wake(&self) {

@@ -99,8 +99,8 @@ pub(crate) trait RowSlot {
     /// Records a read for the eviction policy.
     fn record_access(&self, _row: &Row) {}
 
-    /// Ends the leases on the key that this operation invalidates.
-    fn end_leases(&mut self, _op: &Op<'_>) {}
+    /// Reports a write to the leases and change trackers of the key.
+    fn begin_write(&mut self, _op: &Op<'_>) {}
 
     /// Wakes the clients that are next in line for the key.
     fn wake(&self) {}

@@ -2,6 +2,7 @@
 
 use mnemon_disc::DiscError;
 
+use crate::change_tracker::Trackers;
 use crate::collection::Collection;
 use crate::disc_only::DiscOnlyRows;
 use crate::eviction::{Policy, Probe};
@@ -22,6 +23,7 @@ pub(crate) struct Shard {
     /// victim whose removal was lost is not counted forever. It may therefore be too low.
     pending_victims: usize,
     pub(crate) leases: Leases,
+    pub(crate) trackers: Trackers,
     /// Bytes of the rows, as [`Row::memory`] counts them.
     bytes: usize,
 }
@@ -49,15 +51,16 @@ impl ClearedShard {
 
 impl Shard {
     pub(crate) fn new(rows: Rows, policy: Option<Policy>) -> Self {
-        let (expiry, leases) = (ExpiryQueue::default(), Leases::default());
-        Self { rows: Versioned::new(rows), expiry, policy, pending_victims: 0, leases, bytes: 0 }
+        let (expiry, leases, trackers) = Default::default();
+        Self { rows: Versioned::new(rows), expiry, policy, pending_victims: 0, leases, trackers, bytes: 0 }
     }
 
     /// Creates the single shard of a disk-only table from its rows, expiry queue and size.
     pub(crate) fn disc_table(rows: DiscOnlyRows, expiry: DiscOnlyRows, bytes: usize) -> Self {
         let rows = Versioned::new(Rows::DiscOnly(Box::new(rows)));
         let expiry = ExpiryQueue::DiscOnly(Box::new(expiry));
-        Self { rows, expiry, policy: None, pending_victims: 0, leases: Leases::default(), bytes }
+        let (leases, trackers) = Default::default();
+        Self { rows, expiry, policy: None, pending_victims: 0, leases, trackers, bytes }
     }
 
     /// Returns the row map and the expiry map of a disk-only shard.
@@ -192,8 +195,14 @@ impl Shard {
         Some(row)
     }
 
-    pub(crate) fn clear(&mut self, keeping: Option<VersionRetention>, version: u64) -> ClearedShard {
+    /// Invalidates the leases and trackers before all rows are replaced.
+    fn begin_replacement(&mut self) {
         self.leases.end_all();
+        self.trackers.invalidate();
+    }
+
+    pub(crate) fn clear(&mut self, keeping: Option<VersionRetention>, version: u64) -> ClearedShard {
+        self.begin_replacement();
         let mut bytes = std::mem::take(&mut self.bytes);
         if let Rows::DiscOnly(rows) = &self.rows.rows {
             // A snapshot of disk-only rows holds only the unflushed part in memory.
@@ -209,8 +218,8 @@ impl Shard {
     /// Swaps the contents of two shards. This counts as a deletion of every key, so earlier reads that found
     /// a key absent fail validation.
     pub(crate) fn swap_rows(&mut self, other: &mut Self, version: u64) {
-        self.leases.end_all();
-        other.leases.end_all();
+        self.begin_replacement();
+        other.begin_replacement();
         std::mem::swap(self, other);
         self.rows.last_removal = version;
         other.rows.last_removal = version;

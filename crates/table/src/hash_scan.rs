@@ -5,7 +5,7 @@
 //! same hash seed. Rows that exist throughout a scan are always returned.
 //!
 //! The lowest bits of a returned cursor are zero, so that the scan of a partitioned database can add the partition's
-//! number without losing any part of the position.
+//! number and the partition count without losing any part of the position.
 
 use std::ops::Bound;
 
@@ -21,7 +21,7 @@ use crate::view::{SnapshotView, Span, View, Walk, walk_pages};
 /// Number of hash bits omitted from a cursor.
 const OMITTED_HASH_BITS: u32 = 11;
 /// Number of low bits that are zero in a returned cursor.
-const SPARE_BITS: u32 = PARTITIONS_MAX.next_power_of_two().trailing_zeros();
+const SPARE_BITS: u32 = 2 * PARTITIONS_MAX.next_power_of_two().trailing_zeros();
 const HASH_LEN: usize = 8;
 
 /// Which state of the rows a scan sees.

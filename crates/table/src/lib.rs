@@ -22,6 +22,7 @@ mod reading;
 mod remote;
 mod remote_events;
 pub mod router;
+mod row_stream;
 mod row_transfer;
 pub mod schema;
 mod schema_history;
@@ -38,9 +39,9 @@ pub use batch::epoch_checks;
 pub use catalog::TableChange;
 pub use catalog::{
     BulkLoad, Catalog, CatalogSnapshot, CopyChange, DATABASES, DefaultStorage, EventualPartition, GroupPlace,
-    PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica, Partitioned, Placer, Placing, SLOTS,
-    StorageController, TableSnapshot, check_whole, database_number, partition_number, slot,
-    table_of_partition,
+    LayoutChange, PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica, Partitioned, Placer, Placing,
+    RowReplacement, SLOTS, StorageController, TableSnapshot, check_whole, database_number, partition_number,
+    slot, table_of_partition,
 };
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};

@@ -105,7 +105,7 @@ impl TableVersion {
     #[inline]
     pub(crate) async fn has_left(&self) -> Result<bool, TableError> {
         self.caught_up().await?;
-        Ok(self.id().is_shared() && self.has_gone_on())
+        Ok(self.needs_barrier() && self.has_gone_on())
     }
 
     /// Returns `answer`, unless a move rejected the operation, in which case the router retries it.

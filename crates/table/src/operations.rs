@@ -258,13 +258,6 @@ impl TableVersion {
         Ok(Some(subscription.gated(self.replica().clone(), self.synced.clone())))
     }
 
-    /// Subscribes to all commits on the rows at their current location, without waiting for syncs.
-    pub(crate) fn watch_commits(&self, queue: usize) -> Subscription {
-        let _one_at_a_time = self.subscribing.lock();
-        self.store().set_subscribed(self.copy(), true);
-        self.feed.subscribe(self.id(), Detail::Simple, queue, || self.store().clock())
-    }
-
     /// Transfers the subscriptions to the version that replaces this one. They receive `Lagged` unless it is
     /// certain that they miss no change.
     pub(crate) fn hand_over_subscribers(&self, next: &Self) {

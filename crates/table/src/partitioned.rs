@@ -18,7 +18,7 @@ use crate::catalog::{NOT_IN_PARTITIONS, Partitioned};
 use crate::error::TableError;
 use crate::query::{Condition, Route};
 use crate::reading::Step;
-use crate::remote::{Read, Reply, Request, TableCall, Write};
+use crate::remote::{Read, Reply, Request, Write};
 use crate::router::Destination;
 use crate::table_version::TableVersion;
 pub(crate) use merge::Merge;
@@ -46,7 +46,10 @@ impl TableVersion {
             Request::Read(Read::Lookup(key)) | Request::TakeLease(key) => {
                 (vec![of.of_key_bytes(&self.key(key))], Merge::First)
             }
-            Request::JoinQueue(awaited) => {
+            // The keys of a blocked client may be in different partitions after a change of the layout.
+            Request::JoinQueue(awaited)
+                if awaited.keys.windows(2).all(|pair| of.of_row(&pair[0]) == of.of_row(&pair[1])) =>
+            {
                 (Vec::from_iter(awaited.keys.first().map(|key| of.of_row(key))), Merge::First)
             }
             Request::Read(Read::Step(step, _)) if self.kind() == Kind::OrderedSet => {
@@ -56,7 +59,7 @@ impl TableVersion {
             Request::Read(search) => self.split_search(of, search)?,
             Request::Commit(commit) => {
                 let parts = split_commit(of, Commit::decode(commit)?)?.into_iter();
-                let parts = parts.map(|(partition, commit)| (of.destination(partition), commit));
+                let parts = parts.map(|(partition, commit)| (of.destination(partition), Arc::new(commit)));
                 return Ok((parts.collect(), Merge::Writes));
             }
             _ => return Err(TableError::Unsupported { table: self.name(), cause: NOT_IN_PARTITIONS }),
@@ -135,39 +138,20 @@ impl TableVersion {
             Route::Spans(attribute, _) => (None, Order::Index(attribute)),
         }
     }
-
-    /// Applies operations to partitions that are being filled from this table, with one commit per partition.
-    ///
-    /// # Errors
-    /// The errors of a write; `OutcomeUnknown` if only some of the commits were applied.
-    pub(crate) async fn fill_partitions(
-        &self,
-        of: &Partitioned,
-        ops: Vec<TableOp<'_>>,
-    ) -> Result<(), TableError> {
-        let commits = split_commit(of, Commit { ops, ..Commit::default() })?;
-        let split = || {
-            let call = |(partition, commit): &(usize, Arc<Request>)| {
-                let to = Destination::changing(&of.names()[*partition]);
-                TableCall::new(self.owner(), to, commit.clone(), Arc::clone(&self.schema()))
-            };
-            Ok::<_, TableError>((commits.iter().map(call).collect(), ()))
-        };
-        let (parts, ()) = self.router.route(split).await?;
-        let parts = parts.into_iter().map(TableCall::finish);
-        self.merge(Merge::Writes, parts.collect()).map(drop)
-    }
 }
 
 /// Splits a commit's operations by the partitions of their keys.
-fn split_commit(of: &Partitioned, commit: Commit<'_>) -> Result<Vec<(usize, Arc<Request>)>, TableError> {
+pub(crate) fn split_commit(
+    of: &Partitioned,
+    commit: Commit<'_>,
+) -> Result<Vec<(usize, Request)>, TableError> {
     let mut parts = BTreeMap::<usize, Vec<TableOp<'_>>>::new();
     for op in commit.ops {
         parts.entry(of.of_row(op.op.key().unwrap_or_default())).or_default().push(op);
     }
     let encode = |(partition, ops)| {
         let part = Commit { ops, with_before: commit.with_before, ..Commit::default() };
-        Ok((partition, Arc::new(Request::Commit(part.encode()?))))
+        Ok((partition, Request::Commit(part.encode()?)))
     };
     parts.into_iter().map(encode).collect()
 }

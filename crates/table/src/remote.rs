@@ -22,6 +22,7 @@ use crate::partitioned::Merge;
 use crate::prepared::Prepared;
 use crate::router::{Destination, Router};
 use crate::schema::Schema;
+use crate::schema_history::first_version_of;
 use crate::table::{Shared, Table};
 use crate::table_version::TableVersion;
 pub(crate) use call::{Holder, Node, TableCall};
@@ -174,9 +175,18 @@ impl Table {
             let mut current = match before {
                 None => TableVersion::new(schema, copy, replica, shared, table),
                 Some(before) => {
-                    let schema_history = before.schema_history.elsewhere(schema.clone());
-                    let mut current = TableVersion::after(before, schema, copy, replica, table);
-                    current.schema_history = schema_history;
+                    let mut current = TableVersion::after(before, schema.clone(), copy, replica, table);
+                    if let Some(of) = remote.partitions.as_ref().filter(|_| before.partitions().is_some()) {
+                        // Records of the old partitions may still be on their way to a caller.
+                        current.schema_history = before.schema_history.clone();
+                        if before.schema().attributes() != schema.attributes()
+                            || before.schema().field_names() != schema.field_names()
+                        {
+                            current.begin_layout_change_after(first_version_of(of.epoch), &schema);
+                        }
+                    } else {
+                        current.schema_history = before.schema_history.elsewhere(schema);
+                    }
                     current.take_over_from(before, 0);
                     current
                 }

@@ -60,8 +60,12 @@ impl EventImage {
         })
     }
 
-    fn into_event(self) -> Result<Event, StoreError> {
-        let row = |row: Option<ByteBuf>| row.map(|row| row_image::decode(&row)).transpose();
+    /// Decodes the event, and adds `offset` to the versions of its rows.
+    fn into_event(self, offset: u64) -> Result<Event, StoreError> {
+        let restamp = |row: Row| {
+            if offset == 0 { row } else { row.restamped(row.version() + offset, row.expires_at()) }
+        };
+        let row = |row: Option<ByteBuf>| row.map(|row| row_image::decode(&row).map(restamp)).transpose();
         Ok(match self {
             Self::Row { clock, cause, old, new } => {
                 Event::Row { clock, cause, old: row(old)?, new: row(new)? }
@@ -207,7 +211,11 @@ impl Follower {
                 for batch in 0.. {
                     let reply = session.ask(Request::Events { session: session.id, batch }).await;
                     let Ok(Reply::Events(images)) = reply else { break };
-                    let Ok(events) = images.into_iter().map(EventImage::into_event).collect() else { break };
+                    let offset = self.table.version_offset(to.epoch());
+                    let Ok(events) = images.into_iter().map(|image| image.into_event(offset)).collect()
+                    else {
+                        break;
+                    };
                     drop(send.send(events).await);
                 }
             }

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::TableError;
 use definition::Definition;
-pub(crate) use definition::{MAX_PARTITIONS, PARTITION, partition_of};
+pub(crate) use definition::{MAX_PARTITIONS, PARTITION, PARTITION_NUMBERS, partition_of};
 
 /// The schema of one table.
 ///

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use arc_swap::ArcSwap;
+use mnemon_store::TableId;
 
 use crate::error::TableError;
 use crate::schema::Schema;
@@ -13,6 +14,13 @@ use crate::table_version::TableVersion;
 /// The maximum number of schemas kept. Older ones are no longer needed, because subscribers have long since
 /// received the events for their records.
 const MAX_SCHEMA_HISTORY: usize = 8;
+
+/// The version after which a partitioned table's history lists the schema of the layout `epoch`. It exceeds every
+/// commit clock.
+pub(crate) fn first_version_of(epoch: TableId) -> u64 {
+    const CLOCK_BITS: u32 = 44;
+    u64::from(epoch.number()) << CLOCK_BITS
+}
 
 /// The schemas that records were written with, each with the commit clock after which it applied.
 pub(crate) struct SchemaHistory {
@@ -73,6 +81,15 @@ impl TableVersion {
         let schemas = self.schema_history.schemas.load();
         let written_in = schemas.iter().rev().find(|(after, _)| version > *after || *after == 0);
         written_in.map_or_else(|| Arc::clone(&self.schema()), |(_, schema)| schema.clone())
+    }
+
+    /// The amount to add to the versions of rows from the partitions of layout `epoch`, so that
+    /// [`schema_of`](Self::schema_of) finds their schema. Their own clocks do not order them against a
+    /// transformation. This is 0 unless the table was transformed while this handle existed.
+    pub(crate) fn version_offset(&self, epoch: Option<TableId>) -> u64 {
+        let Some(first) = epoch.map(first_version_of) else { return 0 };
+        let schemas = self.schema_history.schemas.load();
+        schemas.iter().rev().map(|(after, _)| *after).find(|after| *after <= first).unwrap_or(0)
     }
 
     /// The clock after which records were written with the current schema.

@@ -346,6 +346,15 @@ impl TableVersion {
         self.dropped.load(Ordering::SeqCst)
     }
 
+    /// The error for using rows that were dropped. A database always exists, so its rows have only moved.
+    pub(crate) fn dropped_error(&self) -> TableError {
+        if self.is_numbered() {
+            TableError::Transforming(self.name())
+        } else {
+            TableError::NoTable(self.name())
+        }
+    }
+
     /// Checks that the table can be read on this node.
     ///
     /// # Errors
@@ -353,7 +362,7 @@ impl TableVersion {
     /// cannot be read.
     pub(crate) fn check_exists(&self) -> Result<(), TableError> {
         if self.dropped.load(Ordering::Relaxed) {
-            return Err(TableError::NoTable(self.name()));
+            return Err(self.dropped_error());
         }
         if let Some(remote) = &self.remote {
             return Err(remote.no_copy(&self.router, self.name()));

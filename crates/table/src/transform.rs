@@ -5,6 +5,8 @@
 //! because a single commit would hold every lock for seconds; a reader without a snapshot may see both
 //! shapes. A disk-only table may not fit in memory, so it is instead copied page by page into a new table.
 //! Finally the new schema is activated, and transactions that began under the old one are retried.
+//!
+//! A replicated table is transformed by a migration instead (`catalog/migration.rs`), and accepts writes meanwhile.
 
 mod columns;
 
@@ -75,7 +77,12 @@ impl Catalog {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
-        let source = Schema::clone(&self.user_table(name)?.schema());
+        let table = if self.partitioned_table(name).is_some() {
+            self.table_anywhere(name)
+        } else {
+            self.user_table(name)
+        };
+        let source = Schema::clone(&table?.schema());
         self.transform_from(source, schema, change).await
     }
 
@@ -95,6 +102,11 @@ impl Catalog {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
+        if self.partitioned_table(source.name()).is_some() {
+            check_fixed_settings(&source, &schema)?;
+            let mapping = row_mapping(schema.clone(), change);
+            return Box::pin(self.transform_partitioned(source, schema, mapping)).await;
+        }
         let table = self.user_table(source.name())?;
         table.check_schema_is(&source)?;
         if table.schema().storage() == Storage::Disc && !table.is_shared() {
@@ -111,9 +123,7 @@ impl Catalog {
             table.check_exists()?;
             table.check_schema_is(&source)?;
             if table.schema().storage() == Storage::DiscOnly || table.is_shared() {
-                let shape = schema.clone();
-                let name = table.name();
-                let mapping: RowMapping = Box::new(move |row| mapping(&name, &shape, row, &change));
+                let mapping = row_mapping(schema.clone(), change);
                 if table.is_shared() {
                     return listed
                         .end(catalog.transform_shared(changing, &source, schema, mapping, &listed).await);
@@ -316,6 +326,13 @@ impl TableVersion {
         })?;
         Ok(rows)
     }
+}
+
+fn row_mapping(
+    schema: Schema,
+    change: impl Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
+) -> RowMapping {
+    Box::new(move |row| mapping(schema.name(), &schema, row, &change))
 }
 
 /// Applies `change` to the records of a row and checks the results against the new schema.

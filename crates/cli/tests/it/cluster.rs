@@ -361,10 +361,12 @@ fn clients_of_all_nodes_share_databases_and_messages() {
     assert!(refused.contains("TOOLARGE"), "{refused}");
     ask::<()>(&mut one, &["T.CREATE", "own", "STORAGE", "disc", "COPIES", "local"]).unwrap();
     ask::<()>(&mut one, &["T.WRITE", "own", &format!(r#"["k","{large}"]"#)]).unwrap();
-    let refused = refusal(&mut one, &["T.PLACE", "own", "COPIES", "all"]);
-    assert!(refused.contains("TOOLARGE"), "{refused}");
-    ask::<()>(&mut one, &["T.DELETE", "own", "k"]).unwrap();
     ask::<()>(&mut one, &["T.PLACE", "own", "COPIES", "all"]).unwrap();
+    let copied: Vec<String> = ask(&mut cluster.client(1), &["T.READ", "own", "k"]).unwrap();
+    assert!(
+        copied == [format!(r#"{{"key":"k","val":"{large}"}}"#)],
+        "a row that exceeds one commit is copied"
+    );
 
     cluster.kill(2);
     wait_until(|| ask::<i64>(&mut one, &["PUBLISH", "news", "it snows"]).unwrap() == 0);

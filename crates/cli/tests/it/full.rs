@@ -8,6 +8,7 @@ use std::process::Command;
 
 use redis::{Connection, RedisResult, Value, cmd};
 
+use crate::cluster::{Cluster, ask};
 use crate::crash::connect;
 use crate::data::place;
 use crate::process::{Running, binary_on, wait_until};
@@ -344,4 +345,31 @@ fn a_full_disc_rejects_disc_only_writes_and_keeps_acknowledged_rows() {
     node.signal("TERM");
     let (status, log) = node.end();
     assert_eq!(status.code(), Some(0), "{log}");
+}
+
+#[test]
+fn a_cluster_whose_disks_are_all_full_still_reads_and_deletes() {
+    let mounted = match Mounted::at(place("all_full"), 3 * SIZE_MB) {
+        Ok(mounted) => mounted,
+        Err(cause) => {
+            println!("skipped: no file system can be mounted here: {cause}");
+            return;
+        }
+    };
+    let mut cluster = Cluster::found_in(mounted.0.clone(), &["--default-copies", "all"], |_| Vec::new());
+    cluster.join();
+    cluster.join();
+    let mut client = cluster.client(0);
+    put(&mut client, 0).unwrap();
+    ask::<()>(&mut client, &["T.CREATE", "junk", "COPIES", "all"]).unwrap();
+    let ballast = mounted.0.join("ballast");
+    std::io::copy(&mut std::io::repeat(1), &mut std::fs::File::create(&ballast).unwrap()).unwrap_err();
+    // The write that fills the logs may have an unknown outcome.
+    wait_until(|| put(&mut client, 1).is_err_and(|refused| refused.code() == Some("DISCFULL")));
+    assert!(exists(&mut client, "k0"));
+    for command in [&["DEL", "k0"][..], &["T.DROP", "junk"], &["FLUSHDB"]] {
+        ask::<()>(&mut client, command).unwrap();
+    }
+    std::fs::remove_file(ballast).unwrap();
+    wait_until(|| put(&mut client, 2).is_ok());
 }

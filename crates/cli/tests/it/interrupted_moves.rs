@@ -247,14 +247,16 @@ fn a_drop_or_flush_that_took_effect_does_not_return_noquorum() {
     wait_until(|| write(&mut client, "orders", 0).is_err_and(|refused| refused.code() == Some("NOQUORUM")));
     // `FLUSHALL` clears the local databases, but not the replicated one.
     assert!(refusal(&mut client, &["FLUSHALL"]).contains("OUTCOMEUNKNOWN"));
-    ask::<()>(&mut client, &["T.DROP", "orders"]).unwrap();
-    assert!(refusal(&mut client, &["T.READ", "orders", "0"]).contains("NOTABLE"));
+    assert!(refusal(&mut client, &["T.DROP", "orders"]).contains("NOQUORUM"));
     cluster.restart_all(&[3, 4]);
     // The restarted nodes may be ready before the first node has reconnected to them.
     wait_until(|| {
         let nodes: serde_json::Value = serde_json::from_str(&get(cluster.node(0), "/api/v1/nodes")).unwrap();
         nodes["nodes"].as_array().unwrap().iter().all(|node| node["state"] == "up")
     });
+    wait_for_size(&cluster, 1, "orders", 10);
+    ask::<()>(&mut client, &["T.DROP", "orders"]).unwrap();
+    assert!(refusal(&mut client, &["T.READ", "orders", "0"]).contains("NOTABLE"));
     create(&cluster, "orders", &["COPIES", "n1,n4,n5"]);
     assert_eq!(size(&mut client, "orders"), Some(0));
 }

@@ -40,6 +40,7 @@ mod interrupted_moves;
 mod kubernetes;
 #[cfg(target_os = "linux")]
 mod larger;
+mod layouts;
 mod manual;
 #[cfg(unix)]
 mod messages;

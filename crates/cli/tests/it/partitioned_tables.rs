@@ -35,14 +35,16 @@ pub(crate) fn size(client: &mut Connection, table: &str) -> Option<usize> {
     redis::from_redis_value(facts["size"].clone()).ok()
 }
 
-/// How many partitions of a table each node has.
+/// How many partitions of a table or database each node has.
 pub(crate) fn loads(cluster: &Cluster, asked: usize, table: &str) -> BTreeMap<String, usize> {
     let body = get(cluster.node(asked), "/api/v1/placement");
     let placement: serde_json::Value = serde_json::from_str(&body).expect("it is JSON");
     let mut loads = BTreeMap::new();
     for group in placement["groups"].as_array().expect("a list") {
         let names = group["tables"].as_array().expect("a list").iter().filter_map(|name| name.as_str());
-        let own = names.filter(|name| name.starts_with(&format!("{table}~"))).count();
+        let own = names
+            .filter(|name| name.strip_prefix(table).is_some_and(|rest| rest.starts_with(['~', ':'])))
+            .count();
         for node in group["nodes"].as_array().expect("a list").iter().filter(|_| own > 0) {
             *loads.entry(node.as_str().expect("a name").to_owned()).or_default() += own;
         }

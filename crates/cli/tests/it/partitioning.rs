@@ -95,10 +95,6 @@ fn a_table_with_records_is_partitioned_while_clients_of_all_nodes_use_it() {
             assert_eq!(ids(&mut client, &["T.READ", name, "7", "1999"]), [7, 1_999]);
         }
         assert_eq!(loads(&cluster, 1, name).into_values().sum::<usize>(), 12);
-        assert!(
-            refusal(&mut cluster.client(1), &["T.PLACE", name, "PARTITIONS", "6", "COPIES", "2"])
-                .contains("already partitioned")
-        );
     }
     // All records survive a restart.
     let before = size(&mut cluster.client(0), "own");
@@ -123,44 +119,21 @@ fn kill_while_partitioning(cluster: &mut Cluster, name: &str) {
 }
 
 #[test]
-fn unused_partitions_are_dropped_while_the_killed_node_is_down() {
-    let mut cluster = Cluster::found("partitioning_abandoned", &[]);
+fn another_node_finishes_partitioning_when_its_node_is_killed() {
+    let mut cluster = Cluster::found("partitioning_killed", &[]);
     cluster.join();
     cluster.join();
     table(&cluster, "carts", &["COPIES", "all"]);
     kill_while_partitioning(&mut cluster, "carts");
-    wait_until(|| loads(&cluster, 0, "carts").is_empty());
     let mut client = cluster.client(0);
-    ask::<()>(&mut client, &["T.WRITE", "carts", &record(7)]).unwrap();
-    assert_eq!(size(&mut client, "carts"), Some(ROWS));
-}
+    wait_until(|| ask::<Vec<redis::Value>>(&mut client, &["T.CHANGES"]).unwrap().is_empty());
+    // The partitions of the first attempt, some of which were on the killed node, are dropped.
+    wait_until(|| loads(&cluster, 1, "carts").into_values().collect::<Vec<_>>() == [32, 32]);
+    ask::<()>(&mut client, &["T.WRITE", "carts", &record(ROWS)]).unwrap();
+    assert_eq!(size(&mut client, "carts"), Some(ROWS + 1));
 
-#[test]
-fn partitioning_interrupted_by_a_kill_can_be_retried_or_dropped() {
-    let mut cluster = Cluster::found("partitioning_killed", &[]);
-    cluster.join();
-    cluster.join();
-    for (name, again) in [("first", true), ("second", false)] {
-        table(&cluster, name, &["COPIES", "all"]);
-        kill_while_partitioning(&mut cluster, name);
-        let mut client = cluster.client(0);
-        assert_eq!(ids(&mut client, &["T.READ", name, "7"]), [7]);
-        ask::<()>(&mut client, &["T.WRITE", name, &record(7)]).unwrap();
-        if again {
-            // The table stays reserved for the killed node until this node detects the failure.
-            wait_until(|| {
-                match ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "3", "COPIES", "2"]) {
-                    Err(refused) if refused.code() == Some("TRYAGAIN") => false,
-                    placed => placed.map(|()| true).unwrap(),
-                }
-            });
-            // A request of the killed node may still create a partition, which the leader then drops.
-            wait_until(|| loads(&cluster, 1, name).into_values().collect::<Vec<_>>() == [3, 3]);
-            assert_eq!(size(&mut client, name), Some(ROWS));
-        }
-        ask::<()>(&mut client, &["T.DROP", name]).unwrap();
-        wait_until(|| loads(&cluster, 1, name).is_empty());
-        cluster.restart(2);
-        assert!(refusal(&mut cluster.client(2), &["T.READ", name, "7"]).contains("NOTABLE"));
-    }
+    ask::<()>(&mut client, &["T.DROP", "carts"]).unwrap();
+    wait_until(|| loads(&cluster, 1, "carts").is_empty());
+    cluster.restart(2);
+    assert!(refusal(&mut cluster.client(2), &["T.READ", "carts", "7"]).contains("NOTABLE"));
 }

@@ -56,7 +56,7 @@ fn a_partitioned_database_works_from_all_nodes_and_rebalances() {
     cluster.join();
     let place = ["T.PLACE", "db1", "PARTITIONS", "12", "COPIES", "2", "STORAGE", "ram"];
     ask::<()>(&mut cluster.client(0), &place).unwrap();
-    assert!(refusal(&mut cluster.client(1), &place).contains("partitioned"));
+    ask::<()>(&mut cluster.client(1), &place).expect("repeating the command changes nothing");
     assert_eq!(loads(&cluster, 2), [8, 8, 8, 0, 0]);
 
     // Every node presents the same database.
@@ -339,13 +339,8 @@ fn concurrently_partitioned_databases_stay_separate() {
             let place = ["T.PLACE", database, "PARTITIONS", count, "COPIES", "2", "STORAGE", "ram"];
             scope.spawn(move || ask::<()>(&mut client, &place))
         });
-        let [first, second, other] = requests.map(|request| request.join().unwrap());
-        assert_ne!(
-            first.is_ok(),
-            second.is_ok(),
-            "exactly one request partitions db1: {first:?}, {second:?}"
-        );
-        other.unwrap();
+        // The two requests for db1 take effect one after the other.
+        requests.into_iter().for_each(|request| request.join().unwrap().unwrap());
     });
     let mut client = cluster.client(0);
     assert!(

@@ -29,6 +29,15 @@ pub struct Change {
     pub age_s: u64,
     /// Whether it was cancelled and is being rolled back.
     pub cancelled: bool,
+    /// The ID of the cluster's job, which every node lists. Absent for a change that only this node lists.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<u64>,
+    /// The node that is running the job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// Why the job was last interrupted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_error: Option<String>,
 }
 
 impl fmt::Display for Change {
@@ -69,6 +78,9 @@ mod tests {
             total: 1_000,
             age_s: 3,
             cancelled: false,
+            job: None,
+            node: None,
+            last_error: None,
         };
         assert_eq!(indexing.to_string(), "add index age: indexing, 400 of 1000 rows (40 %), running for 3 s");
         let cancelled = Change { done: 0, total: 0, cancelled: true, ..indexing };

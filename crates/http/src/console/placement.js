@@ -6,12 +6,15 @@ import { ask, button, el, fill, may, number, seconds, table } from "./page.js";
 export const outcome = ({ ended }) => (ended ? "Done." : "Still running. The Audit page will show the result.");
 
 /** The long-running table changes on all nodes, each with its node. */
-export const jobsOf = (reports) => reports.flatMap((report) => report.changes.map((change) => ({ ...change, node: report.name })));
+export const jobsOf = (reports) => reports
+  .flatMap((report) => report.changes.map((change) => ({ node: report.name, ...change, listedBy: report.name })))
+  // Every node lists the cluster's jobs.
+  .filter((change, index, all) => !change.job || all.findIndex((other) => other.job === change.job) === index);
 
 export function jobs(all, refresh) {
   const cancel = (job) => async () => {
-    if (!confirm(`Cancel "${job.what}" of ${job.table}? The work done so far is undone, and the table stays as it was. Its other jobs on ${job.node} are cancelled too.`)) return;
-    const { cancelled } = await ask(`tables/${encodeURIComponent(job.table)}/cancel-change?node=${encodeURIComponent(job.node)}`, {});
+    if (!confirm(`Cancel "${job.what}" of ${job.table}? The work done so far is undone, and the table stays as it was. Its other jobs on ${job.listedBy} are cancelled too.`)) return;
+    const { cancelled } = await ask(`tables/${encodeURIComponent(job.table)}/cancel-change?node=${encodeURIComponent(job.listedBy)}`, {});
     if (!cancelled) throw new Error("The change has already completed and cannot be cancelled.");
     await refresh();
   };

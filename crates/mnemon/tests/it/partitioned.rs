@@ -149,8 +149,12 @@ async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
             assert_eq!(table.read(&(rows - 1)).await.unwrap(), Some(visit(rows - 1)));
             assert_eq!(table.index_read("page", "p1").await.unwrap().len(), indexed);
         }
-        let again = nodes[1].partition_table(name, 8, 2).await.unwrap_err();
-        assert!(again.to_string().contains("already partitioned"), "{again}");
+        nodes[1].partition_table(name, 3, 1).await.unwrap();
+        for node in &nodes {
+            let table = node.table::<Visit>(name).unwrap();
+            assert_eq!(table.count().await.unwrap(), count, "{name}");
+            assert_eq!(table.index_read("page", "p1").await.unwrap().len(), indexed);
+        }
     }
     stop(nodes).await;
 }
@@ -325,5 +329,30 @@ async fn traversal_visits_each_key_of_a_partitioned_set_once() {
     assert_eq!(table.fold(0, |count, _| count + 1).await.unwrap(), 40);
     let refused = table.range(1_u32..).await.unwrap_err();
     assert!(refused.to_string().contains("only an ordered_set"), "{refused}");
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partitioned_table_is_transformed_completely_or_not_at_all() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Rated {
+        id: u32,
+        page: String,
+        is_popular: bool,
+    }
+    let rated = |old: Visit| Rated { id: old.id, page: old.page, is_popular: old.times >= 90 };
+    let nodes = cluster("transformed_partitions", 3).await;
+    let table = visits(&nodes[0], Kind::OrderedSet).await;
+    for id in 0..100 {
+        table.write(&visit(id)).await.unwrap();
+    }
+    let changes_a_key = move |old: Visit| Rated { id: old.id.min(98), ..rated(old) };
+    let refused = nodes[1].transform_table("visits", changes_a_key).await.unwrap_err();
+    assert!(matches!(refused, Error::BadRecord { .. }), "{refused}");
+    assert_eq!(table.range(0..100).await.unwrap(), (0..100).map(visit).collect::<Vec<_>>());
+
+    let table = nodes[2].transform_table("visits", rated).await.unwrap();
+    assert_eq!(table.range(0..100).await.unwrap(), (0..100).map(visit).map(rated).collect::<Vec<_>>());
+    assert_eq!(table.index_read("page", "p1").await.unwrap().len(), 20);
     stop(nodes).await;
 }

@@ -16,20 +16,14 @@ use mnemon_table::schema::Placement;
 use tokio::time::sleep;
 
 use super::groups::GroupController;
-use super::service::{Reply, Request, decode, encode};
 use planner::{Assignment, NodeState, Plan, Step};
 
 /// Pause between steps, to limit the impact on clients.
 const STEP_EVERY: Duration = Duration::from_millis(200);
 /// How often the leader checks for rebalancing work.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout for moving one partition.
-const MOVE_WITHIN: Duration = Duration::from_secs(600);
 /// How long a node must be known to be stopped before its RAM partitions are considered lost.
 const ENDED_AFTER: Duration = Duration::from_secs(3);
-/// Number of consecutive checks after which orphaned partitions are dropped. A node that is creating
-/// partitions reserves their table, and that reservation reaches all nodes well within this time.
-const REMAINS_SEEN: u32 = 10;
 /// Default time that a node may be absent before its replicas are placed on other nodes.
 pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
@@ -40,17 +34,15 @@ impl GroupController {
     /// Rebalances partitions whenever this node leads the main group. Runs until the node stops.
     pub(super) async fn balance(self, main: Arc<RaftReplica>) {
         let own = main.membership().member;
-        let (mut last_warning, mut remains) = (String::new(), BTreeMap::new());
+        let mut last_warning = String::new();
         loop {
             sleep(CHECK_INTERVAL).await;
-            if main.leader() == Some(own) {
-                self.drop_remains(&mut remains).await;
-            }
             // A partition that cannot move must not hold up the others.
             let mut failed = BTreeSet::new();
             while main.leader() == Some(own)
-                && let Some((partition, step)) =
-                    self.next_steps(&main, &failed, 1).and_then(|mut steps| steps.pop())
+                && let Some((partition, step)) = self
+                    .next_steps(&main, |table, name| failed.contains(name) || self.is_busy(table, name), 1)
+                    .and_then(|mut steps| steps.pop())
             {
                 let done = if step.is_empty {
                     self.renew(&partition, &step.nodes).await
@@ -74,35 +66,21 @@ impl GroupController {
 
     /// The next planned moves in this node's view: each partition with the names of its target nodes.
     pub(super) fn next_moves(&self, main: &RaftReplica) -> BTreeMap<String, Vec<String>> {
-        let steps = self.next_steps(main, &BTreeSet::new(), SHOWN_STEPS).unwrap_or_default().into_iter();
+        let steps = self.next_steps(main, |_, _| false, SHOWN_STEPS).unwrap_or_default().into_iter();
         steps.map(|(partition, step)| (partition, self.copies.names_of(&step.nodes))).collect()
     }
 
-    /// Drops orphaned partitions, which belong to no partitioned table, once several consecutive checks have
-    /// found them. `seen` counts those checks per table.
-    async fn drop_remains(&self, seen: &mut BTreeMap<String, u32>) {
-        let tables = self.catalog.tables_with_remains();
-        seen.retain(|table, _| tables.contains(table));
-        for table in tables {
-            let times = seen.entry(table.clone()).or_default();
-            *times += 1;
-            if *times >= REMAINS_SEEN {
-                self.catalog.drop_remains(&table).await;
-            }
-        }
-    }
-
     /// The next `count` steps with their partition names, or `None` if a partition's placement is not yet
-    /// known.
+    /// known. `is_skipped` receives the names of a table and of one of its partitions.
     fn next_steps(
         &self,
         main: &RaftReplica,
-        skipped: &BTreeSet<String>,
+        is_skipped: impl Fn(&str, &str) -> bool,
         count: usize,
     ) -> Option<Vec<(String, Step)>> {
         let (all, mut plan) = (self.catalog.everything_partitioned(), Plan::default());
-        for (table, (_, of)) in all.iter().enumerate() {
-            let places = of.names().iter().enumerate().filter(|(_, name)| skipped.contains(*name));
+        for (table, (whole, of)) in all.iter().enumerate() {
+            let places = of.names().iter().enumerate().filter(|(_, name)| is_skipped(whole, name));
             plan.skipped.extend(places.map(|(partition, _)| (table, partition)));
             let partitions = of.names().iter().map(|name| self.holders(name)).collect::<Option<_>>()?;
             let (copies, in_ram) = (usize::from(of.partition_layout.copies), of.partition_layout.in_ram);
@@ -145,7 +123,7 @@ impl GroupController {
         self.catalog.renew_partition(partition, placement).await.map_err(|cause| cause.to_string())
     }
 
-    /// Moves a partition to `nodes`. The move is run by a node that holds the partition and will keep it.
+    /// Moves a partition to `nodes`.
     async fn hand_on(&self, partition: &str, nodes: &[u128]) -> Result<(), String> {
         let names = self.copies.names_of(nodes);
         if let Some(group) = self.catalog.group_of(partition)
@@ -159,31 +137,11 @@ impl GroupController {
             };
             return self.move_eventual(group, &names, is_lost).await;
         }
-        let placement = Placement::Nodes(names);
-        let holders = self.holders(partition).unwrap_or_default();
-        let keeps = |node: &u128| holders.contains(node) && nodes.contains(node);
-        if self.catalog.placed_here(partition).is_some() && keeps(&self.peers.own().0) {
-            return self.catalog.place_any(partition, placement).await.map_err(|cause| cause.to_string());
-        }
-        let request =
-            encode(&Request::PlaceTable { table: partition.to_owned(), placement: placement.to_string() });
-        let mut last = "no node holding the partition is reachable".to_owned();
-        for node in nodes.iter().filter(|node| keeps(node)).map(|node| NodeId(*node)) {
-            if !self.peers.can_reach(node) {
-                continue;
-            }
-            match self.peers.links().call(node, request.clone(), MOVE_WITHIN).await {
-                Ok(reply) => match decode(&reply) {
-                    Some(Reply::Taken) => return Ok(()),
-                    Some(Reply::Refused(cause) | Reply::Later(cause)) => last = cause,
-                    Some(Reply::Failed(error)) => {
-                        last = self.catalog.router().restore_error(error, partition).to_string();
-                    }
-                    _ => {}
-                },
-                Err(cause) => last = cause.to_string(),
-            }
-        }
-        Err(last)
+        self.catalog.place_any(partition, Placement::Nodes(names)).await.map_err(|cause| cause.to_string())
+    }
+
+    /// Whether a partition is already moving, or its whole table is being copied.
+    fn is_busy(&self, table: &str, partition: &str) -> bool {
+        self.catalog.job_of(partition).is_some() || self.catalog.is_moving(table)
     }
 }

@@ -109,6 +109,10 @@ impl GroupController {
                 );
                 last_warning = cause;
             }
+            if copy.is_none() && self.copies.get(group).is_some() {
+                // Follow the new replica at once, because a table may be waiting for its group.
+                continue;
+            }
             let is_settled = placed.is_some_and(|placed| self.is_settled(group, copy.as_deref(), &placed));
             let wait = if is_settled { SETTLED_CHECK_INTERVAL } else { CHECK_INTERVAL };
             let changed = async {
@@ -117,6 +121,7 @@ impl GroupController {
                         _ = status.changed() => {}
                         _ = copy.ended() => {}
                     },
+                    (Some(mut status), _) => drop(status.changed().await),
                     _ => std::future::pending().await,
                 }
             };

@@ -78,6 +78,7 @@ impl Entering {
     async fn join_and_serve(&mut self) -> Result<(), String> {
         // Load local tables first, to detect name conflicts with the cluster's tables.
         self.disc.loaded().await.map_err(|cause| cause.to_string())?;
+        self.catalog.hold_empty_databases();
         let clock = Arc::new(GroupClock::new({
             // Weak to avoid a cycle: the catalog owns the group, which owns the clock.
             let catalog = Arc::downgrade(&self.catalog);
@@ -271,6 +272,7 @@ impl Entering {
         ));
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
+        catalog.release_held_databases();
         self.stop_when_outdated(&member);
         self.give.send_replace(Some(member.clone()));
         announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));

@@ -36,7 +36,12 @@ impl Outage {
         let (text, cure) = match self {
             Self::Lost => (
                 format!("{what} has lost all its replicas, so its reads and writes fail"),
-                "Restore the table from a backup, or drop it with T.DROP (in Rust, `Node::drop_table`).",
+                if part == table {
+                    "Restore the table from a backup, or drop it with T.DROP (in Rust, `Node::drop_table`)."
+                } else {
+                    "Restore the partition with `mnemon ctl restore BACKUP --tables PARTITION`, or empty it with \
+                 `Node::drop_table` (command: T.DROP PARTITION). The other partitions keep their rows."
+                },
             ),
             Self::Unusable(nodes) => (
                 format!(

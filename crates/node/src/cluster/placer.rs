@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_cluster::{NodeId, Reachability};
+use mnemon_control::{AttemptId, JobLog};
 use mnemon_replica::{Member, Placed};
 use mnemon_store::{Group as _, Replica as _, StoreError};
 use mnemon_table::router::{Router, Transport as _};
@@ -25,7 +26,7 @@ pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
 /// Maximum number of attempts to move a group; creating a table cancels an attempt. After that, the table's
 /// rows are copied to another group instead.
 const MOVE_ATTEMPTS: usize = 5;
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// This node's view of the groups that are placed on specific nodes.
 pub(super) struct ClusterTables {
@@ -86,8 +87,9 @@ impl ClusterTables {
         }
         let nodes = self.nodes(group);
         if nodes.is_empty() {
-            return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
-                 `Node::drop_table` (command: T.DROP), or restore it from a backup"
+            return "all nodes that had the table or partition are permanently gone, and its rows are lost; find \
+                 its name with `mnemon ctl alarms`, and drop it with `Node::drop_table` (command: T.DROP) or restore \
+                 it from a backup"
                 .to_owned();
         }
         format!(
@@ -167,25 +169,22 @@ fn chosen(
     }
 }
 
-/// Waits until the local replica is serving and all reachable nodes have a replica.
-async fn settled(controller: &GroupController, group: u32, nodes: &[u128]) -> Result<GroupCopy, TableError> {
+/// Waits for a limited time until all reachable `nodes` have a replica. Returns this node's replica. Without one,
+/// only a node that is assigned one waits.
+async fn wait_for_replicas(controller: &GroupController, group: u32, nodes: &[u128]) -> Option<GroupCopy> {
     let until = Instant::now() + SETTLE_WITHIN;
     loop {
-        if let Some(copy) = controller.copies.get(group) {
+        let copy = controller.copies.get(group);
+        let is_settled = copy.as_ref().map_or(!nodes.contains(&controller.peers.own().0), |copy| {
             let now = copy.member.status().borrow().clone();
             let has = |node: &u128| {
                 let member = now.members.iter().find(|member| member.node == *node);
                 member.is_some_and(|member| now.is_settled(member.number))
             };
-            let is_settled = nodes.iter().all(|node| has(node) || !controller.peers.can_reach(NodeId(*node)));
-            if is_settled || Instant::now() >= until {
-                copy.member.read().await?;
-                return Ok(copy);
-            }
-        }
-        if Instant::now() >= until {
-            let cause = "timed out waiting for the table's nodes to form a replica group; retry".to_owned();
-            return Err(StoreError::NoQuorum(cause).into());
+            nodes.iter().all(|node| has(node) || !controller.peers.can_reach(NodeId(*node)))
+        });
+        if is_settled || Instant::now() >= until {
+            return copy;
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -202,23 +201,22 @@ impl Placer for ClusterTables {
             let can_reach = |node| controller.peers.can_reach(NodeId(node));
             let (nodes, copies) = chosen(&placement, &this.members(), &placed, can_reach, own)?;
             let number = main.member.make_group(nodes.clone(), copies, in_ram).await?;
-            if nodes.contains(&own) {
-                let copy = settled(controller, number, &nodes).await?;
-                return Ok(GroupPlace { number, here: Some(copy.member) });
-            }
-            // The table cannot be created while the group's first node is down.
+            // A group that moves before its founding is recorded would be founded again, without its rows.
             let mut groups = main.member.groups();
             let is_founded =
                 |groups: &BTreeMap<u32, Placed>| groups.get(&number).is_some_and(|placed| placed.is_founded);
-            let founded = timeout(SETTLE_WITHIN, groups.wait_for(is_founded)).await;
-            match founded {
-                Ok(_) => Ok(GroupPlace { number, here: None }),
-                Err(_) => {
-                    let cause = "the first node in the table's placement does not respond; start it, or choose \
-                     other nodes";
-                    Err(StoreError::NoQuorum(cause.to_owned()).into())
-                }
+            if timeout(SETTLE_WITHIN, groups.wait_for(is_founded)).await.is_err() {
+                let cause = "the first node in the table's placement does not respond; start it, or choose other nodes";
+                return Err(StoreError::NoQuorum(cause.to_owned()).into());
             }
+            if !nodes.contains(&own) {
+                return Ok(GroupPlace { number, here: None });
+            }
+            let cause = "timed out waiting for the table's nodes to form a replica group; retry";
+            let copy = wait_for_replicas(controller, number, &nodes).await;
+            let copy = copy.ok_or_else(|| StoreError::NoQuorum(cause.to_owned()))?;
+            copy.member.read().await?;
+            Ok(GroupPlace { number, here: Some(copy.member) })
         })
     }
 
@@ -233,7 +231,13 @@ impl Placer for ClusterTables {
         })
     }
 
-    fn move_group(&self, group: u32, table: &str, placement: &Placement) -> Placing<bool> {
+    fn move_group(
+        &self,
+        attempt: AttemptId,
+        group: u32,
+        table: &str,
+        placement: &Placement,
+    ) -> Placing<bool> {
         let this = Self { controller: self.controller.clone() };
         let (table, placement) = (table.to_owned(), placement.clone());
         Box::pin(async move {
@@ -255,14 +259,11 @@ impl Placer for ClusterTables {
                 if controller.catalog.shares_group(&table, group)? {
                     break;
                 }
-                match main.member.place_group_as_of(group, kept.clone(), copies, as_of).await {
-                    Ok(_) if kept.contains(&own) => {
-                        let settled = settled(controller, group, &kept).await;
-                        return settled
-                            .map(|_| true)
-                            .map_err(|cause| cause.after_partial("the new placement was committed"));
+                match main.member.place_group_as_of(attempt, group, kept.clone(), copies, as_of).await {
+                    Ok(_) => {
+                        wait_for_replicas(controller, group, &kept).await;
+                        return Ok(true);
                     }
-                    Ok(_) => return Ok(true),
                     Err(StoreError::Cancelled) => {}
                     Err(StoreError::Exists(_)) => break,
                     Err(cause) => return Err(cause.into()),
@@ -289,25 +290,8 @@ impl Placer for ClusterTables {
         }
     }
 
-    fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()> {
-        let has = |group| self.controller.nodes_of(group);
-        let both: Vec<NodeId> = self
-            .reachable(to)
-            .into_iter()
-            .filter(|node| from == MAIN || has(from).is_some_and(|nodes| nodes.contains(&node.0)))
-            .collect();
-        let this = Self { controller: self.controller.clone() };
-        let (table, placement) = (table.to_owned(), placement.to_string());
-        Box::pin(async move {
-            let request = Request::PlaceTable { table: table.clone(), placement };
-            this.delegate(both, &table, &request, RUN_WITHIN).await.unwrap_or_else(|| {
-                let cause = format!(
-                    "no node that has table {table:?} and belongs to its new placement can be reached; start \
-                     one of them or check the network"
-                );
-                Err(StoreError::NoQuorum(cause).into())
-            })
-        })
+    fn job_log(&self) -> Option<Arc<dyn JobLog>> {
+        Some(self.controller.copies.get(MAIN)?.member)
     }
 
     fn catalog(&self) -> Arc<Catalog> {
@@ -328,10 +312,6 @@ impl Placer for ClusterTables {
         let mut members = self.members();
         members.retain(|member| self.controller.peers.can_reach(NodeId(member.node)));
         members.into_iter().map(|member| member.name).collect()
-    }
-
-    fn has_stopped(&self, node: &str) -> bool {
-        self.controller.copies.node_named(node).is_some_and(|node| self.has_peer_stopped(node.0))
     }
 
     fn has_peer_stopped(&self, node: u128) -> bool {

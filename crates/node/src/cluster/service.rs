@@ -60,8 +60,6 @@ pub(super) enum Request {
     /// Create a table with this schema in one of the receiver's groups.
     #[serde(with = "serde_bytes")]
     CreateTable(Vec<u8>),
-    /// Move a table, of which the receiver has a replica, to this placement.
-    PlaceTable { table: String, placement: String },
     /// Run a request of the sender's router.
     Forwarded(Protocol, #[serde(with = "serde_bytes")] Vec<u8>),
     /// Run a process's call to a function or server.
@@ -120,7 +118,7 @@ pub(super) enum Reply {
     Joined { cluster: u128, number: u64, members: Vec<Member> },
     /// The request failed permanently.
     Refused(String),
-    /// Creating or moving a table failed with this error.
+    /// Creating a table failed with this error.
     Failed(RemoteError),
     /// The request failed temporarily and may be retried.
     Later(String),
@@ -227,9 +225,6 @@ impl Handler for Service {
                     Reply::Taken
                 }
                 Some(Request::CreateTable(schema)) => create_table(&catalog, &schema).await,
-                Some(Request::PlaceTable { table, placement }) => {
-                    place_table(&catalog, &table, &placement).await
-                }
                 Some(Request::Forwarded(protocol, request)) => {
                     forwarding::serve(&peers, &catalog, protocol, &request).await
                 }
@@ -319,14 +314,6 @@ async fn receive_snapshot_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> 
         Ok(Err(cause)) => Reply::Refused(cause.to_string()),
         Err(stopped) => Reply::Refused(stopped.to_string()),
     }
-}
-
-async fn place_table(catalog: &Arc<Catalog>, table: &str, placement: &str) -> Reply {
-    let placed = match placement.parse() {
-        Ok(placement) => catalog.place_any(table, placement).await,
-        Err(refused) => Err(refused),
-    };
-    placed.map_or_else(failed_change, |()| Reply::Taken)
 }
 
 async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {

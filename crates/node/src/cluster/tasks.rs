@@ -5,11 +5,13 @@
 use std::sync::Arc;
 
 use mnemon_replica::RaftReplica;
+use mnemon_table::Placer as _;
 
 use super::groups::GroupController;
 use super::joining::{Entering, enter};
 use super::leaving::notice_removal;
 use super::peers::Absence;
+use super::placer::ClusterTables;
 use super::splits::ClockSample;
 use super::supervision::{Tasks, Workers};
 use super::{CHECK_INTERVAL, ClusterStatus, State, announce};
@@ -33,6 +35,8 @@ impl Tasks {
         tasks.add_for_member("outages", status, GroupController::watch_outages);
         tasks.add_for_member("reinstatement", status, GroupController::reinstate_after_leave);
         tasks.add_for_member("balancing", status, GroupController::balance);
+        tasks.add_for_member("reconciler", status, reconcile_jobs);
+        tasks.add_for_member("jobs", status, run_jobs);
         tasks
     }
 
@@ -93,4 +97,15 @@ async fn clean_up(controller: GroupController) {
         tokio::time::sleep(CHECK_INTERVAL).await;
         controller.catalog.clean_up().await;
     }
+}
+
+async fn reconcile_jobs(controller: GroupController, main: Arc<RaftReplica>) {
+    let cluster = ClusterTables { controller };
+    mnemon_control::reconcile(&*main, || cluster.nodes_up()).await;
+}
+
+async fn run_jobs(controller: GroupController, main: Arc<RaftReplica>) {
+    let (catalog, cluster) = (controller.catalog.clone(), ClusterTables { controller });
+    let run = |job, attempt| catalog.clone().run_job(job, attempt);
+    mnemon_control::run_assigned(&*main, || cluster.own_name(), run).await;
 }

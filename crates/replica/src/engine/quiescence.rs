@@ -215,6 +215,7 @@ impl Engine {
             && !self.journal.is_syncing()
             // Only a tick clears the failure, and a sleeping member does not tick.
             && shared.allocation_failure.lock().is_none()
+&& self.full_discs.is_empty()
             && self.member.has_settled()
             && shared.applied() == self.member.committed()
             && shared.readers.lock().is_empty()

@@ -109,7 +109,8 @@ impl Engine {
         if self.journal.is_in_ram() && !is_wanted {
             self.shorten_log(index);
         }
-        let is_due = is_wanted || self.journal.written() >= self.context.timing.snapshot_bytes;
+        let needs_space = self.full_discs.has(self.base.own) && self.journal.written() > 0;
+        let is_due = is_wanted || needs_space || self.journal.written() >= self.context.timing.snapshot_bytes;
         let may_start = matches!(self.writing, SnapshotState::None) && self.ticks >= self.next_snapshot;
         if !is_due || !may_start || self.unlogged_recovery.is_some() || index <= self.base.index {
             return Ok(());
@@ -117,6 +118,10 @@ impl Engine {
         let Ok(term) = raft::Storage::term(self.member.log(), index) else { return Ok(()) };
         let log = self.member.log();
         let Some(from) = self.journal.carry(log.hard(), log.after(index))? else { return Ok(()) };
+        if needs_space {
+            self.journal.directory.use_reserve();
+            self.next_snapshot = self.ticks + RETRY_TICKS;
+        }
         let tables = self.context.shared.store.group_snapshot()?;
         let snapshot = SnapshotMeta {
             index,
@@ -224,8 +229,12 @@ impl Engine {
                 None => to.notify_changed(table),
             }
         }
-        for (_, reservation) in
-            before.reserved.iter().filter(|(table, _)| shared.store.copy(**table).is_err())
+        // The watcher knows reservations by name, so do not end one whose name has been reserved again.
+        let is_reserved = |name: &str| self.machine.reserved.values().any(|of| of.name == name);
+        for (_, reservation) in before
+            .reserved
+            .iter()
+            .filter(|(table, of)| shared.store.copy(**table).is_err() && !is_reserved(&of.name))
         {
             self.context
                 .watcher
@@ -233,6 +242,7 @@ impl Engine {
                 .for_each(|watcher| watcher.reservation_ended(to.store, &reservation.name));
         }
         shared.publish_machine(&self.machine);
+        shared.jobs.send_replace(self.machine.jobs.clone());
         shared.set_applied(self.base.index);
         shared.names.send_replace(self.machine.claims.names().clone());
         let own = shared.proposals.lock().proposer();

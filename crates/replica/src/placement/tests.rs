@@ -1,3 +1,5 @@
+//! Tests of the placement of groups.
+
 use super::*;
 
 fn members(numbers: &[u64]) -> BTreeMap<u64, Member> {

@@ -62,13 +62,16 @@ impl StateMachine {
             .map_or(Ok(()), |(table, key)| Err(StoreError::Conflict { table, key: Some(key.into()) }))
     }
 
-    /// A table in the commit whose schema was transformed after the commit was proposed, if any.
+    /// A table in the commit whose schema was transformed after the commit was proposed, or whose rows may be
+    /// served by another group by now. Even a commit that only reads it is rejected.
     fn outdated(&self, commit: &Commit<'_>, made_at: u64) -> Option<TableId> {
-        if self.reshaped_at.is_empty() {
+        if self.reshaped_at.is_empty() && self.guards.fences.is_empty() {
             return None;
         }
         let mut tables = commit.checks.iter().map(Check::table).chain(commit.ops.iter().map(|op| op.table));
-        tables.find(|table| self.was_reshaped_after(*table, made_at))
+        let may_have_moved =
+            |table| self.guards.fences.get(&table).is_some_and(|fence| fence.placeholder.is_some());
+        tables.find(|table| self.was_reshaped_after(*table, made_at) || may_have_moved(*table))
     }
 
     fn was_reshaped_after(&self, table: TableId, index: u64) -> bool {

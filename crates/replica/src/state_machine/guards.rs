@@ -130,6 +130,13 @@ impl StateMachine {
                 self.change_schema(to, index, &SchemaChange::Define { table, definition }, by)?;
                 SchemaChange::Version { table, version: next_version(table)?, sealed: false }
             }
+            GuardedChange::Open(table) if self.is_reserved_by(table, by) => {
+                SchemaChange::Version { table, version: next_version(table)?, sealed: false }
+            }
+            GuardedChange::DropFenced { table, fence } if self.has_fence(table, fence) => {
+                SchemaChange::Drop { table }
+            }
+            GuardedChange::Open(_) | GuardedChange::DropFenced { .. } => return Err(StoreError::Cancelled),
             GuardedChange::Release(table) if self.is_reserved_by(table, by) => SchemaChange::Drop { table },
             GuardedChange::Revoke(table) if self.reserved.contains_key(&table) => {
                 SchemaChange::Drop { table }

@@ -231,7 +231,7 @@ fn cpu(_: &Host, lines: &mut Lines) {
 fn keyspace(host: &Host, lines: &mut Lines) {
     for (number, table) in host.catalog.databases() {
         let info = table.info();
-        if info.size > 0 {
+        if info.size > 0 && host.catalog.remote_group(&table.name()).is_none() {
             let facts = format_args!("keys={},expires={},avg_ttl=0", info.size, info.expiring);
             lines.put(&format!("db{number}"), facts);
         }

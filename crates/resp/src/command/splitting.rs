@@ -52,8 +52,8 @@ pub(crate) enum Splitting {
     Range,
     /// A search by index, which the table's handle splits.
     IndexRead,
-    /// Like `AnyNode` for a partitioned table, which any node can alter or merge. Otherwise like `Never`.
-    Place,
+    /// Like `AnyNode` for a partitioned table, which any node can alter. Otherwise like `Never`.
+    Alter,
 }
 
 impl Splitting {
@@ -97,7 +97,7 @@ mod tests {
                 | Splitting::FlushAll
                 | Splitting::TwoDatabases => is_data && !is_table && !command.has_keys(),
                 Splitting::Transfer => is_data && command.has_keys(),
-                Splitting::Describe | Splitting::Place => is_table,
+                Splitting::Describe | Splitting::Alter => is_table,
             };
             assert!(fits, "{} cannot be split as {:?}", command.name, command.splitting);
         }

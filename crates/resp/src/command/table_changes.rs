@@ -26,6 +26,9 @@ fn describe(change: &TableChange) -> Vec<(Reply, Reply)> {
         ("total", number(change.total)),
         ("since_ms", number(change.since_ms)),
         ("cancelled", Reply::Int(i64::from(change.is_cancelled))),
+        ("job", change.job.map_or(Reply::Null, number)),
+        ("node", change.node.clone().map_or(Reply::Null, Reply::bulk)),
+        ("last_error", change.last_error.clone().map_or(Reply::Null, Reply::bulk)),
     ];
     facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()
 }

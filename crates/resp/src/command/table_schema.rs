@@ -10,7 +10,7 @@ use mnemon_table::schema::{
     AccessMode, Consistency, Kind, Placement, Schema, SchemaBuilder, Storage, durability_text,
     parse_attributes, parse_durability,
 };
-use mnemon_table::{Catalog, CopyChange, Table, TableError, database_number};
+use mnemon_table::{Catalog, CopyChange, LayoutChange, Table, TableError};
 
 use crate::answer::Answer;
 use crate::command::argument::{SeenOptions, arg, integer, is, natural};
@@ -252,69 +252,46 @@ pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
     Ok(change(context, |catalog| async move { catalog.change_copies(&name, change_of_copies).await }))
 }
 
-/// `T.PLACE table COPIES all|N|node,...`, `T.PLACE database CONSISTENCY eventual`
+/// `T.PLACE name [PARTITIONS n] COPIES all|N|node,... [STORAGE ram|disc] [CONSISTENCY strong|eventual]`,
+/// `T.PLACE database CONSISTENCY eventual`
 pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
+    const USAGE: &str = "'; use one of: `T.PLACE name COPIES all|N|node,... [STORAGE ram|disc]`, `T.PLACE name \
+        PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual]`, `T.PLACE database CONSISTENCY eventual`";
     let name = text(args, 1);
-    if args.skip(2).iter().step_by(2).any(|option| is("PARTITIONS", option)) {
-        return place_partitioned(context, name, args.skip(2));
-    }
     if is("CONSISTENCY", arg(args, 2)) && is("EVENTUAL", arg(args, 3)) && args.len() == 4 {
         return Ok(change(context, |catalog| async move { catalog.share_database(&name).await }));
     }
-    if !is("COPIES", arg(args, 2)) || args.len() != 4 {
-        let usage = "'; use one of: `T.PLACE name COPIES all|N|node,...`, `T.PLACE name PARTITIONS n \
-            COPIES n [STORAGE ram|disc]`, `T.PLACE database CONSISTENCY eventual`";
-        let place = if is("COPIES", arg(args, 2)) { 4 } else { 2 };
-        return Err(error_reply::with_quoted_input(
-            "ERR unknown or incomplete option '",
-            arg(args, place),
-            usage,
-        ));
-    }
-    let placement: Result<Placement, TableError> = text(args, 3).parse();
-    let placement = placement.map_err(|refused| error_reply::from_table_error(&refused))?;
-    Ok(change(context, |catalog| async move { catalog.place_table(&name, placement).await }))
-}
-
-/// `PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual]`
-fn place_partitioned(context: &Context<'_>, name: String, options: Args<'_>) -> Result<SchemaFuture, Answer> {
-    const USAGE: Answer = Answer::error(
-        "ERR invalid or missing option; usage: T.PLACE name PARTITIONS n COPIES n [STORAGE ram|disc] \
-         [CONSISTENCY strong|eventual]. A table or database can have at most 1024 partitions",
-    );
-    let (mut count, mut copies, mut storage) = (None, None, None);
-    let mut consistency = Consistency::Strong;
-    if !options.len().is_multiple_of(2) {
-        return Err(USAGE);
-    }
-    for place in (0..options.len()).step_by(2) {
-        let (option, value) = (arg(options, place), arg(options, place + 1));
+    let is_partitioned = args.skip(2).iter().step_by(2).any(|option| is("PARTITIONS", option));
+    let invalid =
+        |option| error_reply::with_quoted_input("ERR unknown or incomplete option '", option, USAGE);
+    let mut layout = LayoutChange::default();
+    for place in (2..args.len()).step_by(2) {
+        let option = arg(args, place);
+        let value = args.get(place + 1).ok_or_else(|| invalid(option))?;
         if is("PARTITIONS", option) {
-            count = integer(value).and_then(|count| u32::try_from(count).ok());
+            let count = integer(value).and_then(|count| u32::try_from(count).ok());
+            layout.partitions = Some(count.ok_or_else(|| invalid(option))?);
+        } else if is("COPIES", option) && is_partitioned {
+            let copies = integer(value).and_then(|copies| u16::try_from(copies).ok());
+            layout.placement = Some(Placement::Count(copies.ok_or_else(|| invalid(option))?));
         } else if is("COPIES", option) {
-            copies = integer(value).and_then(|copies| u16::try_from(copies).ok());
+            let placement = text(args, place + 1).parse();
+            layout.placement = Some(placement.map_err(|refused| error_reply::from_table_error(&refused))?);
         } else if is("STORAGE", option) && (is("RAM", value) || is("DISC", value)) {
-            storage = Some(if is("RAM", value) { Storage::Ram } else { Storage::Disc });
-        } else if is("CONSISTENCY", option) {
-            consistency = text(options, place + 1).to_ascii_lowercase().parse().map_err(|_| USAGE)?;
+            layout.storage = Some(if is("RAM", value) { Storage::Ram } else { Storage::Disc });
+        } else if is("CONSISTENCY", option)
+            && is_partitioned
+            && (is("STRONG", value) || is("EVENTUAL", value))
+        {
+            layout.is_eventual = is("EVENTUAL", value);
         } else {
-            return Err(USAGE);
+            return Err(invalid(option));
         }
     }
-    let (count, copies) = count.zip(copies).ok_or(USAGE)?;
-    Ok(change(context, move |catalog| async move {
-        let is_eventual = consistency == Consistency::Eventual;
-        if database_number(&name).is_some() {
-            let in_ram = storage.map_or(is_eventual, |storage| storage == Storage::Ram);
-            return catalog.divide_database(&name, count, copies, in_ram, consistency).await;
-        }
-        if is_eventual {
-            let cause = "the consistency of a table cannot be changed; create a new table with T.CREATE and import \
-                 the records";
-            return Err(TableError::Unsupported { table: name, cause });
-        }
-        catalog.partition_table(&name, count, copies, storage).await
-    }))
+    if layout.placement.is_none() {
+        return Err(invalid(arg(args, 2)));
+    }
+    Ok(change(context, |catalog| async move { catalog.change_layout(&name, layout).await }))
 }
 
 /// `T.LIST`: the names of the databases in use and of all tables, including those with no replica on this

@@ -29,7 +29,13 @@ struct TransformOptions<'a> {
 /// from. A new attribute gets its default, or nil. Indexes on surviving attributes are kept unless `INDEX`
 /// lists the new set. Returns the number of records.
 pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
-    let table = record::table(context, arg(args, 1))?;
+    let name = String::from_utf8_lossy(arg(args, 1));
+    let table = match context.catalog.partitioned_table(&name) {
+        Some(_) => {
+            context.catalog.table_anywhere(&name).map_err(|error| error_reply::from_table_error(&error))?
+        }
+        None => record::table(context, arg(args, 1))?,
+    };
     if table.is_database() {
         let cause = "the schema of the databases db0…db15 is fixed; create a separate table instead";
         return Err(error_reply::from_table_error(&TableError::Unsupported { table: table.name(), cause }));

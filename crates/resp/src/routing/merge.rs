@@ -7,6 +7,7 @@ use mnemon_table::router::{Applied, Outcome, describe_partial_write};
 
 use super::call::CommandCall;
 use crate::answer::Answer;
+use crate::command::key::walk::position_among;
 use crate::command::{Family, Splitting, find};
 use crate::failure::Failure;
 use crate::operator::decoded;
@@ -103,7 +104,8 @@ fn label(call: &CommandCall) -> String {
     keys.iter().map(|key| key.escape_ascii().to_string()).collect::<Vec<_>>().join(" ")
 }
 
-/// The partition that a `SCAN` has reached. It is stored in the high bits of the cursor.
+/// The partition that a `SCAN` has reached. The high bits of the cursor store it, and the low bits store the number
+/// of the last partition.
 #[derive(Clone, Copy)]
 pub(super) struct ScanPosition {
     pub(super) partition: usize,
@@ -113,6 +115,7 @@ pub(super) struct ScanPosition {
 impl ScanPosition {
     /// Splits a cursor into the position among `count` partitions and the cursor within that partition.
     pub(super) fn of(cursor: u64, count: usize) -> (Self, u64) {
+        let cursor = position_among(count, cursor);
         let (bits, shift) = Self::layout(count);
         let partition = usize::try_from(cursor >> shift).unwrap_or(usize::MAX);
         (Self { partition, count }, (cursor & ((1 << shift) - 1)) << bits)
@@ -135,6 +138,7 @@ impl ScanPosition {
                 0 => (self.partition as u64 + 1) << shift,
                 inner => (self.partition as u64) << shift | inner >> bits,
             };
+        let next = if next == 0 { 0 } else { next | (self.count as u64 - 1) };
         *cursor = next.to_string().into_bytes();
         Reply::Array(page).into()
     }

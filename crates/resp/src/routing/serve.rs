@@ -135,7 +135,7 @@ fn needs_sync(table: &Table) -> bool {
 
 /// Rejects a read whose rows left this node while it ran, because its result may be stale.
 fn unless_moved(call: &CommandCall, table: &Table, answer: Answer) -> Answer {
-    if call.only_reads && table.is_remote() { moved(call) } else { answer }
+    if call.only_reads && (table.is_remote() || table.is_superseded()) { moved(call) } else { answer }
 }
 
 /// Runs the commands of a call, but only starts the last one.

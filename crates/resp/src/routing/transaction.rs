@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_table::router::Destination;
+use mnemon_table::router::{Destination, Location};
 use mnemon_table::{Catalog, TableError};
 
 use super::call::CommandCall;
@@ -35,6 +35,11 @@ pub(crate) type Tokens = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
 pub(crate) struct Site(Option<Destination>);
 
 impl Site {
+    /// Forgets a partition or table whose layout has changed. `EXEC` checks all commands against the new one.
+    pub(crate) fn forget_outdated(&mut self, catalog: &Catalog) {
+        self.0.take_if(|first| matches!(catalog.locate(first), Location::Outdated));
+    }
+
     /// Adds a partition or table to the transaction.
     ///
     /// # Errors

@@ -200,8 +200,9 @@ impl Executor<'_> {
     /// Rejects a key from another partition.
     fn check_partition(&self, key: &[u8]) -> Result<(), Answer> {
         let Some(partition) = self.partition else { return Ok(()) };
-        let (database, _) = mnemon_table::partition_number(partition).ok_or(CROSS_PARTITION)?;
-        let of = self.catalog.partitioned(database).ok_or(CROSS_PARTITION)?;
+        let of = self.catalog.whole_of(partition).and_then(|database| self.catalog.partitions_of(database));
+        // The layout may have changed while the script was running.
+        let of = of.ok_or_else(|| Answer::refused(&TableError::Transforming(partition.to_owned())))?;
         let is_here = of.names().get(of.of_key(key)).is_some_and(|name| **name == *partition);
         if is_here { Ok(()) } else { Err(CROSS_PARTITION) }
     }

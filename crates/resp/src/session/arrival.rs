@@ -14,7 +14,7 @@ use crate::command::argument::arg;
 use crate::command::stream::read;
 use crate::command::{Command, Family, Plan, Run};
 use crate::protocol::{Args, ArgsBuf};
-use crate::routing::partitioning;
+use crate::routing::{only_partition, partitioning, slots};
 
 /// Replaces the timeout in a forwarded first attempt, to distinguish it from the attempt of a client that has its
 /// turn. The receiving node never waits, so it needs no timeout.
@@ -86,7 +86,9 @@ impl Session {
         let Run::Data(plan) = command.run else { return false };
         replica.must_queue(awaited)
             && !matches!(plan(&context(&self.host, &self.database), args), Plan::Answered(_))
-            && (partitioning(&self.host.catalog, command, args, self.number).is_none()
-                || self.partition_of(command, args).is_some())
+            && partitioning(&self.host.catalog, command, args, self.number).is_none_or(|of| {
+                slots(&self.host.catalog, command, args)
+                    .is_ok_and(|slots| only_partition(&of, command, &slots).is_some())
+            })
     }
 }

@@ -48,9 +48,12 @@ impl InFlight {
         self.forwarded = 0;
     }
 
-    /// Whether a command names a table that was partitioned when a pending command on it started.
+    /// Whether a command uses a table or database that may have been partitioned when a pending command on it started.
     pub(super) fn has_table_of(&self, command: &Command, args: Args<'_>) -> bool {
-        command.family == Family::Table && self.tables.iter().any(|table| **table == *arg(args, 1))
+        match command.family {
+            Family::Table => self.tables.iter().any(|table| **table == *arg(args, 1)),
+            _ => !self.slots.is_empty(),
+        }
     }
 
     fn add_table_of(&mut self, command: &Command, args: Args<'_>) {

@@ -102,6 +102,7 @@ impl Session {
     pub(super) fn check_partition(&mut self, command: &Command, args: Args<'_>) -> Result<(), Answer> {
         let database = self.planned_database();
         let Some(queue) = self.queue.as_mut().filter(|_| !self.serves_node) else { return Ok(()) };
+        queue.site.forget_outdated(&self.host.catalog);
         match routing::destinations(&self.host.catalog, command, args, database) {
             Ok(used) => used.iter().try_for_each(|to| queue.site.add(to)),
             // As in Redis, the command is queued, and `EXEC` reports its error.

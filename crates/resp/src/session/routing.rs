@@ -53,7 +53,9 @@ impl Session {
     pub(super) fn route(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
         if self.serves_node {
             // The rows may have left while the command waited. Reading them then would find an empty table.
-            let has_left = self.database.is_remote() && command.family != Family::Table && command.has_keys();
+            let has_left = (self.database.is_remote() || self.database.is_superseded())
+                && command.family != Family::Table
+                && command.has_keys();
             let moved = || Answer::refused(&TableError::Transforming(self.database.name()));
             return has_left.then(moved).map(Execution::Done);
         }
@@ -75,7 +77,7 @@ impl Session {
         Routed::new(self.caller(), command, args)
     }
 
-    /// The partition of a command's keys, if they are all in one and its table is not being merged.
+    /// The partition of a command's keys, if they are all in one and its table is not moving.
     pub(super) fn partition_of<'a>(
         &self,
         command: &'static Command,
@@ -83,7 +85,11 @@ impl Session {
     ) -> Option<OnPartition<'a>> {
         let catalog = &self.host.catalog;
         let of = routing::partitioning(catalog, command, args, self.number)?;
-        if command.family == Family::Table && catalog.is_moving(&String::from_utf8_lossy(arg(args, 1))) {
+        let name = || match command.family {
+            Family::Table => String::from_utf8_lossy(arg(args, 1)),
+            _ => format!("db{}", self.number).into(),
+        };
+        if catalog.has_moving_tables() && catalog.is_moving(&name()) {
             return None;
         }
         let slots = routing::slots(catalog, command, args).ok()?;
@@ -156,9 +162,10 @@ impl Session {
     /// whole-table commands.
     #[inline]
     pub(super) fn changes_partition(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
-        // Cancelling a move does not change the partition.
-        let changes =
-            command.family == Family::Table && command.has(flag::WRITE) && command.name != "t.cancel";
+        // Cancelling a move does not change the partition, and the catalog drops only a lost one.
+        let changes = command.family == Family::Table
+            && command.has(flag::WRITE)
+            && !matches!(command.name, "t.cancel" | "t.drop");
         if !changes || self.serves_node {
             return None;
         }

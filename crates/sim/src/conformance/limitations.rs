@@ -51,9 +51,9 @@ const UNSUPPORTED: &[&str] = &["ERR", "Unsupported", "unsupported"];
 pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Spans databases",
-        reason: "A command cannot use a partitioned database together with another database. This includes a RAM\n\
-                 database, which has one partition. Read the key from one database and write it to the other.",
-        placements: &[Ram, Partitioned, EventualPartitioned],
+        reason: "A command cannot use a partitioned database together with another database. Read the key from\n\
+                 one database and write it to the other.",
+        placements: PARTITIONED,
         is_on_all_nodes: true,
         errors: &["CROSSSLOT"],
         features: &[(Redis, "`MOVE` and `COPY … DB`"), (Redis, "`SWAPDB`")],
@@ -61,7 +61,7 @@ pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Local databases only",
         reason: "`SWAPDB` exchanges the rows of two databases on one node, and is not replicated.",
-        placements: &[AllNodes, SomeNodes, Eventual],
+        placements: &[AllNodes, SomeNodes, Ram, Eventual],
         is_on_all_nodes: true,
         errors: UNSUPPORTED,
         features: &[(Redis, "`SWAPDB`")],
@@ -112,12 +112,12 @@ pub const ALL: &[Limitation] = &[
     },
     Limitation {
         title: "Fixed partitions",
-        reason: "The cluster places the replicas of each partition, and all partitions have the same storage.\n\
-                 [Merge the partitions](cluster.md#merging-partitions) first.",
+        reason: "The cluster places the replicas of each partition. To change their number, use\n\
+                 [`T.PLACE … PARTITIONS`](cluster.md#changing-the-layout).",
         placements: &[Partitioned],
         is_on_all_nodes: true,
         errors: UNSUPPORTED,
-        features: &[(Tables, "`T.COPY`"), (Tables, "`T.STORAGE`")],
+        features: &[(Tables, "`T.COPY`")],
     },
     Limitation {
         title: "Not replicated",
@@ -129,10 +129,9 @@ pub const ALL: &[Limitation] = &[
     },
     Limitation {
         title: "Fixed schema",
-        reason: "A change of attributes is one entry in one log. A partitioned table has several logs, and an\n\
-                 eventual table has none. [Merge the partitions](cluster.md#merging-partitions) first, or export\n\
+        reason: "A change of attributes takes effect at one point in a log, and an eventual table has no log. Export\n\
                  the table and import it into a new one.",
-        placements: &[Partitioned, Eventual, EventualPartitioned],
+        placements: EVENTUAL,
         is_on_all_nodes: true,
         errors: UNSUPPORTED,
         features: &[

@@ -82,8 +82,6 @@ impl Placement {
     pub fn place_commands(self) -> Vec<String> {
         let options = match self {
             Self::Local => return Vec::new(),
-            // A strong database can be in RAM only as a partition.
-            Self::Ram => "PARTITIONS 1 COPIES 2 STORAGE ram",
             other => other.table_options(),
         };
         let numbers = [self as usize, Self::second_database(self as usize)];

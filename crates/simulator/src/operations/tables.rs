@@ -35,9 +35,6 @@ pub(super) async fn run(
         _ if !table.is_in_service.get() => skipped("the table is not in service"),
         TableOperation::Place(copies) => place(whole(copies.clone())).await,
         TableOperation::Partition { partitions, copies } => {
-            if now.partitions.is_some() {
-                place(whole(Copies::Count(3))).await?;
-            }
             place(Placement { partitions: Some(*partitions), ..whole(Copies::Count(*copies)) }).await
         }
         TableOperation::AddCopy(to) => {
@@ -79,9 +76,10 @@ pub(crate) async fn create(cluster: &Rc<Cluster>, table: &Table, via: usize) -> 
     let text = match (table.database(), &placement) {
         (None, _) => format!("T.CREATE {name} ATTRS {ATTRIBUTES} {placement}"),
         (_, Placement { copies: Copies::Local(_), .. }) => return Ok(()),
-        (_, Placement { partitions: Some(_), .. }) => format!("T.PLACE {name} {placement}"),
-        (_, Placement { is_eventual: true, .. }) => format!("T.PLACE {name} CONSISTENCY eventual"),
-        _ => format!("T.PLACE {name} {}", placement.layout()),
+        (_, Placement { partitions: None, is_eventual: true, .. }) => {
+            format!("T.PLACE {name} CONSISTENCY eventual")
+        }
+        _ => format!("T.PLACE {name} {placement}"),
     };
     let mut done = command(cluster, table.home().unwrap_or(via), None, &text).await;
     // A database must be placed by one of the nodes that will store it, which the product chooses.

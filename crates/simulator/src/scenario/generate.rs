@@ -159,8 +159,8 @@ fn table(number: usize, random: &mut Random) -> TableSpec {
     if random.chance(60) {
         return TableSpec { name: format!("t{number}"), placement };
     }
-    // Only a partitioned or eventual database has a choice of storage.
-    if placement.partitions.is_none() && !placement.is_eventual {
+    // A local database has no choice of storage.
+    if matches!(placement.copies, Copies::Local(_)) {
         placement.storage = Storage::Disc;
     }
     TableSpec { name: format!("db{number}"), placement }

@@ -51,6 +51,7 @@ impl Op<'_> {
             Self::PutCollection { key, collection, expiry } => {
                 Op::PutCollection { key: own(key), collection, expiry }
             }
+            Self::Assemble { key, length } => Op::Assemble { key: own(key), length },
             Self::Count => Op::Count,
             Self::Swap { with } => Op::Swap { with },
             Self::ChangeList { key, step } => Op::ChangeList { key: own(key), step: step.into_owned() },

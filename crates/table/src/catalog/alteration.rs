@@ -1,4 +1,4 @@
-//! Dispatches changes of schema, storage and placement. A node without a replica forwards them.
+//! Dispatches schema changes. A node without a replica forwards them.
 
 use std::sync::Arc;
 
@@ -28,15 +28,10 @@ impl Catalog {
                 done => return done,
             }
         }
-        self.alter_elsewhere(name, alteration).await
-    }
-
-    /// Changes a table on a node that has a replica.
-    pub(super) async fn alter_elsewhere(&self, name: &str, alteration: Alteration) -> Result<(), TableError> {
         self.forward_alteration(name, alteration).await?.flag().map(drop)
     }
 
-    /// Like `alter_elsewhere`, but returns the replica's reply.
+    /// Changes a table on a node that has a replica.
     pub(crate) async fn forward_alteration(
         &self,
         name: &str,
@@ -66,14 +61,7 @@ impl Catalog {
                 self.change_setting(name, |schema| schema.max_entries(*max_entries).max_bytes(*max_bytes))
                     .await?;
             }
-            Alteration::Place(placement) => self.place_table(name, placement.clone()).await?,
-            Alteration::Copies(change) => self.change_copies(name, change.clone()).await?,
-            Alteration::Partition { count, copies, storage } => {
-                self.partition_table(name, *count, *copies, *storage).await?;
-            }
-            Alteration::Storage { storage, durability } => {
-                self.change_table_storage(name, *storage, *durability).await?;
-            }
+            Alteration::Placed(placement) => self.record_placement(name, placement).await?,
             Alteration::Reshape { source, schema, columns } => {
                 let (source, schema) = (parse_schema(source)?, parse_schema(schema)?);
                 return self

@@ -10,14 +10,14 @@
 use std::sync::Arc;
 
 use mnemon_store::{
-    Check, Collection, Commit, Expiry, Fence, GuardedChange, Op, Row, SchemaChange, SchemaJob, StoreError,
-    TableId, TableOp, Value, When,
+    Check, Collection, Commit, Expiry, Op, Row, SchemaChange, SchemaJob, StoreError, TableId, TableOp, Value,
+    When,
 };
 use tokio::sync::MutexGuard;
 
-use super::fencing::MoveFences;
+use super::fencing::MoveFence;
 use super::reservation::ReservedName;
-use super::{Catalog, database_number, definition};
+use super::{Catalog, Partitioned, database_number, definition};
 use crate::error::TableError;
 use crate::remote::Request;
 use crate::schema::{Consistency, Placement, Schema, partition_of};
@@ -34,7 +34,8 @@ const BATCH_BYTES: usize = 1 << 20;
 #[must_use = "nothing is there before it is finished"]
 pub struct BulkLoad<'c> {
     catalog: &'c Catalog,
-    _changing: MutexGuard<'c, ()>,
+    /// The schema lock. A load that cannot conflict with a local table does not need it.
+    _changing: Option<MutexGuard<'c, ()>>,
     table: Arc<Table>,
     way: LoadMode,
     finished: bool,
@@ -53,15 +54,19 @@ enum LoadMode {
     /// The target is a reserved replicated table.
     Reserved {
         sealed: u64,
-        /// The fences that block writes to the table being replaced. This field is declared before `name`, so
-        /// that dropping lifts the fences before it releases the name.
-        fences: Option<MoveFences>,
-        /// The table's reserved placeholder in the main group, if the table is in a data group.
-        name: Option<ReservedName>,
+        /// The fence on the table being replaced. It is declared first, so that dropping lifts it before the
+        /// reservations are released.
+        fence: Option<MoveFence>,
+        rows: ReservedName,
+        /// The table's placeholder in the main group, if the table enters a data group.
+        placeholder: Option<ReservedName>,
     },
     /// The table is remote, partitioned or eventually consistent. Other writers are not blocked during the
     /// load.
-    Elsewhere,
+    Elsewhere {
+        /// The positions of the only partitions to load, in the layout of the table's first version.
+        partitions: Option<Vec<usize>>,
+    },
 }
 
 impl Catalog {
@@ -92,16 +97,13 @@ impl Catalog {
         let is_shared =
             there.as_ref().map_or(*schema.placement() != Placement::Local, |there| there.is_shared());
         if is_shared && self.has_groups() {
-            if there.is_none() && !schema.belongs_to_main_group() {
-                return self.begin_placed(changing, schema).await;
-            }
             if let Some(old) = there.as_ref().filter(|old| !old.is_remote() && old.is_write_locked()) {
                 // An abandoned in-place load leaves the table write-locked, which would make fencing it fail,
                 // so unlock it first. Unlocking does not lift the fence of another move.
                 let unlocked = self.set_version(old, old.next_schema_version(), false).await;
                 unlocked.map_err(|refused| old.explain(refused).before_switch())?;
             }
-            return self.begin_shared(changing, there, None, schema).await;
+            return self.begin_shared(changing, there, schema).await;
         }
         let schema = schema.alter().placement(Placement::Local).build()?;
         self.begin_hidden_load(changing, schema, false).await
@@ -120,10 +122,12 @@ impl Catalog {
     /// Starts loading a reserved replicated table, which opens on all its nodes when the load finishes.
     pub(super) fn bulk_load_reserved<'c>(
         &'c self,
-        changing: MutexGuard<'c, ()>,
+        changing: Option<MutexGuard<'c, ()>>,
         table: Arc<Table>,
+        rows: ReservedName,
+        placeholder: Option<ReservedName>,
     ) -> BulkLoad<'c> {
-        let way = LoadMode::Reserved { sealed: table.schema().version(), fences: None, name: None };
+        let way = LoadMode::Reserved { sealed: table.schema().version(), fence: None, rows, placeholder };
         BulkLoad { catalog: self, _changing: changing, table, way, finished: false }
     }
 
@@ -165,7 +169,7 @@ impl Catalog {
         let way = LoadMode::Aside { schema, replaces, moves };
         // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
-        let bulk_load = BulkLoad { catalog: self, _changing: changing, table, way, finished: false };
+        let bulk_load = BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: false };
         if bulk_load.table.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again.
@@ -189,15 +193,15 @@ impl Catalog {
             table.ask(Request::Schema).await?;
         }
         if table.is_remote() || table.schema().is_eventual() {
-            let way = LoadMode::Elsewhere;
-            return Ok(BulkLoad { catalog: self, _changing: changing, table, way, finished: true });
+            let way = LoadMode::Elsewhere { partitions: None };
+            return Ok(BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: true });
         }
         // A damaged table must be cleared first.
         table.check_replaceable()?;
         let sealed = table.next_schema_version();
         let way = LoadMode::InPlace { sealed, begun: false };
         // Create the guard first, so that writes are unblocked if this future is dropped.
-        let bulk_load = BulkLoad { catalog: self, _changing: changing, table, way, finished: false };
+        let bulk_load = BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: false };
         self.set_version(&bulk_load.table, sealed, true).await?;
         Ok(bulk_load)
     }
@@ -220,34 +224,57 @@ impl BulkLoad<'_> {
     /// Whether the rows are sent to other nodes as ordinary commits.
     #[must_use]
     pub fn is_elsewhere(&self) -> bool {
-        matches!(self.way, LoadMode::Elsewhere)
+        matches!(self.way, LoadMode::Elsewhere { .. })
     }
 
-    /// Attaches the table's reserved name, which becomes visible on all nodes when the load completes.
-    pub(super) fn attach_reserved_name(&mut self, reserved: ReservedName) {
-        if let LoadMode::Reserved { name, .. } = &mut self.way {
-            *name = Some(reserved);
+    /// Makes a reserved table replace the table that has this fence.
+    pub(super) fn replace_fenced(&mut self, replaced: Option<MoveFence>) {
+        if let LoadMode::Reserved { fence, .. } = &mut self.way {
+            *fence = replaced;
         }
     }
 
-    /// Blocks writes to `old`, the table that the loaded table will replace. Returns the fence to put on the
-    /// partitions of `old`.
-    pub(super) async fn fence_replaced(&mut self, old: &Arc<Table>) -> Result<Fence, TableError> {
-        let LoadMode::Reserved { fences, name, .. } = &mut self.way else {
-            return Err(TableError::NoTable(old.name()));
+    /// Restricts the load to the named partitions, if there are any. Recreates the lost partitions that it covers.
+    ///
+    /// # Errors
+    /// `NoTable` if the table has no such partition; `NoQuorum`, `OutcomeUnknown`.
+    pub async fn select_partitions(&mut self, names: &[String]) -> Result<(), TableError> {
+        let all = self.table.first_version().partitions().map_or(&[][..], |of| of.names());
+        let position = |name: &String| {
+            all.iter().position(|of| of == name).ok_or_else(|| TableError::NoTable(name.clone()))
         };
-        let decider = match name {
-            Some(_) => self.catalog.main_group(&old.name())?,
-            None => self.table.replica().clone(),
-        };
-        Ok(fences.insert(self.catalog.fence(old, decider).await?).dependent())
+        let selected = names.iter().map(position).collect::<Result<Vec<_>, _>>()?;
+        for name in if names.is_empty() { all } else { names } {
+            self.catalog.reset_if_lost(name).await?;
+        }
+        if let LoadMode::Elsewhere { partitions } = &mut self.way {
+            *partitions = Some(selected).filter(|selected| !selected.is_empty());
+        }
+        Ok(())
     }
 
-    /// Deletes all rows.
+    fn selection(&self) -> Option<(&Partitioned, &[usize])> {
+        let LoadMode::Elsewhere { partitions: Some(selected) } = &self.way else { return None };
+        Some((self.table.first_version().partitions()?, selected))
+    }
+
+    /// Whether a row belongs to the selected partitions. Other rows must not be loaded.
+    #[must_use]
+    pub fn selects(&self, row: &Row) -> bool {
+        self.selection().is_none_or(|(of, selected)| selected.contains(&of.of_row(row.key())))
+    }
+
+    /// Deletes all rows, or those of the selected partitions.
     ///
     /// # Errors
     /// Same as [`BulkLoad::put`].
     pub async fn clear(&mut self) -> Result<(), TableError> {
+        if let Some((of, selected)) = self.selection() {
+            for index in selected {
+                self.table.ask_at(of.destination(*index), Request::Clear).await?;
+            }
+            return Ok(());
+        }
         // An unpartitioned remote table is cleared by the commit below, which also works if it is read-only.
         if self.is_elsewhere() && (self.table.partitions().is_some() || !self.table.is_remote()) {
             return self.table.clear().await.map(drop);
@@ -276,7 +303,7 @@ impl BulkLoad<'_> {
         if ops.is_empty() { Ok(()) } else { self.submit(ops).await }
     }
 
-    async fn submit(&mut self, ops: Vec<TableOp<'_>>) -> Result<(), TableError> {
+    pub(super) async fn submit(&mut self, ops: Vec<TableOp<'_>>) -> Result<(), TableError> {
         if self.table.is_remote() {
             return self.table.commit_elsewhere(ops).await.map(drop);
         }
@@ -298,7 +325,11 @@ impl BulkLoad<'_> {
             Err(cause) if matches!(self.way, LoadMode::Reserved { .. }) => {
                 Err(TableError::from(cause).before_switch())
             }
-            answer => answer.map(drop).map_err(|cause| TableError::reading(self.table.name(), cause)),
+            Err(cause) => Err(TableError::reading(self.table.name(), cause)),
+            Ok(applied) => match applied.outcomes.into_iter().find_map(Result::err) {
+                Some(cause) => Err(TableError::Refused { table: self.table.name(), cause }),
+                None => Ok(()),
+            },
         }
     }
 
@@ -343,30 +374,17 @@ impl BulkLoad<'_> {
                 job.decide()?;
                 self.install().await
             }
-            LoadMode::Elsewhere => Ok(()),
+            LoadMode::Elsewhere { .. } => Ok(()),
         }
     }
 
     /// Makes a reserved table visible on all nodes, in place of the fenced table if there is one.
-    async fn open_reserved(&mut self) -> Result<(), TableError> {
-        let Self { catalog, table, way: LoadMode::Reserved { sealed, fences, name }, .. } = self else {
-            return Ok(());
-        };
-        let Some(name) = name else {
-            return match fences {
-                Some(fences) => fences.switch(table.id(), definition(&table.schema())?).await,
-                None => Ok(catalog.set_version(table, *sealed + 1, false).await?),
-            };
-        };
-        let as_of = catalog.group_of_store(table.store()).map_or(0, |group| group.position());
-        let opened = match catalog.set_version(table, *sealed + 1, false).await {
-            Ok(()) => name.open(fences.as_mut()).await,
-            Err(cause) => Err(TableError::from(cause).before_switch()),
-        };
-        if opened.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_))) {
-            drop(table.replica().change_guarded(GuardedChange::Drop { table: table.id(), as_of }));
-        }
-        opened
+    pub(super) async fn open_reserved(&mut self) -> Result<(), TableError> {
+        let LoadMode::Reserved { fence, rows, placeholder, .. } = &mut self.way else { return Ok(()) };
+        let Some(placeholder) = placeholder else { return rows.open(fence.as_mut()).await };
+        // If the placeholder does not open, `cleanup.rs` deletes the rows.
+        rows.open(None).await.map_err(TableError::before_switch)?;
+        placeholder.open(fence.as_mut()).await
     }
 
     async fn index(&self, schema: &Schema, job: &Arc<SchemaJob>) -> Result<(), TableError> {
@@ -429,12 +447,9 @@ impl Drop for BulkLoad<'_> {
         match &self.way {
             _ if self.finished => {}
             LoadMode::Aside { .. } => self.catalog.discard_undefined_table(self.table.id()),
-            LoadMode::InPlace { begun: true, .. } | LoadMode::Elsewhere => {}
-            // Releasing the reservation does nothing if the table is already visible, which is possible after
-            // an unknown outcome.
-            LoadMode::Reserved { .. } => {
-                drop(self.table.replica().change_guarded(GuardedChange::Release(self.table.id())))
-            }
+            LoadMode::InPlace { begun: true, .. }
+            | LoadMode::Reserved { .. }
+            | LoadMode::Elsewhere { .. } => {}
             LoadMode::InPlace { sealed, .. } => {
                 drop(self.catalog.set_version(&self.table, sealed + 1, false))
             }

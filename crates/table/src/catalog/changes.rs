@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use mnemon_control::Job;
 use mnemon_store::{SchemaJob, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -35,6 +36,12 @@ pub struct TableChange {
     pub age_ms: u64,
     /// Whether the change was cancelled and is being rolled back.
     pub is_cancelled: bool,
+    /// The ID of the cluster's job, or `None` for a change that only this node lists.
+    pub job: Option<u64>,
+    /// The node that is running the job.
+    pub node: Option<String>,
+    /// Why the job was last interrupted.
+    pub last_error: Option<String>,
 }
 
 /// The running and queued changes.
@@ -58,12 +65,37 @@ pub(crate) struct ChangeGuard<'c> {
 }
 
 impl Catalog {
-    /// Returns the running and queued table changes, oldest first: index builds, transformations and storage
-    /// changes.
+    /// Returns the cluster's jobs, and then the changes that are running or queued on this node, each oldest first.
     #[must_use]
     pub fn changes(&self) -> Vec<TableChange> {
-        let now_ms = self.store().monotonic_ms();
-        self.in_progress.0.lock().iter().map(|change| change.show(now_ms)).collect()
+        let (now_ms, mut changes) = (self.store().monotonic_ms(), Vec::new());
+        if let Ok(log) = self.job_log("") {
+            changes
+                .extend(log.jobs().borrow().unfinished().map(|job| self.show_job(job, log.store().now_ms())));
+        }
+        changes.extend(self.in_progress.0.lock().iter().map(|change| change.show(now_ms)));
+        changes
+    }
+
+    fn show_job(&self, job: &Job, now_ms: u64) -> TableChange {
+        let phase = match job.attempt() {
+            None => "waiting to retry",
+            Some(_) if job.progress.phase.is_empty() => "starting",
+            Some(_) => self.router.causes.intern(job.progress.phase.clone()),
+        };
+        TableChange {
+            table: job.spec.table.clone(),
+            what: job.spec.description.clone(),
+            phase,
+            done: job.progress.done,
+            total: job.progress.total,
+            since_ms: job.since_ms,
+            age_ms: now_ms.saturating_sub(job.since_ms),
+            is_cancelled: false,
+            job: Some(job.id.0),
+            node: job.attempt().map(|attempt| attempt.node.clone()),
+            last_error: job.last_error.clone(),
+        }
     }
 
     /// Cancels a table's changes and waits for them to end. Returns `true` if one was rolled back: it leaves
@@ -71,20 +103,21 @@ impl Catalog {
     /// and the change takes effect.
     ///
     /// # Errors
-    /// `NoChange` if the table has no running or queued change.
+    /// `NoChange` if the table has no running or queued change; `NoQuorum` or `OutcomeUnknown` for a job.
     pub async fn cancel_change(&self, table: &str) -> Result<bool, TableError> {
         let of_table: Vec<Arc<Change>> =
             self.in_progress.0.lock().iter().filter(|change| change.table == table).cloned().collect();
-        if of_table.is_empty() {
-            return Err(TableError::NoChange(table.to_owned()));
-        }
         // Cancel all before waiting, so that a queued change does not start when its predecessor ends.
         let cancelled: Vec<bool> = of_table.iter().map(|change| change.job.cancel()).collect();
+        let job = self.cancel_job(table).await?;
+        if of_table.is_empty() && job.is_none() {
+            return Err(TableError::NoChange(table.to_owned()));
+        }
         for change in &of_table {
             // An error means that the sender was dropped, so the change has ended in that case too.
             drop(change.ended.subscribe().wait_for(|ended| *ended).await);
         }
-        Ok(cancelled.contains(&true))
+        Ok(cancelled.contains(&true) || job == Some(true))
     }
 
     /// Lists a change until the returned guard is dropped.
@@ -111,6 +144,9 @@ impl Change {
             since_ms: self.since_ms,
             age_ms: now_ms.saturating_sub(self.started_ms),
             is_cancelled: self.job.is_cancelled(),
+            job: None,
+            node: None,
+            last_error: None,
         }
     }
 }

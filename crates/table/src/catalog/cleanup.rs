@@ -29,6 +29,12 @@ impl Catalog {
                 }
             }
         }
+        self.clear_replaced_databases();
+        if main.deletes_expired()
+            && let Err(cause) = self.drop_leftovers().await
+        {
+            tracing::debug!(%cause, "could not drop unused partitions; will retry");
+        }
         if let Err(cause) = self.repair_partition_settings().await {
             tracing::debug!(%cause, "could not apply a table's settings to a partition; will retry");
         }
@@ -116,7 +122,7 @@ impl Catalog {
 
 /// Lifts the fence on a table's rows if the move was aborted, that is, if the main group has lifted its own
 /// fence without switching to the new table.
-async fn lift_if_aborted(
+pub(super) async fn lift_if_aborted(
     main: &dyn Group,
     group: &dyn Group,
     table: TableId,

@@ -1,17 +1,17 @@
-//! Dropping tables that are stored on a subset of the nodes: first the name, on all nodes, then the rows.
+//! Drops tables that have a placeholder.
 //!
-//! The drop is complete once the main group has removed the name. Rows without a name are orphans, which
-//! `cleanup.rs` deletes.
+//! The rows of a strong table are fenced first, so that a node which misses the drop cannot acknowledge writes to
+//! them. The drop is complete once the main group has removed the name. `cleanup.rs` then deletes the rows.
 
-use std::sync::Arc;
-
+use futures_util::future::try_join_all;
 use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{SchemaChange, TableId};
+use mnemon_store::{SchemaChange, StoreError, TableId};
 
-use super::placeholders::{PARTITIONS, Placeholder};
-use super::{Catalog, database_number};
+use super::placeholders::PARTITIONS;
+use super::{Catalog, FencePurpose};
 use crate::error::TableError;
-use crate::table::Table;
+use crate::remote::Request;
+use crate::row_transfer::random_number;
 
 impl Catalog {
     /// Removes a table from the catalog after its placeholder was dropped in the main group.
@@ -31,7 +31,7 @@ impl Catalog {
             }
             name
         };
-        self.forget_partitions(&name);
+        self.note_partitions(&name, None);
         if let Some(table) = self.tables.load().get(&name).filter(|table| table.is_shared()).cloned() {
             if table.id().group() == Some(EVENTUAL_GROUP) {
                 // This deletes only the replica on this node.
@@ -43,41 +43,52 @@ impl Catalog {
         }
     }
 
-    /// Whether dropping this table only removes its name, because this node has no replica. For a numbered
-    /// database, that is allowed only if all its replicas are lost.
-    pub(super) fn drops_only_name(&self, name: &str) -> bool {
-        match database_number(name) {
-            Some(_) => self.is_lost(name),
-            None => self.remote_group(name).is_some_and(|group| group != PARTITIONS),
-        }
-    }
-
     /// Whether all replicas of a table are lost, so that only its name remains to be dropped.
     #[must_use]
     pub fn is_lost(&self, name: &str) -> bool {
-        let group = self.remote_group(name).filter(|group| *group != PARTITIONS && !self.is_partition(name));
-        let group = group.zip(self.placer(name).ok());
-        group.is_some_and(|(group, placer)| placer.nodes(group).is_empty())
+        self.group_of(name).is_some() && !self.is_partition(name) && self.has_no_replica(name)
     }
 
-    pub(super) async fn drop_name(&self, name: &str) -> Result<(), TableError> {
-        let Some(Placeholder { id, .. }) = self.places.lock().placeholders.get(name).copied() else {
-            return Err(TableError::NoTable(name.to_owned()));
-        };
-        self.main_group(name)?.change_schema(&SchemaChange::Drop { table: id }).await?;
-        self.wait_for_nodes().await;
-        Ok(())
-    }
-
-    /// Drops a table of a data group. Succeeds once the name is gone, even if the rows must be deleted later.
-    pub(super) async fn drop_placed(&self, table: &Arc<Table>) -> Result<(), TableError> {
-        let (name, group) = (table.name(), table.id().group().zip(self.group_of_store(table.store())));
-        self.drop_name(&name).await?;
-        if let Some((number, group)) = group
-            && let Err(cause) = self.drop_orphans((number, &group), std::slice::from_ref(&name), None).await
-        {
-            tracing::warn!(table = name, %cause, "the table was dropped, but its rows remain until the nodes that store them have a quorum");
+    /// Whether no node is assigned a replica of this unpartitioned table or partition.
+    pub(super) fn has_no_replica(&self, name: &str) -> bool {
+        match self.remote_group(name) {
+            Some(PARTITIONS | EVENTUAL_GROUP) => false,
+            Some(group) => self.placer(name).is_ok_and(|placer| placer.nodes(group).is_empty()),
+            // The recreation of a partition was interrupted.
+            None => self.group_of(name).is_none() && self.handle_here(name).is_none(),
         }
+    }
+
+    /// Whether a table, or any of its partitions, has no replica.
+    pub(super) fn has_lost_rows(&self, name: &str) -> bool {
+        match self.partitions_of(name) {
+            // The balancer recreates lost RAM partitions.
+            Some(of) => {
+                !of.partition_layout.in_ram && of.names().iter().any(|name| self.has_no_replica(name))
+            }
+            None => self.is_lost(name),
+        }
+    }
+
+    /// Drops a table that has a placeholder.
+    pub(super) async fn drop_placed(&self, name: &str, placeholder: TableId) -> Result<(), TableError> {
+        let table = self.routed_table(name)?;
+        if table.schema().is_eventual() {
+            match self.main_group(name)?.change_schema(&SchemaChange::Drop { table: placeholder }).await {
+                Err(StoreError::NoTable(_)) => return Err(TableError::NoTable(name.to_owned())),
+                dropped => dropped?,
+            }
+        } else {
+            // Do not block writes to the available partitions while waiting for one that has no quorum.
+            let remaining = table.destinations().into_iter().filter(|to| !self.has_no_replica(to.name()));
+            let probes = Vec::from_iter(remaining.map(|to| table.ask_at(to, Request::Size)));
+            try_join_all(probes).await.map_err(TableError::before_switch)?;
+            self.cancel_job(name).await.map_err(TableError::before_switch)?;
+            self.fence(name, random_number(), FencePurpose::Discard).await?.drop_table().await?;
+        }
+        // The leader's cleanup repeats this if it fails.
+        drop(self.drop_leftovers().await);
+        self.wait_for_nodes().await;
         Ok(())
     }
 }

@@ -11,6 +11,7 @@ use mnemon_store::{Group, NewTable, StoreError, TableId};
 
 use super::placeholders::Located;
 use super::placing::new_table;
+use super::reservation::{Claim, Replaces};
 use super::{Catalog, database_number};
 use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, Storage};
@@ -18,7 +19,7 @@ use crate::table::Table;
 
 /// Describes the table to create for a placeholder. Its table number is the same on all nodes.
 pub(super) fn numbered(placeholder: TableId, schema: &Schema) -> Result<NewTable, TableError> {
-    let mut new = new_table(schema.name(), schema)?;
+    let mut new = new_table(schema)?;
     new.number.get_or_insert(placeholder.number());
     Ok(new)
 }
@@ -40,7 +41,7 @@ impl Catalog {
             return Err(TableError::TableExists(name));
         }
         let located = Located::new(&schema, EVENTUAL_GROUP);
-        self.reserve_place(&name, &located, false).await?.open(None).await?;
+        self.reserve_place(&located, Claim::NEW).await?.open(None).await?;
         drop(changing);
         self.wait_for_nodes().await;
         self.table(&name)
@@ -56,7 +57,21 @@ impl Catalog {
             let cause = "only db0 to db15 can be converted to eventual consistency; other tables must be created with it (CONSISTENCY eventual)";
             return Err(TableError::BadSchema(format!("{name}: {cause}")));
         };
-        self.open_database(database, EVENTUAL_GROUP, None).await
+        let (own, table) = (self.database(database), name.to_owned());
+        if own.is_shared() {
+            let cause = "the database is already replicated, explicitly or by the default_copies setting; use a different database";
+            return Err(TableError::Unsupported { table, cause });
+        }
+        let schema = own.schema().alter().build()?.eventual()?;
+        let claim = Claim { replaces: Replaces::LocalTable, attempt: None };
+        let mut reserved = self.reserve_place(&Located::new(&schema, EVENTUAL_GROUP), claim).await?;
+        if self.give_up_database(own).is_err() {
+            let (node, keys) = (self.placer(name)?.own_name(), Some(own.size() as u64));
+            return Err(TableError::Occupied { table, node, keys });
+        }
+        reserved.open(None).await?;
+        self.wait_for_nodes().await;
+        Ok(())
     }
 
     /// Creates this node's replica of an eventually consistent table once its placeholder is visible. Does

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Catalog;
 use super::placeholders::Located;
+use super::reservation::Claim;
 use crate::error::TableError;
 use crate::row_transfer::random_number;
 use crate::schema::{Placement, Schema};
@@ -74,7 +75,7 @@ impl Catalog {
         // Store only the replica count, so that the schema does not change when replicas move.
         let copies = Placement::Count(u16::try_from(nodes.len()).unwrap_or(u16::MAX));
         let schema = schema.alter().version(schema.version()).placement(copies).build()?;
-        self.reserve_place(schema.name(), &located(&schema, nodes, &[]), false).await?.open(None).await
+        self.reserve_place(&located(&schema, nodes, &[]), Claim::NEW).await?.open(None).await
     }
 
     /// Places an eventual partition on exactly `nodes`. New replicas load their rows from the existing ones.

@@ -1,134 +1,130 @@
-//! Fences a replicated table while its rows are copied, and switches its name to the copy.
+//! Fences a replicated table, so that it can be replaced or dropped without losing an acknowledged write.
 //!
-//! Every move, partitioning and transformation of a replicated table ends in one log entry, the *switch*,
-//! which replaces the table or its placeholder. That table is fenced first, and the switch succeeds only
-//! while this *deciding* fence stands. Lifting it therefore aborts the move, and any member may do so.
+//! Every migration and drop ends in one log entry, the *switch*, which replaces or removes the table or its
+//! placeholder. That table is fenced first, and the switch succeeds only while this *deciding* fence stands. Lifting
+//! it therefore aborts the change, and any member may do so.
 //!
-//! If the rows are in another group, they get a second fence that names the placeholder. It is lifted only
-//! after the deciding fence, so the old and the new place never both accept writes, even if this node is
-//! killed, paused or cut off. `cleanup.rs` finishes what an interrupted move leaves behind.
+//! Rows in other groups get a second fence that names the placeholder. `cleanup.rs` lifts it only after the deciding
+//! fence, so the old rows never accept a write after the switch, even on nodes that have not seen the switch.
 
 use std::sync::Arc;
 
+use futures_util::future::try_join_all;
+use mnemon_control::{JobChange, Verdict};
 use mnemon_store::{Fence, GuardedChange, Replica, StoreError, TableId};
+use serde::{Deserialize, Serialize};
 
-use super::{Catalog, table_of_partition};
+use super::Catalog;
+use super::cleanup::lift_if_aborted;
+use super::partitions::parent_of;
+use super::placeholders::MAIN;
 use crate::error::TableError;
-use crate::remote::Reply;
+use crate::remote::{Reply, Request};
 use crate::row_transfer::random_number;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// The fences of one move. Dropping this before the switch aborts the move.
-pub(super) struct MoveFences {
-    id: u64,
-    /// The table that the switch replaces, and its group.
-    deciding: (Arc<dyn Replica>, TableId),
-    /// The rows, if they are in another group.
-    rows: Option<(Arc<dyn Replica>, TableId)>,
-    name: String,
-    outcome: Outcome,
+/// Why rows are fenced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum FencePurpose {
+    Move,
+    /// The rows are not needed, so lost partitions are skipped, and the lock of a restore or a transformation is
+    /// overridden.
+    Discard,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Outcome {
-    NotSwitched,
-    /// The switch was proposed and may still be applied.
-    Unknown,
-    Switched,
+/// A deciding fence. Dropping this before the switch lifts it.
+pub(super) struct MoveFence {
+    id: u64,
+    group: Arc<dyn Replica>,
+    /// The table or placeholder that the switch replaces.
+    table: TableId,
+    name: String,
+    has_switched: bool,
 }
 
 impl Catalog {
-    /// Blocks writes to a table before a move. `decider` is the group whose log will hold the switch to the
-    /// new table: the main group or the table's own group.
-    ///
-    /// On success the first version of `handle` holds every acknowledged write. For a partitioned table only
-    /// the placeholder is fenced; the caller fences the partitions.
+    /// Blocks writes to a table and all its partitions, for a switch in the main group.
     pub(super) async fn fence(
         &self,
-        handle: &Arc<Table>,
-        decider: Arc<dyn Replica>,
-    ) -> Result<MoveFences, TableError> {
-        let (table, id) = (handle.first_version(), random_number());
-        let (name, rows) = (table.name(), (table.replica().clone(), table.id()));
-        let (deciding, rows) = if std::ptr::eq(table.store(), decider.store()) {
-            (rows, None)
-        } else {
-            let placeholder =
-                self.placeholder_of(table).ok_or_else(|| TableError::Transforming(name.clone()))?;
-            ((decider, placeholder), Some(rows))
-        };
-        check_current(handle)?;
-        let fences = MoveFences { id, deciding, rows, name, outcome: Outcome::NotSwitched };
-        let steps = [(&fences.deciding, Fence { id, placeholder: None })].into_iter();
-        for ((group, fenced), fence) in
-            steps.chain(fences.rows.as_ref().map(|rows| (rows, fences.dependent())))
-        {
-            let change = GuardedChange::Fence { table: *fenced, fence };
-            group.change_guarded(change).await.map_err(|refused| table.explain(refused).before_switch())?;
+        name: &str,
+        id: u64,
+        purpose: FencePurpose,
+    ) -> Result<MoveFence, TableError> {
+        let placeholder = self.placeholder_named(name);
+        let in_main = || self.table(name).ok().map(|table| table.id()).filter(|id| id.group() == Some(MAIN));
+        let fenced = placeholder.or_else(in_main).ok_or_else(|| TableError::Transforming(name.to_owned()))?;
+        let deciding = MoveFence::set(self.main_group(name)?, fenced, name.to_owned(), id).await?;
+        if placeholder.is_some() {
+            let table = self.routed_table(name)?;
+            let mut destinations = table.destinations();
+            destinations.retain(|to| purpose == FencePurpose::Move || !self.has_no_replica(to.name()));
+            let fence = |to| table.ask_at(to, Request::Fence(Fence { id, placeholder }, purpose));
+            let fences: Vec<_> = destinations.into_iter().map(fence).collect();
+            try_join_all(fences).await.map_err(TableError::before_switch)?;
         }
-        check_current(handle)?;
-        Ok(fences)
+        Ok(deciding)
     }
 
-    /// Aborts any move of a table, or of the table that it is a partition of. Call this before recreating a RAM
-    /// table whose replicas were lost, because its fence was lost with them.
+    /// Aborts any migration or drop of a table, or of the table that it is a partition of. Call this before
+    /// recreating a RAM table whose replicas were lost, because its fence or its copied rows were lost with them.
     ///
-    /// Returns `false` if the move has completed, so the table must not be recreated.
+    /// Returns `false` if the table is no longer needed, and must not be recreated.
     pub(super) async fn abort_moves(&self, name: &str) -> Result<bool, TableError> {
-        let main = self.main_group(name)?;
+        let main = self.job_log(name)?;
         main.read().await?;
-        let whole = table_of_partition(name);
-        let placeholder = |name| self.places.lock().placeholders.get(name).map(|placeholder| placeholder.id);
-        let placeholders = [placeholder(name), whole.and_then(placeholder)];
-        for (table, fence) in
-            main.fences().into_iter().filter(|(table, _)| placeholders.contains(&Some(*table)))
-        {
-            match main.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await {
-                Err(StoreError::NoTable(_)) => return Ok(false),
-                aborted => aborted?,
+        let whole = parent_of(name).filter(|_| self.is_partition(name)).map(|(whole, _)| whole);
+        for changed in [name].into_iter().chain(whole) {
+            let attempt = main.jobs().borrow().of_table(changed).and_then(|job| Some(job.attempt()?.id));
+            if let Some(attempt) = attempt {
+                let verdict = Verdict::interrupted(format!("all replicas of {name} were lost"));
+                main.change_job(JobChange::End(attempt, verdict)).await?;
+            }
+            let placeholder = self.placeholder_named(changed);
+            if let Some((table, fence)) =
+                main.fences().into_iter().find(|(table, _)| Some(*table) == placeholder)
+            {
+                match main.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await {
+                    Err(StoreError::NoTable(_)) => return Ok(false),
+                    aborted => aborted?,
+                }
             }
         }
-        Ok(!self.is_leftover(name))
+        Ok(!self.is_outside_layout(name))
     }
 }
 
-/// Checks that the first version of this handle is still where the table's rows are.
-pub(super) fn check_current(handle: &Arc<Table>) -> Result<(), TableError> {
-    let table = handle.first_version();
-    if table.is_dropped() {
-        return Err(TableError::NoTable(table.name()));
-    }
-    let is_elsewhere = table.is_remote() && table.partitions().is_none();
-    if is_elsewhere || !Arc::ptr_eq(&handle.newest_handle(), handle) {
-        return Err(TableError::Transforming(table.name()));
-    }
-    Ok(())
-}
-
-impl MoveFences {
-    /// The fence to put on rows that are stored outside the group that decides the switch.
-    pub(super) fn dependent(&self) -> Fence {
-        Fence { id: self.id, placeholder: Some(self.deciding.1) }
+impl MoveFence {
+    /// Blocks writes to the first version of a handle, for a switch in that version's group.
+    pub(super) async fn in_own_group(handle: &Table) -> Result<Self, TableError> {
+        let table = handle.first_version();
+        Self::set(table.local_replica()?.clone(), table.id(), table.name(), random_number()).await
     }
 
-    /// Replaces the fenced table with one that this node has reserved in the deciding group.
+    async fn set(group: Arc<dyn Replica>, table: TableId, name: String, id: u64) -> Result<Self, TableError> {
+        let fence = Self { id, group, table, name, has_switched: false };
+        let change = GuardedChange::Fence { table, fence: Fence { id, placeholder: None } };
+        let fenced = fence.group.change_guarded(change).await;
+        fenced.map_err(|cause| fence_refused(&fence.name, cause).before_switch())?;
+        Ok(fence)
+    }
+
+    /// Replaces the fenced table with one that this node has reserved in the same group.
     pub(super) async fn switch(&mut self, table: TableId, definition: Vec<u8>) -> Result<(), TableError> {
-        let (group, replaces) = self.deciding.clone();
-        self.outcome = Outcome::Unknown;
-        let change = GuardedChange::Replace { table, definition, replaces, fence: self.id };
-        let switched = group.change_guarded(change).await;
-        self.outcome = match switched {
-            Ok(()) => Outcome::Switched,
-            Err(StoreError::OutcomeUnknown(_)) => Outcome::Unknown,
-            Err(_) => Outcome::NotSwitched,
-        };
+        self.decide(GuardedChange::Replace { table, definition, replaces: self.table, fence: self.id }).await
+    }
+
+    /// Drops the fenced table.
+    pub(super) async fn drop_table(mut self) -> Result<(), TableError> {
+        self.decide(GuardedChange::DropFenced { table: self.table, fence: self.id }).await
+    }
+
+    async fn decide(&mut self, switch: GuardedChange) -> Result<(), TableError> {
+        let switched = self.group.change_guarded(switch).await;
+        self.has_switched = switched.is_ok();
         switched.map_err(|refused| match refused {
-            StoreError::Cancelled if group.store().copy(replaces).is_err() => {
-                TableError::NoTable(self.name.clone())
-            }
             StoreError::Cancelled => TableError::NoQuorum(StoreError::NoQuorum(format!(
-                "the change of table {:?} was aborted because this node was unreachable or a replica was lost; the table is unchanged, retry the change",
+                "the change of table {:?} was aborted because this node was unreachable, a replica was lost or the table was dropped; the change had no effect, retry it",
                 self.name
             ))),
             other => other.into(),
@@ -136,42 +132,67 @@ impl MoveFences {
     }
 }
 
-impl Drop for MoveFences {
+impl Drop for MoveFence {
     fn drop(&mut self) {
-        let unfence = |(group, table): &(Arc<dyn Replica>, TableId)| {
-            drop(group.change_guarded(GuardedChange::Unfence { table: *table, fence: self.id }));
-        };
-        match self.outcome {
-            Outcome::Switched => {}
-            // The request to lift the fence follows the switch in the log, so it has no effect if the switch
-            // is applied.
-            Outcome::Unknown => unfence(&self.deciding),
-            Outcome::NotSwitched => [&self.deciding].into_iter().chain(&self.rows).for_each(unfence),
+        if !self.has_switched {
+            // This follows any switch in the log, so it has no effect if the switch is applied.
+            drop(self.group.change_guarded(GuardedChange::Unfence { table: self.table, fence: self.id }));
         }
     }
 }
 
+fn fence_refused(name: &str, cause: StoreError) -> TableError {
+    match cause {
+        StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(name.to_owned()),
+        other => other.into(),
+    }
+}
+
 impl TableVersion {
-    /// Fences this partition for a move that another node runs.
-    pub(crate) async fn fence_partition(&self, fence: Fence) -> Result<Reply, TableError> {
-        // The request identifies the partition by name. If the request was delayed, that name may now belong
-        // to a newer table.
+    /// Fences these rows, whose placeholder has the deciding fence.
+    pub(crate) async fn fence_rows(&self, fence: Fence, purpose: FencePurpose) -> Result<Reply, TableError> {
+        // The request identifies the rows by name. If it was delayed, that name may now belong to a newer table.
         self.router.moves.agreed().await?;
         if !fence.placeholder.is_some_and(|placeholder| self.router.moves.has_placeholder(placeholder)) {
-            return Err(TableError::NoTable(self.name()));
+            return Err(TableError::Transforming(self.name()));
         }
-        self.change_guarded(GuardedChange::Fence { table: self.id(), fence }).await?;
-        Ok(Reply::Flag(true))
-    }
-
-    /// Lifts the fence of a move that was aborted.
-    pub(crate) async fn unfence_partition(&self, fence: u64) -> Result<Reply, TableError> {
-        self.change_guarded(GuardedChange::Unfence { table: self.id(), fence }).await?;
-        Ok(Reply::Flag(true))
-    }
-
-    async fn change_guarded(&self, change: GuardedChange) -> Result<(), TableError> {
         self.check_exists()?;
-        self.replica().change_guarded(change).await.map_err(|refused| self.explain(refused))
+        let change = GuardedChange::Fence { table: self.id(), fence };
+        let mut fenced = self.replica().change_guarded(change.clone()).await;
+        if matches!(fenced, Err(StoreError::WriteLocked(_))) {
+            self.lift_earlier_lock(purpose).await?;
+            fenced = self.replica().change_guarded(change).await;
+        }
+        fenced.map(|()| Reply::Flag(true)).map_err(|cause| fence_refused(&self.name(), cause))
+    }
+
+    /// Lifts the fence of an aborted change. To discard the rows, also lifts any lock that the main group does not decide.
+    async fn lift_earlier_lock(&self, purpose: FencePurpose) -> Result<(), TableError> {
+        let (catalog, table) = (self.catalog()?, self.id());
+        let group = catalog.group_of_store(self.store()).ok_or(StoreError::Closed)?;
+        let lifted = match group.fences().into_iter().find(|(fenced, _)| *fenced == table) {
+            Some((_, earlier)) if earlier.placeholder.is_some() => {
+                lift_if_aborted(&*catalog.main_group(&self.name())?, &*group, table, earlier).await
+            }
+            _ if purpose == FencePurpose::Move => Ok(()),
+            Some((_, earlier)) => {
+                group.change_guarded(GuardedChange::Unfence { table, fence: earlier.id }).await
+            }
+            None => catalog.set_version(self, self.next_schema_version(), false).await,
+        };
+        lifted.map_err(|cause| fence_refused(&self.name(), cause))
+    }
+
+    /// Whether these are the former rows of a database, or of a partition whose table has switched to another layout.
+    /// Such handles are not redirected.
+    #[must_use]
+    pub fn is_superseded(&self) -> bool {
+        if self.is_numbered() {
+            return self.is_dropped();
+        }
+        let is_outside = |catalog: Arc<Catalog>| catalog.is_outside_layout(&self.name());
+        self.may_have_moved()
+            && parent_of(&self.name()).is_some()
+            && (self.is_dropped() || self.router.catalog().is_some_and(is_outside))
     }
 }

@@ -112,8 +112,8 @@ impl Catalog {
     /// Records that this node has applied everything its groups had committed when it started. Until then, a
     /// missing table may still appear.
     pub fn groups_are_here(&self) {
-        self.open_awaited();
         self.are_groups_loaded.store(true, Ordering::Relaxed);
+        self.open_awaited();
     }
 
     /// Detaches all groups. Their tables return errors from now on.
@@ -284,7 +284,13 @@ impl TableVersion {
     /// `NoQuorum`; `Store` if this node's replica has closed.
     #[inline]
     pub async fn caught_up(&self) -> Result<(), TableError> {
-        if self.id().is_shared() { self.ask_group().await } else { Ok(()) }
+        if self.needs_barrier() { self.ask_group().await } else { Ok(()) }
+    }
+
+    /// Whether other nodes may have acknowledged writes to this table.
+    #[inline]
+    pub(crate) fn needs_barrier(&self) -> bool {
+        self.id().is_shared() || self.is_write_locked() && self.is_given_up()
     }
 
     #[cold]
@@ -304,7 +310,7 @@ impl TableVersion {
         if self.may_have_moved() {
             self.router.moves.agreed().await?;
         }
-        Ok(())
+        if self.is_superseded() { Err(TableError::Transforming(self.name())) } else { Ok(()) }
     }
 
     /// Whether the rows may have been copied to another group that now accepts writes. Only the main group

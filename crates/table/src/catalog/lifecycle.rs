@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mnemon_store::{CommitResult, Replica, SchemaChange, SchemaJob, StoreError, TableId};
 
-use super::{Catalog, Ordering, check_whole, database_number, definition};
+use super::{Catalog, Ordering, database_number, definition};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
@@ -117,39 +117,39 @@ impl Catalog {
         Ok(new)
     }
 
-    /// Drops a table and all its records, even if it is damaged. Its subscriptions end.
+    /// Drops a table and all its records, even if it is damaged. Its subscriptions end. Given the name of
+    /// a partition that has lost all its replicas, this recreates the partition, empty.
     ///
     /// # Errors
-    /// `NoTable`; `Unsupported` for `db0`…`db15` and for a partition; `DiscFull`, `Store`: the table is
-    /// unchanged.
+    /// `NoTable`; `Unsupported` for `db0`…`db15` and for other partitions; `NoQuorum` if the table or one of its
+    /// partitions is unavailable; `DiscFull`, `Store`: the table is unchanged.
     pub async fn drop_table(&self, name: &str) -> Result<(), TableError> {
-        check_whole(name)?;
-        if self.remote_group(name).is_some() {
+        if self.reset_if_lost(name).await? {
+            return Ok(());
+        }
+        self.check_placeable(name)?;
+        if self.is_replicated(name) {
             // Catch up with the main group, because another node may have just moved the table.
             self.main_group(name)?.read().await?;
         }
-        if self.partitioned_table(name).is_some() {
-            return self.drop_partitioned(name).await;
+        // A database can be dropped only if all its replicas are lost.
+        match self.placeholder_named(name).filter(|_| database_number(name).is_none() || self.is_lost(name)) {
+            Some(placeholder) => Box::pin(self.drop_placed(name, placeholder)).await,
+            None => self.drop_here(name).await.map_err(TableError::after_routing),
         }
-        // Partitions may exist if a node has started to partition the table.
-        let partitions = self.partition_placeholders(name);
-        self.drop_unpartitioned(name).await.map_err(TableError::after_routing)?;
-        self.drop_placeholders(name, partitions).await;
-        Ok(())
     }
 
-    async fn drop_unpartitioned(&self, name: &str) -> Result<(), TableError> {
+    /// Drops a local table, or a table of the main group.
+    async fn drop_here(&self, name: &str) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
-        if self.drops_only_name(name) {
-            return self.drop_name(name).await;
-        }
-        let table = self.alterable_table(name)?;
+        let table: &TableVersion = &*self.alterable_table(name)?;
         table.check_replaceable()?;
-        if table.is_shared() && !self.belongs_to_main_group(table.store()) {
-            return self.drop_placed(&table).await;
+        if table.id().is_shared() && !self.belongs_to_main_group(table.store()) {
+            // The table has moved during the wait.
+            return Err(TableError::Transforming(name.to_owned()));
         }
         let in_force = || {
-            if table.is_shared() {
+            if table.id().is_shared() {
                 // The group updates the catalog, and may already have a new table with this name.
                 return;
             }
@@ -157,7 +157,10 @@ impl Catalog {
             self.show(|tables| tables.remove(name));
             self.feed.close(table.id());
         };
-        self.change(&**table.replica(), &SchemaChange::Drop { table: table.id() }, in_force).await
+        match self.change(&**table.replica(), &SchemaChange::Drop { table: table.id() }, in_force).await {
+            Err(TableError::Store(gone @ StoreError::NoTable(_))) => Err(table.explain(gone)),
+            dropped => dropped,
+        }
     }
 
     /// Applies a schema change to the store of the table's group. `in_force` runs as soon as the store has

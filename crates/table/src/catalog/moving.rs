@@ -69,6 +69,16 @@ impl Catalog {
         self.moved.lock().push(Moved { clock: None, id: old.id(), table: old.clone() });
     }
 
+    /// Frees the rows of a table that has left this node, once no snapshot references them. Its handles would
+    /// otherwise keep them in memory.
+    pub(super) fn retire_later(&self, old: &Arc<Table>) {
+        self.moved.lock().push(Moved {
+            clock: Some(old.store().clock() + 1),
+            id: old.id(),
+            table: old.newest_handle(),
+        });
+    }
+
     /// Removes the entry that `expect_move` added, after the move has failed.
     pub(super) fn forget_move(&self, old: &Arc<Table>) {
         self.moved.lock().retain(|moved| !Arc::ptr_eq(&moved.table, old));
@@ -108,7 +118,7 @@ impl Catalog {
             moved.extract_if(.., is_unseen).map(|moved| moved.table).collect()
         };
         for table in &retired {
-            if table.first_version().is_numbered() {
+            if table.first_version().is_numbered() && !table.first_version().id().is_shared() {
                 self.clear_own(table.first_version())
             } else {
                 table.retire()
@@ -123,10 +133,7 @@ impl Catalog {
 }
 
 /// Copies all rows of a table that is locked against writes.
-///
-/// Reads the first version of `old`, which must be the version that was locked. If this node loses its
-/// replica during the copy, the handle is redirected to an empty placeholder.
-pub(super) async fn copy_rows(
+async fn copy_rows(
     old: &Arc<Table>,
     bulk_load: &mut BulkLoad<'_>,
     mut mapping: Option<RowMapping>,
@@ -169,6 +176,6 @@ fn map_all(rows: Vec<Row>, mapping: Option<&RowMapping>) -> Result<(Vec<Row>, u6
 }
 
 /// The number of records in a row.
-fn records(row: &Row) -> u64 {
+pub(super) fn records(row: &Row) -> u64 {
     row.as_collection().map_or(1, |collection| collection.len() as u64)
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mnemon_store::{Check, Commit, Occupied, Op, SchemaChange, Store, TableId, TableOp, TableReplica};
 
-use super::placeholders::{Located, MAIN, PARTITIONS};
+use super::placeholders::{Located, MAIN};
 use super::placing::ASIDE;
 use super::{Catalog, DATABASES, database_number, definition};
 use crate::error::TableError;
@@ -57,11 +57,9 @@ impl Catalog {
         let changes_group = |next: Located<Schema>| match next.group {
             // A table that stays in the main group is being transformed or restored.
             MAIN => self.group_of(of).is_some(),
-            // A database is partitioned only while it is empty, so it has no rows to move.
-            PARTITIONS => next.schema.partitions().is_some(),
             _ => !self.is_partition(of),
         };
-        self.partitioned_table(of).is_some() || serde_json::from_slice(&definition).is_ok_and(changes_group)
+        serde_json::from_slice(&definition).is_ok_and(changes_group)
     }
 
     /// Closes an empty local database so that a replicated one can replace it. If the database has keys or
@@ -75,7 +73,9 @@ impl Catalog {
             own.copy().await_rows(true);
             return Ok(());
         }
-        own.copy().check_open().map_err(|_| Occupied::Table)?;
+        if own.copy().needs_disc_load() || own.copy().damage().is_some() {
+            return Err(Occupied::Table);
+        }
         // A local change completes before the call returns.
         drop(self.set_version(own, own.next_schema_version(), true));
         let keys = own.size() as u64;
@@ -98,10 +98,16 @@ impl Catalog {
             self.places.lock().beside.remove(of);
             self.router.moves.end(of);
         }
-        let own = database_number(name).map(|number| self.database(number));
-        if let Some(own) = own.filter(|own| !own.is_shared() && *own.schema().placement() != Placement::Local)
+        if self.belongs_to_main_group(store) {
+            self.places.lock().abandon_rows(name.trim_end_matches(ASIDE), store);
+        }
+        // A starting node replays old reservations, so `open_awaited` decides once it has caught up.
+        if let Some(own) = self
+            .handle_here(name)
+            .filter(|_| self.group_of(name).is_none() && !self.awaits_groups())
+            .filter(|own| own.is_given_up())
         {
-            self.take_back_own(own);
+            self.take_back_own(&own);
         }
     }
 
@@ -189,6 +195,28 @@ impl Catalog {
         }
     }
 
+    /// Closes the empty local databases until this node knows that its cluster directory is current. A wiped or
+    /// outdated directory does not record which databases the cluster replicates.
+    pub fn hold_empty_databases(&self) {
+        let empty = self.databases().filter(|(_, own)| own.copy().is_open() && own.size() == 0);
+        empty.for_each(|(_, own)| own.copy().await_rows(true));
+    }
+
+    /// Reopens the held databases that have not been given up since.
+    pub fn release_held_databases(&self) {
+        let _following = self.following.lock();
+        let local = self.databases().filter(|(_, own)| *own.schema().placement() == Placement::Local);
+        local.for_each(|(_, own)| own.copy().await_rows(false));
+    }
+
+    /// Closes a table that was given up to readers too, because other nodes may be writing to its replacement.
+    pub(super) fn close_if_given_up(&self, own: &Table) {
+        let _following = self.following.lock();
+        if own.is_given_up() {
+            own.copy().await_rows(true);
+        }
+    }
+
     /// Closes the databases of a node that is about to join a cluster, so that clients cannot write to a
     /// database that the cluster replicates. Returns the non-empty local databases and all local user tables.
     #[must_use]
@@ -209,13 +237,35 @@ impl Catalog {
     /// Reopens local tables that were closed in favour of a replicated table that does not exist in any
     /// group.
     pub(super) fn open_awaited(&self) {
-        let reserved = self.reserved.lock().clone();
-        for own in self.tables() {
-            let is_given_up = !own.is_shared()
-                && *own.schema().placement() != Placement::Local
-                && self.remote_group(&own.name()).is_none();
-            if is_given_up && !reserved.contains(&own.name()) {
-                self.take_back_own(&own);
+        self.release_held_databases();
+        self.tables().iter().for_each(|own| self.reopen_if_not_replaced(&own.name()));
+    }
+
+    /// Reopens a local table that was closed in favour of a replicated one, unless that exists or may still open.
+    pub(super) fn reopen_if_not_replaced(&self, name: &str) {
+        let is_filling =
+            self.job_of(name).is_some_and(|job| job.attempt().is_some_and(|of| of.reservation.is_some()));
+        let _following = self.following.lock();
+        let Some(own) = self.handle_here(name) else { return };
+        if own.is_given_up()
+            && !is_filling
+            && self.remote_group(name).is_none()
+            && !self.reserved.lock().contains(name)
+        {
+            self.take_back_own(&own);
+        }
+    }
+
+    /// Deletes the local rows of databases that were copied into partitions or to other nodes.
+    pub(super) fn clear_replaced_databases(&self) {
+        for (_, own) in
+            self.databases().filter(|(_, own)| !own.is_shared() && own.copy().is_loading() && own.size() > 0)
+        {
+            let _following = self.following.lock();
+            if own.is_given_up() && self.remote_group(&own.name()).is_some() {
+                own.copy().await_rows(false);
+                self.clear_own(own);
+                own.copy().await_rows(true);
             }
         }
     }
@@ -236,6 +286,13 @@ impl Catalog {
         let shared = self.tables().into_iter().filter(|table| table.is_shared()).map(|table| table.name());
         let shared = shared.chain(self.remote_tables());
         shared.chain(self.reserved.lock().iter().cloned()).collect()
+    }
+}
+
+impl TableVersion {
+    /// Whether this is a local table that a replicated one has replaced, or is about to.
+    pub(crate) fn is_given_up(&self) -> bool {
+        !self.id().is_shared() && !self.is_remote() && *self.schema().placement() != Placement::Local
     }
 }
 

@@ -1,6 +1,6 @@
 //! Which names belong to user tables, and which to partitions.
 //!
-//! The names `dbN:256` to `dbN:1039` can belong to either, so only the catalog can decide.
+//! The names `dbN:256` to `dbN:3087` can belong to either, so only the catalog can decide.
 
 use super::{Catalog, database_number, partition_number, table_of_partition};
 use crate::schema::{Placement, Schema};

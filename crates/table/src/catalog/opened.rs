@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{TableId, TableReplica};
+use mnemon_store::{Store, TableId, TableReplica};
 
 use super::Catalog;
 use super::placeholders::{MAIN, Places};
@@ -27,6 +27,13 @@ impl Places {
         let placeholder = self.placeholders.get(name).filter(|placeholder| placeholder.group == group)?;
         let opened = self.opened.get(&(group, name.to_owned()))?;
         opened.placeholder.is_none_or(|id| id == placeholder.id).then_some(opened.id)
+    }
+
+    /// Marks tables of this name as dropped if the main group no longer has the placeholder they were created for.
+    pub(super) fn abandon_rows(&mut self, name: &str, main: &Store) {
+        let is_abandoned = |table: &OpenedTable| table.placeholder.is_some_and(|id| main.copy(id).is_err());
+        let abandoned = self.opened.iter().filter(|((_, of), table)| of == name && is_abandoned(table));
+        self.dropped.extend(abandoned.map(|(place, _)| place.clone()));
     }
 
     /// The ID of the table that is open under `name` in `group`, if a newer table of that group has taken the name.

@@ -1,19 +1,16 @@
-//! Partitioned databases. Each partition is a separate table with its own set of nodes.
+//! The layouts of partitioned tables and databases. Each partition is a separate table with its own set of nodes.
 //!
-//! The main group has a placeholder for the database, which describes the partitioning. As in Redis Cluster,
+//! The main group has a placeholder for the whole table, which describes the layout. As in Redis Cluster,
 //! each key maps to a hash *slot*, and each partition owns a contiguous range of slots. Any node can
 //! therefore locate a key without a request, and partitions move independently.
 //!
-//! Partitions are created like those of a table (`partitioned_tables.rs`), and are named `dbN:M`.
-//!
-//! Invariant: all partitions exist before the database becomes partitioned, and the database is empty at that
-//! point. Only the node that has reserved the database's successor creates its initial partitions.
+//! The partitions of a table are named `NAME~M`, and those of a database `dbN:M`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_store::Kind;
+use mnemon_store::{Kind, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::names::FIRST_SHARED_NUMBER;
@@ -21,14 +18,14 @@ use super::placeholders::PARTITIONS;
 use super::{Catalog, database_number};
 use crate::error::TableError;
 use crate::schema::{
-    Attribute, AttributeType, Consistency, MAX_PARTITIONS, PARTITION, Placement, Schema, SchemaBuilder,
-    Storage,
+    Attribute, AttributeType, Consistency, MAX_PARTITIONS, PARTITION, PARTITION_NUMBERS, Placement, Schema,
+    SchemaBuilder, Storage, partition_of,
 };
 use crate::table::Table;
 
 /// The error cause for operations that partitioned tables do not support.
-pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does not support snapshots, `dirty_` \
- operations, or changes to its attributes, storage or copies. To merge its partitions, use \
+pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does not support snapshots or `dirty_` \
+ operations. To merge its partitions, use \
  `Node::place_table` (command: T.PLACE table COPIES n)";
 
 /// The number of hash slots, as in Redis Cluster.
@@ -45,7 +42,7 @@ pub(crate) const TEXT_KEY: u8 = 0xD8;
 /// The partitioning of a database or table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionLayout {
-    /// The number in the first partition's name. Stored layouts of databases may exceed [`FIRST_NUMBER`].
+    /// The number in the first partition's name.
     first: u32,
     /// How many partitions there are.
     pub count: u32,
@@ -59,8 +56,18 @@ pub struct PartitionLayout {
 }
 
 impl PartitionLayout {
+    /// The layout that a schema describes, if it is partitioned. Its partitions have other names than those of `old`.
+    pub(super) fn of(schema: &Schema, old: Option<Self>) -> Option<Self> {
+        let Placement::Count(copies) = *schema.placement() else { return None };
+        let count = schema.partitions()?;
+        let lowest = if database_number(schema.name()).is_some() { FIRST_NUMBER } else { 0 };
+        let first = old.filter(|old| lowest + count > old.first).map_or(lowest, |old| old.first + old.count);
+        let (in_ram, consistency) = (schema.storage() == Storage::Ram, schema.consistency());
+        Some(Self { first, count, copies, in_ram, consistency })
+    }
+
     /// The schema of a database with this layout, or of one of its partitions.
-    fn schema(self, name: &str, placement: Placement) -> SchemaBuilder {
+    pub(super) fn schema(self, name: &str, placement: Placement) -> SchemaBuilder {
         let storage = if self.in_ram { Storage::Ram } else { Storage::Disc };
         let is_marked = partition_number(name).is_some_and(|(_, number)| number >= FIRST_SHARED_NUMBER);
         let schema = keys_and_values(name).of_database(is_marked);
@@ -103,23 +110,43 @@ pub struct Partitioned {
     names: Vec<String>,
     /// Whether this is a database, whose keys are raw bytes.
     is_database: bool,
+    /// The ID of the whole table's placeholder, which differs for each of its layouts.
+    pub(crate) epoch: TableId,
 }
 
 impl Partitioned {
-    /// Returns the partitioning of a table, or `None` if it is not partitioned.
+    #[cfg(test)]
     pub(crate) fn of_table(schema: &Schema) -> Option<Self> {
-        let Placement::Count(copies) = schema.placement() else { return None };
-        let count = schema.partitions()?;
-        let (in_ram, consistency) = (schema.storage() == Storage::Ram, schema.consistency());
-        let partition_layout = PartitionLayout { first: 0, count, copies: *copies, in_ram, consistency };
-        let name = |number| format!("{}{PARTITION}{number}", schema.name());
-        Some(Self { partition_layout, names: (0..count).map(name).collect(), is_database: false })
+        Some(Self::new(schema.name(), PartitionLayout::of(schema, None)?, TableId(0)))
     }
 
-    fn new(database: usize, partition_layout: PartitionLayout) -> Self {
-        let names = (partition_layout.first..).take(partition_layout.count as usize);
-        let names = names.map(|number| partition_name(database, number)).collect();
-        Self { partition_layout, names, is_database: true }
+    pub(super) fn new(table: &str, partition_layout: PartitionLayout, epoch: TableId) -> Self {
+        let database = database_number(table);
+        let name = |number| match database {
+            Some(database) => partition_name(database, number),
+            None => format!("{table}{PARTITION}{number}"),
+        };
+        let names = (partition_layout.first..).take(partition_layout.count as usize).map(name).collect();
+        Self { partition_layout, names, is_database: database.is_some(), epoch }
+    }
+
+    /// The position of the partition with this number, if the layout has it.
+    pub(super) fn index_of(&self, number: u32) -> Option<usize> {
+        let PartitionLayout { first, count, .. } = self.partition_layout;
+        number.checked_sub(first).filter(|index| *index < count).map(|index| index as usize)
+    }
+
+    /// The schema of the partition at `index`, given that of the whole table.
+    pub(super) fn schema(
+        &self,
+        whole: &Schema,
+        index: usize,
+        placement: Placement,
+    ) -> Result<Schema, TableError> {
+        if self.is_database {
+            return self.partition_layout.schema(&self.names[index], placement).build();
+        }
+        whole.partition(self.partition_layout.first + index as u32, placement)
     }
 
     /// The tables of all partitions, by name.
@@ -170,8 +197,13 @@ pub fn partition_number(name: &str) -> Option<(usize, u32)> {
     let (database, number) = name.split_once(':')?;
     let database = database_number(database)?;
     let number: u32 = number.parse().ok()?;
-    let is_one = (FIRST_NUMBER..FIRST_NUMBER + PARTITIONS_MAX).contains(&number);
+    let is_one = (FIRST_NUMBER..FIRST_NUMBER + PARTITION_NUMBERS).contains(&number);
     (is_one && partition_name(database, number) == name).then_some((database, number))
+}
+
+/// Splits the name of a partition into that of its table or database, and its number.
+pub(super) fn parent_of(name: &str) -> Option<(&str, u32)> {
+    partition_of(name).or_else(|| Some((name.split_once(':')?.0, partition_number(name)?.1)))
 }
 
 /// The hash slot of a key. If the first pair of braces encloses a non-empty hash tag, only the tag is hashed,
@@ -215,6 +247,19 @@ pub(super) fn spread(count: u32, copies: u16, nodes: &[String]) -> Vec<Placement
     (0..count as usize).map(of).collect()
 }
 
+fn with_layout<K: Clone + Ord>(
+    all: &BTreeMap<K, Arc<Partitioned>>,
+    key: K,
+    of: Option<Partitioned>,
+) -> Arc<BTreeMap<K, Arc<Partitioned>>> {
+    let mut all = all.clone();
+    match of {
+        Some(of) => all.insert(key, Arc::new(of)),
+        None => all.remove(&key),
+    };
+    Arc::new(all)
+}
+
 impl Catalog {
     /// Returns a numbered database's partitioning, if it is partitioned.
     #[must_use]
@@ -232,36 +277,18 @@ impl Catalog {
         self.partitioned.load_full()
     }
 
-    /// Records the partitioning of a table or database whose placeholder was just applied.
-    pub(super) fn note_partitions(
-        &self,
-        schema: &Schema,
-        group: u32,
-        partition_layout: Option<PartitionLayout>,
-    ) {
-        if let Some(number) = database_number(schema.name()) {
-            self.note_partition_layout(number, partition_layout);
-        } else if let Some(of) = Partitioned::of_table(schema).filter(|_| group == PARTITIONS) {
-            let of = Arc::new(of);
-            self.partitioned_tables.rcu(|all| {
-                let mut all = BTreeMap::clone(all);
-                all.insert(schema.name().to_owned(), of.clone());
-                all
-            });
+    /// Records the layout in a table's new placeholder, or that the table is not partitioned.
+    pub(super) fn note_partitions(&self, name: &str, of: Option<Partitioned>) {
+        if of.is_none() && self.partitions_of(name).is_none() {
+            return;
         }
-    }
-
-    /// Records a database's partition layout, or that it is no longer partitioned.
-    fn note_partition_layout(&self, database: usize, partition_layout: Option<PartitionLayout>) {
-        let mut all = BTreeMap::clone(&self.partitioned.load());
-        match partition_layout {
-            Some(partition_layout) => {
-                all.insert(database, Arc::new(Partitioned::new(database, partition_layout)))
-            }
-            None => all.remove(&database),
-        };
-        self.has_partitions.store(!all.is_empty(), Ordering::SeqCst);
-        self.partitioned.store(Arc::new(all));
+        if let Some(database) = database_number(name) {
+            let all = with_layout(&self.partitioned.load(), database, of);
+            self.has_partitions.store(!all.is_empty(), Ordering::SeqCst);
+            self.partitioned.store(all);
+        } else {
+            self.partitioned_tables.store(with_layout(&self.partitioned_tables.load(), name.to_owned(), of));
+        }
     }
 
     /// The table of a partition, if this node has a copy of it.
@@ -272,111 +299,11 @@ impl Catalog {
         (!self.is_any_leaving() || self.remote_group(name).is_none()).then_some(table)
     }
 
-    /// Partitions a numbered database across the cluster. It must be empty on every node.
-    ///
-    /// # Errors
-    /// `BadSchema` for an invalid `count` or `copies`; `Occupied`; `Unsupported` if the database is already
-    /// replicated; `TableExists` if it is already partitioned, or a user table has the name of a partition;
-    /// `Transforming` if another request is placing it; `NoQuorum`.
-    pub async fn divide_database(
-        self: &Arc<Self>,
-        name: &str,
-        count: u32,
-        copies: u16,
-        in_ram: bool,
-        consistency: Consistency,
-    ) -> Result<(), TableError> {
-        let bad = |cause: String| TableError::BadSchema(format!("{name}: {cause}"));
-        let Some(database) = database_number(name) else {
-            return Err(bad(
-                "this operation partitions only db0 to db15, while they are empty; to create a partitioned \
-             table, use `TableBuilder::partitioned` (command: T.CREATE with PARTITIONS)"
-                    .to_owned(),
-            ));
-        };
-        let layout = PartitionLayout { first: FIRST_NUMBER, count, copies, in_ram, consistency };
-        let whole = layout.schema(name, Placement::Count(copies)).partitioned(count).build()?;
-        let placements = self.placements_of_partitions(&whole)?;
-        let names = Partitioned::new(database, layout).names;
-        let schemas = names.iter().zip(placements).map(|(name, nodes)| layout.schema(name, nodes).build());
-        let schemas = schemas.collect::<Result<Vec<_>, _>>()?;
-        // The successor is never opened. Reserving the database's own name instead would block its clients
-        // while the partitions are created, and until this node restarts if it is killed.
-        let successor = keys_and_values(name).placement(Placement::All).build()?;
-        let lock = self.reserve_successor(&successor, PARTITIONS).await?;
-        self.check_divisible(database, name)?;
-        self.check_partition_names(name, &names)?;
-        let done = match self.replace_partitions(name, schemas).await {
-            Ok(()) => self.open_database(database, PARTITIONS, Some(layout)).await,
-            refused => refused,
-        };
-        let is_refused = done.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_)));
-        if is_refused && lock.is_held() {
-            self.drop_partitions(name).await;
-        }
-        done
-    }
-
-    /// Checks that a database is local, and empty on this node.
-    fn check_divisible(&self, database: usize, name: &str) -> Result<(), TableError> {
-        // Check the reservation first. A request that succeeds publishes its layout before the reservation ends.
-        if self.reserved.lock().contains(name) {
-            return Err(TableError::Transforming(name.to_owned()));
-        }
-        if self.partitioned(database).is_some() {
-            return Err(TableError::TableExists(name.to_owned()));
-        }
-        let own = self.database(database);
-        if own.is_shared() {
-            let cause = "the database is already replicated, explicitly or by the default_copies setting; partition a different database";
-            return Err(TableError::Unsupported { table: name.to_owned(), cause });
-        }
-        if own.size() > 0 {
-            let (node, keys) = (self.placer(name)?.own_name(), Some(own.size() as u64));
-            return Err(TableError::Occupied { table: name.to_owned(), node, keys });
-        }
-        Ok(())
-    }
-
-    /// Fails if a replicated user table has one of these names, because it would be dropped as a leftover.
-    fn check_partition_names(&self, database: &str, names: &[String]) -> Result<(), TableError> {
-        for copy in self.main_group(database)?.store().copies() {
-            if let Ok(schema) = serde_json::from_slice::<Schema>(&copy.definition())
-                && !schema.is_database_partition()
-                && names.iter().any(|name| name == schema.name())
-            {
-                return Err(TableError::TableExists(schema.name().to_owned()));
-            }
-        }
-        Ok(())
-    }
-
-    /// Recreates a partition, empty, on the given nodes after all its replicas have lost their rows.
-    ///
-    /// # Errors
-    /// `NoTable`, `NoQuorum`.
-    pub async fn renew_partition(&self, name: &str, placement: Placement) -> Result<(), TableError> {
-        let of_database = partition_number(name).and_then(|(database, _)| self.partitioned(database));
-        let schema = match of_database {
-            Some(of) => of.partition_layout.schema(name, placement).build()?,
-            None => self.schema_of_partition(name, placement)?,
-        };
-        if !self.abort_moves(name).await? {
-            return Ok(());
-        }
-        match self.drop_name(name).await {
-            // `NoTable` means that an earlier attempt already dropped it.
-            Ok(()) | Err(TableError::NoTable(_)) => {}
-            Err(cause) => return Err(cause),
-        }
-        self.create_placed(schema).await.map(drop)
-    }
-
     /// Returns the error for using a partitioned table or database as a single table.
     pub(super) fn is_divided(&self, name: &str, group: u32) -> Option<TableError> {
         let cause = match database_number(name) {
             Some(_) => {
-                "the database is partitioned, so its partitions and copies cannot be changed and it cannot be used as a table; SELECT it and use key commands such as GET and SET"
+                "the database is partitioned, so it cannot be used as a table; SELECT it and use key commands such as GET and SET"
             }
             None => NOT_IN_PARTITIONS,
         };
@@ -409,7 +336,7 @@ mod tests {
             in_ram: false,
             consistency: Consistency::Strong,
         };
-        let parts = Partitioned::new(1, partition_layout);
+        let parts = Partitioned::new("db1", partition_layout, TableId(0));
         let mut counts = [0_u32; 64];
         (0..64_000).for_each(|key| counts[parts.of_key(format!("key:{key}").as_bytes())] += 1);
         assert!(counts.iter().all(|count| (800..1_200).contains(count)), "{counts:?}");
@@ -439,7 +366,7 @@ mod tests {
     fn partition_names_are_distinguished_from_other_names() {
         assert_eq!(partition_number("db1:16"), Some((1, 16)));
         assert_eq!(partition_number("db15:1039"), Some((15, 1_039)));
-        for other in ["db1", "db1:15", "db1:1040", "db16:20", "db1:016", "db1:+16", "users:16", "db1:16:1"] {
+        for other in ["db1", "db1:15", "db1:3088", "db16:20", "db1:016", "db1:+16", "users:16", "db1:16:1"] {
             assert_eq!(partition_number(other), None, "{other}");
         }
     }
@@ -458,7 +385,7 @@ mod tests {
             let stored = serde_json::to_string(&layout.schema(name, nodes()).build().unwrap()).unwrap();
             let partition: Schema = serde_json::from_str(&stored).unwrap();
             assert!(partition.is_database_partition(), "{name}");
-            assert_eq!(new_table(name, &partition).unwrap().number, None, "{name}");
+            assert_eq!(new_table(&partition).unwrap().number, None, "{name}");
         }
         let eventual = PartitionLayout { consistency: Consistency::Eventual, ..layout };
         assert!(eventual.schema("db1:300", Placement::Count(2)).build().unwrap().is_database_partition());
@@ -472,6 +399,25 @@ mod tests {
         ] {
             let schema = user_table.build().unwrap();
             assert!(!schema.is_database_partition(), "{schema:?}");
+        }
+    }
+
+    #[test]
+    fn consecutive_layouts_have_distinct_and_valid_names() {
+        for table in ["t", "db1"] {
+            let mut old: Option<Partitioned> = None;
+            for count in [4, 4, 3, 1_024, 1_023, 1_023, 1_024, 1_024, 1_024, 1] {
+                let schema = Schema::builder(table).placement(Placement::Count(1)).partitioned(count);
+                let layout =
+                    PartitionLayout::of(&schema.build().unwrap(), old.as_ref().map(|of| of.partition_layout));
+                let new = Partitioned::new(table, layout.unwrap(), TableId(0));
+                for (index, name) in new.names().iter().enumerate() {
+                    let (parent, number) = parent_of(name).unwrap();
+                    assert_eq!((parent, new.index_of(number)), (table, Some(index)));
+                    assert_eq!(old.as_ref().and_then(|old| old.index_of(number)), None, "{name}");
+                }
+                old = Some(new);
+            }
         }
     }
 

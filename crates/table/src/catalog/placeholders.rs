@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::eventual_partitions::{EventualPartition, PartitionReplica, group_of_placeholder};
 use super::opened::OpenedTable;
 use super::placing::new_table;
-use super::{Catalog, PartitionLayout, Placer, database_number};
+use super::reservation::Claim;
+use super::{Catalog, PartitionLayout, Partitioned, Placer, database_number};
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
@@ -49,13 +50,10 @@ pub(super) struct Located<S> {
     /// The group that holds the rows, or 0 if this is not a placeholder.
     #[serde(default)]
     pub(super) group: u32,
-    /// The layout of a partitioned database. Serialized under its original name for compatibility with
-    /// existing data directories.
+    /// The layout of a partitioned table or database. In older data directories, only databases have it. Serialized
+    /// under its original name.
     #[serde(rename = "division", default, skip_serializing_if = "Option::is_none")]
     pub(super) partition_layout: Option<PartitionLayout>,
-    /// The node that is moving the table. If it stops, another node may take over.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) by: Option<String>,
     /// The replicas of an eventual partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) replicas: Vec<PartitionReplica>,
@@ -66,7 +64,7 @@ pub(super) struct Located<S> {
 
 impl<S: Serialize> Located<S> {
     pub(super) fn new(schema: S, group: u32) -> Self {
-        Self { schema, group, partition_layout: None, by: None, replicas: Vec::new(), placeholder: None }
+        Self { schema, group, partition_layout: None, replicas: Vec::new(), placeholder: None }
     }
 
     pub(super) fn to_bytes(&self) -> Result<Vec<u8>, TableError> {
@@ -102,6 +100,18 @@ impl Catalog {
     #[must_use]
     pub fn group_of(&self, name: &str) -> Option<u32> {
         Some(self.places.lock().placeholders.get(name)?.group)
+    }
+
+    /// The ID of a table's placeholder, if it has one.
+    pub(crate) fn placeholder_named(&self, name: &str) -> Option<TableId> {
+        Some(self.places.lock().placeholders.get(name)?.id)
+    }
+
+    /// Whether the name belongs to a table of the cluster, as opposed to a local or missing one.
+    pub(super) fn is_replicated(&self, name: &str) -> bool {
+        // While a move is being applied, its table may have neither a placeholder nor a handle.
+        let _following = self.following.lock();
+        self.group_of(name).is_some() || self.handle_here(name).is_some_and(|table| table.is_shared())
     }
 
     /// Returns a table's data group if this node has no replica.
@@ -175,13 +185,15 @@ impl Catalog {
         let placer = self.placer(&name)?;
         let mut retries = 0..PLACEMENT_RETRIES;
         let mut bulk_load = loop {
-            let place = placer.group(&name, schema.placement(), schema.storage() == Storage::Ram).await?;
+            let place = self.group_for(&schema).await?;
             if place.here.is_none() {
                 placer.create(place.number, schema).await?;
                 return Ok(None);
             }
-            let (group, changing) = (place.number, self.changing.lock().await);
-            match self.reserve_in(changing, schema.clone(), place, false).await {
+            // Partitions are created concurrently, possibly by a caller that holds the lock.
+            let changing = if schema.has_reserved_name() { None } else { Some(self.changing.lock().await) };
+            let group = place.number;
+            match self.reserve_in(changing, schema.clone(), place, Claim::NEW).await {
                 // The group was moved after it was chosen, for example by rebalancing. Choose again.
                 Err(TableError::NoQuorum(_))
                     if !placer.has_placement(group, schema.placement()) && retries.next().is_some() => {}
@@ -194,32 +206,6 @@ impl Catalog {
             Err(TableError::NoCopy { .. }) => Ok(None),
             found => found.map(Some),
         }
-    }
-
-    /// Assigns a database to a group, or partitions it. It must be empty on every node.
-    pub(super) async fn open_database(
-        &self,
-        database: usize,
-        group: u32,
-        partition_layout: Option<PartitionLayout>,
-    ) -> Result<(), TableError> {
-        let own = self.database(database).clone();
-        let name = own.name();
-        if own.is_shared() {
-            let cause = "the database is already replicated, explicitly or by the default_copies setting; use a different database";
-            return Err(TableError::Unsupported { table: name, cause });
-        }
-        let schema = own.schema().alter().placement(Placement::All).build()?;
-        let schema = if group == EVENTUAL_GROUP { schema.eventual()? } else { schema };
-        let located = Located { partition_layout, ..Located::new(&schema, group) };
-        let mut reserved = self.reserve_place(&name, &located, true).await?;
-        if self.give_up_database(&own).is_err() {
-            let (node, keys) = (self.placer(&name)?.own_name(), Some(own.size() as u64));
-            return Err(TableError::Occupied { table: name, node, keys });
-        }
-        reserved.open(None).await?;
-        self.wait_for_nodes().await;
-        Ok(())
     }
 
     /// Stores a RAM table's schema in its placeholder, so that it survives the loss of all replicas.
@@ -256,13 +242,13 @@ impl Catalog {
             if let Some(table) = superseded {
                 group.change_guarded(GuardedChange::Drop { table, as_of: group.position() }).await?;
             }
-            let table = match group.reserve_table(new_table(&name, &schema)?).await {
+            let table = match group.reserve_table(new_table(&schema)?).await {
                 Err(StoreError::Exists(_)) if exists(&name) => continue,
                 // The name was reserved by an earlier call, or by a move whose rows are incomplete here.
                 Err(cause @ StoreError::Exists(_)) => {
                     let reserved = table_named(group.store(), &name).ok_or(cause)?;
                     group.change_guarded(GuardedChange::Revoke(reserved)).await?;
-                    group.reserve_table(new_table(&name, &schema)?).await?
+                    group.reserve_table(new_table(&schema)?).await?
                 }
                 reserved => reserved?,
             };
@@ -295,7 +281,7 @@ impl Catalog {
         self.follow_goal(id, &schema);
         if !self.take_in_opened(&name, group) {
             if let Some(own) = self.handle_here(&name).filter(|own| own.is_numbered() && !own.is_shared()) {
-                // The clients of the empty local database continue on the replicated one.
+                // The clients of the local database continue on the replicated one.
                 self.feed.close(own.id());
                 own.end_sessions();
             }
@@ -316,11 +302,12 @@ impl Catalog {
     ) -> Option<(Schema, Option<u32>)> {
         let Located { schema, mut group, partition_layout, replicas, .. } =
             serde_json::from_slice::<Located<Schema>>(definition).ok()?;
-        let was_partitioned = self.partitioned_table(schema.name()).is_some();
-        if was_partitioned && group != PARTITIONS {
-            self.forget_partitions(schema.name());
-        }
-        self.note_partitions(&schema, group, partition_layout);
+        let layout =
+            partition_layout.or_else(|| PartitionLayout::of(&schema, None)).filter(|_| group == PARTITIONS);
+        self.note_partitions(
+            schema.name(),
+            layout.map(|layout| Partitioned::new(schema.name(), layout, new)),
+        );
         let mut places = self.places.lock();
         if group == MAIN {
             let had_place = places.placeholders.get(schema.name()).is_some_and(|of| of.id == old);
@@ -336,7 +323,7 @@ impl Catalog {
         self.has_placeholders.store(true, Ordering::SeqCst);
         let known = places.remote.get(schema.name()).cloned();
         if let Some(remote) = known.as_ref().and_then(|table| table.remote.as_ref()) {
-            // A Raft snapshot can skip from one partitioning to another, which needs a new handle too.
+            // Each layout has its own handle.
             let is_repartitioned = group == PARTITIONS && old != new;
             if remote.partitions.is_some() == (group == PARTITIONS) && !is_repartitioned {
                 remote.set_group(group);
@@ -357,11 +344,6 @@ impl Catalog {
         let mut names: Vec<String> = of_group.map(|(name, _)| name.clone()).collect();
         names.sort_unstable();
         names
-    }
-
-    /// Whether a group has one table only.
-    pub(super) fn is_alone(&self, group: u32) -> bool {
-        self.places.lock().placeholders.values().filter(|of| of.group == group).count() == 1
     }
 
     /// The placeholder that points to the group holding this table version. `None` if the table has moved

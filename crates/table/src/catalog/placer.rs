@@ -4,6 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use mnemon_control::{AttemptId, JobLog};
 use mnemon_store::Group;
 
 use super::Catalog;
@@ -23,15 +24,16 @@ pub trait Placer: Send + Sync {
     fn create(&self, group: u32, schema: Schema) -> Placing<()>;
 
     /// Moves a single-table group to the nodes of another placement. Returns `false` if those nodes already
-    /// have a group, or if another table is entering this one.
-    fn move_group(&self, group: u32, table: &str, placement: &Placement) -> Placing<bool>;
+    /// have a group, or if this one has or is getting another table.
+    fn move_group(&self, attempt: AttemptId, group: u32, table: &str, placement: &Placement)
+    -> Placing<bool>;
 
     /// Whether the group has this placement, according to this node's replica of the main group. Returns
     /// `false` if this node is the group's only node and is being removed from the cluster.
     fn has_placement(&self, group: u32, placement: &Placement) -> bool;
 
-    /// Asks a member of both groups to move the table from group `from` to group `to`.
-    fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()>;
+    /// This node's replica of the main group, while it is running.
+    fn job_log(&self) -> Option<Arc<dyn JobLog>>;
 
     /// This node's catalog.
     fn catalog(&self) -> Arc<Catalog>;
@@ -45,11 +47,8 @@ pub trait Placer: Send + Sync {
     /// The names of all reachable nodes, including this one.
     fn nodes_up(&self) -> Vec<String>;
 
-    /// Whether the named node is known to have stopped. An unreachable node does not count, because it may
+    /// Whether a node is known to have stopped. An unreachable node does not count, because it may
     /// still be running.
-    fn has_stopped(&self, node: &str) -> bool;
-
-    /// Like [`has_stopped`](Self::has_stopped), for a node's ID.
     fn has_peer_stopped(&self, node: u128) -> bool;
 
     /// The names of the nodes that have the group.

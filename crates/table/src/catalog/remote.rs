@@ -45,6 +45,15 @@ impl Catalog {
         Ok(Table::remote(remote, Schema::clone(&own.schema()), (copy, replica), self.shared(), None))
     }
 
+    /// Like `table_as_whole`, but also returns a handle while this node's replica is still arriving.
+    pub(super) fn routed_table(&self, name: &str) -> Result<Arc<Table>, TableError> {
+        let _following = self.following.lock();
+        match self.table_as_whole(name) {
+            Err(TableError::Loading { .. }) if self.group_of(name).is_some() => self.remote_table(name, None),
+            found => found,
+        }
+    }
+
     /// The handles of all tables except partitions, wherever their rows are. A table whose replica is still
     /// arriving on this node has an error instead.
     pub(super) fn tables_as_wholes(&self) -> BTreeMap<String, Result<Arc<Table>, TableError>> {
@@ -132,11 +141,16 @@ impl Catalog {
         Ok(table)
     }
 
-    /// Redirects the handle of a remote table that has become partitioned or unpartitioned.
+    /// Redirects the handle of a remote table whose partitions have changed.
     pub(super) fn renew_remote(&self, name: &str, before: Option<&Arc<Table>>) {
         let Some(before) = before else { return };
         if let Ok(next) = self.remote_table(name, Some(before)) {
-            before.newest_handle().redirect_without_locking(next);
+            if before.schema().attributes() == next.schema().attributes() {
+                return before.newest_handle().redirect_without_locking(next);
+            }
+            // Reject the records that were encoded for the old attributes, before and during the redirection.
+            next.store().begin_schema_epoch(next.copy());
+            before.newest_handle().redirect_to(next);
         }
     }
 

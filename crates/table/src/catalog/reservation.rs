@@ -1,39 +1,70 @@
-//! Reserves a name in the main group, as a placeholder that no client sees until it is opened.
+//! Reserves the name and the rows of a replicated table, which no client sees until they are opened.
+//!
+//! The name is reserved in the main group. Each node reports any local data under it, and prevents new data from
+//! being added (`name_conflicts.rs`). If the rows belong in a data group, the main group gets only a placeholder,
+//! and the rows are reserved afterwards.
 
 use std::sync::Arc;
 
-use mnemon_store::{Group, GuardedChange, NewTable, SchemaChange, TableId};
+use mnemon_control::AttemptId;
+use mnemon_store::{Group, GuardedChange, NewTable, Occupied, StoreError, TableId};
+use tokio::sync::MutexGuard;
 
-use super::Catalog;
-use super::fencing::MoveFences;
-use super::placeholders::{Located, PARTITIONS};
-use super::placing::{aside, reservation_refused};
+use super::fencing::MoveFence;
+use super::placeholders::{Located, MAIN, table_named};
+use super::placing::{aside, new_table};
+use super::{BulkLoad, Catalog, GroupPlace};
 use crate::error::TableError;
 use crate::schema::Schema;
+use crate::table::Table;
 
-/// A reserved placeholder. Dropping this releases the name unless the placeholder was opened.
+/// The terms of a reservation.
+#[derive(Clone, Copy)]
+pub(super) struct Claim {
+    pub(super) replaces: Replaces,
+    /// The attempt of a job that owns the reservation. Without one, it ends when this node restarts.
+    pub(super) attempt: Option<AttemptId>,
+}
+
+/// The table that a reserved one will replace.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Replaces {
+    /// Nodes that are down are not waited for. If one has a conflicting local table, it reports that on rejoining.
+    Nothing,
+    /// Every other node must confirm that it has no data under the name.
+    LocalTable,
+    /// The reservation uses a temporary name, so only one node at a time can hold it.
+    ReplicatedTable,
+}
+
+impl Claim {
+    pub(super) const NEW: Self = Self { replaces: Replaces::Nothing, attempt: None };
+}
+
+/// A reserved table or placeholder. Dropping this releases it, unless it was opened.
 pub(super) struct ReservedName {
-    main: Arc<dyn Group>,
+    group: Arc<dyn Group>,
     pub(super) id: TableId,
-    version: u64,
+    name: String,
     definition: Vec<u8>,
     is_open: bool,
 }
 
 impl ReservedName {
-    /// Whether the placeholder still exists, so that no other node has taken over.
-    pub(super) fn is_held(&self) -> bool {
-        self.main.store().copy(self.id).is_ok()
+    /// Checks that the reservation still exists in this node's replica. If so, everything that the caller has read
+    /// from that replica precedes any later reservation of the name.
+    pub(super) fn check_held(&self) -> Result<(), TableError> {
+        self.group.store().copy(self.id).map(drop).map_err(|_| TableError::Transforming(self.name.clone()))
     }
 
-    /// Makes the table visible on all nodes. With `fences`, it replaces the fenced table.
-    pub(super) async fn open(&mut self, fences: Option<&mut MoveFences>) -> Result<(), TableError> {
-        match fences {
-            Some(fences) => fences.switch(self.id, self.definition.clone()).await?,
-            None => {
-                let open = SchemaChange::Version { table: self.id, version: self.version + 1, sealed: false };
-                self.main.change_schema(&open).await?;
-            }
+    /// Opens the table. With `fence`, it replaces the fenced table.
+    pub(super) async fn open(&mut self, fence: Option<&mut MoveFence>) -> Result<(), TableError> {
+        match fence {
+            Some(fence) => fence.switch(self.id, self.definition.clone()).await?,
+            None => match self.group.change_guarded(GuardedChange::Open(self.id)).await {
+                Err(StoreError::Cancelled) => return Err(TableError::Transforming(self.name.clone())),
+                opened => opened?,
+            },
         }
         self.is_open = true;
         Ok(())
@@ -45,88 +76,115 @@ impl Drop for ReservedName {
         if !self.is_open {
             // If the outcome of `open` is unknown, this release follows it in the log and does nothing if
             // `open` succeeded.
-            drop(self.main.change_guarded(GuardedChange::Release(self.id)));
+            drop(self.group.change_guarded(GuardedChange::Release(self.id)));
         }
     }
 }
 
 impl Catalog {
-    /// Reserves a name and waits until the other nodes have freed it. With `by_all`, unreachable nodes must
-    /// respond as well.
+    /// Reserves a placeholder.
     pub(super) async fn reserve_place(
         &self,
-        name: &str,
         located: &Located<&Schema>,
-        by_all: bool,
+        claim: Claim,
     ) -> Result<ReservedName, TableError> {
-        let (main, version, definition) =
-            (self.main_group(name)?, located.schema.version(), located.to_bytes()?);
         let new = NewTable {
-            name: name.to_owned(),
             number: None,
-            version,
-            spec: located.schema.copy_spec(),
             indexes: Vec::new(),
-            definition: definition.clone(),
+            definition: located.to_bytes()?,
+            ..new_table(located.schema)?
         };
-        let id = main.reserve_table(new).await.map_err(|refused| reservation_refused(name, refused))?;
-        let reserved = ReservedName { main, id, version, definition, is_open: false };
-        reserved.main.vacated(id, by_all).await.map_err(|refused| reservation_refused(name, refused))?;
-        Ok(reserved)
+        self.reserve_name(self.main_group(&new.name)?, new, claim).await
     }
 
-    /// Reserves the placeholder that will replace a replicated table once the table has moved to `group`.
-    /// Only one node at a time can hold this reservation.
-    pub(super) async fn reserve_successor(
-        &self,
-        schema: &Schema,
-        group: u32,
-    ) -> Result<ReservedName, TableError> {
-        let name = schema.name();
-        let located = Located { by: Some(self.placer(name)?.own_name()), ..Located::new(schema, group) };
-        let reserved = match self.reserve_place(&aside(name), &located, false).await {
-            Err(TableError::TableExists(_)) if self.take_over(name).await? => {
-                self.reserve_place(&aside(name), &located, false).await
-            }
+    /// Reserves a table in the group `place`, of which this node must have a replica.
+    pub(super) async fn reserve_in<'c>(
+        &'c self,
+        changing: Option<MutexGuard<'c, ()>>,
+        schema: Schema,
+        GroupPlace { number, here }: GroupPlace,
+        claim: Claim,
+    ) -> Result<BulkLoad<'c>, TableError> {
+        let name = schema.name().to_owned();
+        let Some(group) = here else {
+            let cause = "the table's rows are on this node, so the placement must include this node";
+            return Err(TableError::Unsupported { table: name, cause });
+        };
+        if number == MAIN {
+            return self.reserve_rows(changing, schema, group, claim, None).await;
+        }
+        let placeholder = self.reserve_place(&Located::new(&schema, number), claim).await?;
+        // The reserved placeholder stops the group from moving from now on, but the group may have moved to
+        // other nodes since it was chosen.
+        if !self.placer(&name)?.has_placement(number, schema.placement()) {
+            let cause =
+                format!("the replica group chosen for table {name:?} has just moved to other nodes; retry");
+            return Err(StoreError::NoQuorum(cause).into());
+        }
+        self.drop_orphans((number, &group), std::slice::from_ref(&name), Some(placeholder.id)).await?;
+        if let Some(earlier) = table_named(group.store(), &name) {
+            // An earlier attempt still has rows reserved, because its node is unreachable.
+            self.main_group(&name)?.read().await?;
+            placeholder.check_held()?;
+            let revoked = group.change_guarded(GuardedChange::Revoke(earlier)).await;
+            revoked.map_err(|cause| TableError::from(cause).before_switch())?;
+        }
+        match self.reserve_rows(changing, schema, group, Claim::NEW, Some(placeholder)).await {
+            Err(TableError::TableExists(_)) => Err(TableError::Transforming(name)),
             reserved => reserved,
-        };
-        reserved.map_err(|refused| match refused {
-            TableError::TableExists(_) => TableError::Transforming(name.to_owned()),
-            other => other,
-        })
+        }
     }
 
-    /// Reserves the name of a partitioned table that does not replace a replicated one.
-    ///
-    /// Partitions are addressed by name, so this fails while a node is still partitioning or merging a
-    /// dropped table of the same name.
-    pub(super) async fn reserve_partitioned(
+    /// Reserves a table in one group.
+    pub(super) async fn reserve_rows<'c>(
+        &'c self,
+        changing: Option<MutexGuard<'c, ()>>,
+        schema: Schema,
+        group: Arc<dyn Group>,
+        claim: Claim,
+        placeholder: Option<ReservedName>,
+    ) -> Result<BulkLoad<'c>, TableError> {
+        let mut new = new_table(&schema)?;
+        if let Some(placeholder) = &placeholder {
+            new.definition =
+                Located { placeholder: Some(placeholder.id), ..Located::new(&schema, MAIN) }.to_bytes()?;
+        }
+        let rows = self.reserve_name(group.clone(), new, claim).await?;
+        let table = Table::new(schema, group.store().copy(rows.id)?, group, self.shared());
+        Ok(self.bulk_load_reserved(changing, table, rows, placeholder))
+    }
+
+    /// Reserves a name in a group. In the main group, waits until the other nodes have freed it.
+    async fn reserve_name(
         &self,
-        schema: &Schema,
-        by_all: bool,
+        group: Arc<dyn Group>,
+        mut new: NewTable,
+        claim: Claim,
     ) -> Result<ReservedName, TableError> {
-        let name = schema.name();
-        let reserved = self.reserve_place(name, &Located::new(schema, PARTITIONS), by_all).await?;
-        if self.router.moves.has(name) && !self.take_over(name).await? {
-            return Err(TableError::Transforming(name.to_owned()));
+        let (name, definition) = (new.name.clone(), new.definition.clone());
+        let refused = |cause| match cause {
+            StoreError::Exists(_) if claim.replaces == Replaces::ReplicatedTable => {
+                TableError::Transforming(name.clone())
+            }
+            StoreError::Exists(_) => TableError::TableExists(name.clone()),
+            StoreError::Occupied { node, occupied } => {
+                let keys = if let Occupied::Keys(keys) = occupied { Some(keys) } else { None };
+                TableError::Occupied { table: name.clone(), node, keys }
+            }
+            other => other.into(),
+        };
+        if claim.replaces == Replaces::ReplicatedTable {
+            new.name = aside(&name);
+        }
+        let reserving = match claim.attempt {
+            Some(attempt) => self.job_log(&name)?.reserve_for(attempt, new),
+            None => group.reserve_table(new),
+        };
+        let id = reserving.await.map_err(refused)?;
+        let reserved = ReservedName { group, id, name: name.clone(), definition, is_open: false };
+        if self.belongs_to_main_group(reserved.group.store()) {
+            reserved.group.vacated(id, claim.replaces == Replaces::LocalTable).await.map_err(refused)?;
         }
         Ok(reserved)
-    }
-
-    /// Revokes the reservation of a node that has stopped. A node that is paused or cut off keeps its
-    /// reservation, because it could resume writing to the partitions that it was filling.
-    pub(super) async fn take_over(&self, name: &str) -> Result<bool, TableError> {
-        let Some(reservation) = self.abandoned_successor(name) else { return Ok(false) };
-        self.main_group(name)?.change_guarded(GuardedChange::Revoke(reservation)).await?;
-        Ok(true)
-    }
-
-    /// The placeholder that is reserved to replace a table, if the node that reserved it has stopped.
-    pub(super) fn abandoned_successor(&self, name: &str) -> Option<TableId> {
-        let reservation = self.places.lock().beside.get(name).copied()?;
-        let (main, placer) = (self.main_group(name).ok()?, self.placer(name).ok()?);
-        let copy = main.store().copy(reservation).ok()?;
-        let by = serde_json::from_slice::<Located<Schema>>(&copy.definition()).ok()?.by?;
-        placer.has_stopped(&by).then_some(reservation)
     }
 }

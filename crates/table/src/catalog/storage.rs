@@ -8,9 +8,8 @@ use std::sync::{Arc, Weak};
 use mnemon_store::{Durability, SchemaJob, StorageChange, StoreError, TableId};
 
 use super::moving::copies_rows;
-use super::{Catalog, definition};
+use super::{Catalog, LayoutChange, definition};
 use crate::error::TableError;
-use crate::remote::Alteration;
 use crate::schema::{Schema, Storage, durability_text};
 use crate::table::Table;
 
@@ -53,6 +52,14 @@ impl Catalog {
         self.store().is_log_well()
     }
 
+    /// Waits until all writes to this node's local disk tables are synced.
+    ///
+    /// # Errors
+    /// `DiscFull`, `Store`.
+    pub async fn own_is_synced(&self) -> Result<(), TableError> {
+        Ok(self.store().all_synced().await?)
+    }
+
     /// Changes a table's storage and durability, and returns when the change is complete. Between RAM and
     /// RAM-and-disk, reads and writes continue. After a crash the table has either its old or its new
     /// storage; a RAM table restarts empty. [`Catalog::changes`] reports the progress. Moving to disk writes
@@ -62,8 +69,10 @@ impl Catalog {
     /// copy. Handles and subscriptions stay valid. The old rows stay in memory until no snapshot references
     /// them. Writes O(rows) data to the log.
     ///
+    /// For a replicated table or database, this is a [`change_layout`](Self::change_layout).
+    ///
     /// # Errors
-    /// `Unsupported` without a data directory and for `db0`…`db15`; `BadSchema` if the new storage does not
+    /// `Unsupported` without a data directory and for a local database; `BadSchema` if the new storage does not
     /// support the table's size limits; `NoTable`, `Loading`, `DiscFull`, `Store`, `Cancelled`: nothing was
     /// changed.
     pub async fn change_table_storage(
@@ -72,28 +81,13 @@ impl Catalog {
         storage: Storage,
         durability: Durability,
     ) -> Result<(), TableError> {
-        let here = Box::pin(self.change_storage_here(name, storage, durability));
-        self.alter_anywhere(name, Alteration::Storage { storage, durability }, here).await
-    }
-
-    async fn change_storage_here(
-        self: &Arc<Self>,
-        name: &str,
-        storage: Storage,
-        durability: Durability,
-    ) -> Result<(), TableError> {
-        let table = self.user_table(name)?;
-        if table.is_shared() {
-            if storage == Storage::DiscOnly {
-                table.check_local("replicated tables must use disc or ram storage")?;
-            }
-            let placement = table.schema().placement().clone();
-            return if storage == table.schema().storage() {
-                Ok(())
-            } else {
-                self.relocate(table, placement, storage).await
-            };
+        self.catch_up_if_unknown(name).await?;
+        if self.is_replicated(name) {
+            return self
+                .change_layout(name, LayoutChange { storage: Some(storage), ..LayoutChange::default() })
+                .await;
         }
+        let table = self.user_table(name)?;
         let catalog = self.clone();
         let changed = tokio::spawn(async move {
             let what = match storage {

@@ -22,12 +22,14 @@ impl TableVersion {
             Err(refused @ TableError::NoQuorum(_)) => return Some(Err(refused)),
             Err(refused) => Err(refused),
         };
-        found.ok().map(Ok)
+        let (found, offset) = (found.ok()?, self.version_offset(Some(self.partitions()?.epoch)));
+        let with_offset = |object: &Object| Ok(Object::own(object.to_record()?, object.version() + offset));
+        Some(if offset == 0 { Ok(found) } else { found.iter().map(with_offset).collect() })
     }
 
     fn partition_here(&self, key: &Term) -> Option<Arc<Table>> {
         let of = self.partitions()?;
-        // While partitions are being merged, other nodes may already write to the merged table. Use the
+        // During a migration, other nodes may already write to the new rows. Use the
         // normal request path then, which detects this.
         if self.is_dropped() || self.router.moves.has(&self.name()) || self.has_gone_on() {
             return None;

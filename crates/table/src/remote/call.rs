@@ -107,7 +107,11 @@ impl TableCall {
             }
             Ok(Reply::Refused(refusal)) => Err(refusal.into_error(self.table.name(), causes)),
             Err(error) if self.to.is_partition() => Err(error.with_table(self.table.name())),
-            reply => reply,
+            Ok(mut reply) => {
+                reply.offset_versions(self.table.version_offset(self.to.epoch()));
+                Ok(reply)
+            }
+            Err(error) => Err(error),
         }
     }
 
@@ -134,7 +138,7 @@ impl Call for TableCall {
         let table = self.table.current();
         match (table.is_dropped(), self.to.is_partition()) {
             (true, true) => return Location::Outdated,
-            (true, false) => return Location::Missing(TableError::NoTable(table.name())),
+            (true, false) => return Location::Missing(table.dropped_error()),
             (false, _) => {}
         }
         let is_elsewhere = table.is_remote() || self.to.is_partition();

@@ -40,13 +40,13 @@ impl TableError {
     }
 }
 
-/// The messages of errors from other nodes that need a `&'static str`. Each is allocated once. They are string
+/// The error messages and job phases of other nodes that need a `&'static str`. Each is allocated once. They are string
 /// literals on the sending node, so there are few of them.
 #[derive(Default)]
 pub(crate) struct Causes(Mutex<BTreeSet<&'static str>>);
 
 impl Causes {
-    fn intern(&self, cause: String) -> &'static str {
+    pub(crate) fn intern(&self, cause: String) -> &'static str {
         let mut causes = self.0.lock();
         let interned = causes.get(cause.as_str()).copied().unwrap_or_else(|| cause.leak());
         causes.insert(interned);

@@ -1,19 +1,18 @@
 //! The requests that a table handle sends to a replica, and their replies.
 
-use mnemon_store::{Awaited, Durability, Fence, Row, StoreError};
+use mnemon_store::{Awaited, Fence, StoreError};
 use mnemon_term::{Record, Term};
 use serde::{Deserialize, Serialize};
 
 use super::RemoteError;
-use crate::catalog::CopyChange;
+use crate::catalog::FencePurpose;
 use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Pattern, Query};
 use crate::reading::{KeyRange, Step};
 use crate::remote_events::EventImage;
 use crate::router::Address;
-use crate::row_transfer::rows_of_page;
-use crate::schema::{AccessMode, Placement, Storage};
+use crate::schema::{AccessMode, Placement};
 use crate::table_version::TableInfo;
 use crate::transaction::{TransactionStep, TurnRequest};
 use crate::transform::Column;
@@ -42,12 +41,14 @@ pub(crate) enum Request {
     /// An encoded [`mnemon_store::Commit`]. Its table IDs are ignored.
     Commit(#[serde(with = "serde_bytes")] Vec<u8>),
     Alter(Alteration),
-    /// Fences a partition while its table's partitions are merged: see `catalog/fencing.rs`.
-    Fence(Fence),
-    /// Lifts the fence with this ID.
-    Unfence(u64),
-    /// Opens a snapshot: see `row_transfer.rs`.
-    OpenScan,
+    /// Returns the current schema, unless a restore has locked the table.
+    Definition,
+    /// Fences the rows: see `catalog/fencing.rs`.
+    Fence(Fence, FencePurpose),
+    /// Opens a stream of rows: see `row_stream.rs`.
+    OpenStream {
+        is_live: bool,
+    },
     Page {
         session: u64,
         page: u32,
@@ -116,7 +117,7 @@ pub(crate) enum Write {
     Count { key: Term, attribute: u16, by: i64 },
 }
 
-/// A change of a table's schema or placement.
+/// A change of a table's schema.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Alteration {
     AddIndex(String),
@@ -125,17 +126,8 @@ pub(crate) enum Alteration {
         ttl_ms: Option<u64>,
     },
     Access(AccessMode),
-    Place(Placement),
-    Copies(CopyChange),
-    Partition {
-        count: u32,
-        copies: u16,
-        storage: Option<Storage>,
-    },
-    Storage {
-        storage: Storage,
-        durability: Durability,
-    },
+    /// Records in the schema that the table's group has moved to this placement.
+    Placed(Placement),
     /// A transformation from the schema `source` to `schema`, both as JSON.
     Reshape {
         source: String,
@@ -160,9 +152,9 @@ impl Request {
             | Self::Size
             | Self::Info
             | Self::Read(_)
-            | Self::Fence(_)
-            | Self::Unfence(_)
-            | Self::OpenScan
+            | Self::Fence(..)
+            | Self::Definition
+            | Self::OpenStream { .. }
             | Self::Page { .. }
             | Self::Subscribe { .. }
             | Self::TakeLease(_)
@@ -186,8 +178,8 @@ impl Request {
             self,
             Self::Size
                 | Self::Info
-                | Self::Fence(_)
-                | Self::Unfence(_)
+                | Self::Fence(..)
+                | Self::Definition
                 | Self::CheckLease { .. }
                 | Self::JoinQueue(_)
                 | Self::AwaitElement { .. }
@@ -217,8 +209,18 @@ pub(crate) enum Reply {
     Records(Vec<(u64, Record)>),
     /// At most one key.
     Keys(Vec<Term>),
-    /// Encoded rows.
-    Rows(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// A page of a row stream.
+    Rows {
+        #[serde(with = "serde_bytes")]
+        bytes: Vec<u8>,
+        ends_round: bool,
+    },
+    /// A schema as JSON, and the lowest version that the next schema may have.
+    Definition {
+        #[serde(with = "serde_bytes")]
+        schema: Vec<u8>,
+        next_version: u64,
+    },
     Events(Vec<EventImage>),
     Info(#[serde(with = "InfoImage")] TableInfo),
     /// The request ran in the session with this ID, and had this reply.
@@ -275,6 +277,20 @@ impl Reply {
         }
     }
 
+    /// Adds to the versions of the records. Version 0 stays, because it marks a transaction's own write.
+    pub(super) fn offset_versions(&mut self, offset: u64) {
+        match self {
+            Self::Session { reply, .. } => reply.offset_versions(offset),
+            Self::Records(records) if offset > 0 => {
+                records
+                    .iter_mut()
+                    .filter(|(version, _)| *version > 0)
+                    .for_each(|(version, _)| *version += offset);
+            }
+            _ => {}
+        }
+    }
+
     /// The error for a reply that is not of the expected kind.
     pub(crate) fn unexpected(&self) -> TableError {
         match self {
@@ -313,10 +329,6 @@ impl Reply {
 
     pub(crate) fn objects(self) -> Result<Vec<Object>, TableError> {
         Ok(self.records()?.into_iter().map(|(version, record)| Object::own(record, version)).collect())
-    }
-
-    pub(crate) fn rows(self) -> Result<Vec<Row>, TableError> {
-        if let Self::Rows(rows) = self { rows_of_page(&rows) } else { Err(self.unexpected()) }
     }
 
     pub(crate) fn key(self) -> Result<Option<Term>, TableError> {

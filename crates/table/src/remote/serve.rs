@@ -99,10 +99,10 @@ impl TableVersion {
             Request::Alter(alteration) => {
                 Box::pin(self.catalog()?.alter_here(&self.name(), alteration)).await
             }
-            Request::Fence(fence) => self.fence_partition(*fence).await,
-            Request::Unfence(fence) => self.unfence_partition(*fence).await,
-            Request::OpenScan => self.open_scan().await,
-            Request::Page { session, page } => self.page_of_scan(*session, *page),
+            Request::Definition => self.current_definition().await,
+            Request::Fence(fence, purpose) => Box::pin(self.fence_rows(*fence, *purpose)).await,
+            Request::OpenStream { is_live } => self.open_stream(*is_live).await,
+            Request::Page { session, page } => self.page_of_stream(*session, *page).await,
             Request::Subscribe { is_detailed } => self.open_subscription(*is_detailed).await,
             Request::Events { session, batch } => self.next_events(*session, *batch).await,
             Request::TakeLease(key) => self.open_lease(key).await,

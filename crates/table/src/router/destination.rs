@@ -1,10 +1,11 @@
 //! The addresses of calls, and their resolution to replicas.
 //!
-//! Invariant: a node runs a call for a partition only if it has the same number of partitions for the table as
-//! the caller. Otherwise a caller with an outdated layout could store a key in the wrong partition.
+//! Invariant: a node runs a call for a partition only if it has the same layout epoch for the table as the
+//! caller. Otherwise a caller with an outdated layout could store a key in the wrong partition.
 
 use std::sync::Arc;
 
+use mnemon_store::TableId;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Catalog, PARTITIONS, Partitioned, SLOTS, database_number};
@@ -26,9 +27,12 @@ enum Layout {
     Partition {
         index: u32,
         count: u32,
+        epoch: TableId,
     },
-    /// A partition that is being filled or merged, and so need not be in the table's layout.
-    Changing,
+    /// A partition that is being filled, and so is not in the table's layout yet.
+    Receiving {
+        placeholder: TableId,
+    },
 }
 
 impl Destination {
@@ -38,9 +42,9 @@ impl Destination {
         Self { name: name.into(), layout: Layout::Unpartitioned }
     }
 
-    /// A partition that this node is filling or merging.
-    pub(crate) fn changing(name: &str) -> Self {
-        Self { name: name.to_owned(), layout: Layout::Changing }
+    /// A partition that a migration is filling. The placeholder distinguishes it from those of other attempts.
+    pub(crate) fn receiving(name: &str, placeholder: TableId) -> Self {
+        Self { name: name.to_owned(), layout: Layout::Receiving { placeholder } }
     }
 
     /// The name under which the catalog has the rows.
@@ -62,14 +66,19 @@ impl Destination {
         self.layout != Layout::Unpartitioned
     }
 
+    /// The layout that includes this partition.
+    pub(crate) fn epoch(&self) -> Option<TableId> {
+        if let Layout::Partition { epoch, .. } = self.layout { Some(epoch) } else { None }
+    }
+
     pub(super) fn is_for_client(&self) -> bool {
-        self.layout != Layout::Changing
+        !matches!(self.layout, Layout::Receiving { .. })
     }
 }
 
 impl std::fmt::Display for Destination {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Layout::Partition { index, count } = self.layout else { return f.write_str(&self.name) };
+        let Layout::Partition { index, count, .. } = self.layout else { return f.write_str(&self.name) };
         let first_slot = |index: u32| (index * u32::from(SLOTS)).div_ceil(count);
         write!(f, "{} slots {}-{}", self.table(), first_slot(index), first_slot(index + 1) - 1)
     }
@@ -82,7 +91,8 @@ impl Partitioned {
     /// If there is no such partition.
     #[must_use]
     pub fn destination(&self, index: usize) -> Destination {
-        let layout = Layout::Partition { index: index as u32, count: self.partition_layout.count };
+        let layout =
+            Layout::Partition { index: index as u32, count: self.partition_layout.count, epoch: self.epoch };
         Destination { name: self.names()[index].clone(), layout }
     }
 
@@ -149,12 +159,19 @@ impl Catalog {
     /// Finds the rows of a destination.
     #[must_use]
     pub fn locate(&self, to: &Destination) -> Location {
-        let count = self.partitions_of(to.table()).map(|of| of.partition_layout.count);
-        match to.layout {
-            Layout::Unpartitioned if count.is_some() => return Location::Outdated,
-            Layout::Partition { count: assumed, .. } if count != Some(assumed) => return Location::Outdated,
-            _ => {}
-        }
+        // Check the layout last, because the name may have been reused just before the lookup.
+        let location = self.locate_name(to);
+        let is_current = match to.layout {
+            Layout::Unpartitioned => self.partitions_of(to.table()).is_none(),
+            Layout::Partition { epoch, .. } => {
+                self.partitions_of(to.table()).is_some_and(|of| of.epoch == epoch)
+            }
+            Layout::Receiving { placeholder } => self.placeholder_named(&to.name) == Some(placeholder),
+        };
+        if is_current { location } else { Location::Outdated }
+    }
+
+    fn locate_name(&self, to: &Destination) -> Location {
         match self.remote_group(&to.name) {
             // This node is applying the entry that merges the partitions.
             Some(PARTITIONS) => Location::Outdated,
@@ -200,6 +217,6 @@ mod tests {
         assert_eq!(described, ["a:b slots 0-5461", "a:b slots 5462-10922", "a:b slots 10923-16383"]);
         assert_eq!([5_461, 5_462, 10_922, 10_923].map(|slot| of.of_slot(slot)), [0, 1, 1, 2]);
         assert_eq!(Destination::whole("db1:16").table(), "db1:16");
-        assert_eq!(Destination::changing("db1:16").table(), "db1");
+        assert_eq!(Destination::receiving("db1:16", TableId(0)).table(), "db1");
     }
 }

@@ -52,7 +52,7 @@ struct Scripted {
 }
 
 fn scripted(only_reads: bool, outcomes: &[Outcome]) -> Scripted {
-    let (to, tried) = (Destination::changing("t~0"), Mutex::default());
+    let (to, tried) = (Destination::receiving("t~0", mnemon_store::TableId(0)), Mutex::default());
     Scripted { to, only_reads, outcomes: outcomes.to_vec(), tried }
 }
 

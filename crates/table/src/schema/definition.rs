@@ -14,6 +14,8 @@ const MAX_NAME: usize = 255;
 pub(crate) const PARTITION: char = '~';
 /// Maximum number of partitions per table.
 pub(crate) const MAX_PARTITIONS: u32 = 1_024;
+/// How many numbers the partitions of a table can have. A new layout always fits before or after the old one.
+pub(crate) const PARTITION_NUMBERS: u32 = 3 * MAX_PARTITIONS;
 
 /// The unvalidated fields of a schema. They are serialized to logs in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +76,7 @@ fn bad(definition: &Definition, cause: impl std::fmt::Display) -> TableError {
 /// Parses a partition name into its table name and partition number.
 pub(crate) fn partition_of(name: &str) -> Option<(&str, u32)> {
     let (table, number) = name.split_once(PARTITION)?;
-    Some((table, number.parse().ok().filter(|number| *number < MAX_PARTITIONS)?))
+    Some((table, number.parse().ok().filter(|number| *number < PARTITION_NUMBERS)?))
 }
 
 /// Validates a user-supplied table name.

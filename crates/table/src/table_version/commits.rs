@@ -180,13 +180,9 @@ impl TableVersion {
     /// Converts a store error to a `TableError` that names this table.
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
         match error {
-            StoreError::WriteLocked(_) | StoreError::NoTable(_) if self.is_dropped() => {
-                TableError::NoTable(self.name())
-            }
+            StoreError::WriteLocked(_) | StoreError::NoTable(_) if self.is_dropped() => self.dropped_error(),
             // The handle of a dropped table keeps its replica, which may never run or have a quorum again.
-            StoreError::Closed | StoreError::NoQuorum(_) if self.is_dropped() => {
-                TableError::NoTable(self.name())
-            }
+            StoreError::Closed | StoreError::NoQuorum(_) if self.is_dropped() => self.dropped_error(),
             // The table became read-only after the operation passed its checks.
             StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
             // The rows are being rewritten, have just moved, or are about to move.

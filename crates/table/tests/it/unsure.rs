@@ -75,7 +75,7 @@ impl Replica for UnconfirmingGroup {
         let is_reserved = |table| self.store().copy(table).is_ok_and(|copy| copy.is_write_locked());
         self.change_schema(&match change {
             GuardedChange::Fence { table, .. } => SchemaChange::Version { table, version: 7, sealed: true },
-            GuardedChange::Unfence { table, .. } => {
+            GuardedChange::Unfence { table, .. } | GuardedChange::Open(table) => {
                 SchemaChange::Version { table, version: 8, sealed: false }
             }
             GuardedChange::Replace { table, definition, replaces, .. } => {

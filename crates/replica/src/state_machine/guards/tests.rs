@@ -1,11 +1,12 @@
 //! Delayed and repeated proposals, applied to one state machine.
 
+use mnemon_control::{JobChange, JobReply, JobSpec};
 use mnemon_store::{
     Cause, Commit, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp, TableOptions,
 };
 
 use super::*;
-use crate::entry::{Body, DecodedBody, DecodedEntry, Proposal, ProposalHead};
+use crate::entry::{Body, DecodedBody, DecodedEntry, JobStep, Proposal, ProposalHead};
 use crate::members::MemberChange;
 use crate::proposals::Answer;
 use crate::shared::Shared;
@@ -14,6 +15,11 @@ const MOVER: Proposer = Proposer { member: 1, start: 1 };
 const OTHER: Proposer = Proposer { member: 2, start: 1 };
 const DECIDING: Fence = Fence { id: 7, placeholder: None };
 const DEPENDENT: Fence = Fence { id: 7, placeholder: Some(TableId::of_group(0, 300)) };
+
+fn new_table(name: &str, number: Option<u32>) -> NewTable {
+    let (name, spec) = (name.to_owned(), TableOptions::new(Kind::Set));
+    NewTable { name, number, version: 1, spec, indexes: Vec::new(), definition: Vec::new() }
+}
 
 struct Group {
     machine: StateMachine,
@@ -47,8 +53,7 @@ impl Group {
     }
 
     fn reserve(&mut self, by: Proposer, name: &str, number: Option<u32>) -> TableId {
-        let (name, spec) = (name.to_owned(), TableOptions::new(Kind::Set));
-        let new = NewTable { name, number, version: 1, spec, indexes: Vec::new(), definition: Vec::new() };
+        let new = new_table(name, number);
         let Answer::Table(table) = self.apply(by, Body::Table(new)) else { panic!("not a table") };
         table.unwrap()
     }
@@ -227,4 +232,20 @@ fn a_delayed_or_fenced_redefinition_has_no_effect() {
     assert_eq!(*copy.definition(), b"second".to_vec());
     assert_eq!(copy.indexed(), [2]);
     assert!(group.is_locked(table));
+}
+
+#[test]
+fn cancelling_a_job_drops_its_reservation_lifts_its_fence_and_rejects_its_delayed_steps() {
+    let (mut group, table) = Group::with_table();
+    let spec = JobSpec { table: "db1".to_owned(), description: String::new(), goal: None, resumes: false };
+    let submitted = group.apply(MOVER, Body::Job(JobChange::Submit(spec, "n1".to_owned())));
+    let Answer::Job(JobReply::Submitted(job, attempt)) = submitted else { panic!("{submitted:?}") };
+    let reserve = || Body::JobStep(attempt, JobStep::Reserve(new_table("db1~", None)));
+    let Answer::Table(Ok(reserved)) = group.apply(MOVER, reserve()) else { panic!("not reserved") };
+    group.guarded(MOVER, GuardedChange::Fence { table, fence: Fence { id: attempt.0, ..DECIDING } }).unwrap();
+    assert!(group.has(reserved) && group.is_locked(table));
+
+    group.apply(OTHER, Body::Job(JobChange::Cancel(job)));
+    assert!(!group.has(reserved) && !group.is_locked(table));
+    assert!(matches!(group.apply(MOVER, reserve()), Answer::Failed(StoreError::Cancelled)));
 }

@@ -85,9 +85,16 @@ pub(crate) fn scan_options(from: u64, options: Args<'_>, of_keys: bool) -> Resul
     Ok(scan)
 }
 
+/// Removes the partition count from a `SCAN` cursor. If the database has been repartitioned since, the scan starts
+/// again, because it may repeat keys but must not miss any.
+pub(crate) fn position_among(partitions: usize, cursor: u64) -> u64 {
+    let last_partition = cursor % u64::from(mnemon_table::PARTITIONS_MAX);
+    if last_partition + 1 == partitions as u64 { cursor - last_partition } else { 0 }
+}
+
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(in crate::command) fn scan<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    match cursor(arg(args, 1)).and_then(|from| scan_options(from, args.skip(2), true)) {
+    match cursor(arg(args, 1)).and_then(|from| scan_options(position_among(1, from), args.skip(2), true)) {
         Ok(scan) => ask(context, KeyQuery::Scan(scan)),
         Err(refusal) => refusal.into(),
     }

@@ -1,0 +1,61 @@
+//! `mnemon ctl changes`: lists the jobs and table changes in progress, or follows them until they end.
+
+use std::time::Duration;
+
+use mnemon_http::api::{Change, Changes};
+
+use super::{Options, show};
+use crate::error::CliError;
+use crate::output::{human_seconds, table};
+use crate::progress::{bar, print_status};
+
+const PATH: &str = "/api/v1/changes";
+const BAR: &str = "{msg} {bar:32} {human_pos} of {human_len} rows";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) fn list(Options { output, target }: &Options) -> Result<(), CliError> {
+    let Changes { changes } = target.read(PATH)?;
+    show(*output, &changes, |changes| describe(changes));
+    Ok(())
+}
+
+/// Shows the progress of the oldest change until none is left.
+pub(super) fn follow(Options { target, .. }: &Options) -> Result<(), CliError> {
+    let (bar, mut shown) = (bar(None, BAR), String::new());
+    while let Some(change) = target.read::<Changes>(PATH)?.changes.first() {
+        let Change { table, what, phase, last_error, .. } = change;
+        let cause = last_error.as_ref().map(|cause| format!(" (last error: {cause})")).unwrap_or_default();
+        let status = format!("{table}: {what}: {phase}{cause}");
+        if status != shown {
+            print_status(&bar, &status);
+            shown = status;
+        }
+        bar.set_message(table.clone());
+        bar.set_length(change.total.max(change.done));
+        bar.set_position(change.done);
+        #[expect(clippy::disallowed_methods, reason = "the route can only be polled")]
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+fn describe(changes: &[Change]) -> String {
+    let header =
+        ["table", "what", "phase", "rows done", "of", "since", "cancelled", "job", "node", "last error"];
+    let rows = changes.iter().map(|change| {
+        vec![
+            change.table.clone(),
+            change.what.clone(),
+            change.phase.clone(),
+            change.done.to_string(),
+            change.total.to_string(),
+            human_seconds(change.age_s),
+            if change.cancelled { "yes" } else { "no" }.to_owned(),
+            change.job.map(|job| job.to_string()).unwrap_or_default(),
+            change.node.clone().unwrap_or_default(),
+            change.last_error.clone().unwrap_or_default(),
+        ]
+    });
+    table(&header, rows)
+}

@@ -1,0 +1,167 @@
+//! Changes of a database's layout, the jobs that run them, and the replacement of lost partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use redis::{Connection, FromRedisValue, Value};
+
+use crate::cluster::{Cluster, ask, refusal};
+use crate::operator::get;
+use crate::partitioned_tables::loads;
+use crate::partitions::ctl;
+use crate::process::{binary, finished, wait_until};
+
+const KEYS: usize = 1_000;
+
+fn three_nodes(name: &str) -> Cluster {
+    let mut cluster = Cluster::found(name, &[]);
+    cluster.join();
+    cluster.join();
+    cluster
+}
+
+fn run<T: FromRedisValue>(client: &mut Connection, command: &str) -> T {
+    let words: Vec<&str> = command.split(' ').collect();
+    ask(client, &words).unwrap_or_else(|error| panic!("{command}: {error}"))
+}
+
+fn fill(client: &mut Connection, value: &str) {
+    let mut pipeline = redis::pipe();
+    for key in 0..KEYS {
+        pipeline.set(key, value).ignore();
+    }
+    pipeline.query::<()>(client).expect("the keys are written");
+}
+
+/// Increments a counter until `end`, and checks that each increment is applied once.
+fn count_until(client: &mut Connection, counter: &str, end: &AtomicBool) {
+    for expected in 1..1_000_000 {
+        let is_last = end.load(Ordering::SeqCst);
+        assert_eq!(run::<u64>(client, &format!("INCR {counter}")), expected);
+        if is_last {
+            return;
+        }
+    }
+    panic!("the layout did not change in time");
+}
+
+#[test]
+fn a_database_changes_its_layout_without_a_failed_or_lost_write() {
+    let cluster = three_nodes("database_layouts");
+    let mut client = cluster.client(0);
+    fill(&mut client, "v");
+    for write in ["HSET h f v", "RPUSH l a b", "SADD s a", "ZADD z 1.5 a", "SET e v PXAT 9000000000000"] {
+        run::<()>(&mut client, write);
+    }
+    let reads = ["HGETALL h", "LRANGE l 0 -1", "SMEMBERS s", "ZSCORE z a", "PEXPIRETIME e", "DBSIZE"];
+    let expected: [Value; 6] = reads.map(|read| run(&mut client, read));
+    run::<()>(&mut client, "T.PLACE db0 PARTITIONS 4 COPIES 2");
+    let steps: [(&[&str], usize); 5] = [
+        (&["T.PLACE", "db0", "PARTITIONS", "7", "COPIES", "2"], 14),
+        (&["T.STORAGE", "db0", "ram"], 14),
+        (&["T.PLACE", "db0", "PARTITIONS", "7", "COPIES", "3", "STORAGE", "disc"], 21),
+        (&["T.PLACE", "db0", "COPIES", "2", "STORAGE", "ram"], 0),
+        (&["T.PLACE", "db0", "PARTITIONS", "2", "COPIES", "1"], 2),
+    ];
+    for (step, (change, replicas)) in steps.into_iter().enumerate() {
+        let end = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            for at in 0..3 {
+                let (mut client, end) = (cluster.client(at), &end);
+                scope.spawn(move || count_until(&mut client, &format!("c{at}"), end));
+            }
+            let changed = ask::<()>(&mut cluster.client(step % 3), change);
+            end.store(true, Ordering::SeqCst);
+            changed.unwrap();
+        });
+        assert_eq!(run::<u8>(&mut client, "DEL c0 c1 c2"), 3);
+        assert_eq!(reads.map(|read| run::<Value>(&mut client, read)), expected, "{change:?}");
+        wait_until(|| loads(&cluster, 1, "db0").into_values().sum::<usize>() == replicas);
+    }
+}
+
+#[test]
+fn a_scan_returns_every_key_although_the_database_is_repartitioned() {
+    let cluster = three_nodes("scan_across_layouts");
+    let mut client = cluster.client(0);
+    fill(&mut client, "v");
+    for layout in ["PARTITIONS 5 COPIES 1", "PARTITIONS 3 COPIES 1", "PARTITIONS 3 COPIES 2", "COPIES all"] {
+        let (mut cursor, mut seen, mut is_changed) = (0, BTreeSet::new(), false);
+        loop {
+            let keys: Vec<usize>;
+            (cursor, keys) = run::<(u64, _)>(&mut client, &format!("SCAN {cursor} COUNT 50"));
+            seen.extend(keys);
+            if cursor == 0 {
+                break;
+            }
+            if seen.len() > KEYS / 2 && !std::mem::replace(&mut is_changed, true) {
+                run::<()>(&mut client, &format!("T.PLACE db0 {layout}"));
+            }
+        }
+        assert_eq!((seen.len(), is_changed), (KEYS, true), "{layout}");
+    }
+}
+
+#[test]
+fn a_job_is_listed_and_cancelled_on_another_node() {
+    let mut cluster = three_nodes("cancelled_job");
+    run::<()>(&mut cluster.client(2), "T.PLACE db0 COPIES n3");
+    fill(&mut cluster.client(0), "v");
+    // The job cannot finish while the only replica is down.
+    cluster.kill(2);
+    let (mut first, mut second) = (cluster.client(0), cluster.client(1));
+    let placing = std::thread::spawn(move || {
+        refusal(&mut first, &["T.PLACE", "db0", "PARTITIONS", "2", "COPIES", "2"])
+    });
+    wait_until(|| {
+        let changes: Vec<BTreeMap<String, Option<String>>> = run(&mut second, "T.CHANGES");
+        changes.iter().any(|change| change["job"].is_some() && change["table"].as_deref() == Some("db0"))
+    });
+    assert_eq!(run::<u8>(&mut second, "T.CANCEL db0"), 1);
+    let reply = placing.join().unwrap();
+    assert!(reply.contains("CANCELLED"), "{reply}");
+    cluster.restart(2);
+    wait_until(|| ask::<()>(&mut second, &["SET", "0", "w"]).is_ok());
+    assert_eq!(run::<usize>(&mut second, "DBSIZE"), KEYS);
+    wait_until(|| loads(&cluster, 1, "db0").is_empty());
+}
+
+/// The tables and partitions whose only replica is on `node`.
+fn only_on(cluster: &Cluster, node: &str) -> Vec<String> {
+    let placement: serde_json::Value =
+        serde_json::from_str(&get(cluster.node(0), "/api/v1/placement")).expect("valid JSON");
+    let groups = placement["groups"].as_array().expect("a list of groups");
+    let found = groups.iter().filter(|group| group["nodes"] == serde_json::json!([node]));
+    let tables = found.flat_map(|group| group["tables"].as_array().expect("a list of tables"));
+    tables.map(|name| name.as_str().expect("a name").to_owned()).collect()
+}
+
+#[test]
+fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
+    let mut cluster = three_nodes("lost_partitions");
+    let mut client = cluster.client(0);
+    run::<()>(&mut client, "T.PLACE db0 PARTITIONS 6 COPIES 1 STORAGE disc");
+    fill(&mut client, "old");
+    ctl(&cluster, 0, &["backup", "create", "nightly"]);
+    fill(&mut client, "new");
+    let [restored, reset]: [String; 2] = only_on(&cluster, "n3").try_into().unwrap();
+    assert!(refusal(&mut client, &["T.DROP", &reset]).contains("partition"));
+    run::<()>(&mut cluster.client(2), "T.PLACE db1 COPIES n3");
+    cluster.kill(2);
+    let forget = ["ctl", "forget", "n3", "--connect", &cluster.node(0).http()];
+    wait_until(|| finished(binary().args(forget)).status.success());
+    wait_until(|| only_on(&cluster, "n3").is_empty());
+
+    ctl(&cluster, 0, &["restore", "nightly", "--tables", &restored]);
+    run::<()>(&mut client, &format!("T.DROP {reset}"));
+    let mut other = cluster.client(1);
+    let values: Vec<Option<String>> = (0..KEYS).map(|key| run(&mut other, &format!("GET {key}"))).collect();
+    for (value, partitions) in [(Some("new"), 4), (Some("old"), 1), (None, 1)] {
+        let found = values.iter().filter(|found| found.as_deref() == value).count();
+        assert!(found.abs_diff(KEYS * partitions / 6) < KEYS / 15, "{found} keys are {value:?}");
+    }
+    // An unpartitioned database is usable again, too.
+    for command in ["T.DROP db1", "SELECT 1", "SET k v"] {
+        run::<()>(&mut client, command);
+    }
+}

@@ -1,0 +1,23 @@
+//! The interface to the log that stores the jobs.
+
+use mnemon_store::{CommitResult, Group, NewTable, StoreError, TableId};
+use tokio::sync::watch;
+
+use crate::job::AttemptId;
+use crate::jobs::{JobChange, JobReply, Jobs};
+
+/// This node's replica of the main group. Its proposals are applied in the order of the calls.
+pub trait JobLog: Group {
+    /// The jobs as this replica has applied them. The catalog reflects a job's effect before it is listed as done.
+    fn jobs(&self) -> watch::Receiver<Jobs>;
+
+    /// Proposes a change. Dropping the result does not withdraw it.
+    fn change_job(&self, change: JobChange) -> CommitResult<Result<JobReply, StoreError>>;
+
+    /// Like [`Group::reserve_table`], but opening the table completes the attempt's job, and the reservation ends
+    /// with the attempt. Refused with `Cancelled` if the attempt has ended.
+    fn reserve_for(&self, attempt: AttemptId, table: NewTable) -> CommitResult<Result<TableId, StoreError>>;
+
+    /// Whether this replica considers itself the leader.
+    fn is_leader(&self) -> bool;
+}

@@ -1,0 +1,56 @@
+//! Applies the changes and steps of jobs. The entry that ends an attempt also drops its reservation and lifts its
+//! fence.
+
+use mnemon_control::{AttemptId, Jobs};
+use mnemon_store::{GuardedChange, StoreError};
+
+use super::{Effects, StateMachine};
+use crate::entry::{JobStep, Proposer};
+use crate::proposals::Answer;
+use crate::shared::note;
+
+impl StateMachine {
+    /// Changes the jobs, cleans up after the attempts that this ends, and publishes the result.
+    pub(super) fn change_jobs<T>(
+        &mut self,
+        to: &Effects<'_>,
+        (index, by): (u64, Proposer),
+        change: impl FnOnce(&mut Jobs) -> T,
+    ) -> Result<T, StoreError> {
+        let mut ended: Vec<_> =
+            self.jobs.attempts().map(|attempt| (attempt.id, attempt.reservation)).collect();
+        let reply = change(&mut self.jobs);
+        ended.retain(|(attempt, _)| !self.jobs.is_current(*attempt));
+        for (AttemptId(fence), reservation) in ended {
+            let fenced = self.guards.fences.iter().find(|(_, of)| of.id == fence).map(|(table, _)| *table);
+            let unfence = fenced.map(|table| GuardedChange::Unfence { table, fence });
+            for change in unfence.into_iter().chain(reservation.map(GuardedChange::Revoke)) {
+                self.change_guarded(to, index, change, by)?;
+            }
+        }
+        note(to.jobs, &self.jobs);
+        Ok(reply)
+    }
+
+    pub(super) fn apply_step(
+        &mut self,
+        to: &Effects<'_>,
+        (index, by): (u64, Proposer),
+        attempt: AttemptId,
+        step: JobStep,
+    ) -> Answer {
+        if !self.jobs.is_current(attempt) {
+            return Answer::Failed(StoreError::Cancelled);
+        }
+        let answer = match step {
+            JobStep::Reserve(table) => Answer::Table(
+                self.reserve(to, index, table, by).inspect(|table| self.jobs.reserved(attempt, *table)),
+            ),
+            JobStep::MoveGroup { change, as_of } => {
+                Answer::Group(self.change_groups(change, as_of).inspect(|_| self.jobs.decided(attempt)))
+            }
+        };
+        note(to.jobs, &self.jobs);
+        answer
+    }
+}

@@ -1,0 +1,167 @@
+//! Connects the catalog to the control plane (`mnemon_control`): submits jobs, runs their attempts, and converts
+//! between their outcomes and table errors.
+
+use std::sync::Arc;
+
+use mnemon_control::{
+    AttemptId, Failure, Job, JobChange, JobId, JobLog, JobReply, JobSpec, Outcome, Verdict, run_attempt, wait,
+};
+use mnemon_store::{SchemaJob, StoreError};
+use tokio::sync::oneshot;
+
+use super::Catalog;
+use crate::error::TableError;
+use crate::remote::RemoteError;
+
+impl Catalog {
+    pub(super) fn job_log(&self, table: &str) -> Result<Arc<dyn JobLog>, TableError> {
+        self.placer(table)?
+            .job_log()
+            .ok_or_else(|| TableError::Loading { table: table.to_owned(), percent: 0 })
+    }
+
+    /// The unfinished job of a table, as far as this node knows.
+    #[must_use]
+    pub fn job_of(&self, table: &str) -> Option<Job> {
+        self.job_log(table).ok()?.jobs().borrow().of_table(table).cloned()
+    }
+
+    /// Submits a job whose first attempt runs on `node`. Returns `None` if the table already has a job.
+    pub(super) async fn submit_job(
+        &self,
+        spec: JobSpec,
+        node: String,
+    ) -> Result<Option<(JobId, AttemptId)>, TableError> {
+        let reply = self.job_log(&spec.table)?.change_job(JobChange::Submit(spec, node)).await?;
+        Ok(if let JobReply::Submitted(job, attempt) = reply { Some((job, attempt)) } else { None })
+    }
+
+    /// Submits a job that only this node can run, and runs `work` in a task as its only attempt. Returns `None` if
+    /// the table already has a job.
+    pub(super) async fn start_own_job<F>(
+        &self,
+        name: &str,
+        description: String,
+        work: impl FnOnce(Arc<Self>, AttemptId, Arc<SchemaJob>) -> F + Send + 'static,
+    ) -> Result<Option<JobId>, TableError>
+    where
+        F: Future<Output = Result<Verdict, TableError>> + Send,
+    {
+        let (log, placer, name) = (self.job_log(name)?, self.placer(name)?, name.to_owned());
+        let (catalog, node, (reply, submission)) = (placer.catalog(), placer.own_name(), oneshot::channel());
+        let spec = JobSpec { table: name.clone(), description, goal: None, resumes: false };
+        tokio::spawn(async move {
+            // If the outcome is unknown, the job never starts, and the reconciler ends it.
+            let submitted = catalog.submit_job(spec.clone(), node).await.map_err(TableError::before_switch);
+            drop(reply.send(submitted.clone()));
+            let Ok(Some((job, attempt))) = submitted else { return };
+            let progress = Arc::new(SchemaJob::default());
+            let work = catalog.judge(job, &spec, work(catalog.clone(), attempt, progress.clone()));
+            run_attempt(&*log, attempt, &progress, work).await;
+            if !log.jobs().borrow().is_current(attempt) {
+                catalog.reopen_if_not_replaced(&name);
+            }
+        });
+        Ok(submission.await.map_err(|_| StoreError::Closed)??.map(|(job, _)| job))
+    }
+
+    /// Runs an attempt that the log has assigned to this node.
+    pub async fn run_job(self: Arc<Self>, Job { id, spec, .. }: Job, attempt: AttemptId) {
+        let Ok(log) = self.job_log(&spec.table) else { return };
+        let progress = SchemaJob::default();
+        let work = async {
+            let change = serde_json::from_slice(spec.goal.as_deref().unwrap_or_default());
+            let change = change.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+            if !self.is_replicated(&spec.table) {
+                return Err(TableError::NoTable(spec.table.clone()));
+            }
+            self.attempt_layout_change((&spec.table, &change), attempt, &progress).await
+        };
+        run_attempt(&*log, attempt, &progress, self.judge(id, &spec, work)).await;
+    }
+
+    /// Runs the work of an attempt, and decides whether another attempt could succeed if it fails.
+    async fn judge(
+        &self,
+        job: JobId,
+        spec: &JobSpec,
+        work: impl Future<Output = Result<Verdict, TableError>>,
+    ) -> Verdict {
+        let (table, what) = (&spec.table, &spec.description);
+        tracing::info!(%job, table, what, "table change started");
+        // The verdict follows the attempt's steps in the log, so it counts only if the switch has not taken effect.
+        let cause = match work.await.map_err(|cause| cause.before_switch().after_routing()) {
+            Ok(verdict) => return verdict,
+            // The target, a reservation or a replica of this attempt was removed.
+            Err(TableError::Store(StoreError::NoTable(_) | StoreError::Cancelled | StoreError::Closed)) => {
+                TableError::Transforming(table.clone())
+            }
+            Err(TableError::NoTable(_)) if self.routed_table(table).is_ok() => {
+                TableError::Transforming(table.clone())
+            }
+            Err(cause) => cause,
+        };
+        tracing::warn!(%job, table, what, %cause, "table change failed");
+        // Repeating a copy would keep a full disk full.
+        let is_transient =
+            cause.is_retryable() && !matches!(cause, TableError::DiscFull(_)) && !self.has_lost_rows(table);
+        let failure =
+            Failure { message: cause.to_string(), error: serde_json::to_vec(&RemoteError::from(cause)).ok() };
+        if is_transient { Verdict::Interrupted(failure) } else { Verdict::Failed(failure) }
+    }
+
+    /// Waits until a job has ended, and the reachable nodes have applied its result.
+    pub(super) async fn await_job(&self, table: &str, job: JobId) -> Result<(), TableError> {
+        let log = self.job_log(table).map_err(|cause| cause.after_partial("the job was submitted"))?;
+        let outcome = wait(&*log, job).await.map_err(|cause| {
+            StoreError::OutcomeUnknown(format!(
+                "job {job} on table {table:?} has not finished, and may continue in the background; follow it with \
+                 `Node::changes` (command: T.CHANGES), or stop it with `Node::cancel_change` (command: T.CANCEL). \
+                 Its last problem was: {cause}"
+            ))
+        })?;
+        // The leader's cleanup repeats this if it fails.
+        drop(self.drop_leftovers().await);
+        self.wait_for_nodes().await;
+        match outcome {
+            Outcome::Done => {
+                tracing::info!(%job, table, "table change completed");
+                Ok(())
+            }
+            Outcome::Cancelled => Err(TableError::Cancelled(table.to_owned())),
+            Outcome::Failed(Failure { message, error }) => {
+                Err(match error.and_then(|error| serde_json::from_slice(&error).ok()) {
+                    Some(error) => self.router.restore_error(error, table),
+                    None => {
+                        StoreError::NoQuorum(format!("the change was aborted and had no effect: {message}"))
+                            .into()
+                    }
+                })
+            }
+        }
+    }
+
+    /// Catches up with the main group, and waits for the end of any job that a table has.
+    ///
+    /// # Errors
+    /// `NoQuorum`; `Transforming` if that job is stalled.
+    pub(super) async fn await_earlier_job(&self, table: &str) -> Result<(), TableError> {
+        let Ok(log) = self.job_log(table) else { return Ok(()) };
+        log.read().await?;
+        while let Some(job) = self.job_of(table) {
+            wait(&*log, job.id).await.map_err(|_| TableError::Transforming(table.to_owned()))?;
+        }
+        Ok(())
+    }
+
+    /// Cancels a table's job. Returns `None` if it has none, and `Some(false)` if it is too late.
+    pub(super) async fn cancel_job(&self, table: &str) -> Result<Option<bool>, TableError> {
+        let Some(job) = self.job_of(table) else { return Ok(None) };
+        let log = self.job_log(table)?;
+        log.change_job(JobChange::Cancel(job.id)).await?;
+        let jobs = log.jobs();
+        let is_stopped =
+            jobs.borrow().get(job.id).and_then(Job::outcome).is_some_and(|of| *of != Outcome::Done);
+        Ok(Some(is_stopped))
+    }
+}

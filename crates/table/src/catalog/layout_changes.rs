@@ -1,0 +1,159 @@
+//! The calls that change where and how a table is stored. Each validates the change, submits it as a job and waits.
+
+use std::sync::Arc;
+
+use mnemon_control::JobSpec;
+use mnemon_store::SchemaJob;
+use mnemon_store::group::EVENTUAL_GROUP;
+
+use super::placeholders::PARTITIONS;
+use super::{Catalog, CopyChange, LayoutChange};
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::schema::{Consistency, Placement, Storage};
+
+/// Computes a change from the table's current state.
+type ChangeFn<'f> = &'f (dyn Fn() -> Result<LayoutChange, TableError> + Sync);
+
+impl Catalog {
+    /// Changes the placement, partition count or storage of a table or database while it is read and written.
+    /// Handles and subscriptions stay valid. Once its job is submitted, the change continues if the future is
+    /// dropped. Unless the table is local, it also continues without this node. Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// `OutcomeUnknown` if the job is stalled, or this node cannot follow it. Nothing was changed after any other
+    /// error: `BadSchema` for an invalid layout; `Occupied` if another node has local data under the name;
+    /// `Unsupported` outside a cluster, for a disk-only or eventual table, for a partition, and for making a table
+    /// local; `Transforming` if another job of the table is stalled; `NoTable`, `NoQuorum`, `Loading`, `Cancelled`.
+    pub async fn change_layout(&self, name: &str, change: LayoutChange) -> Result<(), TableError> {
+        self.check_placeable(name)?;
+        self.run_layout_job(name, &|| Ok(change.clone())).await
+    }
+
+    /// Replicates a local table, moves a replicated one, or merges the partitions of a table.
+    ///
+    /// # Errors
+    /// Same as [`change_layout`](Self::change_layout).
+    pub async fn place_table(&self, name: &str, placement: Placement) -> Result<(), TableError> {
+        self.change_layout(name, LayoutChange { placement: Some(placement), ..LayoutChange::default() }).await
+    }
+
+    /// Gives a table or database `count` partitions with `copies` replicas each.
+    ///
+    /// # Errors
+    /// Same as [`change_layout`](Self::change_layout).
+    pub async fn partition_table(
+        &self,
+        name: &str,
+        count: u32,
+        copies: u16,
+        storage: Option<Storage>,
+    ) -> Result<(), TableError> {
+        self.divide(name, (count, copies), storage, false).await
+    }
+
+    /// Like `partition_table`, but can also make an empty local database eventually consistent.
+    ///
+    /// # Errors
+    /// Same as [`change_layout`](Self::change_layout).
+    pub async fn divide_database(
+        &self,
+        name: &str,
+        count: u32,
+        copies: u16,
+        in_ram: bool,
+        consistency: Consistency,
+    ) -> Result<(), TableError> {
+        let storage = if in_ram { Storage::Ram } else { Storage::Disc };
+        self.divide(name, (count, copies), Some(storage), consistency == Consistency::Eventual).await
+    }
+
+    async fn divide(
+        &self,
+        name: &str,
+        (count, copies): (u32, u16),
+        storage: Option<Storage>,
+        is_eventual: bool,
+    ) -> Result<(), TableError> {
+        let (placement, partitions) = (Some(Placement::Count(copies)), Some(count));
+        self.change_layout(name, LayoutChange { placement, partitions, storage, is_eventual }).await
+    }
+
+    /// Like `place_table`, but also moves a partition. For the balancer: the job of a partition is not resumed,
+    /// because the balancer plans again after a failure.
+    ///
+    /// # Errors
+    /// Same as [`change_layout`](Self::change_layout).
+    pub async fn place_any(&self, name: &str, placement: Placement) -> Result<(), TableError> {
+        let change = LayoutChange { placement: Some(placement), ..LayoutChange::default() };
+        self.run_layout_job(name, &|| Ok(change.clone())).await
+    }
+
+    /// Changes which nodes store a table, like Mnesia's `add_table_copy`, `del_table_copy` and `move_table_copy`.
+    ///
+    /// # Errors
+    /// `BadSchema` for an invalid change, and the errors of [`change_layout`](Self::change_layout).
+    pub async fn change_copies(&self, name: &str, change: CopyChange) -> Result<(), TableError> {
+        self.check_placeable(name)?;
+        let with_change = || {
+            let nodes = change.clone().apply(self.nodes_of_table(name)?);
+            let nodes = nodes.map_err(|cause| TableError::BadSchema(format!("table {name:?}: {cause}")))?;
+            Ok(LayoutChange { placement: Some(Placement::Nodes(nodes)), ..LayoutChange::default() })
+        };
+        self.run_layout_job(name, &with_change).await
+    }
+
+    /// The nodes that are assigned a replica. The actual replicas may be ahead of this or behind it.
+    fn nodes_of_table(&self, name: &str) -> Result<Vec<String>, TableError> {
+        let cause = match self.group_of(name) {
+            Some(PARTITIONS) => {
+                "it is partitioned, so the cluster places its copies; to change their number, use \
+                 `Node::partition_table` (command: T.PLACE table PARTITIONS n COPIES n)"
+            }
+            Some(group) if group != EVENTUAL_GROUP => return Ok(self.placer(name)?.nodes(group)),
+            _ if self.table(name)?.is_shared() => return Ok(self.placer(name)?.all_nodes()),
+            _ => {
+                "the table exists only on this node; replicate it first with `Node::place_table` (command: T.PLACE table COPIES n)"
+            }
+        };
+        Err(TableError::Unsupported { table: name.to_owned(), cause })
+    }
+
+    fn run_layout_job<'f>(&'f self, name: &'f str, change: ChangeFn<'f>) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            loop {
+                self.await_earlier_job(name).await?;
+                let change = change()?;
+                let Some(plan) = self.plan(name, &change).await? else { return Ok(()) };
+                let (table, description) = (name.to_owned(), change.to_string());
+                let submitted = if plan.is_local() {
+                    let run = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
+                        catalog.attempt_layout_change((&table, &change), attempt, &progress).await
+                    };
+                    self.start_own_job(name, description, run).await?
+                } else {
+                    let goal = serde_json::to_vec(&change)
+                        .map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+                    let spec =
+                        JobSpec { table, description, goal: Some(goal), resumes: !self.is_partition(name) };
+                    self.submit_job(spec, self.first_runner(name, &change)?).await?.map(|(job, _)| job)
+                };
+                // Otherwise another job was submitted first, and the change must be derived from its result.
+                if let Some(job) = submitted {
+                    return self.await_job(name, job).await;
+                }
+            }
+        })
+    }
+
+    /// The node for the first attempt. One that has the rows and keeps them reads and writes them locally.
+    fn first_runner(&self, name: &str, change: &LayoutChange) -> Result<String, TableError> {
+        let placer = self.placer(name)?;
+        let (own, up) = (placer.own_name(), placer.nodes_up());
+        let keeps =
+            |node: &String| matches!(&change.placement, Some(Placement::Nodes(new)) if new.contains(node));
+        let holders =
+            self.nodes_of_table(name).unwrap_or_default().into_iter().filter(|node| up.contains(node));
+        Ok(holders.min_by_key(|node| (!keeps(node), *node != own)).unwrap_or(own))
+    }
+}

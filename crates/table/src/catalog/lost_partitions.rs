@@ -1,0 +1,67 @@
+//! Recreates partitions that have lost all their replicas. The balancer does so for RAM partitions. A disk partition
+//! is reset only on request, so that its loss does not go unnoticed.
+
+use mnemon_store::{GuardedChange, TableId};
+
+use super::Catalog;
+use super::partitions::{parent_of, spread};
+use super::placeholders::table_named;
+use crate::error::TableError;
+use crate::schema::Placement;
+
+impl Catalog {
+    /// The name of the table or database whose current layout includes this partition.
+    #[must_use]
+    pub fn whole_of<'n>(&self, partition: &'n str) -> Option<&'n str> {
+        let (table, number) = parent_of(partition)?;
+        self.partitions_of(table)?.index_of(number).map(|_| table)
+    }
+
+    /// Recreates a partition, empty, if it has no replica. Returns whether it was lost.
+    pub(super) async fn reset_if_lost(&self, name: &str) -> Result<bool, TableError> {
+        let Some(of) = self.whole_of(name).and_then(|table| self.partitions_of(table)) else {
+            return Ok(false);
+        };
+        self.main_group(name)?.read().await?;
+        let (placeholder, up) = (self.placeholder_named(name), self.placer(name)?.nodes_up());
+        let index = of.names().iter().position(|partition| partition == name);
+        let Some(index) = index.filter(|_| self.has_no_replica(name)) else { return Ok(false) };
+        let copies = of.partition_layout.copies.min(u16::try_from(up.len()).unwrap_or(u16::MAX));
+        let placement = spread(of.partition_layout.count, copies, &up).swap_remove(index);
+        tracing::warn!(partition = name, "recreating a lost partition, empty");
+        Box::pin(self.recreate(name, placeholder, placement)).await.map(|()| true)
+    }
+
+    /// Recreates a partition, empty, on the given nodes after all its replicas have lost their rows.
+    ///
+    /// # Errors
+    /// `NoTable`, `NoQuorum`.
+    pub async fn renew_partition(&self, name: &str, placement: Placement) -> Result<(), TableError> {
+        self.recreate(name, self.placeholder_named(name), placement).await
+    }
+
+    /// Replaces the partition with the placeholder `lost`. A partition that was recreated meanwhile is kept.
+    async fn recreate(
+        &self,
+        name: &str,
+        lost: Option<TableId>,
+        placement: Placement,
+    ) -> Result<(), TableError> {
+        let no_table = || TableError::NoTable(name.to_owned());
+        let (table, number) = parent_of(name).ok_or_else(no_table)?;
+        let whole = self.table_as_whole(table)?;
+        let of = whole.partitions().ok_or_else(no_table)?.clone();
+        let schema = of.schema(&whole.schema(), of.index_of(number).ok_or_else(no_table)?, placement)?;
+        if !self.abort_moves(name).await? || !self.router.moves.has_placeholder(of.epoch) {
+            return Ok(());
+        }
+        let main = self.main_group(name)?;
+        match (lost, table_named(main.store(), name)) {
+            (Some(lost), _) => self.drop_placeholders(vec![(name.to_owned(), lost)]).await?,
+            // An interrupted recreation has reserved the name.
+            (None, Some(reserved)) => main.change_guarded(GuardedChange::Revoke(reserved)).await?,
+            (None, None) => {}
+        }
+        self.create_placed(schema).await.map(drop)
+    }
+}

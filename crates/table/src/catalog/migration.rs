@@ -1,0 +1,237 @@
+//! The migration, which copies a table's rows into a new table while it is in use, and then switches to that table.
+//! It changes placement, partition count, storage and record shape.
+//!
+//! 1. *Copy:* all rows are streamed to the target, which no client can see.
+//! 2. *Catch up:* the rows that have changed meanwhile are copied again, until few remain.
+//! 3. *Fence:* the source rejects writes, which wait in the router, and the last changes are copied.
+//! 4. *Switch:* one log entry replaces the source with the target.
+//!
+//! The source is unchanged until the switch, so an interrupted migration needs no rollback. `cleanup.rs` lifts its
+//! fences and deletes whichever rows are no longer needed.
+
+mod attempt;
+mod plan;
+mod rewriting;
+mod target;
+
+use std::sync::Arc;
+
+use futures_util::future::{try_join, try_join_all};
+use mnemon_control::AttemptId;
+use mnemon_store::SchemaJob;
+
+use super::Catalog;
+use super::fencing::{FencePurpose, MoveFence};
+use super::moving::{RowMapping, records};
+use crate::error::TableError;
+use crate::row_stream::{RowChange, RowStream};
+use crate::schema::Schema;
+use crate::table::Table;
+pub use plan::LayoutChange;
+pub use rewriting::RowReplacement;
+pub(super) use target::Target;
+
+/// The source is fenced after a round that has copied at most this many rows.
+const FEW_ROWS: u64 = 256;
+/// The source is also fenced after this many rounds that were no shorter than all earlier ones.
+const STALLED_ROUNDS_MAX: u32 = 3;
+/// How often the copy starts again while writes continue, for example because the source was cleared.
+const RESTARTS_MAX: u32 = 3;
+/// The number of partitions that are read concurrently.
+const CONCURRENT_STREAMS: usize = 64;
+
+/// A migration from one source.
+pub(super) struct Migration<'m> {
+    pub(super) catalog: &'m Catalog,
+    pub(super) source: &'m Arc<Table>,
+    /// The source's schema, from which that of the target was derived.
+    pub(super) before: &'m Schema,
+    pub(super) progress: &'m SchemaJob,
+    pub(super) fencing: Fencing,
+}
+
+/// Where the source is fenced.
+#[derive(Clone, Copy)]
+pub(super) enum Fencing {
+    /// It is a local table.
+    Local,
+    /// The switch is in the source's own group.
+    OwnGroup,
+    /// The switch is in the main group, and completes the job of this attempt.
+    MainGroup(AttemptId),
+}
+
+/// Blocks writes to the source until it is dropped.
+enum Fenced<'m> {
+    Local(LocalLock<'m>),
+    Replicated(MoveFence),
+}
+
+/// The state of a running migration.
+struct Copying<'m> {
+    target: Target<'m>,
+    mapping: Option<RowMapping>,
+    fenced: Option<Fenced<'m>>,
+}
+
+/// The amount that one round has copied.
+#[derive(Default)]
+struct Round {
+    rows: u64,
+    records: u64,
+}
+
+impl<'m> Migration<'m> {
+    /// Runs all steps, and returns the number of records in the first round.
+    pub(super) async fn run(
+        &self,
+        target: Target<'m>,
+        mapping: Option<RowMapping>,
+    ) -> Result<u64, TableError> {
+        let (filled, records) = self.fill(target, mapping).await?;
+        self.switch(filled).await.map(|()| records)
+    }
+
+    /// Runs the steps before the switch.
+    async fn fill(
+        &self,
+        target: Target<'m>,
+        mapping: Option<RowMapping>,
+    ) -> Result<(Copying<'m>, u64), TableError> {
+        let (mut copying, mut restarts) = (Copying { target, mapping, fenced: None }, 0);
+        loop {
+            match self.copy(&mut copying).await {
+                Err(TableError::SnapshotExpired(_)) if restarts <= RESTARTS_MAX => restarts += 1,
+                copied => return Ok((copying, copied.map_err(TableError::before_switch)?)),
+            }
+            copying.target.clear(self.source).await.map_err(TableError::before_switch)?;
+            if restarts > RESTARTS_MAX {
+                self.fence(&mut copying).await?;
+            }
+        }
+    }
+
+    async fn switch(&self, Copying { mut target, fenced, .. }: Copying<'m>) -> Result<(), TableError> {
+        self.progress.decide()?;
+        match fenced {
+            Some(Fenced::Replicated(fence)) => target.switch(Some(fence)).await,
+            Some(Fenced::Local(lock)) => {
+                lock.give_up().await?;
+                target.switch(None).await.inspect_err(|_| self.catalog.close_if_given_up(self.source))
+            }
+            None => Err(TableError::Transforming(self.source.name())),
+        }
+    }
+
+    /// Fills an empty target. On success, the source is fenced and the target has all its rows.
+    async fn copy(&self, copying: &mut Copying<'m>) -> Result<u64, TableError> {
+        let phase = if copying.mapping.is_some() { "transforming" } else { "copying records" };
+        self.progress.enter(phase, self.source.count_rows().await?);
+        let open = |to| RowStream::live(self.source, to);
+        let mut streams =
+            try_join_all(Vec::from_iter(self.source.destinations().into_iter().map(open))).await?;
+        let Round { rows: mut fewest, records } = self.round(&mut streams, copying).await?;
+        let mut stalled = 0;
+        // Always catch up once, because a few large rows can take long to copy.
+        loop {
+            self.progress.enter("catching up", 0);
+            let Round { rows, .. } = self.round(&mut streams, copying).await?;
+            stalled += u32::from(rows >= fewest);
+            fewest = fewest.min(rows);
+            if rows <= FEW_ROWS || stalled == STALLED_ROUNDS_MAX {
+                break;
+            }
+        }
+        self.progress.enter("switching", 0);
+        self.fence(copying).await?;
+        let schema = self.catalog.current_schema(self.source);
+        let (_, (schema, _)) = try_join(self.round(&mut streams, copying), schema).await?;
+        // If the table was altered meanwhile, the switch would undo that.
+        if schema == *self.before { Ok(records) } else { Err(TableError::Transforming(self.source.name())) }
+    }
+
+    /// Copies one round of every stream.
+    async fn round(&self, streams: &mut [RowStream], copying: &mut Copying<'m>) -> Result<Round, TableError> {
+        let mut round = Round::default();
+        for streams in streams.chunks_mut(CONCURRENT_STREAMS) {
+            let mut unfinished = Vec::from_iter(streams);
+            while !unfinished.is_empty() {
+                let pages = Vec::from_iter(unfinished.iter_mut().map(|stream| stream.next_page()));
+                let changes: Vec<RowChange> = try_join_all(pages).await?.into_iter().flatten().collect();
+                unfinished.retain(|stream| !stream.has_ended_round);
+                for change in &changes {
+                    round.rows += 1;
+                    round.records += if let RowChange::Put(row) = change { records(row) } else { 0 };
+                }
+                let changes = copying.map(changes).await?;
+                copying.target.write(self.source, &changes).await?;
+                self.progress.advance(changes.len() as u64);
+                self.progress.check()?;
+                // The pages of a large row on this node are ready at once.
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(round)
+    }
+
+    async fn fence(&self, copying: &mut Copying<'m>) -> Result<(), TableError> {
+        if copying.fenced.is_none() {
+            copying.fenced = Some(match self.fencing {
+                Fencing::Local => Fenced::Local(LocalLock::take(self.catalog, self.source).await?),
+                Fencing::OwnGroup => Fenced::Replicated(MoveFence::in_own_group(self.source).await?),
+                Fencing::MainGroup(AttemptId(id)) => {
+                    Fenced::Replicated(self.catalog.fence(self.before.name(), id, FencePurpose::Move).await?)
+                }
+            });
+        }
+        Ok(())
+    }
+}
+
+impl Copying<'_> {
+    /// Applies the mapping, on a blocking thread because it may be slow.
+    async fn map(&mut self, mut changes: Vec<RowChange>) -> Result<Vec<RowChange>, TableError> {
+        let Some(mapping) = self.mapping.take_if(|_| !changes.is_empty()) else { return Ok(changes) };
+        let mapped = mnemon_platform::spawn_blocking(move || {
+            let mapped = changes.iter_mut().try_for_each(|change| match change {
+                RowChange::Put(row) => mapping(row).map(|new| *row = new),
+                RowChange::Delete(_) => Ok(()),
+            });
+            (mapping, mapped.map(|()| changes))
+        });
+        let (mapping, changes) = mapped.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?;
+        self.mapping = Some(mapping);
+        changes
+    }
+}
+
+/// Blocks writes to a local table. Dropping this unblocks them, unless the table was given up.
+struct LocalLock<'m> {
+    catalog: &'m Catalog,
+    table: &'m Arc<Table>,
+}
+
+impl<'m> LocalLock<'m> {
+    async fn take(catalog: &'m Catalog, table: &'m Arc<Table>) -> Result<Self, TableError> {
+        let (lock, local) = (Self { catalog, table }, table.first_version());
+        // This waits for running commits.
+        catalog.set_version(local, local.next_schema_version(), true).await?;
+        Ok(lock)
+    }
+
+    /// Durably marks the table as replaced. It then stays locked until the outcome of its job is known, even across
+    /// a restart.
+    async fn give_up(self) -> Result<(), TableError> {
+        self.catalog.mark_given_up(self.table, true)?;
+        self.catalog.own_is_synced().await
+    }
+}
+
+impl Drop for LocalLock<'_> {
+    fn drop(&mut self) {
+        let local = self.table.first_version();
+        if !local.is_given_up() {
+            drop(self.catalog.set_version(local, local.next_schema_version(), false));
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! One attempt of a job that changes a table's layout. It moves the table's whole group if possible, and otherwise
+//! prepares a target and runs the migration.
+
+use mnemon_control::{AttemptId, Verdict};
+use mnemon_store::{SchemaJob, StoreError};
+
+use super::plan::Plan;
+use super::{Fencing, LayoutChange, LocalLock, Migration, Target};
+use crate::boxed::Boxed;
+use crate::catalog::placeholders::PARTITIONS;
+use crate::catalog::reservation::{Claim, Replaces};
+use crate::catalog::{Catalog, database_number};
+use crate::error::TableError;
+use crate::remote::{Alteration, Request};
+use crate::schema::Placement;
+use crate::table_version::TableVersion;
+
+impl Catalog {
+    /// Runs an attempt. It starts from the table's current state, whatever earlier attempts have done.
+    pub(in crate::catalog) fn attempt_layout_change<'f>(
+        &'f self,
+        (name, change): (&'f str, &'f LayoutChange),
+        attempt: AttemptId,
+        progress: &'f SchemaJob,
+    ) -> Boxed<'f, Verdict> {
+        Box::pin(async move {
+            // The log protects a replicated table against concurrent changes, but a local one needs the lock.
+            let _changing = if self.is_replicated(name) { None } else { Some(self.changing.lock().await) };
+            progress.enter("preparing", 0);
+            let Some(plan) = self.plan(name, change).await? else { return Ok(Verdict::Done) };
+            if self.move_whole_group(&plan, attempt, progress).await? {
+                plan.source.ask(Request::Alter(Alteration::Placed(plan.after.placement().clone()))).await?;
+                return Ok(Verdict::Done);
+            }
+            self.migrate(plan, attempt, progress).await
+        })
+    }
+
+    /// Gives the table's group the new placement if it holds no other table. Raft then transfers the rows, and
+    /// clients never wait. Returns whether the group has the new placement.
+    async fn move_whole_group(
+        &self,
+        plan: &Plan,
+        attempt: AttemptId,
+        progress: &SchemaJob,
+    ) -> Result<bool, TableError> {
+        let Plan { before, after, .. } = plan;
+        let (name, placer) = (after.name(), self.placer(after.name())?);
+        let needs_copy = after.partitions().is_some()
+            || after.belongs_to_main_group()
+            || after.storage() != before.storage();
+        let Some(group) = self.group_of(name).filter(|group| *group != PARTITIONS && !needs_copy) else {
+            return Ok(false);
+        };
+        progress.enter("moving replicas", 0);
+        Ok(placer.has_placement(group, after.placement())
+            || placer.move_group(attempt, group, name, after.placement()).await?)
+    }
+
+    async fn migrate(
+        &self,
+        plan: Plan,
+        attempt: AttemptId,
+        progress: &SchemaJob,
+    ) -> Result<Verdict, TableError> {
+        progress.enter("preparing", 0);
+        let (replaces, fencing) = match plan.is_local() {
+            true => (Replaces::LocalTable, Fencing::Local),
+            false => (Replaces::ReplicatedTable, Fencing::MainGroup(attempt)),
+        };
+        let (Plan { source, before, mut after }, claim) = (plan, Claim { replaces, attempt: Some(attempt) });
+        let name = before.name();
+        if database_number(name).is_some() {
+            // A database has the same ID in every attempt, so only its version can reject an earlier attempt's rows.
+            after = after.alter().version(after.version() + attempt.0).build()?;
+        }
+        if after.is_eventual() {
+            self.check_empty(&source)?;
+            let mut partitions = self.create_partitions(&after, claim).await?;
+            let lock = LocalLock::take(self, &source).await?;
+            self.check_empty(&source)?;
+            lock.give_up().await?;
+            self.close_if_given_up(&source);
+            return partitions.reserved.open(None).await.map(|()| Verdict::Done);
+        }
+        let target = if after.partitions().is_some() {
+            Target::Partitions(self.create_partitions(&after, claim).await?)
+        } else {
+            let place = self.group_for(&after).await?;
+            if self.group_of(name) == Some(place.number) {
+                return Ok(Verdict::Done);
+            }
+            if place.here.is_none() && replaces == Replaces::ReplicatedTable {
+                return self.hand_over(name, place.number);
+            }
+            Target::Table(Box::new(self.reserve_in(None, after, place, claim).await?))
+        };
+        // The other nodes have marked the table when they applied the reservation.
+        let _moving = (!self.is_partition(name)).then(|| self.moving(name));
+        let migration = Migration { catalog: self, source: &source, before: &before, progress, fencing };
+        migration.run(target, None).await.map(|_| Verdict::Done)
+    }
+
+    /// Passes the job to a node of the target group, because only those can fill a reserved table.
+    fn hand_over(&self, name: &str, group: u32) -> Result<Verdict, TableError> {
+        let placer = self.placer(name)?;
+        let (nodes, up) = (placer.nodes(group), placer.nodes_up());
+        let node = nodes.iter().find(|node| up.contains(node)).ok_or_else(|| {
+            let nodes = nodes.join(", ");
+            StoreError::NoQuorum(format!("none of the new nodes of table {name:?} can be reached: {nodes}"))
+        })?;
+        Ok(Verdict::HandOver(node.clone()))
+    }
+
+    fn check_empty(&self, database: &TableVersion) -> Result<(), TableError> {
+        let (table, keys) = (database.name(), database.size() as u64);
+        let node = self.placer(&table)?.own_name();
+        if keys == 0 { Ok(()) } else { Err(TableError::Occupied { table, node, keys: Some(keys) }) }
+    }
+
+    /// Records the placement of a table's group in the table's schema. Ignores an outdated request.
+    pub(in crate::catalog) async fn record_placement(
+        &self,
+        name: &str,
+        placement: &Placement,
+    ) -> Result<(), TableError> {
+        self.main_group(name)?.read().await?;
+        let (table, placer): (&TableVersion, _) = (&*self.table(name)?, self.placer(name)?);
+        table.read_barrier().await?;
+        let is_current = self.group_of(name).is_some_and(|group| placer.has_placement(group, placement));
+        if !is_current || table.schema().placement() == placement {
+            return Ok(());
+        }
+        let schema = table
+            .schema()
+            .alter()
+            .placement(placement.clone())
+            .version(table.next_schema_version())
+            .build()?;
+        self.install(table, schema).await
+    }
+}

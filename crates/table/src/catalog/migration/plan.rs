@@ -1,0 +1,183 @@
+//! Derives a table's next schema from a requested change of its layout.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::goal::StoredDefinition;
+use crate::catalog::{Catalog, database_number};
+use crate::error::TableError;
+use crate::remote::{Reply, Request};
+use crate::router::Destination;
+use crate::schema::{Consistency, Placement, Schema, Storage};
+use crate::table::Table;
+use crate::table_version::TableVersion;
+
+/// A change of where and how a table or database is stored. A job stores it as its goal, in JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LayoutChange {
+    /// The nodes, or the number of replicas of each partition. `None` keeps the placement and the partition count.
+    pub placement: Option<Placement>,
+    /// The number of partitions, or `None` for an unpartitioned table.
+    pub partitions: Option<u32>,
+    /// The storage. `None` keeps it, except that a local database goes to disk.
+    pub storage: Option<Storage>,
+    /// Whether an empty local database becomes eventually consistent.
+    pub is_eventual: bool,
+}
+
+/// A table with its current and its next schema.
+pub(in crate::catalog) struct Plan {
+    pub(super) source: Arc<Table>,
+    pub(super) before: Schema,
+    pub(super) after: Schema,
+}
+
+impl std::fmt::Display for LayoutChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let parts = [
+            self.partitions.map(|count| format!("partitions {count}")),
+            self.placement.as_ref().map(|placement| format!("copies {placement}")),
+            self.storage.map(|storage| format!("storage {storage}")),
+        ];
+        f.write_str(&parts.into_iter().flatten().collect::<Vec<_>>().join(", "))
+    }
+}
+
+impl LayoutChange {
+    /// The schema after the change, or `None` if nothing has to change.
+    fn apply(&self, before: &Schema, version: u64) -> Result<Option<Schema>, TableError> {
+        let name = before.name().to_owned();
+        let refused = |cause| Err(TableError::Unsupported { table: before.name().to_owned(), cause });
+        let (is_local, is_database) =
+            (*before.placement() == Placement::Local, database_number(&name).is_some());
+        let (placement, partitions) = match &self.placement {
+            Some(placement) => (placement, self.partitions),
+            None => (before.placement(), before.partitions()),
+        };
+        let storage = self.storage.unwrap_or(match is_local && is_database {
+            true if self.is_eventual => Storage::Ram,
+            true => Storage::Disc,
+            false => before.storage(),
+        });
+        if *placement == Placement::Local {
+            let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
+            return if is_local { Ok(None) } else { refused(cause) };
+        }
+        if before.storage() == Storage::DiscOnly {
+            return refused(
+                "replicated tables must use disc or ram storage; change the table's storage first with \
+                 `Catalog::change_table_storage` (command: T.STORAGE)",
+            );
+        }
+        if storage == Storage::DiscOnly {
+            return refused("replicated tables must use disc or ram storage");
+        }
+        let is_repartitioned_database = is_database && before.partitions().is_some() && partitions.is_some();
+        if is_repartitioned_database && (before.is_eventual() || self.is_eventual) {
+            return Err(TableError::TableExists(name));
+        }
+        if self.is_eventual && !(is_local && is_database) {
+            return refused(
+                "only an empty local database can become eventually consistent; create a new table with T.CREATE, \
+                 or use another database, and import the records",
+            );
+        }
+        if before.is_eventual() && (partitions.is_some() || before.partitions().is_some()) {
+            return refused(
+                "the partitions of an eventually consistent table cannot be changed; export it, and import it into a new table",
+            );
+        }
+        // Apply a list of node names even if it is unchanged, because some of those nodes may have been replaced.
+        let is_unchanged =
+            (placement, partitions, storage) == (before.placement(), before.partitions(), before.storage());
+        if is_unchanged && !matches!(placement, Placement::Nodes(_)) {
+            return Ok(None);
+        }
+        let after = before.alter().version(version).placement(placement.clone()).storage(storage);
+        let after = if self.is_eventual { after.consistency(Consistency::Eventual) } else { after };
+        match partitions {
+            Some(count) => after.partitioned(count).build().map(Some),
+            None => after.unpartitioned().build().map(Some),
+        }
+    }
+}
+
+impl Plan {
+    /// Whether the rows are in a local table.
+    pub(in crate::catalog) fn is_local(&self) -> bool {
+        *self.before.placement() == Placement::Local
+    }
+}
+
+impl Catalog {
+    /// Validates a change against the table's current state. Returns `None` if nothing has to change.
+    pub(in crate::catalog) async fn plan(
+        &self,
+        name: &str,
+        change: &LayoutChange,
+    ) -> Result<Option<Plan>, TableError> {
+        let source = self.routed_table(name)?.newest_handle();
+        let (before, version) = self.current_schema(&source).await?;
+        let Some(after) = change.apply(&before, version)? else { return Ok(None) };
+        if after.partitions().is_some() {
+            self.placements_of_partitions(&after)?;
+            self.next_layout(&after)?;
+        }
+        Ok(Some(Plan { source, before, after }))
+    }
+
+    /// A table's schema, and the lowest version that its next schema may have. For a partitioned table, this is as
+    /// current as this node's replica of the main group.
+    pub(super) async fn current_schema(&self, table: &Table) -> Result<(Schema, u64), TableError> {
+        let (table, name): (&TableVersion, _) = (table, table.name());
+        if let Some(of) = table.partitions() {
+            let copy = self.main_group(&name)?.store().copy(of.epoch);
+            let copy = copy.map_err(|_| TableError::Transforming(name.clone()))?;
+            let mut schema = StoredDefinition::parse(of.epoch, copy.definition())?.schema().clone();
+            let (layout, version) = (of.partition_layout, copy.schema_version().max(schema.version()) + 1);
+            if schema.partitions().is_none() {
+                // Earlier versions stored the schema of the local database in its placeholder.
+                schema = layout
+                    .schema(&name, Placement::Count(layout.copies))
+                    .partitioned(layout.count)
+                    .build()?;
+            }
+            return Ok((schema, version));
+        }
+        if !table.id().is_shared() || table.schema().is_eventual() {
+            table.check_exists()?;
+            if table.is_given_up() {
+                // The table was given up for a job whose outcome is not known yet.
+                return Err(TableError::Transforming(name));
+            }
+            return Ok((Schema::clone(&table.schema()), table.next_schema_version()));
+        }
+        match table.ask_at(Destination::whole(name), Request::Definition).await? {
+            Reply::Definition { schema, next_version } => {
+                Ok((StoredDefinition::parse(table.id(), Arc::new(schema))?.schema().clone(), next_version))
+            }
+            other => Err(other.unexpected()),
+        }
+    }
+}
+
+impl TableVersion {
+    /// Replies with this replica's current schema.
+    ///
+    /// # Errors
+    /// `Transforming` if a restore has locked the table, because it could not be fenced after its rows are copied.
+    pub(crate) async fn current_definition(&self) -> Result<Reply, TableError> {
+        self.read_barrier().await?;
+        let group = self.router.catalog().and_then(|catalog| catalog.group_of_store(self.store()));
+        if self.is_write_locked()
+            && group.is_some_and(|group| group.fences().iter().all(|(id, _)| *id != self.id()))
+        {
+            return Err(TableError::Transforming(self.name()));
+        }
+        Ok(Reply::Definition {
+            schema: self.copy().definition().to_vec(),
+            next_version: self.next_schema_version(),
+        })
+    }
+}

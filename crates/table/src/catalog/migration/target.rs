@@ -1,0 +1,133 @@
+//! Writes rows to the target of a migration, in commits of bounded size.
+
+use futures_util::future::try_join_all;
+use mnemon_store::collection::End;
+use mnemon_store::op::ListStep;
+use mnemon_store::{Cause, Commit, Expiry, Kind, Op, Row, TableOp, When, row_image};
+
+use crate::catalog::bulk_load::{BulkLoad, put_row};
+use crate::catalog::fencing::MoveFence;
+use crate::catalog::partition_lifecycle::NewPartitions;
+use crate::error::TableError;
+use crate::partitioned::split_commit;
+use crate::remote::Request;
+use crate::row_stream::RowChange;
+use crate::table::Table;
+
+/// Maximum rows per commit. The other tables of the target's group wait while it is applied.
+const BATCH_ROWS: usize = 1_024;
+/// The size at which a commit is full. A larger row is written in chunks of this size.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// The new rows of a table, which no client can see before the switch.
+pub(in crate::catalog) enum Target<'c> {
+    /// A reserved table with a replica on this node.
+    Table(Box<BulkLoad<'c>>),
+    /// Partitions on any nodes. They are reached through the handle of the source.
+    Partitions(NewPartitions),
+}
+
+impl Target<'_> {
+    /// Applies changes, each of which has another key.
+    pub(super) async fn write(&mut self, source: &Table, changes: &[RowChange]) -> Result<(), TableError> {
+        let (mut ops, mut bytes) = (Vec::new(), 0);
+        for change in changes {
+            let (op, size) = match change {
+                RowChange::Put(row) if row.memory() > BATCH_BYTES => {
+                    self.write_in_chunks(source, row).await?;
+                    continue;
+                }
+                RowChange::Put(row) => (put(row), row.memory()),
+                RowChange::Delete(key) => (delete(key), key.len()),
+            };
+            ops.push(op);
+            bytes += size;
+            if ops.len() == BATCH_ROWS || bytes >= BATCH_BYTES {
+                self.commit(source, std::mem::take(&mut ops)).await?;
+                bytes = 0;
+            }
+        }
+        if ops.is_empty() { Ok(()) } else { self.commit(source, ops).await }
+    }
+
+    /// Adds the rows of a backup. In a bag, rows with the same key are merged.
+    pub(super) async fn load(&mut self, source: &Table, rows: Vec<Row>) -> Result<(), TableError> {
+        if source.kind() != Kind::Bag {
+            return self.write(source, &Vec::from_iter(rows.into_iter().map(RowChange::Put))).await;
+        }
+        let mut ops = Vec::new();
+        rows.iter().for_each(|row| put_row(source.id(), row, &mut ops));
+        for batch in ops.chunks(BATCH_ROWS) {
+            self.commit(source, batch.iter().map(|put| put.op.clone()).collect()).await?;
+        }
+        Ok(())
+    }
+
+    /// Collects a row's image in a list under its key, and then turns the list into the row.
+    async fn write_in_chunks(&mut self, source: &Table, row: &Row) -> Result<(), TableError> {
+        let (key, image) = (row.key(), row_image::encode(row, Vec::new())?);
+        let (mut ops, mut chunks) = (vec![delete(key)], image.chunks(BATCH_BYTES));
+        while let Some(chunk) = chunks.next() {
+            let step = ListStep::Push { end: End::Last, elements: vec![chunk.into()], when: When::Always };
+            ops.push(Op::ChangeList { key: key.into(), step });
+            if chunks.len() == 0 {
+                ops.push(Op::Assemble { key: key.into(), length: image.len() as u64 });
+            }
+            match self.commit(source, std::mem::take(&mut ops)).await {
+                // A bounded partition has evicted the first chunks, so the row counts as evicted.
+                Err(TableError::Refused { .. }) if source.schema().copy_spec().is_bounded() => {
+                    return self.commit(source, vec![delete(key)]).await;
+                }
+                committed => committed?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self, source: &Table, ops: Vec<Op<'_>>) -> Result<(), TableError> {
+        let on = |table| ops.into_iter().map(|op| TableOp { table, op }).collect();
+        match self {
+            Self::Table(load) => load.submit(on(load.table().id())).await,
+            Self::Partitions(NewPartitions { of, destinations, .. }) => {
+                let parts = split_commit(of, Commit { ops: on(source.id()), ..Commit::default() })?;
+                let send = |(index, commit): (usize, _)| source.ask_at(destinations[index].clone(), commit);
+                try_join_all(Vec::from_iter(parts.into_iter().map(send))).await.map(drop)
+            }
+        }
+    }
+
+    /// Deletes all rows.
+    pub(super) async fn clear(&mut self, source: &Table) -> Result<(), TableError> {
+        let Self::Partitions(partitions) = self else { return self.commit(source, vec![Op::Clear]).await };
+        // Unlike `Request::Clear`, a commit also works on a read-only table.
+        let clear = Commit { ops: vec![TableOp { table: source.id(), op: Op::Clear }], ..Commit::default() }
+            .encode()?;
+        for to in &partitions.destinations {
+            source.ask_at(to.clone(), Request::Commit(clear.clone())).await?;
+        }
+        Ok(())
+    }
+
+    /// Opens the target on all nodes, in place of the fenced table if there is one.
+    pub(super) async fn switch(&mut self, mut fence: Option<MoveFence>) -> Result<(), TableError> {
+        match self {
+            Self::Table(load) => {
+                load.replace_fenced(fence);
+                load.open_reserved().await
+            }
+            Self::Partitions(partitions) => partitions.reserved.open(fence.as_mut()).await,
+        }
+    }
+}
+
+fn put(row: &Row) -> Op<'_> {
+    let (key, expiry) = (row.key().into(), row.expires_at().map_or(Expiry::Never, Expiry::At));
+    match row.as_collection() {
+        Some(collection) => Op::PutCollection { key, collection: collection.clone(), expiry },
+        None => Op::Put { key, body: row.body().into(), expiry, when: When::Always, over_bytes_only: false },
+    }
+}
+
+fn delete(key: &[u8]) -> Op<'_> {
+    Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 }
+}

@@ -1,0 +1,202 @@
+//! Creates and drops the partitions of tables and databases.
+//!
+//! Invariant: a new layout's partitions are created by one attempt of a job, which has reserved the whole table's
+//! placeholder. No other attempt adopts them. A partition outside the layout is therefore a *leftover*, unless the
+//! attempt that created it is still running.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use mnemon_control::Verdict;
+use mnemon_store::{SchemaChange, StoreError, TableId};
+
+use super::partitions::{parent_of, spread};
+use super::placeholders::{Located, PARTITIONS, table_named};
+use super::reservation::{Claim, ReservedName};
+use super::{Catalog, PartitionLayout, Partitioned};
+use crate::error::TableError;
+use crate::router::Destination;
+use crate::schema::{Placement, Schema};
+
+/// The number of partitions that are created concurrently.
+const CONCURRENT_CREATIONS: usize = 16;
+
+/// The partitions of a layout that is not in use yet.
+pub(super) struct NewPartitions {
+    /// The placeholder of the whole table.
+    pub(super) reserved: ReservedName,
+    pub(super) of: Partitioned,
+    pub(super) destinations: Vec<Destination>,
+}
+
+impl Catalog {
+    /// Creates a partitioned table.
+    ///
+    /// # Errors
+    /// `TableExists`, `Occupied`, `NoQuorum`; `BadSchema` for more copies than nodes.
+    pub(super) async fn create_partitioned(&self, schema: Schema) -> Result<(), TableError> {
+        let name = schema.name().to_owned();
+        self.placements_of_partitions(&schema)?;
+        if self.group_of(&name).is_some() || self.tables.load().contains_key(&name) {
+            return Err(TableError::TableExists(name));
+        }
+        let create = |catalog: Arc<Self>, attempt, _| async move {
+            let claim = Claim { attempt: Some(attempt), ..Claim::NEW };
+            catalog.create_partitions(&schema, claim).await?.reserved.open(None).await?;
+            Ok(Verdict::Done)
+        };
+        match self.start_own_job(&name, "create".to_owned(), create).await? {
+            Some(job) => self.await_job(&name, job).await,
+            None => Err(TableError::TableExists(name)),
+        }
+    }
+
+    /// Chooses the initial nodes of each partition.
+    ///
+    /// # Errors
+    /// `BadSchema` for no copies, or more copies than nodes.
+    pub(super) fn placements_of_partitions(&self, schema: &Schema) -> Result<Vec<Placement>, TableError> {
+        let (name, count) = (schema.name(), schema.partitions().unwrap_or(1));
+        let placer = self.placer(name)?;
+        let nodes = placer.all_nodes();
+        let copies = if let Placement::Count(copies) = schema.placement() { *copies } else { 1 };
+        // A cluster may have shrunk below the number of copies that the table already has.
+        let is_kept = self.partitions_of(name).is_some_and(|of| of.partition_layout.copies == copies);
+        let copies =
+            if is_kept { copies.min(u16::try_from(nodes.len()).unwrap_or(u16::MAX)) } else { copies };
+        if copies == 0 {
+            return Err(TableError::BadSchema(format!(
+                "table {name:?}: each partition needs at least 1 copy"
+            )));
+        }
+        if usize::from(copies) > nodes.len() {
+            let (has, nodes) = (nodes.len(), nodes.join(", "));
+            let cause = format!(
+                "table {name:?}: {copies} copies were requested, but the cluster has {has} nodes: {nodes}"
+            );
+            return Err(TableError::BadSchema(cause));
+        }
+        // Prefer nodes that are up. The others receive their share when they rejoin.
+        let up = placer.nodes_up();
+        let nodes = if usize::from(copies) <= up.len() { up } else { nodes };
+        Ok(spread(count, copies, &nodes))
+    }
+
+    /// The layout that a partitioned schema would get.
+    ///
+    /// # Errors
+    /// `TableExists` if a replicated user table has the name of one of its partitions.
+    pub(super) fn next_layout(&self, schema: &Schema) -> Result<PartitionLayout, TableError> {
+        let name = schema.name();
+        let layout = PartitionLayout::of(schema, self.partitions_of(name).map(|old| old.partition_layout));
+        let layout =
+            layout.ok_or_else(|| TableError::BadSchema(format!("table {name:?} is not partitioned")))?;
+        let is_user_table = |name: &&String| !self.is_partition(name) && self.is_replicated(name);
+        match Partitioned::new(name, layout, TableId(0)).names().iter().find(is_user_table) {
+            Some(taken) => Err(TableError::TableExists(taken.clone())),
+            None => Ok(layout),
+        }
+    }
+
+    /// Reserves the placeholder for a partitioned schema, and creates its partitions.
+    pub(super) async fn create_partitions(
+        &self,
+        schema: &Schema,
+        claim: Claim,
+    ) -> Result<NewPartitions, TableError> {
+        let (name, placements) = (schema.name(), self.placements_of_partitions(schema)?);
+        let layout = self.next_layout(schema)?;
+        let located = Located { partition_layout: Some(layout), ..Located::new(schema, PARTITIONS) };
+        let reserved = self.reserve_place(&located, claim).await?;
+        let mut leftovers = self.partitions_outside_layouts();
+        leftovers.retain(|(partition, _)| parent_of(partition).is_some_and(|(table, _)| table == name));
+        reserved.check_held()?;
+        self.drop_placeholders(leftovers).await?;
+        let of = Partitioned::new(name, layout, reserved.id);
+        let mut creations = Vec::new();
+        for (index, placement) in placements.into_iter().enumerate() {
+            creations.push(self.create_partition(of.schema(schema, index, placement)?, &reserved));
+        }
+        let destinations = stream::iter(creations).buffered(CONCURRENT_CREATIONS).try_collect().await?;
+        Ok(NewPartitions { reserved, of, destinations })
+    }
+
+    async fn create_partition(
+        &self,
+        schema: Schema,
+        whole: &ReservedName,
+    ) -> Result<Destination, TableError> {
+        let name = schema.name();
+        let (main, mut created) = (self.main_group(name)?, self.create_placed(schema.clone()).await);
+        main.read().await?;
+        if matches!(created, Err(TableError::TableExists(_)))
+            && (self.is_partition(name) || !self.is_replicated(name))
+        {
+            // A request of an earlier attempt has reserved the name, and may have opened it.
+            let earlier = table_named(main.store(), name);
+            whole.check_held()?;
+            self.drop_placeholders(Vec::from_iter(earlier.map(|id| (name.to_owned(), id)))).await?;
+            created = self.create_placed(schema.clone()).await;
+            main.read().await?;
+        }
+        match (created, self.placeholder_named(name)) {
+            (Ok(_), Some(placeholder)) => {
+                whole.check_held().map(|()| Destination::receiving(name, placeholder))
+            }
+            (Ok(_) | Err(TableError::NoTable(_) | TableError::TableExists(_)), _) => {
+                Err(TableError::Transforming(name.to_owned()))
+            }
+            (Err(cause), _) => Err(cause),
+        }
+    }
+
+    /// Drops the leftover partitions of all tables.
+    pub(super) async fn drop_leftovers(&self) -> Result<(), TableError> {
+        let log = self.job_log("")?;
+        let jobs = log.jobs();
+        let has_attempt = |(table, _): (&str, u32)| {
+            jobs.borrow().of_table(table).is_some_and(|job| job.attempt().is_some())
+        };
+        // Check the job first, because one that succeeds publishes its layout before it ends.
+        let is_leftover = |(name, _): &(String, TableId)| {
+            !parent_of(name).is_some_and(has_attempt) && self.is_outside_layout(name)
+        };
+        let mut leftovers = self.partitions_outside_layouts();
+        if !leftovers.iter().any(is_leftover) {
+            return Ok(());
+        }
+        // The catalog is inconsistent while this node loads a snapshot.
+        log.read().await?;
+        leftovers.retain(is_leftover);
+        self.drop_placeholders(leftovers).await
+    }
+
+    /// The names and placeholders of the partitions that no layout includes.
+    fn partitions_outside_layouts(&self) -> Vec<(String, TableId)> {
+        let is_listed =
+            |(table, number)| self.partitions_of(table).is_some_and(|of| of.index_of(number).is_some());
+        let places = self.places.lock();
+        let unlisted = places.placeholders.iter().filter(|(name, _)| !parent_of(name).is_none_or(is_listed));
+        let mut partitions: Vec<_> = unlisted.map(|(name, of)| (name.clone(), of.id)).collect();
+        drop(places);
+        partitions.retain(|(name, _)| self.is_partition(name));
+        partitions
+    }
+
+    pub(super) async fn drop_placeholders(
+        &self,
+        placeholders: Vec<(String, TableId)>,
+    ) -> Result<(), TableError> {
+        let mut drops = Vec::new();
+        for (name, table) in placeholders {
+            drops.push(self.main_group(&name)?.change_schema(&SchemaChange::Drop { table }));
+        }
+        for dropped in drops {
+            match dropped.await {
+                Ok(()) | Err(StoreError::NoTable(_)) => {}
+                Err(cause) => return Err(cause.into()),
+            }
+        }
+        Ok(())
+    }
+}
