@@ -56,9 +56,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{Links, LinksConfig, NodeId};
 use mnemon_disc::volume;
 use mnemon_distribution::Cluster as Processes;
+use mnemon_links::{Links, LinksConfig, NodeId};
 use mnemon_otp::{ChildSpec, System};
 use mnemon_replica::{GroupDirectory, Timing};
 use mnemon_resp::{Host, Relay};

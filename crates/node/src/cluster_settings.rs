@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 #[cfg(feature = "cluster")]
-use mnemon_cluster::Secret;
+use mnemon_links::Secret;
 use mnemon_table::schema::Placement;
 
 #[cfg(feature = "cluster")]

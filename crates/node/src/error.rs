@@ -45,7 +45,7 @@ pub enum NodeError {
     /// The listener for other nodes could not be opened.
     #[cfg(feature = "cluster")]
     #[error(transparent)]
-    Links(#[from] mnemon_cluster::ClusterError),
+    Links(#[from] mnemon_links::ClusterError),
     /// A process of the node did not start.
     #[error("the node's processes did not start: {0}")]
     Process(#[from] mnemon_otp::Error),

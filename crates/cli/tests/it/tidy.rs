@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("otp", &[]),
     ("tls", &[]),
     ("script", &[]),
-    ("cluster", &["platform"]),
+    ("links", &["platform"]),
     ("etf", &["term"]),
     ("distribution", &["otp"]),
     ("store", &["disc", "platform", "term"]),
@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "node",
         &[
             "backup",
-            "cluster",
+            "links",
             "control",
             "disc",
             "distribution",

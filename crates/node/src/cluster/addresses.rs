@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::{NodeId, Peer, replace_unspecified_ip};
+use mnemon_links::{NodeId, Peer, replace_unspecified_ip};
 use mnemon_replica::RaftReplica;
 
 use super::discovering::resolved;

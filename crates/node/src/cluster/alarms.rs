@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{Class, NodeId};
 use mnemon_http::{AlarmLog, AlarmRecord};
+use mnemon_links::{Class, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::peers::Peers;

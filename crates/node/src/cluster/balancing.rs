@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica};
 use mnemon_table::schema::Placement;
 use tokio::time::sleep;

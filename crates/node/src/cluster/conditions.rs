@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
 use mnemon_http::api::{Alarm, Severity};
+use mnemon_links::NodeId;
 use mnemon_replica::Member;
 
 use super::eventual::EventualReplicas;

@@ -5,8 +5,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use mnemon_cluster::NodeId;
 use mnemon_disc::volume;
+use mnemon_links::NodeId;
 use mnemon_replica::Member;
 use parking_lot::RwLock;
 

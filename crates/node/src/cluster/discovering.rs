@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
-use mnemon_cluster::{Multicast, Secret};
+use mnemon_links::{Multicast, Secret};
 
 use super::peers::Peers;
 use crate::cluster_settings::multicast_group;

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
 use mnemon_eventual::{EventualReplica, HandOver, Repair};
+use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::{GroupClock, Member, RaftReplica};
 use mnemon_store::{Group, Replica as _, Store, StoreConfig};

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use mnemon_cluster::{MAX_BODY_BYTES, NodeId};
+use mnemon_links::{MAX_BODY_BYTES, NodeId};
 use mnemon_resp::{ClusterMap, Relay, SubscriptionKind};
 use mnemon_store::StoreError;
 use mnemon_table::router::{Protocol, Transport};

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use mnemon_cluster::ClusterError;
+use mnemon_links::ClusterError;
 
 use super::discovering::{is_address, resolved};
 use super::joining::ANSWER_WITHIN;

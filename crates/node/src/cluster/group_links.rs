@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use mnemon_cluster::{Class, NodeId};
+use mnemon_links::{Class, NodeId};
 use mnemon_replica::{Member, RaftReplica};
 use parking_lot::RwLock;
 

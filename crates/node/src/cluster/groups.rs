@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
 use mnemon_disc::volume;
 use mnemon_http::api::Alarm;
+use mnemon_links::NodeId;
 use mnemon_replica::{
     GroupClock, GroupDirectory, Member, Membership, Placed, RaftReplica, Setup, Status, Timing,
 };

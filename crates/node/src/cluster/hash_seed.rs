@@ -12,8 +12,8 @@
 
 use std::path::Path;
 
-use mnemon_cluster::Secret;
 use mnemon_disc::hash_seed::read;
+use mnemon_links::Secret;
 use mnemon_replica::GroupDirectory;
 
 use super::Cluster;

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_replica::{Member, Status};
 use parking_lot::Mutex;
 use tokio::time::Instant;

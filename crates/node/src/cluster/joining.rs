@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_cluster::ClusterError;
 use mnemon_disc::volume;
+use mnemon_links::ClusterError;
 use mnemon_replica::{
     GroupClock, GroupDirectory, GroupError, Member, Membership, Opening, RaftReplica, Setup, Timing,
 };

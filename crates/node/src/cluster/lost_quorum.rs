@@ -11,7 +11,7 @@
 //! - A founded group without a replica never gets one again, so clearing its placement is correct even if it is
 //!   applied late.
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_replica::{LogSummary, Member, Placed, RaftReplica, RegistryChange, Status, Survivors};
 use mnemon_store::Replica as _;
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_cluster::{NodeId, Peer, Reachability, replace_unspecified_ip};
+use mnemon_links::{NodeId, Peer, Reachability, replace_unspecified_ip};
 use mnemon_replica::{Member, Status};
 use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
@@ -222,7 +222,7 @@ fn replaced(peers: &Peers, own: u64, now: &Status, node: &Member) -> Result<Opti
 
 #[cfg(test)]
 mod tests {
-    use mnemon_cluster::{Links, LinksConfig};
+    use mnemon_links::{Links, LinksConfig};
 
     use super::*;
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 
 use super::group_links::{GroupCopy, MAIN};
 use super::peers::Peers;

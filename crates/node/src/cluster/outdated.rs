@@ -9,8 +9,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use mnemon_cluster::NodeId;
 use mnemon_disc::volume;
+use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, LogExtent, RaftReplica};
 use tokio::sync::watch;
 

@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{Class, Links, NodeId, Peer, Reachability};
 use mnemon_distribution::{Cluster as Processes, DownReason};
 use mnemon_http::MonitoredNode;
+use mnemon_links::{Class, Links, NodeId, Peer, Reachability};
 use mnemon_replica::Member;
 use mnemon_resp::Host;
 use mnemon_table::Catalog;

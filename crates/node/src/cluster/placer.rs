@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::{NodeId, Reachability};
 use mnemon_control::{AttemptId, JobLog};
+use mnemon_links::{NodeId, Reachability};
 use mnemon_replica::{Member, Placed};
 use mnemon_store::{Group as _, Replica as _, StoreError};
 use mnemon_table::router::{Router, Transport as _};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica, ReplicaRegistry, VOTERS_MAX};
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{Class, ClusterError, NodeId};
 use mnemon_distribution::{BoxFuture, DownReason, Error, Network, NodeEvent};
+use mnemon_links::{Class, ClusterError, NodeId};
 use mnemon_replica::Member;
 
 use super::copies::Copies;

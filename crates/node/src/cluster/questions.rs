@@ -3,9 +3,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{Class, NodeId};
 use mnemon_http::api::{ErrorCode, Failure};
 use mnemon_http::{MonitoredNode, peers};
+use mnemon_links::{Class, NodeId};
 
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_replica::{
     GroupDirectory, Member, Membership, Placed, RaftReplica, RegistryChange, ReplicaPhase, ReplicaRegistry,
     Status,

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use mnemon_cluster::Class;
+use mnemon_links::Class;
 use mnemon_store::ReadHints;
 use mnemon_table::Catalog;
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
 use mnemon_store::Replica as _;
 use tokio::sync::watch;

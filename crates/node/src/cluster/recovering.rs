@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mnemon_cluster::{NodeId, Reachability};
 use mnemon_http::api::{Failure, Recovery, Survivor};
+use mnemon_links::{NodeId, Reachability};
 use mnemon_replica::{LogSummary, Member, RaftReplica, Status, Survivors};
 use mnemon_store::Replica as _;
 use tokio::time::{sleep, timeout};

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_cluster::NodeId;
 use mnemon_disc::volume;
+use mnemon_links::NodeId;
 use mnemon_replica::{GroupError, Placed};
 use mnemon_store::Group;
 use parking_lot::Mutex;

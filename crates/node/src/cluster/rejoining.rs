@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::FormerPeer;
 use mnemon_disc::volume;
 use mnemon_http::api::{Alarm, Severity};
+use mnemon_links::FormerPeer;
 use mnemon_replica::{GroupError, RaftReplica};
 use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The secrets with which this node authenticates other nodes.
 
-use mnemon_cluster::Secret;
+use mnemon_links::Secret;
 
 use super::Cluster;
 use crate::cluster_settings::ClusterSettings;

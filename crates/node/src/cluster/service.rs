@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{BoxFuture, Handler, NodeId, Peer};
+use mnemon_links::{BoxFuture, Handler, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica, Survivors};
 use mnemon_store::Replica as _;
 use mnemon_table::router::Protocol;

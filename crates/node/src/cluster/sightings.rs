@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_cluster::{Class, NodeId, Reachability};
+use mnemon_links::{Class, NodeId, Reachability};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mnemon_cluster::{ClusterError, NodeId};
+use mnemon_links::{ClusterError, NodeId};
 use mnemon_replica::Footprint;
 use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};

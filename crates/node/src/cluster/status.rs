@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_cluster::NodeId;
 use mnemon_http::api;
+use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica, VOTERS_MAX};
 use mnemon_table::Catalog;
 use mnemon_table::schema::Consistency;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{BoxFuture, NodeId, Reachability};
+use mnemon_links::{BoxFuture, NodeId, Reachability};
 use mnemon_resp::{Host, SubscriptionKind};
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_replica::{LogSummary, Member};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;

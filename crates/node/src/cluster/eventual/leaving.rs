@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
 use mnemon_disc::volume;
 use mnemon_eventual::{EventualReplica, HandOver, WritePause};
+use mnemon_links::NodeId;
 use mnemon_replica::Member;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_links::NodeId;
 use mnemon_store::Replica as _;
 use mnemon_table::EventualPartition;
 use tokio::time::{Instant, sleep};

@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
 use mnemon_eventual::{EventualReplica, HandOver};
+use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::RaftReplica;
 use mnemon_store::Group;

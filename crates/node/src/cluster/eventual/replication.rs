@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
 use mnemon_eventual::{BatchOutcome, EventualReplica};
+use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::{AbortHandle, JoinSet};

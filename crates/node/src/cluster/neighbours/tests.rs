@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_cluster::{BoxFuture, Handler, Links, LinksConfig, Peer};
+use mnemon_links::{BoxFuture, Handler, Links, LinksConfig, Peer};
 use mnemon_replica::{Links as _, Member};
 use tokio::time::{Instant, interval};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::{BoxFuture, Handler, Links, LinksConfig, NodeId, Peer, Secret};
+use mnemon_links::{BoxFuture, Handler, Links, LinksConfig, NodeId, Peer, Secret};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_cluster::{ClusterError, NodeId};
+use mnemon_links::{ClusterError, NodeId};
 
 use crate::nodes::{Node, TEST_TIMEOUT};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::mpsc;
 
-use mnemon_cluster::{BoxFuture, Class, Handler, Links, LinksConfig, NodeId, Peer};
+use mnemon_links::{BoxFuture, Class, Handler, Links, LinksConfig, NodeId, Peer};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

@@ -1,5 +1,5 @@
 //! Measures message latency and throughput between two nodes in one process:
-//! `cargo run --release -p mnemon-cluster --example speed`.
+//! `cargo run --release -p mnemon-links --example speed`.
 
 #![allow(clippy::disallowed_methods, reason = "examples do not run in the simulator")]
 #![expect(clippy::print_stdout, reason = "the figures are for anyone who runs it")]
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use mnemon_cluster::{BoxFuture, Class, ClusterError, Handler, Links, LinksConfig, NodeId, Peer, Secret};
+use mnemon_links::{BoxFuture, Class, ClusterError, Handler, Links, LinksConfig, NodeId, Peer, Secret};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

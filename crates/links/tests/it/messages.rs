@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::{Class, ClusterError, Links, NodeId};
+use mnemon_links::{Class, ClusterError, Links, NodeId};
 use tokio::time::timeout;
 
 use crate::nodes::{Node, Recorder, TEST_TIMEOUT, config};

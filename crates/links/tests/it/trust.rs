@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use mnemon_cluster::{ClusterError, FormerPeer, Links, LinksConfig, NodeId, Secret};
+use mnemon_links::{ClusterError, FormerPeer, Links, LinksConfig, NodeId, Secret};
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};

@@ -34,7 +34,7 @@
 //! use std::sync::Arc;
 //! use std::time::Duration;
 //!
-//! use mnemon_cluster::{BoxFuture, Class, Handler, Links, LinksConfig, NodeId, Peer, Secret};
+//! use mnemon_links::{BoxFuture, Class, Handler, Links, LinksConfig, NodeId, Peer, Secret};
 //!
 //! struct Greeter;
 //!
@@ -51,7 +51,7 @@
 //! }
 //!
 //! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), mnemon_cluster::ClusterError> {
+//! # async fn main() -> Result<(), mnemon_links::ClusterError> {
 //! let config = |node, name: &str| LinksConfig {
 //!     listen: ([127, 0, 0, 1], 0).into(),
 //!     node: NodeId(node),
