@@ -105,9 +105,9 @@ fn a_scan_returns_every_key_although_the_database_is_repartitioned() {
 #[test]
 fn a_job_is_listed_and_cancelled_on_another_node() {
     let mut cluster = three_nodes("cancelled_job");
-    run::<()>(&mut cluster.client(2), "T.PLACE db0 COPIES n3");
+    run::<()>(&mut cluster.client(0), "T.PLACE db0 PARTITIONS 3 COPIES 1 STORAGE disc");
     fill(&mut cluster.client(0), "v");
-    // The job cannot finish while the only replica is down.
+    // The job cannot finish while the only replica of a partition is down.
     cluster.kill(2);
     let (mut first, mut second) = (cluster.client(0), cluster.client(1));
     let placing = std::thread::spawn(move || {
@@ -121,9 +121,9 @@ fn a_job_is_listed_and_cancelled_on_another_node() {
     let reply = placing.join().unwrap();
     assert!(reply.contains("CANCELLED"), "{reply}");
     cluster.restart(2);
-    wait_until(|| ask::<()>(&mut second, &["SET", "0", "w"]).is_ok());
-    assert_eq!(run::<usize>(&mut second, "DBSIZE"), KEYS);
-    wait_until(|| loads(&cluster, 1, "db0").is_empty());
+    wait_until(|| ask::<usize>(&mut second, &["DBSIZE"]).is_ok_and(|keys| keys == KEYS));
+    fill(&mut second, "w");
+    wait_until(|| loads(&cluster, 1, "db0").into_values().sum::<usize>() == 3);
 }
 
 /// The tables and partitions whose only replica is on `node`.
@@ -146,7 +146,8 @@ fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
     fill(&mut client, "new");
     let [restored, reset]: [String; 2] = only_on(&cluster, "n3").try_into().unwrap();
     assert!(refusal(&mut client, &["T.DROP", &reset]).contains("partition"));
-    run::<()>(&mut cluster.client(2), "T.PLACE db1 COPIES n3");
+    run::<()>(&mut client, "T.PLACE db1 COPIES all");
+    run::<()>(&mut client, "T.PLACE db1 COPIES n3");
     cluster.kill(2);
     let forget = ["ctl", "forget", "n3", "--connect", &cluster.node(0).http()];
     wait_until(|| finished(binary().args(forget)).status.success());
@@ -164,4 +165,6 @@ fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
     for command in ["T.DROP db1", "SELECT 1", "SET k v"] {
         run::<()>(&mut client, command);
     }
+    run::<()>(&mut other, "SELECT 1");
+    assert_eq!(run::<String>(&mut other, "GET k"), "v");
 }

@@ -118,10 +118,10 @@ impl Catalog {
     }
 
     /// Drops a table and all its records, even if it is damaged. Its subscriptions end. Given the name of
-    /// a partition that has lost all its replicas, this recreates the partition, empty.
+    /// a partition or database that has lost all its replicas, this recreates it, empty.
     ///
     /// # Errors
-    /// `NoTable`; `Unsupported` for `db0`…`db15` and for other partitions; `NoQuorum` if the table or one of its
+    /// `NoTable`; `Unsupported` for other databases and partitions; `NoQuorum` if the table or one of its
     /// partitions is unavailable; `DiscFull`, `Store`: the table is unchanged.
     pub async fn drop_table(&self, name: &str) -> Result<(), TableError> {
         if self.reset_if_lost(name).await? {
@@ -132,10 +132,12 @@ impl Catalog {
             // Catch up with the main group, because another node may have just moved the table.
             self.main_group(name)?.read().await?;
         }
-        // A database can be dropped only if all its replicas are lost.
-        match self.placeholder_named(name).filter(|_| database_number(name).is_none() || self.is_lost(name)) {
-            Some(placeholder) => Box::pin(self.drop_placed(name, placeholder)).await,
-            None => self.drop_here(name).await.map_err(TableError::after_routing),
+        match self.placeholder_named(name) {
+            Some(placeholder) if database_number(name).is_none() => {
+                Box::pin(self.drop_placed(name, placeholder)).await
+            }
+            Some(placeholder) if self.is_lost(name) => Box::pin(self.reset_database(name, placeholder)).await,
+            _ => self.drop_here(name).await.map_err(TableError::after_routing),
         }
     }
 

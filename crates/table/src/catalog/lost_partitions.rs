@@ -1,5 +1,5 @@
-//! Recreates partitions that have lost all their replicas. The balancer does so for RAM partitions. A disk partition
-//! is reset only on request, so that its loss does not go unnoticed.
+//! Recreates partitions and databases that have lost all their replicas. The balancer does so for RAM partitions. A
+//! disk partition is reset only on request, so that its loss does not go unnoticed.
 
 use mnemon_store::{GuardedChange, TableId};
 
@@ -30,6 +30,23 @@ impl Catalog {
         let placement = spread(of.partition_layout.count, copies, &up).swap_remove(index);
         tracing::warn!(partition = name, "recreating a lost partition, empty");
         Box::pin(self.recreate(name, placeholder, placement)).await.map(|()| true)
+    }
+
+    /// Recreates an unpartitioned database that has no replica, empty, with the same number of copies if possible.
+    pub(super) async fn reset_database(&self, name: &str, lost: TableId) -> Result<(), TableError> {
+        let before = self.routed_table(name)?.schema().clone();
+        let up = self.placer(name)?.nodes_up().len();
+        let copies = match before.placement() {
+            Placement::Count(count) => usize::from(*count),
+            Placement::Nodes(nodes) => nodes.len(),
+            Placement::Local | Placement::All => up,
+        };
+        let copies = u16::try_from(copies.min(up).max(1)).unwrap_or(u16::MAX);
+        let schema = before.alter().placement(Placement::Count(copies)).build()?;
+        self.drop_placed(name, lost).await?;
+        self.create_placed(schema).await?;
+        self.wait_for_nodes().await;
+        Ok(())
     }
 
     /// Recreates a partition, empty, on the given nodes after all its replicas have lost their rows.
