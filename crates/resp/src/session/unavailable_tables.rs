@@ -26,14 +26,17 @@ impl Session {
             // Each partition checks its own rows.
             return None;
         }
-        self.loading(goes_across).or_else(|| self.damaged(command))
+        // After startup, a database that is being placed must not block commands on other databases. The commit
+        // checks the databases that it uses.
+        let checks_all = goes_across && (self.host.catalog.is_loading() || command.name == "flushall");
+        self.loading(checks_all).or_else(|| self.damaged(command))
     }
 
-    fn loading(&self, goes_across: bool) -> Option<Answer> {
+    fn loading(&self, checks_all: bool) -> Option<Answer> {
         let databases = self.host.catalog.databases().map(|(_, table)| table);
         // Remote databases are checked by the nodes that host them.
         let is_here = |table: &&Arc<Table>| self.host.catalog.remote_group(&table.name()).is_none();
-        let needed = databases.filter(|table| goes_across || table.id() == self.database.id());
+        let needed = databases.filter(|table| checks_all || table.id() == self.database.id());
         needed.filter(is_here).find_map(|table| match table.check_open() {
             Err(TableError::Loading { table: name, percent }) => Some(Answer::failed(
                 Failure::Rejected(Rejected::Loading),
