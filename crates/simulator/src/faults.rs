@@ -108,7 +108,10 @@ impl Fault {
         };
         // A peer notices an absence a few seconds late, and absences add up.
         if cluster.scenario.settings.replace_after_s < 60 {
-            cluster.tables.iter().for_each(|table| table.note_long_absence(cluster.members().len()));
+            let members = cluster.members();
+            let absent =
+                members.iter().filter(|node| nodes.contains(node) || !cluster.is_ready(**node)).count();
+            cluster.tables.iter().for_each(|table| table.note_long_absence(members.len(), absent));
         }
         class.inspect(|class| class.begin());
         match self {

@@ -172,13 +172,13 @@ impl Table {
         self.reset(now, now, Effect::Lost(since));
     }
 
-    /// Records that a machine is about to be unreachable for longer than `--replace-after`, after which
+    /// Records that `absent` machines may be unreachable for longer than `--replace-after`, after which
     /// partitions in RAM may be recreated empty.
-    pub(crate) fn note_long_absence(&self, members: usize) {
+    pub(crate) fn note_long_absence(&self, members: usize, absent: usize) {
         let is_exposed = |of: &Placement| {
             of.storage == Storage::Ram
                 && of.partitions.is_some()
-                && (of.is_eventual || of.replicas(members) == 1)
+                && (of.is_eventual || of.replicas(members) <= absent.max(1))
         };
         if self.placements.borrow().iter().any(is_exposed) {
             self.distrust(timeline::now());
