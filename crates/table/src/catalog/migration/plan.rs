@@ -79,8 +79,8 @@ impl LayoutChange {
         }
         if self.is_eventual && !(is_local && is_database) {
             return refused(
-                "only an empty local database can become eventually consistent; create a new table with T.CREATE, \
-                 or use another database, and import the records",
+                "only an empty local database can become eventually consistent; create a new table with \
+                 `Node::create_table` (command: T.CREATE), or use another database, and import the records",
             );
         }
         if before.is_eventual() && (partitions.is_some() || before.partitions().is_some()) {
