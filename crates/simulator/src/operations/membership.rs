@@ -132,6 +132,12 @@ pub(super) async fn recover(cluster: &Cluster, via: usize) -> Done {
             cluster.nodes[second].may_leave.set(false);
         } else {
             expect_only(cluster, &[via]);
+            // The manual requires that removed nodes do not keep running.
+            let found = http::get::<Nodes>(cluster, via, "/api/v1/nodes").await;
+            if found.is_ok_and(|found| found.nodes.iter().all(|node| node.name != machine::name(second))) {
+                cluster.destroy(second);
+                lost.push(second);
+            }
         }
     }
     cluster.calm.outages.end();
