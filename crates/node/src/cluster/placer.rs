@@ -310,8 +310,12 @@ impl Placer for ClusterTables {
 
     fn nodes_up(&self) -> Vec<String> {
         let mut members = self.members();
-        members.retain(|member| self.controller.peers.can_reach(NodeId(member.node)));
-        members.into_iter().map(|member| member.name).collect()
+        let peers = &self.controller.peers;
+        members.retain(|member| peers.can_reach(NodeId(member.node)));
+        let (stopping, staying): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|member| peers.stopping.has(NodeId(member.node)));
+        let up = if staying.is_empty() { stopping } else { staying };
+        up.into_iter().map(|member| member.name).collect()
     }
 
     fn has_peer_stopped(&self, node: u128) -> bool {

@@ -28,6 +28,8 @@ pub(super) const FORWARDED_MAX: u32 = 1 << 28;
 impl GroupController {
     /// The number of single-copy RAM partitions on or moving to this node, or `None` if the cluster has none.
     fn single_copy_partition_count(&self) -> Option<usize> {
+        // Counted first, because they may become current at any time.
+        let staged = self.catalog.staged_single_copies();
         let mut all = self.catalog.everything_partitioned();
         all.retain(|(_, of)| of.partition_layout.in_ram && of.partition_layout.copies == 1);
         let is_here = |name: &&String| {
@@ -36,7 +38,8 @@ impl GroupController {
                 || nodes.is_some_and(|nodes| nodes.contains(&self.peers.own().0))
         };
         let here = all.iter().flat_map(|(_, of)| of.names()).filter(is_here).count();
-        (!all.is_empty()).then(|| here + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over))
+        (staged > 0 || !all.is_empty())
+            .then(|| staged + here + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over))
     }
 
     /// Announces the shutdown to all reachable nodes and returns them.

@@ -16,7 +16,7 @@ use super::reservation::{Claim, ReservedName};
 use super::{Catalog, PartitionLayout, Partitioned};
 use crate::error::TableError;
 use crate::router::Destination;
-use crate::schema::{Placement, Schema};
+use crate::schema::{Placement, Schema, Storage};
 
 /// The number of partitions that are created concurrently.
 const CONCURRENT_CREATIONS: usize = 16;
@@ -80,6 +80,21 @@ impl Catalog {
         let up = placer.nodes_up();
         let nodes = if usize::from(copies) <= up.len() { up } else { nodes };
         Ok(spread(count, copies, &nodes))
+    }
+
+    /// The number of single-copy RAM partitions on this node that are not part of their table's current layout.
+    #[must_use]
+    pub fn staged_single_copies(&self) -> usize {
+        let mut tables = self.tables();
+        tables.retain(|table| {
+            let (name, schema) = (table.name(), table.schema());
+            schema.storage() == Storage::Ram
+                && matches!(schema.placement(), Placement::Nodes(nodes) if nodes.len() == 1)
+                && parent_of(&name).is_some()
+                && self.whole_of(&name).is_none()
+                && self.placed_here(&name).is_some()
+        });
+        tables.len()
     }
 
     /// The layout that a partitioned schema would get.

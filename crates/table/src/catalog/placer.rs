@@ -44,7 +44,7 @@ pub trait Placer: Send + Sync {
     /// The name of this node.
     fn own_name(&self) -> String;
 
-    /// The names of all reachable nodes, including this one.
+    /// The names of the reachable nodes. Stopping nodes are included only if there are no others.
     fn nodes_up(&self) -> Vec<String>;
 
     /// Whether a node is known to have stopped. An unreachable node does not count, because it may
