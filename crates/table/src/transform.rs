@@ -6,7 +6,7 @@
 //! shapes. A disk-only table may not fit in memory, so it is instead copied page by page into a new table.
 //! Finally the new schema is activated, and transactions that began under the old one are retried.
 //!
-//! A replicated table is transformed by a migration instead (`catalog/migration.rs`), and accepts writes meanwhile.
+//! A replicated table is transformed by a migration instead (`catalog/migration.rs`), and stays writable.
 
 mod columns;
 

@@ -22,7 +22,7 @@ const NOTICE_TICKS: u64 = 5;
 /// Ticks after which a notice expires.
 const NOTICE_LIFETIME_TICKS: u64 = 4 * NOTICE_TICKS;
 
-/// What a member knows about the disks of its group.
+/// The disk space status of a group's members.
 #[derive(Default)]
 pub(super) struct FullDiscs {
     /// The members whose disks are full, with the tick of their last notice.

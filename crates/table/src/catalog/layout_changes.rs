@@ -146,7 +146,7 @@ impl Catalog {
         })
     }
 
-    /// The node for the first attempt. One that has the rows and keeps them reads and writes them locally.
+    /// The node for the first attempt. Prefers a node in both placements, which can copy the rows locally.
     fn first_runner(&self, name: &str, change: &LayoutChange) -> Result<String, TableError> {
         let placer = self.placer(name)?;
         let (own, up) = (placer.own_name(), placer.nodes_up());

@@ -57,7 +57,7 @@ impl Catalog {
         self.recreate(name, self.placeholder_named(name), placement).await
     }
 
-    /// Replaces the partition with the placeholder `lost`. A partition that was recreated meanwhile is kept.
+    /// Replaces the partition with the placeholder `lost`. Never drops a newer partition of that name.
     async fn recreate(
         &self,
         name: &str,

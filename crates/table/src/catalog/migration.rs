@@ -146,7 +146,7 @@ impl<'m> Migration<'m> {
         self.fence(copying).await?;
         let schema = self.catalog.current_schema(self.source);
         let (_, (schema, _)) = try_join(self.round(&mut streams, copying), schema).await?;
-        // If the table was altered meanwhile, the switch would undo that.
+        // The switch would undo a schema change made during the copy.
         if schema == *self.before { Ok(records) } else { Err(TableError::Transforming(self.source.name())) }
     }
 

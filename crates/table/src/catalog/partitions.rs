@@ -56,7 +56,7 @@ pub struct PartitionLayout {
 }
 
 impl PartitionLayout {
-    /// The layout that a schema describes, if it is partitioned. Its partitions have other names than those of `old`.
+    /// The layout that a schema describes, if it is partitioned. It reuses no partition name of `old`.
     pub(super) fn of(schema: &Schema, old: Option<Self>) -> Option<Self> {
         let Placement::Count(copies) = *schema.placement() else { return None };
         let count = schema.partitions()?;

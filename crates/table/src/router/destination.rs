@@ -42,7 +42,7 @@ impl Destination {
         Self { name: name.into(), layout: Layout::Unpartitioned }
     }
 
-    /// A partition that a migration is filling. The placeholder distinguishes it from those of other attempts.
+    /// A partition that a migration is filling. The placeholder identifies the attempt.
     pub(crate) fn receiving(name: &str, placeholder: TableId) -> Self {
         Self { name: name.to_owned(), layout: Layout::Receiving { placeholder } }
     }
