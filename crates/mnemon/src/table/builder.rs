@@ -174,7 +174,7 @@ impl<T> TableBuilder<T> {
     /// Any node can read, write, count, query and subscribe to the whole table. String keys with the same
     /// `{tag}` belong to the same partition. A transaction must stay within one partition, or it fails with
     /// [`Error::CrossPartition`]. Its searches must restrict the key to one `{tag}`. Other searches in a
-    /// transaction, snapshots of several partitions, the `dirty_` methods and transformations fail with
+    /// transaction, snapshots of several partitions and the `dirty_` methods fail with
     /// [`Error::Unsupported`]. [`max_entries`](Self::max_entries) and
     /// [`max_bytes`](Self::max_bytes) are divided among the partitions. To partition an existing table, use
     /// [`Node::partition_table`](crate::Node::partition_table).
