@@ -23,8 +23,8 @@ spec:
       serviceAccountName: mnemon
       # Variables like MNEMON_PORT, made from the names of services, are none of the node's settings.
       enableServiceLinks: false
-      # Time for a node that leaves to hand on what it has. Updates take no longer for it.
-      terminationGracePeriodSeconds: 600
+      # The limit for the preStop hook, which waits for missing members or hands over a removed node's data: one week.
+      terminationGracePeriodSeconds: 604800
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -140,7 +140,7 @@ spec:
           lifecycle:
             preStop:
               exec:
-                command: ["/usr/local/bin/mnemon", "ctl", "leave", "--if-scaled-down"]
+                command: ["/usr/local/bin/mnemon", "ctl", "leave", "--if-scaled-down", "--wait-for-members"]
           volumeMounts:
             - name: data
               mountPath: /data

@@ -1,9 +1,8 @@
 //! Restores a backup: the whole file is verified first, then the tables are filled one by one.
 //!
 //! Invariant: nothing is changed until every byte of the file is verified and every record is known to fit
-//! its destination table. A created or recreated table is filled separately and swapped in atomically, and so are
-//! the partitions of an existing table that is cleared. Other tables, including eventual and new partitioned ones,
-//! are filled in place (see `mnemon_table::BulkLoad`).
+//! its destination table. Strong replicated tables, and created or recreated local ones, are filled separately
+//! and switched atomically. Other tables are filled in place (see `mnemon_table::BulkLoad`).
 
 mod plan;
 
@@ -11,7 +10,7 @@ use std::io::Read;
 
 use mnemon_store::Row;
 use mnemon_table::schema::{Schema, Storage};
-use mnemon_table::{BulkLoad, Catalog};
+use mnemon_table::{BulkLoad, Catalog, RestoreInto, RowReplacement};
 use serde::{Deserialize, Serialize};
 
 use crate::create::Progress;
@@ -131,7 +130,7 @@ pub(crate) async fn restore_noting<R: Read + Send>(
         progress,
         notes,
         restored,
-        is_filling_elsewhere: false,
+        filling: Filling::Separately,
     };
     loop {
         match run.next_table().await {
@@ -161,7 +160,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
         Some(present)
             if mode != Mode::Recreate
                 || table.database
-                || present.is_remote()
+                || present.partitions().is_some()
                 || present.schema().is_eventual() =>
         {
             if mode == Mode::Keep && !present.is_remote() {
@@ -284,9 +283,16 @@ struct Run<'r, R> {
     progress: &'r Progress,
     notes: &'r dyn RestoreJournal,
     restored: Restored,
-    /// Whether the current table is being changed by ordinary commits. No write lock marks such a table as partly
-    /// restored.
-    is_filling_elsewhere: bool,
+    filling: Filling,
+}
+
+/// How the current table receives its rows.
+enum Filling {
+    Separately,
+    /// In place. The table stays write-locked if the restore fails after its first change.
+    UnderLock,
+    /// In place, by ordinary commits.
+    ByCommits,
 }
 
 impl<R: Read> Run<'_, R> {
@@ -310,26 +316,57 @@ impl<R: Read> Run<'_, R> {
             Action::Aside { replaces } => (self.fill_aside(&table, &action).await, !replaces),
             Action::InPlace { clear, .. } => (self.fill_in_place(&table, &action, *clear).await, false),
         };
-        let is_write_locked = || self.catalog.table(&name).is_ok_and(|table| table.is_write_locked());
-        let rows =
-            filled.map_err(|cause| stop(&name, cause, self.is_filling_elsewhere || is_write_locked()))?;
-        self.is_filling_elsewhere = false;
+        let rows = filled.map_err(|cause| stop(&name, cause, self.is_half_filled(&name)))?;
+        self.filling = Filling::Separately;
         self.restored.tables.push(RestoredTable { mode: self.plan.mode_of(&name), name, made, rows });
         Ok(true)
     }
 
+    /// Whether a failed restore has left the current table with only some of its rows.
+    fn is_half_filled(&self, name: &str) -> bool {
+        match self.filling {
+            Filling::Separately => false,
+            Filling::UnderLock => self.catalog.table(name).is_ok_and(|table| table.is_write_locked()),
+            Filling::ByCommits => true,
+        }
+    }
+
     async fn fill_aside(&mut self, table: &BackedTable, action: &Action) -> Result<u64, BackupError> {
+        if let Some(replacement) = self.catalog.replace_rows(&table.schema, RestoreInto::NewTable).await? {
+            return self.replace(replacement, table, action).await;
+        }
         let mut bulk_load = self.catalog.bulk_load_aside(table.schema.clone()).await?;
-        let filled = self.fill(&mut bulk_load, table, action).await;
-        if filled.is_err() && bulk_load.is_elsewhere() {
-            // The table was created for this restore, so drop it again.
+        if bulk_load.is_elsewhere() {
+            // The table was created empty on its nodes, and is already visible.
+            let action =
+                Action::InPlace { clear: true, schema: Box::new(Schema::clone(&bulk_load.table().schema())) };
             drop(bulk_load);
-            drop(self.catalog.drop_table(table.name()).await);
+            let filled = self.fill_in_place(table, &action, true).await;
+            if filled.is_err() && self.catalog.drop_table(table.name()).await.is_ok() {
+                self.filling = Filling::Separately;
+            }
             return filled;
         }
-        let rows = filled?;
+        let rows = self.fill(&mut bulk_load, table, action).await?;
         bulk_load.finish().await?;
         Ok(rows)
+    }
+
+    async fn replace(
+        &mut self,
+        replacement: RowReplacement,
+        table: &BackedTable,
+        action: &Action,
+    ) -> Result<u64, BackupError> {
+        let mut count = 0;
+        while let Some(rows) = self.next_rows(table, action, count)? {
+            count += rows.len() as u64;
+            if !replacement.put(rows).await {
+                break;
+            }
+        }
+        replacement.finish().await?;
+        Ok(count)
     }
 
     async fn fill_in_place(
@@ -338,17 +375,12 @@ impl<R: Read> Run<'_, R> {
         action: &Action,
         clear: bool,
     ) -> Result<u64, BackupError> {
-        if let Action::InPlace { schema, clear: true } = action
+        let into = if clear { RestoreInto::EmptyTable } else { RestoreInto::PresentRows };
+        if let Action::InPlace { schema, .. } = action
             && !self.partitions.contains_key(table.name())
-            && let Some(replacement) = self.catalog.replace_rows(schema).await?
+            && let Some(replacement) = self.catalog.replace_rows(schema, into).await?
         {
-            let mut count = 0;
-            while let Some(rows) = self.next_rows(table, action, count)? {
-                count += rows.len() as u64;
-                replacement.put(rows).await?;
-            }
-            replacement.finish().await?;
-            return Ok(count);
+            return self.replace(replacement, table, action).await;
         }
         let mut bulk_load = self.catalog.bulk_load_in_place(table.name()).await?;
         let has_attributes = |schema: &Schema| bulk_load.table().schema().attributes() == schema.attributes();
@@ -365,7 +397,7 @@ impl<R: Read> Run<'_, R> {
         let is_own = !bulk_load.is_elsewhere() && !bulk_load.table().is_shared();
         let notes: &dyn RestoreJournal = if is_own { self.notes } else { &NoJournal };
         notes.begin(self.reader.header().id, table.name(), self.plan.mode_of(table.name()))?;
-        self.is_filling_elsewhere = bulk_load.is_elsewhere();
+        self.filling = if bulk_load.is_elsewhere() { Filling::ByCommits } else { Filling::UnderLock };
         bulk_load.select_partitions(self.partitions.get(table.name()).map_or(&[], Vec::as_slice)).await?;
         if clear {
             bulk_load.clear().await?;

@@ -3,11 +3,13 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use mnemon_http::api::{Alarm, Alarms, Group, Node, Nodes, Placement, Severity, tolerates_a_failure};
+use mnemon_http::api::{
+    Alarm, Alarms, ClusterReport, Group, Node, NodeReport, Nodes, Placement, Severity, tolerates_a_failure,
+};
 
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::print;
+use crate::output::{print, printable};
 
 /// The options of `check`.
 #[derive(Debug, Args)]
@@ -35,28 +37,58 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
         CheckCommand::Ready(target) => ready(target),
         CheckCommand::Alarms(target) => Ok(alarms(target)),
         CheckCommand::Quorum(target) => {
-            let found: Nodes = target.read("/api/v1/nodes")?;
-            let (is_safe, mut text) = quorum(&found.nodes);
-            let placement: Placement = target.read("/api/v1/placement")?;
-            let tight = placement.groups.iter().filter(|group| group.spare().unwrap_or(0) == 0);
-            let tight: String = tight.map(describe_group_at_risk).collect();
-            if !tight.is_empty() {
-                if is_safe {
-                    text = "the cluster can tolerate a node failure, but some tables cannot:\n".to_owned();
-                }
-                text += &tight;
-            } else if let Some(group) = placement.groups.iter().min_by_key(|group| group.spare()) {
-                let (spare, nodes) = (group.spare().unwrap_or(0), group.nodes.join(", "));
-                text += &format!(
-                    "the tables {} can tolerate the failure of {spare} of their nodes ({nodes})\n",
-                    group.tables.join(", ")
-                );
-            }
+            let (is_safe, text) = failure_tolerance(target)?;
             print(&text);
-            let is_safe = tolerates_a_failure(&found.nodes, &placement.groups);
-            Ok(if is_safe { ExitCode::SUCCESS } else { ExitCode::from(1) })
+            Ok(ExitCode::from(u8::from(!is_safe)))
         }
     }
+}
+
+/// Returns whether the cluster and its tables can tolerate the failure of any one node, with an explanation.
+fn failure_tolerance(target: &Target) -> Result<(bool, String), CliError> {
+    let (Nodes { nodes, .. }, Placement { groups }) =
+        (target.read("/api/v1/nodes")?, target.read("/api/v1/placement")?);
+    let (has_spare_voter, mut text) = quorum(&nodes);
+    if !tolerates_a_failure(&nodes, &groups) {
+        if has_spare_voter {
+            text = "the cluster can tolerate a node failure, but some tables cannot:\n".to_owned();
+        }
+        text.extend(
+            groups.iter().filter(|group| group.spare().unwrap_or(0) == 0).map(describe_group_at_risk),
+        );
+        return Ok((false, text));
+    }
+    let ClusterReport { nodes: mut unready } = target.read("/api/v1/cluster")?;
+    unready.retain(|node| !node.failures.is_empty());
+    let (nodes, groups) = without(&unready, nodes, groups);
+    if !tolerates_a_failure(&nodes, &groups) {
+        let describe = |node: &NodeReport| {
+            format!("{} is not ready: {}\n", node.name, printable(&node.failures.join("; ")))
+        };
+        return Ok((
+            false,
+            format!("no node may fail:\n{}", String::from_iter(unready.iter().map(describe))),
+        ));
+    }
+    let (_, mut text) = quorum(&nodes);
+    if let Some(group) = groups.iter().min_by_key(|group| group.spare()) {
+        let (tables, spare, nodes) =
+            (group.tables.join(", "), group.spare().unwrap_or(0), group.nodes.join(", "));
+        text +=
+            &format!("the tables {tables} can tolerate the failure of {spare} of their nodes ({nodes})\n");
+    }
+    Ok((true, text))
+}
+
+/// Treats the `unready` nodes as down. A node with a full disk, for example, cannot confirm writes.
+fn without(unready: &[NodeReport], mut nodes: Vec<Node>, mut groups: Vec<Group>) -> (Vec<Node>, Vec<Group>) {
+    let is_ready = |name: &String| unready.iter().all(|node| node.name != *name);
+    nodes.iter_mut().filter(|node| !is_ready(&node.name)).for_each(|node| node.state = "down".to_owned());
+    for group in &mut groups {
+        group.up.retain(is_ready);
+        group.catching_up.retain(is_ready);
+    }
+    (nodes, groups)
 }
 
 /// Returns whether the cluster can tolerate the failure of any one node, with an explanation.
@@ -122,7 +154,7 @@ fn alarms(target: &Target) -> ExitCode {
         Ok(found) => summarize_alarms(&found.alarms),
         Err(cause) => (3, cause.to_string()),
     };
-    print(&format!("{}: {}\n", STATES[usize::from(status)], crate::output::printable(&text)));
+    print(&format!("{}: {}\n", STATES[usize::from(status)], printable(&text)));
     ExitCode::from(status)
 }
 
@@ -164,7 +196,7 @@ fn ready(target: &Target) -> Result<ExitCode, CliError> {
             } else {
                 failures.join("; ")
             };
-            print(&format!("not ready: {}\n", crate::output::printable(&why)));
+            print(&format!("not ready: {}\n", printable(&why)));
             Ok(ExitCode::from(1))
         }
         status => {

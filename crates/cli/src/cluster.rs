@@ -69,6 +69,10 @@ pub(crate) struct ClusterFlags {
     )]
     replace_after: u64,
 
+    /// Highest format level that the cluster may use, so that an upgrade can still be rolled back.
+    #[arg(long, env = "MNEMON_MAX_FORMAT_LEVEL", value_name = "LEVEL", requires = "cluster")]
+    max_format_level: Option<u16>,
+
     /// Microseconds that replicated tables in RAM poll for the next message before they sleep.
     #[arg(
         long,
@@ -168,6 +172,9 @@ impl ClusterFlags {
         }
         if let Some(advertise) = &self.advertise {
             node = node.advertise(advertise);
+        }
+        if let Some(level) = self.max_format_level {
+            node = node.max_format_level(level);
         }
         if let Some(zone) = &self.zone {
             node = node.zone(zone);

@@ -10,6 +10,7 @@ mod leaving;
 mod left_out;
 mod logs;
 mod mnesia;
+mod pod_restart;
 mod recovery;
 mod redis;
 mod stateful_set;
@@ -54,6 +55,9 @@ enum CtlCommand {
         /// pod's preStop hook.
         #[arg(long)]
         if_scaled_down: bool,
+        /// If the pod will restart, waits until all other members are ready, so that two are never down at once.
+        #[arg(long, requires = "if_scaled_down")]
+        wait_for_members: bool,
         #[command(flatten)]
         options: Options,
     },
@@ -153,7 +157,12 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             let found: Placement = target.read("/api/v1/placement")?;
             show(*output, &found.groups, |groups| cluster::list_groups(groups));
         }
-        CtlCommand::Leave { if_scaled_down, options } => leaving::run(*if_scaled_down, options)?,
+        CtlCommand::Leave { if_scaled_down, wait_for_members, options } => {
+            if *wait_for_members {
+                pod_restart::wait_for_members(&options.target);
+            }
+            leaving::run(*if_scaled_down, options)?;
+        }
         CtlCommand::Forget { name, options: Options { output, target } } => {
             let path = format!("/api/v1/nodes/{}/forget", percent_encode(name));
             let gone: LetGo = target.decode_response(&target.post(&path, b"{}")?)?;

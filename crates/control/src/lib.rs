@@ -11,6 +11,7 @@
 //!
 //! This crate does not interpret a job's goal, and does not depend on a consensus library.
 
+mod format_level;
 mod job;
 mod job_log;
 mod jobs;
@@ -18,6 +19,7 @@ mod reconciler;
 mod runner;
 mod waiting;
 
+pub use format_level::FormatLevel;
 pub use job::{Attempt, AttemptId, Failure, Job, JobId, JobSpec, JobState, Outcome, Progress};
 pub use job_log::JobLog;
 pub use jobs::{JobChange, JobReply, Jobs, Verdict};

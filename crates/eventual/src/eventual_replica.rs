@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, Conflicts, Group, Holders, NewTable, Occupied, Op, OpResult,
-    Precondition, Replica, SchemaChange, Store, StoreError, TableId, TableOp, TableReplica,
+    Precondition, RecordShape, Replica, SchemaChange, Store, StoreError, TableId, TableOp, TableReplica,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -140,7 +140,7 @@ impl EventualReplica {
         }
     }
 
-    fn create(&self, new: &NewTable) -> Result<TableId, StoreError> {
+    fn create(&self, new: &NewTable, shape: Option<&RecordShape>) -> Result<TableId, StoreError> {
         let number = new.number.ok_or_else(|| StoreError::Exists(new.name.clone()))?;
         let id = TableId::of_group(EVENTUAL_GROUP, number);
         let create = SchemaChange::create(id, new.spec.clone());
@@ -153,7 +153,7 @@ impl EventualReplica {
         let copy = self.store.copy(id)?;
         self.tables.rcu(|tables| {
             let mut tables = Tables::clone(tables);
-            tables.insert(id, Arc::new(Table::new(copy.clone(), self.shard_count)));
+            tables.insert(id, Arc::new(Table::new(copy.clone(), shape.cloned(), self.shard_count)));
             tables
         });
         // Peers may already have rows of this table, so schedule anti-entropy.
@@ -331,7 +331,21 @@ impl Group for EventualReplica {
 
     /// Creates the table immediately and only locally. The main group triggers this on every node.
     fn reserve_table(&self, table: NewTable) -> CommitResult<Result<TableId, StoreError>> {
-        CommitResult::Ready(self.create(&table))
+        CommitResult::Ready(self.create(&table, None))
+    }
+
+    fn reserve_records(
+        &self,
+        table: NewTable,
+        shape: RecordShape,
+    ) -> CommitResult<Result<TableId, StoreError>> {
+        CommitResult::Ready(self.create(&table, Some(&shape)))
+    }
+
+    fn extend_records(&self, table: TableId, shape: RecordShape, begin: &dyn Fn()) {
+        if let Ok(table) = self.table(table) {
+            self.extend_table(&table, shape, begin);
+        }
     }
 
     fn vacated(&self, _: TableId, _: bool) -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>> {

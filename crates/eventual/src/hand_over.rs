@@ -7,6 +7,7 @@
 use crate::change::PartFilter;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
+use crate::merging::Merged;
 use crate::messages::{Answer, Message, append};
 use crate::repair::PageRequest;
 
@@ -89,7 +90,9 @@ impl EventualReplica {
             return Answer::Ahead { by_ms };
         }
         self.clock.see(now);
-        self.merge_items(items, None);
+        if self.merge_items(items, None) == Merged::Refused {
+            return Answer::Unknown;
+        }
         if !items.is_empty() {
             // The sender may fail to reach the other replicas, so they must fetch these rows from here.
             self.collect();

@@ -7,7 +7,7 @@ use crate::change::{Bytes, Change, PartFilter};
 use crate::eventual_replica::{EventualReplica, Tables, numbered};
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::KeyTimestamps;
-use crate::merging::Origin;
+use crate::merging::{Merged, Origin};
 use crate::messages::{MESSAGE_TARGET_BYTES, append};
 use crate::mode::{MAX_INLINE_BYTES, MAX_INLINE_WRITES, Mode, WouldBlock};
 use crate::table::{LocalWrite, Locked, Table};
@@ -108,7 +108,8 @@ fn append_write(table: &Table, write: &LocalWrite, mode: Mode, to: Vec<u8>) -> R
     if mode == Mode::Inline {
         return Err(WouldBlock);
     }
-    Ok(append_parts(&locked, PartFilter::At(timestamp, write.names.as_deref()), to))
+    let names = write.names.as_ref().map(|names| table.adapt_names(names));
+    Ok(append_parts(&locked, PartFilter::At(timestamp, names.as_deref()), to))
 }
 
 impl EventualReplica {
@@ -139,14 +140,14 @@ impl EventualReplica {
         Ok((items, count))
     }
 
-    /// Merges encoded changes. Returns `false` if some could not be applied completely.
-    pub(crate) fn merge_items(&self, items: &[u8], from: Option<Origin<'_>>) -> bool {
-        let mut is_complete = true;
-        let merged = self.visit_items(items, Mode::Blocking, |tables, item, now_ms| {
-            is_complete &= self.merge_item(tables, item, from, now_ms);
+    /// Merges encoded changes.
+    pub(crate) fn merge_items(&self, items: &[u8], from: Option<Origin<'_>>) -> Merged {
+        let mut merged = Merged::Completely;
+        let visited = self.visit_items(items, Mode::Blocking, |tables, item, now_ms| {
+            merged = merged.max(self.merge_item(tables, item, from, now_ms));
             true
         });
-        is_complete && merged == items.len()
+        if visited == items.len() { merged } else { merged.max(Merged::Partly) }
     }
 
     /// Merges encoded changes until one needs a blocking thread. Returns the number of bytes merged.
@@ -158,13 +159,14 @@ impl EventualReplica {
         })
     }
 
-    fn merge_item(&self, tables: &Tables, item: &Item<'_>, from: Option<Origin<'_>>, now_ms: u64) -> bool {
+    fn merge_item(&self, tables: &Tables, item: &Item<'_>, from: Option<Origin<'_>>, now_ms: u64) -> Merged {
         match item {
             Item::Change(change) | Item::SetChange(change) => {
                 // A table that does not exist here yet gets its rows by anti-entropy once it is created.
-                let Some(table) = numbered(tables, change.table) else { return false };
-                return self.merge_plain(table, change, from, now_ms, Mode::Blocking)
-                    || self.merge(table, change, from);
+                let Some(table) = numbered(tables, change.table) else { return Merged::Partly };
+                if !self.merge_plain(table, change, from, now_ms, Mode::Blocking) {
+                    return self.merge(table, change, from);
+                }
             }
             Item::Cleared { table, timestamp } => {
                 if let Some(table) = numbered(tables, *table) {
@@ -177,7 +179,7 @@ impl EventualReplica {
                 }
             }
         }
-        true
+        Merged::Completely
     }
 
     /// Passes each item and the current time to `visit`, until it returns `false` or an item is invalid.

@@ -15,6 +15,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
 
+mod attributes;
 mod change;
 mod conflicts;
 mod eventual_replica;

@@ -43,6 +43,16 @@ struct Merging<'c> {
     needs_expiry: bool,
 }
 
+/// The result of merging changes, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Merged {
+    Completely,
+    /// Anti-entropy must fetch the rest, for example because the TTL of a row that has expired here was extended.
+    Partly,
+    /// A record has attributes that this replica does not know yet, so the sender must repeat its message.
+    Refused,
+}
+
 /// The node that sent a change.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin<'n> {
@@ -54,12 +64,12 @@ pub(crate) struct Origin<'n> {
 }
 
 impl EventualReplica {
-    /// Merges another node's change to a key. Returns `false` if it extends the TTL of a row that has expired
-    /// here, so that the rest of the row must be fetched.
-    pub(crate) fn merge(&self, table: &Table, change: &Change<'_>, from: Option<Origin<'_>>) -> bool {
+    /// Merges another node's change to a key.
+    pub(crate) fn merge(&self, table: &Table, change: &Change<'_>, from: Option<Origin<'_>>) -> Merged {
         let now_ms = self.store.now_ms();
         let hash = table.hash(&change.key);
         let mut shard = table.lock_key(hash);
+        let Some(change) = &table.adapt(change) else { return Merged::Refused };
         let mut locked = Locked::with_hash(table, &change.key, hash, &mut shard);
         let row = locked.row();
         let mut parts = locked.take(row.as_ref());
@@ -94,7 +104,7 @@ impl EventualReplica {
             self.flag_pending_writes(table);
             locked.queue_for_replication(end, None);
         }
-        is_complete
+        if is_complete { Merged::Completely } else { Merged::Partly }
     }
 
     /// Merges another node's deletion of everything in the key up to `timestamp`.

@@ -9,7 +9,7 @@ use tokio::sync::futures::Notified;
 
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::merging::Origin;
+use crate::merging::{Merged, Origin};
 use crate::mode::{MAX_INLINE_BYTES, Mode, WouldBlock};
 use crate::peers::{MergePermit, View};
 use crate::repair::{Digests, Page, PageRequest};
@@ -302,8 +302,12 @@ impl EventualReplica {
     /// Merges a batch's remaining items, and records the batch as received.
     fn finish_batch(&self, batch: &IncomingBatch, items: &[u8]) -> Answer {
         let (from, header) = (batch.from, &batch.header);
-        if !items.is_empty() && !self.merge_items(items, Some(batch.origin())) {
-            self.peers.record_extended_ttl(from);
+        if !items.is_empty() {
+            match self.merge_items(items, Some(batch.origin())) {
+                Merged::Completely => {}
+                Merged::Partly => self.peers.record_extended_ttl(from),
+                Merged::Refused => return Answer::Unknown,
+            }
         }
         let heard = self.peers.receive_batch(from, (header.from, header.until), header.knows, header.waits);
         Answer::Heard { start: self.peers.start, heard, waits: self.waits() }

@@ -14,6 +14,7 @@ use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::items::{Item, append_key};
 use crate::key_timestamps::{CounterLocation, KeyHash, Parts};
+use crate::merging::Merged;
 use crate::messages::{Answer, MESSAGE_TARGET_BYTES, Message, append};
 use crate::table::{Locked, Table};
 
@@ -338,7 +339,9 @@ impl Repair {
                 }
                 // Order later local writes after the rows in this page.
                 own.clock.see(now);
-                own.merge_items(&items, None);
+                if own.merge_items(&items, None) == Merged::Refused {
+                    return false;
+                }
                 if next.is_some() {
                     asked.from = next;
                     Step::Get { theirs, asked }

@@ -1,5 +1,6 @@
 //! Replicas must converge under random writes, with delayed, duplicated and lost messages.
 
+mod attributes;
 mod clearing;
 mod counters;
 mod inline;

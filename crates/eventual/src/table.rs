@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
-use mnemon_store::{Row, TableReplica};
+use arc_swap::ArcSwap;
+use mnemon_store::{RecordShape, Row, TableReplica};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::change::value_of;
@@ -49,7 +50,7 @@ pub(crate) struct Tombstone {
     /// Nothing may be purged until all nodes have every write up to this time.
     timestamp: HybridTimestamp,
     /// The deleted elements.
-    names: BTreeSet<Box<[u8]>>,
+    pub(crate) names: BTreeSet<Box<[u8]>>,
 }
 
 #[derive(Default)]
@@ -63,6 +64,8 @@ pub(crate) struct Shard {
 /// An eventual table's rows and replication metadata.
 pub(crate) struct Table {
     pub(crate) copy: Arc<TableReplica>,
+    /// The shape of the records, or `None` for a database. It changes only while all shards are locked.
+    pub(crate) shape: Option<ArcSwap<RecordShape>>,
     shards: Box<[Mutex<Shard>]>,
     seed: u64,
     /// The timestamp of the last clear.
@@ -83,12 +86,13 @@ pub(crate) struct Locked<'t> {
 }
 
 impl Table {
-    pub(crate) fn new(copy: Arc<TableReplica>, shard_count: usize) -> Self {
+    pub(crate) fn new(copy: Arc<TableReplica>, shape: Option<RecordShape>, shard_count: usize) -> Self {
         let seed = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
         let shards = (0..shard_count).map(|_| Mutex::default()).collect();
         let (cleared, has_pending_writes) = (AtomicU64::new(0), AtomicBool::new(false));
         Self {
             copy,
+            shape: shape.map(ArcSwap::from_pointee),
             shards,
             seed,
             cleared,

@@ -170,6 +170,7 @@ impl EventualReplica {
         op: &Op<'_>,
         earlier: Option<usize>,
     ) -> Result<Before, StoreError> {
+        locked.table.check_shape(op)?;
         if replaces(op) && locked.table.copy.spec().kind != Kind::Bag {
             return Ok(Before { length: payload_bytes(op), ..Before::ANYTHING });
         }

@@ -245,6 +245,9 @@ pub struct Failure {
 pub struct Nodes {
     /// The members of the cluster, oldest first. Empty if the node is not in a cluster.
     pub nodes: Vec<Node>,
+    /// The format level of the cluster. Older versions do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format_level: Option<u16>,
 }
 
 /// A member of the cluster, as seen by the queried node.

@@ -11,17 +11,17 @@ use crate::{api, peers};
 
 /// `GET /api/v1/nodes`
 pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
-    json(StatusCode::OK, &api::Nodes { nodes: shared.node.nodes() })
+    json(
+        StatusCode::OK,
+        &api::Nodes { nodes: shared.node.nodes(), format_level: shared.node.catalog().format_level() },
+    )
 }
 
 /// `GET /api/v1/cluster`
 pub(crate) async fn report(State(shared): State<Shared>) -> Response {
     let answers = peers::ask_reachable(&shared.node, "status?").await.into_iter();
-    let nodes = answers.map(|(name, api::Status { version, unreachable, changes, .. })| api::NodeReport {
-        name,
-        version,
-        unreachable,
-        changes,
+    let nodes = answers.map(|(name, api::Status { version, unreachable, failures, changes, .. })| {
+        api::NodeReport { name, version, unreachable, failures, changes }
     });
     json(StatusCode::OK, &api::ClusterReport { nodes: nodes.collect() })
 }

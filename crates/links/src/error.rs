@@ -115,8 +115,8 @@ pub enum ClusterError {
     },
     /// The nodes have no protocol version in common.
     #[error(
-        "the node at {address} supports cluster protocol versions {} to {}, but this node supports {} \
-         to {}; upgrade the older node", theirs.0, theirs.1, ours.0, ours.1
+        "the node at {address} accepts format levels {} to {}, but this node accepts {} \
+         to {}; upgrade the older node, or raise its max_format_level", theirs.0, theirs.1, ours.0, ours.1
     )]
     OtherVersion {
         /// The other node's address.

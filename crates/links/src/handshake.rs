@@ -13,8 +13,7 @@ use crate::address::replace_unspecified_ip;
 use crate::error::ClusterError;
 use crate::former_peers::FormerPeer;
 use crate::hello::{
-    Admission, Claim, Greeting, Introduction, MAX_MESSAGE_BYTES, Purpose, RUN_BYTES, VERSIONS,
-    check_same_cluster,
+    Admission, Claim, Greeting, Introduction, MAX_MESSAGE_BYTES, Purpose, RUN_BYTES, check_same_cluster,
 };
 use crate::identity::{NodeId, Peer};
 use crate::local::Local;
@@ -126,7 +125,12 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
 fn greet(local: &Local) -> Greeting {
     let mut nonce: [u8; 32] = random();
     nonce[..RUN_BYTES].copy_from_slice(&local.run);
-    Greeting { versions: VERSIONS, node: local.node(), has_secret: local.secret.is_some(), nonce }
+    Greeting {
+        versions: *local.versions.lock(),
+        node: local.node(),
+        has_secret: local.secret.is_some(),
+        nonce,
+    }
 }
 
 fn introduce(local: &Local, side: Side, binding: &Binding<'_>) -> Introduction {

@@ -15,9 +15,6 @@ use crate::error::ClusterError;
 use crate::identity::NodeId;
 use crate::secret::Proof;
 
-/// The oldest and newest protocol versions that this node supports.
-pub(crate) const VERSIONS: (u16, u16) = (5, 5);
-
 /// The maximum length of a handshake message.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 1024;
 
@@ -173,7 +170,7 @@ mod tests {
             assert_eq!(agreed.clone().ok(), version, "{theirs:?}");
             assert_eq!(other.agree(&greeting(1), "there:1").ok(), version, "{theirs:?}");
             if let Err(error) = agreed {
-                let named = format!("versions {} to {}", theirs.0, theirs.1);
+                let named = format!("levels {} to {}", theirs.0, theirs.1);
                 assert!(
                     error.to_string().contains(&named) && error.to_string().contains("2 to 4"),
                     "{error}"

@@ -84,6 +84,7 @@ impl Links {
             node: Mutex::new(node),
             name,
             secret,
+            versions: Mutex::default(),
             tls: Tls::new()?,
             run: handshake::random(),
             shared_state: SharedState::default(),
@@ -136,6 +137,12 @@ impl Links {
     /// within a second. Nodes without a cluster can still connect, so that they can join.
     pub fn join_cluster(&self, cluster: u128) {
         self.0.local.shared_state.join(NodeId(cluster));
+    }
+
+    /// Sets the range of format levels that this node accepts, which is initially only 0. A handshake fails unless the
+    /// ranges of both nodes overlap.
+    pub fn set_levels(&self, lowest: u16, highest: u16) {
+        *self.0.local.versions.lock() = (lowest, highest);
     }
 
     /// Gives this node another ID and closes its inbound connections, so that the node with the old ID counts as

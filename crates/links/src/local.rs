@@ -26,6 +26,8 @@ pub(crate) struct Local {
     pub(crate) node: Mutex<NodeId>,
     pub(crate) name: String,
     pub(crate) secret: Option<Secret>,
+    /// The lowest and highest format level that this node accepts.
+    pub(crate) versions: Mutex<(u16, u16)>,
     pub(crate) tls: Tls,
     /// Random bytes that identify this run of the node.
     pub(crate) run: [u8; RUN_BYTES],

@@ -158,7 +158,7 @@ impl Node {
     ///
     /// # Errors
     /// When awaited: [`Error::BadSchema`] describing the mismatch, in which case the table is unchanged, and
-    /// the errors of [`create_table`](Self::create_table). [`Error::NoCopy`] if this node has no replica and
+    /// the errors of [`create_table`](Self::create_table). [`Error::Unsupported`] if the table is eventual and
     /// the default of a new field is not constant, such as a random ID.
     ///
     /// ```

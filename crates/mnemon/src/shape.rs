@@ -7,6 +7,7 @@ mod fields;
 mod sample;
 
 pub(crate) use fields::{at as field_at, named as field_named, places as field_indexes};
+pub(crate) use sample::sample_with_fields;
 
 use std::fmt;
 

@@ -13,6 +13,7 @@ mod copies;
 mod departures;
 mod discovering;
 mod eventual;
+mod format_level;
 mod forwarding;
 mod founding;
 mod group_links;
@@ -195,6 +196,7 @@ impl Cluster {
             catalog.groups_are_here();
             return Ok(None);
         };
+        let highest_level = format_level::highest_level(settings.max_format_level)?;
         catalog.hold_empty_databases();
         let directory = open_directory(path.clone()).await?;
         let node = NodeId(directory.node());
@@ -203,7 +205,8 @@ impl Cluster {
         let links = Links::bind(LinksConfig { listen, node, name: name.to_owned(), secret }).await?;
         let address = links.local_addr();
         let advertised = settings.advertise.clone().unwrap_or_else(|| address.to_string());
-        let peers = Arc::new(Peers::new(links.clone(), node, beacon.clone()));
+        let peers =
+            Arc::new(Peers::new(links.clone(), node, beacon.clone()).with_highest_level(highest_level));
         catalog.expect_groups();
         catalog.set_default_placement(settings.copies.clone());
         let (state_sender, state) = watch::channel(State::Entering("the node is still starting".to_owned()));

@@ -74,6 +74,8 @@ pub(crate) struct ClusterSettings {
     pub(crate) quorum_wait: Option<Duration>,
     /// How long a node may be absent before its partitions are reassigned. `None` uses the default.
     pub(crate) replace_after: Option<Duration>,
+    /// The highest format level that this node announces. `None` is the newest one.
+    pub(crate) max_format_level: Option<u16>,
     /// How long busy RAM groups poll for the next message. `None` uses the default.
     pub(crate) busy_poll: Option<Duration>,
     /// The command that starts this node, shown to operators while it is down.

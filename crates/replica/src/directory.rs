@@ -64,6 +64,7 @@ impl SnapshotMeta {
         bytes.extend(encode(&self.machine.recent_writes)?);
         bytes.extend(encode(&self.machine.guards.origins)?);
         bytes.extend(encode(&self.machine.jobs)?);
+        bytes.extend(encode(&self.machine.level)?);
         Ok(bytes)
     }
 
@@ -93,6 +94,7 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     machine.recent_writes = take_or_default(&mut rest)?;
     machine.guards.origins = take_or_default(&mut rest)?;
     machine.jobs = take_or_default(&mut rest)?;
+    machine.level = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
         placed.in_ram = in_ram.contains(group);
         placed.registry = registries.remove(group).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The contents of a log entry: a batch of proposals and the leader's time.
 
-use mnemon_control::{AttemptId, JobChange};
+use mnemon_control::{AttemptId, FormatLevel, JobChange};
 use mnemon_disc::log::Purpose;
 use mnemon_store::{
     Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId, TableOp,
@@ -92,6 +92,11 @@ pub(crate) enum Body<'a> {
     Job(JobChange),
     /// A step of a job, which is rejected if the attempt has ended.
     JobStep(AttemptId, JobStep),
+    /// Raises the format level, unless a member has joined after `last_member`.
+    RaiseLevel {
+        level: FormatLevel,
+        last_member: u64,
+    },
 }
 
 /// A step of a job in the main group. Only append variants.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mnemon_control::FormatLevel;
 use mnemon_store::StoreError;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use serde::{Deserialize, Serialize};
@@ -121,6 +122,8 @@ pub struct Status {
     pub zones: BTreeMap<u64, String>,
     /// Whether this replica is [fenced](crate::RaftReplica::fence).
     pub is_fenced: bool,
+    /// Main group only: the format level of the cluster.
+    pub level: FormatLevel,
 }
 
 impl Status {

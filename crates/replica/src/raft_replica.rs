@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_disc::log::Purpose;
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
@@ -156,6 +157,14 @@ impl RaftReplica {
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
     pub fn set_zone(&self, zone: String) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
         self.propose_and_wait(&Body::Zone(zone))
+    }
+
+    /// Raises the cluster's format level. All members up to `last_member` must support it.
+    ///
+    /// # Errors
+    /// `NoQuorum`, also if another member has joined; `OutcomeUnknown`, `Closed`.
+    pub async fn raise_level(&self, level: FormatLevel, last_member: u64) -> Result<(), StoreError> {
+        self.propose_and_wait(&Body::RaiseLevel { level, last_member }).await
     }
 
     /// Waits until a quorum has recorded the membership that this replica sees. Removed members may then

@@ -7,7 +7,7 @@ mod recent_writes;
 
 use std::collections::BTreeMap;
 
-use mnemon_control::Jobs;
+use mnemon_control::{FormatLevel, Jobs};
 use mnemon_store::group::{FIRST_AUTO_TABLE_NUMBER, Occupied};
 use mnemon_store::{Applied, NewTable, SchemaChange, SchemaWatcher, Store, StoreError, TableId};
 use parking_lot::Mutex;
@@ -65,9 +65,12 @@ pub(crate) struct StateMachine {
     /// When keys were last written. Snapshots store this after the guards.
     #[serde(skip)]
     pub(crate) recent_writes: RecentWrites,
-    /// Main group only: the jobs. Snapshots store them last.
+    /// Main group only: the jobs. Snapshots store them after the origins of tables.
     #[serde(skip)]
     pub(crate) jobs: Jobs,
+    /// Main group only: the format level. Snapshots store it last.
+    #[serde(skip)]
+    pub(crate) level: FormatLevel,
 }
 
 /// A table that is reserved but not yet open.
@@ -145,7 +148,7 @@ impl StateMachine {
     }
 
     /// Applies an entry and appends the numbers and results of local proposals to `results`. Returns whether a
-    /// member's address or zone changed.
+    /// member's address or zone, or the format level, changed.
     ///
     /// # Errors
     /// A store error, which is fatal for this replica.
@@ -156,7 +159,7 @@ impl StateMachine {
         mut entry: DecodedEntry<'_>,
         results: &mut Vec<(u64, Answer)>,
     ) -> Result<bool, StoreError> {
-        let (mut has_moved, own) = (false, to.own.lock().proposer());
+        let (mut changes_status, own) = (false, to.own.lock().proposer());
         self.time_ms = entry.time_ms;
         for proposals in entry.proposals.chunks_mut(PREFETCHED) {
             prefetch(to.store, proposals);
@@ -188,7 +191,8 @@ impl StateMachine {
                     }
                     DecodedBody::Other(body) => {
                         let body = std::mem::replace(body, Body::Nothing);
-                        has_moved |= matches!(body, Body::Address { .. } | Body::Zone(_));
+                        changes_status |=
+                            matches!(body, Body::Address { .. } | Body::Zone(_) | Body::RaiseLevel { .. });
                         let answer = self.apply_proposal(to, index, (&*proposal, body), is_own)?;
                         if is_own {
                             results.push((proposal.number, answer));
@@ -202,7 +206,7 @@ impl StateMachine {
                 }
             }
         }
-        Ok(has_moved)
+        Ok(changes_status)
     }
 
     fn was_removed(&self, member: u64) -> bool {
@@ -266,6 +270,13 @@ impl StateMachine {
             Body::Zone(zone) => {
                 self.zones.insert(proposal.proposer.member, zone);
                 Answer::Schema(Ok(()))
+            }
+            Body::RaiseLevel { level, last_member } if last_member == self.last_member => {
+                self.level = self.level.max(level);
+                Answer::Schema(Ok(()))
+            }
+            Body::RaiseLevel { .. } => {
+                Answer::Failed(StoreError::NoQuorum("a node has just joined; retry".to_owned()))
             }
             Body::Nothing => Answer::Schema(Ok(())),
             Body::Group(change) => Answer::Group(self.groups.change(change, &self.members)),

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_http::api::Nodes;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -40,6 +41,8 @@ pub(crate) struct Cluster {
     pub(crate) leader: Cell<usize>,
     /// The machine that received the most recent operation.
     pub(crate) coordinator: Cell<usize>,
+    /// The highest format level of the version that is installed on the machines. Nodes get it when they start.
+    pub(crate) installed_level: Cell<FormatLevel>,
     /// The number of ticks in which some node has synced a file.
     pub(crate) steps: Cell<u64>,
     syncs: Cell<u64>,
@@ -113,7 +116,10 @@ impl Cluster {
         let founders: Vec<usize> = (0..scenario.nodes).collect();
         let tables = scenario.tables.iter().map(|spec| Table::new(spec, &founders)).collect();
         let (history, calm, leader, coordinator, steps, syncs, burst_until_ms, burst) = Default::default();
+        let level =
+            if scenario.settings.start_on_old_version { FormatLevel::OLDEST } else { FormatLevel::NEWEST };
         Self {
+            installed_level: Cell::new(level),
             scenario,
             network,
             nodes,
@@ -207,7 +213,15 @@ impl Cluster {
         let create = self.tables.iter().filter(|_| creates).filter_map(Table::created_at_start).collect();
         let (address, settings) = (self.network.cluster_address(index), self.scenario.settings);
         node.started_ms.set(timeline::now().ms);
-        node.machine.start(Launch { name, address, join, expect, settings, create });
+        node.machine.start(Launch {
+            name,
+            address,
+            join,
+            expect,
+            settings,
+            create,
+            level: self.installed_level.get(),
+        });
     }
 
     /// Keeps a node from being restarted.

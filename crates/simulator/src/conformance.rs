@@ -42,6 +42,7 @@ impl Scenario {
             replace_after_s: 600,
             start_together: false,
             create_at_start: false,
+            start_on_old_version: false,
             think_ms: 1,
             burst_ms: 0,
             initial_rows: 0,

@@ -18,6 +18,7 @@ pub(crate) mod readiness;
 mod serializability;
 pub(crate) mod settings;
 pub(crate) mod termination;
+pub(crate) mod upgrades;
 
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,8 @@ pub enum Invariant {
     Alarms,
     /// No job, lock or replica is left behind.
     Leftovers,
+    /// The cluster ends at the highest format level that all its nodes support.
+    Upgrades,
     /// No task panics, no node exits with an error, and no node stops making progress.
     NoCrashes,
     /// Each script of the conformance suite gives its expected result.

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_node::{Durability, Node, NodeError};
 use mnemon_table::schema::{Consistency, Placement, parse_attributes};
 use mnemon_table::{Catalog, TableError};
@@ -25,6 +26,8 @@ pub(crate) struct Launch {
     /// The number of nodes that found the cluster together.
     pub(crate) expect: Option<usize>,
     pub(crate) settings: Settings,
+    /// The highest format level that the node supports.
+    pub(crate) level: FormatLevel,
     /// Tables on all nodes that the program creates as soon as its node has started.
     pub(crate) create: Vec<TableSpec>,
 }
@@ -74,7 +77,7 @@ pub(crate) async fn main(
 }
 
 async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
-    let Launch { name, address, join, expect, settings, .. } = launch;
+    let Launch { name, address, join, expect, settings, level, .. } = launch;
     let builder = Node::builder()
         .advertise(format!("{name}:{}", address.port()))
         .name(name)
@@ -85,6 +88,7 @@ async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
         .cluster(address)
         .secret("the secret of a simulated cluster")
         .join(join)
+        .max_format_level(level.0)
         .default_durability(Durability::Commit)
         .checkpoint_bytes(settings.checkpoint_bytes)
         .replace_after(Duration::from_secs(settings.replace_after_s))

@@ -7,6 +7,7 @@ pub(crate) mod membership;
 mod restarts;
 mod settings;
 pub(crate) mod tables;
+mod transforms;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -82,7 +83,7 @@ pub enum NodeOperation {
     Replace(usize),
     /// Destroys all machines but one or two, recovers the cluster there, and lets new nodes join.
     Recover,
-    /// Restarts every node, and waits until it is ready before it stops the next.
+    /// Restarts every node with the newest version, and waits until it is ready before it stops the next.
     RollingRestart,
     /// Kills a node as soon as `mnemon check quorum` allows it.
     StopIfAllowed(usize),
@@ -208,7 +209,7 @@ impl TableOperation {
         let (has_records, is_strong) = (!name.starts_with("db"), !placement.is_eventual);
         let is_whole = is_strong && placement.partitions.is_none();
         match self {
-            Self::Recreate(_) | Self::ChangeSetting(_) => has_records,
+            Self::Recreate(_) | Self::ChangeSetting(_) | Self::Transform => has_records,
             Self::Place(_) | Self::Partition { .. } => is_strong,
             Self::AddCopy(_) | Self::DropCopy(_) => is_whole && !matches!(placement.copies, Copies::Local(_)),
             Self::MoveCopy(..) => is_whole && matches!(placement.copies, Copies::Count(_) | Copies::Named(_)),
@@ -218,7 +219,6 @@ impl TableOperation {
             Self::ChangeStorage(_) => {
                 is_strong && (has_records || !matches!(placement.copies, Copies::Local(_)))
             }
-            Self::Transform => is_strong && has_records,
             Self::Clear | Self::Restore { .. } => true,
         }
     }

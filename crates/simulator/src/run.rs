@@ -130,6 +130,7 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
     invariants::check_history(cluster);
     received.borrow().iter().for_each(|received| events::check(cluster, received));
     leftovers::check(cluster).await;
+    invariants::upgrades::check(cluster).await;
 }
 
 async fn create_tables(cluster: &Rc<Cluster>) {

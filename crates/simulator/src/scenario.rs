@@ -56,6 +56,9 @@ pub struct Settings {
     pub start_together: bool,
     /// Whether every node creates tables while it starts, as an embedding program does.
     pub create_at_start: bool,
+    /// Whether the nodes support only the oldest format level, until a rolling restart upgrades them.
+    #[serde(default)]
+    pub start_on_old_version: bool,
     /// The mean pause between the calls of one client.
     pub think_ms: u64,
     /// How long the clients hardly pause after something has happened. Most races need a call in flight.

@@ -101,19 +101,26 @@ impl StoreImage {
     /// # Errors
     /// `Encoding`, including for an unknown format.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
+        Self::decode_prefix(bytes).map(|(image, _)| image)
+    }
+
+    /// Like `decode`, but also returns the bytes that follow the image.
+    pub(crate) fn decode_prefix(bytes: &[u8]) -> Result<(Self, &[u8]), StoreError> {
         let broken =
             |cause: String| StoreError::Encoding(format!("the saved list of tables is invalid: {cause}"));
         match bytes.split_first() {
-            Some((&FORMAT, image)) => postcard::from_bytes(image).map_err(|cause| broken(cause.to_string())),
+            Some((&FORMAT, image)) => {
+                postcard::take_from_bytes(image).map_err(|cause| broken(cause.to_string()))
+            }
             Some((&FORMAT_WITH_ROWS, image)) => {
-                let image: ImageWithRows<TableImage> =
-                    postcard::from_bytes(image).map_err(|cause| broken(cause.to_string()))?;
+                let (image, rest): (ImageWithRows<TableImage>, _) =
+                    postcard::take_from_bytes(image).map_err(|cause| broken(cause.to_string()))?;
                 let of = |(rows, table): (Option<u64>, TableImage)| {
                     let spec = TableOptions { disc_only: rows.is_some(), ..table.spec };
                     TableImage { rows, spec, ..table }
                 };
                 let tables = image.tables.into_iter().map(of).collect();
-                Ok(Self { clock: image.clock, time_ms: image.time_ms, tables })
+                Ok((Self { clock: image.clock, time_ms: image.time_ms, tables }, rest))
             }
             Some((format, _)) => Err(broken(format!(
                 "it has format {format}, but this version supports up to {FORMAT_WITH_ROWS}"

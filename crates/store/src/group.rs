@@ -13,6 +13,7 @@ use crate::copy::TableOptions;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::guarded_change::Fence;
+use crate::record_shape::RecordShape;
 use crate::replica::{CommitResult, Replica};
 use crate::store::Store;
 
@@ -165,6 +166,19 @@ pub trait Group: Replica {
     fn conflicts(&self, _table: TableId) -> Option<Conflicts> {
         None
     }
+
+    /// Like `reserve_table`, for an eventual table of records.
+    fn reserve_records(
+        &self,
+        table: NewTable,
+        _shape: RecordShape,
+    ) -> CommitResult<Result<TableId, StoreError>> {
+        self.reserve_table(table)
+    }
+
+    /// Gives the records of an eventual table more attributes, on this replica only. Blocks the table's writers for
+    /// O(n) time, and calls `begin` after the last write in the old shape. Does nothing if the shape is not new.
+    fn extend_records(&self, _table: TableId, _shape: RecordShape, _begin: &dyn Fn()) {}
 
     /// The index of the last log entry that this replica has applied.
     fn position(&self) -> u64 {

@@ -14,6 +14,7 @@ use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
 use crate::checkpoint::{StoreImage, TableImage, failed};
 use crate::commit::{Applied, Commit, TableOp};
 use crate::copy::TableReplica;
+use crate::encoding;
 use crate::error::StoreError;
 use crate::event::{Batch, Change, TableId};
 use crate::recovery::{Loading, TableLoad};
@@ -78,7 +79,10 @@ impl Store {
         copies.sort_unstable_by_key(|copy| copy.id());
         let tables = copies.iter().map(|copy| TableImage::of(copy)).collect();
         let image = StoreImage { clock: self.clock(), time_ms: self.now_ms(), tables };
-        Ok(GroupSnapshot { snapshot: self.snapshot(SNAPSHOT_TTL_MS), copies, tables: image.encode()? })
+        // Commits check these clocks, so all replicas need the same ones. Older versions ignore trailing bytes.
+        let swap_clocks: Vec<u64> = copies.iter().map(|copy| copy.swapped()).collect();
+        let tables = encoding::append(&swap_clocks, image.encode()?)?;
+        Ok(GroupSnapshot { snapshot: self.snapshot(SNAPSHOT_TTL_MS), copies, tables })
     }
 
     /// Writes the tables that have changed since `known` was written, and returns the checkpoints of all
@@ -139,7 +143,11 @@ impl Store {
         checkpoints: &[CheckpointRef],
         directory: &DataDirectory,
     ) -> Result<Loading, StoreError> {
-        let image = StoreImage::decode(tables)?;
+        let (image, rest) = StoreImage::decode_prefix(tables)?;
+        let swap_clocks: Vec<u64> = match rest {
+            [] => Vec::new(),
+            rest => postcard::from_bytes(rest).map_err(|cause| StoreError::Encoding(cause.to_string()))?,
+        };
         self.expire_snapshots();
         for copy in self.copies() {
             if !image.tables.iter().any(|table| table.table == copy.id()) {
@@ -147,7 +155,7 @@ impl Store {
             }
         }
         let mut loads = Vec::new();
-        for table in image.tables {
+        for (position, table) in image.tables.into_iter().enumerate() {
             let id = table.table;
             let copy = match self.copy(id) {
                 Ok(copy) => copy,
@@ -157,6 +165,7 @@ impl Store {
             copy.definition.store(table.definition.into());
             copy.schema_version.store(table.schema_version, Ordering::SeqCst);
             copy.last_logged.store(checkpoint.map_or(0, |of| of.clock), Ordering::SeqCst);
+            copy.swaps.reset(swap_clocks.get(position).copied().unwrap_or(0));
             let load = TableLoad::of_image(copy.clone(), checkpoint, table.indexes);
             load.begin();
             copy.set_indexes(Vec::new());

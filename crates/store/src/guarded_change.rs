@@ -83,6 +83,16 @@ pub enum GuardedChange {
         /// The ID of the fence.
         fence: u64,
     },
+    /// Like `Replace`, but the fenced table keeps its ID and definition, and takes over the rows of the reserved one.
+    /// For databases, whose IDs are fixed.
+    ReplaceRows {
+        /// The reserved table, which is dropped.
+        table: TableId,
+        /// The fenced table.
+        replaces: TableId,
+        /// The ID of the fence.
+        fence: u64,
+    },
 }
 
 impl GuardedChange {
@@ -93,6 +103,7 @@ impl GuardedChange {
             Self::Fence { table, .. }
             | Self::Unfence { table, .. }
             | Self::Replace { table, .. }
+            | Self::ReplaceRows { table, .. }
             | Self::Redefine { table, .. }
             | Self::DropFenced { table, .. }
             | Self::Open(table)

@@ -14,6 +14,17 @@ pub enum TableError {
     /// No table has this name.
     #[error("there is no table {0:?}; create it or list the tables that exist")]
     NoTable(String),
+    /// The operation needs a format level that the cluster has not reached, because an upgrade is unfinished.
+    #[error(
+        "the operation needs format level {level}, which these nodes have not announced: {}; upgrade or start them, \
+         or raise their max_format_level", nodes.join(", ")
+    )]
+    NeedsUpgrade {
+        /// The required level.
+        level: u16,
+        /// The nodes that run an older version, have a lower limit or are unreachable.
+        nodes: Vec<String>,
+    },
     /// A table with this name already exists.
     #[error("table {0:?} already exists; {how}", how = table_exists_advice(.0))]
     TableExists(String),
@@ -236,6 +247,13 @@ impl TableError {
     #[must_use]
     pub fn eventual(table: &str) -> Self {
         Self::Unsupported { table: table.to_owned(), cause: NEEDS_CONSENSUS }
+    }
+
+    /// The error for a transformation that an eventual table does not support.
+    pub(crate) fn fixed_attributes(table: &str) -> Self {
+        let cause = "an eventually consistent table can only get new attributes at the end, each with a constant \
+                     default; for other changes, export it and import it into a new table";
+        Self::Unsupported { table: table.to_owned(), cause }
     }
 
     /// Returns whether retrying the same request may succeed.

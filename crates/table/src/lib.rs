@@ -40,8 +40,8 @@ pub use catalog::TableChange;
 pub use catalog::{
     BulkLoad, Catalog, CatalogSnapshot, CopyChange, DATABASES, DefaultStorage, EventualPartition, GroupPlace,
     LayoutChange, PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica, Partitioned, Placer, Placing,
-    RowReplacement, SLOTS, StorageController, TableSnapshot, check_whole, database_number, partition_number,
-    slot, table_of_partition,
+    RestoreInto, RowReplacement, SLOTS, StorageController, TableSnapshot, check_whole, database_number,
+    partition_number, slot, table_of_partition,
 };
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};

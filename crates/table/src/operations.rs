@@ -267,8 +267,9 @@ impl TableVersion {
             self.store().set_subscribed(next.copy(), true);
             // A node applies the logs of different groups independently. At the switch, the old replica may
             // therefore lack its last commits, and the new one may already have applied later ones.
-            let is_ordered = std::ptr::eq(self.store(), next.store())
-                || !self.id().is_shared() && next.schema().belongs_to_main_group();
+            // Within a group, a table is replaced by a transformation or a restore, which send no events.
+            let is_ordered = !self.id().is_shared()
+                && (std::ptr::eq(self.store(), next.store()) || next.schema().belongs_to_main_group());
             // A move drops expired rows without sending events for them, which different row counts reveal.
             self.feed.hand_over(self.id(), next.id(), is_ordered && self.size() == next.size());
         }

@@ -150,7 +150,7 @@ impl TableVersion {
     }
 
     /// Adopts the current schema of a remote table.
-    fn renew_schema(&self, schema: Schema, since: u64) {
+    pub(crate) fn renew_schema(&self, schema: Schema, since: u64) {
         let Some(remote) = &self.remote else { return };
         let _renewing = remote.renewing.lock();
         if self.schema().version() != schema.version() {

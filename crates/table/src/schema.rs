@@ -7,6 +7,7 @@ mod attribute;
 mod builder;
 mod check;
 mod choice;
+mod defaults;
 mod definition;
 mod record_type;
 mod settings;

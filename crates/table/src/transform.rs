@@ -18,7 +18,7 @@ use mnemon_store::{
 };
 use mnemon_term::{Record, RecordRef};
 
-use crate::catalog::{Catalog, RowMapping};
+use crate::catalog::{Catalog, RowMapping, database_number};
 use crate::error::TableError;
 use crate::schema::Schema;
 use crate::schema::Storage;
@@ -67,7 +67,7 @@ impl Catalog {
     /// The table is unchanged after these errors: `BadSchema` if the name, kind or limits differ; `BadRecord`
     /// if `change` returns an invalid record or alters a key; any error from `change`; `Aborted` if it
     /// panics; `Cancelled`. Also `NoTable`, `Unsupported` for `db0`…`db15`, and `Transforming` if another
-    /// schema change takes effect first. `NoCopy` on a node without a replica: see [`Catalog::reshape_table`].
+    /// schema change takes effect first.
     pub async fn transform_table<F>(
         self: &Arc<Self>,
         name: &str,
@@ -77,7 +77,7 @@ impl Catalog {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
-        let table = if self.partitioned_table(name).is_some() {
+        let table = if self.is_replicated_user_table(name) {
             self.table_anywhere(name)
         } else {
             self.user_table(name)
@@ -102,14 +102,14 @@ impl Catalog {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
-        if self.partitioned_table(source.name()).is_some() {
+        if self.is_replicated_user_table(source.name()) {
             check_fixed_settings(&source, &schema)?;
             let mapping = row_mapping(schema.clone(), change);
-            return Box::pin(self.transform_partitioned(source, schema, mapping)).await;
+            return Box::pin(self.transform_replicated(source, schema, mapping)).await;
         }
         let table = self.user_table(source.name())?;
         table.check_schema_is(&source)?;
-        if table.schema().storage() == Storage::Disc && !table.is_shared() {
+        if table.schema().storage() == Storage::Disc {
             // Fail early if there is no data directory.
             self.storage_controller(&table)?;
         }
@@ -122,18 +122,18 @@ impl Catalog {
             // Another change may have taken effect while this one waited for the lock.
             table.check_exists()?;
             table.check_schema_is(&source)?;
-            if table.schema().storage() == Storage::DiscOnly || table.is_shared() {
+            if table.schema().storage() == Storage::DiscOnly {
                 let mapping = row_mapping(schema.clone(), change);
-                if table.is_shared() {
-                    return listed
-                        .end(catalog.transform_shared(changing, &source, schema, mapping, &listed).await);
-                }
                 return listed.end(catalog.move_table(changing, schema, Some(mapping), &listed).await);
             }
             listed.begin()?;
             listed.end(catalog.transform(&table, schema, change, listed.job()).await)
         });
         transformation.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+    }
+
+    fn is_replicated_user_table(&self, name: &str) -> bool {
+        self.is_replicated(name) && database_number(name).is_none() && !self.is_partition(name)
     }
 
     async fn transform<F>(

@@ -109,6 +109,13 @@ impl StatefulSet {
         }
     }
 
+    /// Whether Kubernetes will start this pod again.
+    pub(super) fn restarts(&self, pod: &str) -> bool {
+        self.metadata.deletion_timestamp.is_none()
+            && self.spec.replicas > 0
+            && self.reason_to_stay(pod).is_some()
+    }
+
     /// The reason why this pod will restart or keep its data, or `None` if it was scaled down.
     pub(super) fn reason_to_stay(&self, pod: &str) -> Option<String> {
         let Spec { replicas, ordinals } = &self.spec;

@@ -11,7 +11,7 @@ use redis::{Connection, RedisResult, Value, cmd};
 use crate::cluster::{Cluster, ask};
 use crate::crash::connect;
 use crate::data::place;
-use crate::process::{Running, binary_on, wait_until};
+use crate::process::{Running, binary, binary_on, finished, wait_until};
 
 /// The size of the file system, which is enough for a few log segments.
 const SIZE_MB: u32 = 80;
@@ -367,6 +367,9 @@ fn a_cluster_whose_disks_are_all_full_still_reads_and_deletes() {
     // The write that fills the logs may have an unknown outcome.
     wait_until(|| put(&mut client, 1).is_err_and(|refused| refused.code() == Some("DISCFULL")));
     assert!(exists(&mut client, "k0"));
+    let check = finished(binary().args(["check", "quorum", "--connect", &cluster.node(0).http()]));
+    let reason = String::from_utf8_lossy(&check.stdout);
+    assert!(check.status.code() == Some(1) && reason.contains("is not ready"), "{reason}");
     for command in [&["DEL", "k0"][..], &["T.DROP", "junk"], &["FLUSHDB"]] {
         ask::<()>(&mut client, command).unwrap();
     }

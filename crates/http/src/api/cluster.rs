@@ -21,6 +21,9 @@ pub struct NodeReport {
     pub version: String,
     /// The members that it cannot reach; absent if its version does not report them.
     pub unreachable: Option<Vec<String>>,
+    /// Why it is not ready. Absent if it is ready.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failures: Vec<String>,
     /// The long-running table changes on this node.
     pub changes: Vec<Change>,
 }

@@ -77,6 +77,12 @@ impl NodeBuilder {
         Self(self.0.replace_after(time))
     }
 
+    /// Keeps the cluster at this format level or below, so that an upgrade can still be rolled back; see
+    /// `docs/upgrading.md` in the repository. Default: the newest level.
+    pub fn max_format_level(self, level: u16) -> Self {
+        Self(self.0.max_format_level(level))
+    }
+
     /// How long replicated RAM tables busy-poll for the next message before sleeping, as long as messages
     /// arrive within that time. This trades CPU time for lower wake-up latency. Zero disables polling, and
     /// values are capped at 2 ms. Default: 200 µs.

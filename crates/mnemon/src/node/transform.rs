@@ -44,9 +44,7 @@ impl Node {
     /// [`Error::BadSchema`] if `New` is not a record type, has a different number of fields without naming
     /// them, or lacks an indexed attribute (drop the index first); [`Error::Term`] if a record is not an
     /// `Old`; [`Error::Aborted`] if `change` panics. Also [`Error::NoTable`], and [`Error::Unsupported`] for
-    /// `db0`…`db15`. [`Error::NoCopy`] if the records must be converted and this node has no replica, because
-    /// `change` cannot be sent to another node. Once a node with a replica has converted them, the call opens
-    /// the table on any node.
+    /// `db0`…`db15` and eventual tables.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

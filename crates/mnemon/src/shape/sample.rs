@@ -3,9 +3,10 @@
 
 use std::cell::{Cell, RefCell};
 
+use serde::de::value::MapDeserializer;
 use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer as _, MapAccess, SeqAccess, VariantAccess,
-    Visitor,
+    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
+    VariantAccess, Visitor,
 };
 
 use super::fields::ProbeResult;
@@ -28,6 +29,17 @@ const TEXTS: [&str; 12] = [
 
 /// Maximum nesting depth of a sample value.
 const LEVELS_MAX: usize = 8;
+
+/// Builds a struct with samples in the named fields, and defaults in the others.
+pub(crate) fn sample_with_fields<T: DeserializeOwned>(names: &[&str]) -> Option<T> {
+    let texts = SampleStrings::default();
+    loop {
+        match T::deserialize(MapDeserializer::new(names.iter().map(|name| (*name, Sample::new(&texts))))) {
+            Err(_) if texts.retry() => {}
+            sample => return sample.ok(),
+        }
+    }
+}
 
 /// Tracks which of the candidate strings in `TEXTS` to supply each time the type asks for a string.
 #[derive(Default)]
@@ -77,6 +89,14 @@ impl<'t> Sample<'t> {
     fn within(self) -> Result<Self, ProbeResult> {
         let levels = self.levels.checked_sub(1).ok_or(ProbeResult::Refused)?;
         Ok(Self { levels, ..self })
+    }
+}
+
+impl IntoDeserializer<'_, ProbeResult> for Sample<'_> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
     }
 }
 

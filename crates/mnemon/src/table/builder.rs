@@ -159,9 +159,7 @@ impl<T> TableBuilder<T> {
     /// quorum has synced it.
     ///
     /// A node without a replica forwards operations to a node that has one. The `dirty_` methods need a local
-    /// replica. So do [`transform_table`](crate::Node::transform_table) and adding a field whose default is not
-    /// constant, because they run the program's code for each record. Without one they return
-    /// [`Error::NoCopy`], which lists the nodes that have one.
+    /// replica. Without one they return [`Error::NoCopy`], which lists the nodes that have one.
     pub fn copies(self, placement: Placement) -> Self {
         self.with(|schema| schema.placement(placement))
     }

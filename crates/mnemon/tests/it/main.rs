@@ -19,11 +19,13 @@ mod readme;
 mod records;
 mod remote;
 mod remote_commands;
+mod restores;
 mod stored_queries;
 mod subscriptions;
 mod transactions;
 mod transactions_elsewhere;
 mod transforms;
+mod upgrades;
 
 use std::path::PathBuf;
 use std::sync::Arc;

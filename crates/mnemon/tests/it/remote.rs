@@ -1,14 +1,13 @@
 //! Using tables from a node that has no replica of them.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mnemon::backup::{BackupError, BackupReader, Mode, Progress, RestorePlan, Source, restore, write_backup};
+use mnemon::backup::{Mode, RestorePlan};
 use mnemon::query::{Pattern, Slot};
 use mnemon::{Consistency, Durability, Error, Event, Kind, Load, Node, Placement, Subscription, Table, Term};
 use mnemon_table::schema::{AttributeType, Schema, Storage};
-use mnemon_table::{Catalog, CopyChange, Reshape};
+use mnemon_table::{CopyChange, Reshape};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -252,19 +251,6 @@ async fn a_subscription_outlives_the_local_replica_and_ends_with_its_table() {
     stop(nodes).await;
 }
 
-/// Restores `carts` from a backup that is truncated after it was verified, and returns the error.
-async fn fail_restore_of_carts(catalog: Arc<Catalog>) -> BackupError {
-    let moment = catalog.moment_of(Some(&["carts".to_owned()]), 60_000).await;
-    let file = tokio::task::block_in_place(|| {
-        let source = Source { catalog: &catalog, moment: &moment, node: "n3", id: [7; 16] };
-        write_backup(&source, None, "b", Vec::new(), &Progress::default()).unwrap().0
-    });
-    // The end blocks of the table and the backup take 96 bytes.
-    let mut versions = [&file[..], &file[..file.len() - 96]].into_iter();
-    let open = || BackupReader::open("b", versions.next().unwrap());
-    restore(&catalog, open, &RestorePlan::default(), &Progress::default()).await.unwrap_err()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_copy_backs_up_restores_and_changes_a_table() {
     let nodes = cluster("managed_without_copy", 3).await;
@@ -280,9 +266,6 @@ async fn a_node_without_a_copy_backs_up_restores_and_changes_a_table() {
     new.write(&CartV2 { id: 2, ..saved.clone() }).await.unwrap();
     node.restore("all", RestorePlan::only(["carts"], Mode::Clear)).await.unwrap();
     assert_eq!(new.range(..).await.unwrap(), std::slice::from_ref(&saved));
-
-    let failure = fail_restore_of_carts(catalog.clone()).await;
-    assert!(matches!(failure, BackupError::Incomplete { sealed: true, .. }), "{failure}");
 
     // A restore recreates a dropped table on its original nodes.
     node.drop_table("carts").await.unwrap();

@@ -1,8 +1,6 @@
-//! Overlapping transformations of one table.
+//! Transformations and new fields, on replicated tables and from several callers at once.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-
-use mnemon::{Error, Node, Placement, Table};
+use mnemon::{Consistency, Error, Kind, Node, Placement, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{cluster, stop};
@@ -29,6 +27,14 @@ struct Taxed {
     rate: u32,
     euros: i64,
     note: Option<String>,
+}
+
+/// `Euros` with a new field that has no default.
+#[derive(Serialize, Deserialize)]
+struct Required {
+    id: u32,
+    euros: i64,
+    rate: u32,
 }
 
 fn standard_rate() -> u32 {
@@ -64,16 +70,17 @@ async fn overlapping_transformations_convert_each_record_once() {
 async fn a_transformation_that_waited_while_another_node_ran_it_is_not_repeated() {
     let nodes = cluster("transformed_once", 2).await;
     create(&nodes[0], "prices", Placement::All).await;
-    create(&nodes[1], "other", Placement::Local).await;
-    // A bulk load holds the second node's schema lock, so its transformation is queued.
-    let bulk_load = nodes[1].catalog().bulk_load_in_place("other").await.unwrap();
-    let (queued, first) = tokio::join!(migrate(&nodes[1], "prices"), async {
+    // The first transformation is held until the second node has planned its own.
+    let (resume, held) = std::sync::mpsc::channel::<()>();
+    let first = nodes[0].transform_table("prices", move |old: Euros| {
+        held.recv().unwrap_err();
+        Cents { id: old.id, cents: old.euros * 100 }
+    });
+    let (first, queued) = tokio::join!(first, async {
         while nodes[1].catalog().changes().is_empty() {
             tokio::task::yield_now().await;
         }
-        let first = migrate(&nodes[0], "prices").await;
-        drop(bulk_load);
-        first
+        tokio::join!(biased; migrate(&nodes[1], "prices"), async { drop(resume) }).0
     });
     assert_eq!((cents(first).await, cents(queued).await), (700, 700));
     stop(nodes).await;
@@ -94,11 +101,11 @@ async fn nodes_that_transform_a_table_at_the_same_time_all_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_replica_adds_fields_and_opens_a_transformed_table() {
+async fn a_node_without_a_replica_adds_fields_and_transforms_a_table() {
     let nodes = cluster("fields_without_replica", 2).await;
     let (near, far) = (&nodes[0], &nodes[1]);
     create(near, "prices", on(&["n1"])).await;
-    check_refused_fields(far, "prices").await;
+    assert!(matches!(far.open_or_create::<Required>("prices").await, Err(Error::BadSchema(_))));
     let open = async |node: &Node, name: &str| node.open_or_create::<Taxed>(name).await.unwrap();
     let (first, second) = tokio::join!(open(far, "prices"), open(far, "prices"));
     assert!(first.untyped().is_remote());
@@ -117,36 +124,65 @@ async fn a_node_without_a_replica_adds_fields_and_opens_a_transformed_table() {
     // The names stay the same, so only the records show whether they have been converted.
     create(near, "texts", on(&["n1"])).await;
     let to_text = |(id, euros): (u32, i64)| (id, euros.to_string());
-    assert!(matches!(far.transform_table("texts", to_text).await, Err(Error::NoCopy { .. })));
-    for node in [near, far] {
+    for node in [far, near] {
         let texts = node.transform_table("texts", to_text).await.unwrap();
         assert_eq!(texts.read(&1).await, Ok(Some((1, "7".to_owned()))));
     }
     stop(nodes).await;
 }
 
-/// Checks that a node without a replica refuses fields without a constant default, and changes nothing.
-async fn check_refused_fields(node: &Node, name: &str) {
-    #[derive(Serialize, Deserialize)]
-    struct Required {
-        id: u32,
-        euros: i64,
-        rate: u32,
+#[tokio::test(flavor = "multi_thread")]
+async fn eventual_tables_get_new_fields_on_all_nodes() {
+    let nodes = cluster("eventual_fields", 3).await;
+    let eventual = |name| nodes[0].create_table::<Euros>(name).consistency(Consistency::Eventual);
+    let partitioned = eventual("partitioned").partitioned(4).copies(Placement::Count(2));
+    for (table, rows) in [
+        (eventual("empty"), 0),
+        (eventual("whole"), 9),
+        (eventual("bag").kind(Kind::Bag), 9),
+        (partitioned, 9),
+    ] {
+        let old = table.await.unwrap();
+        for id in 0..rows {
+            old.write(&Euros { id, euros: 7 }).await.unwrap();
+        }
+        assert!(matches!(nodes[1].open_or_create::<Required>(old.name()).await, Err(Error::BadSchema(_))));
+        let open = async |node: &Node| node.open_or_create::<Taxed>(old.name()).index("rate").await.unwrap();
+        let tables: [_; 3] = tokio::join!(open(&nodes[0]), open(&nodes[1]), open(&nodes[2])).into();
+        tables[2].write(&taxed(rows, 7)).await.unwrap();
+        for node in &nodes {
+            node.catalog().wait_for_all_copies().await;
+        }
+        for table in tables {
+            let mut found = table.index_read("rate", &standard_rate()).await.unwrap();
+            found.sort_by_key(|record| record.id);
+            assert_eq!(found, Vec::from_iter((0..=rows).map(|id| taxed(id, 7))), "{}", old.name());
+        }
     }
-    #[derive(Serialize, Deserialize)]
-    struct Numbered {
-        id: u32,
-        euros: i64,
-        #[serde(default = "next_serial")]
-        serial: u32,
-    }
-    fn next_serial() -> u32 {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        NEXT.fetch_add(1, Ordering::Relaxed)
-    }
-    assert!(matches!(node.open_or_create::<Required>(name).await, Err(Error::BadSchema(_))));
-    assert!(matches!(node.open_or_create::<Numbered>(name).await, Err(Error::NoCopy { .. })));
-    let old = node.open_or_create::<Euros>(name).await.unwrap();
-    assert_eq!(old.read(&1).await.unwrap().unwrap().euros, 7);
-    old.write(&Euros { id: 2, euros: 8 }).await.unwrap();
+    // A record that a counter creates has the defaults too.
+    let table = nodes[0].table::<Taxed>("whole").unwrap();
+    table.update_counter(&99, "euros", 3).await.unwrap();
+    assert_eq!(table.read(&99).await, Ok(Some(taxed(99, 3))));
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transformation_is_cancelled_from_another_node() {
+    let nodes = cluster("transform_cancelled", 2).await;
+    create(&nodes[0], "prices", on(&["n1"])).await;
+    let (resume, held) = std::sync::mpsc::channel::<()>();
+    let transform = nodes[1].transform_table("prices", move |old: Euros| {
+        held.recv().unwrap_err();
+        Cents { id: old.id, cents: 0 }
+    });
+    let (transformed, cancelled) = tokio::join!(transform, async {
+        while nodes[0].catalog().changes().iter().all(|change| change.phase != "transforming") {
+            tokio::task::yield_now().await;
+        }
+        nodes[0].catalog().cancel_change("prices").await
+    });
+    drop(resume);
+    assert!(matches!((transformed, cancelled), (Err(Error::Cancelled(_)), Ok(true))));
+    assert_eq!(cents(migrate(&nodes[1], "prices").await).await, 700);
+    stop(nodes).await;
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_distribution::{Cluster as Processes, DownReason};
 use mnemon_http::MonitoredNode;
 use mnemon_links::{Class, Links, NodeId, Peer, Reachability};
@@ -75,6 +76,8 @@ impl Absence {
 
 /// The other nodes.
 pub(crate) struct Peers {
+    /// The highest format level that this node announces.
+    pub(super) highest_level: FormatLevel,
     links: Links,
     own: NodeId,
     /// Replaces `own` if the node has given up its membership at startup.
@@ -123,6 +126,7 @@ impl Peers {
     /// Must be called inside a tokio runtime.
     pub(super) fn new(links: Links, own: NodeId, beacon: Option<Beacon>) -> Self {
         Self {
+            highest_level: FormatLevel::NEWEST,
             links,
             own,
             renewed: OnceLock::new(),
@@ -148,6 +152,11 @@ impl Peers {
             starts: Mutex::default(),
             user_digests: Mutex::default(),
         }
+    }
+
+    pub(super) fn with_highest_level(self, highest_level: FormatLevel) -> Self {
+        self.links().set_levels(FormatLevel::OLDEST.0, highest_level.0);
+        Self { highest_level, ..self }
     }
 
     pub(super) fn links(&self) -> &Links {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::{AttemptId, JobLog};
+use mnemon_control::{AttemptId, FormatLevel, JobLog};
 use mnemon_links::{NodeId, Reachability};
 use mnemon_replica::{Member, Placed};
 use mnemon_store::{Group as _, Replica as _, StoreError};
@@ -13,6 +13,7 @@ use mnemon_table::schema::{Placement, Schema};
 use mnemon_table::{Catalog, GroupPlace, Placer, Placing, TableError};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::format_level;
 use super::group_links::{GroupCopy, MAIN};
 use super::groups::GroupController;
 use super::service::{Reply, Request, decode, encode};
@@ -292,6 +293,17 @@ impl Placer for ClusterTables {
 
     fn job_log(&self) -> Option<Arc<dyn JobLog>> {
         Some(self.controller.copies.get(MAIN)?.member)
+    }
+
+    fn format_level(&self) -> FormatLevel {
+        self.controller.copies.get(MAIN).map(|main| main.member.status().borrow().level).unwrap_or_default()
+    }
+
+    fn require_level(&self, level: FormatLevel) -> Placing<()> {
+        let (peers, main) = (self.controller.peers.clone(), self.controller.copies.get(MAIN));
+        Box::pin(async move {
+            format_level::require(&peers, &main.ok_or(StoreError::Closed)?.member, level).await
+        })
     }
 
     fn catalog(&self) -> Arc<Catalog> {

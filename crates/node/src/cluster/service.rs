@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use mnemon_control::FormatLevel;
 use mnemon_links::{BoxFuture, Handler, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica, Survivors};
 use mnemon_store::Replica as _;
@@ -28,7 +29,7 @@ use super::survey::Holding;
 /// How long a retiring replica waits for its in-flight writes.
 pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
 
-/// A request from one node to another.
+/// A request from one node to another. Only append variants, because their positions are part of the format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     /// Admit this node to the cluster. The cluster assigns its member ID.
@@ -92,6 +93,8 @@ pub(super) enum Request {
     Standing,
     /// Remove the sender's member from a disk group, because its replica is unusable.
     RemoveSender { group: u32 },
+    /// Announce the highest format level that the receiver supports.
+    FormatLevel,
 }
 
 impl Request {
@@ -147,6 +150,8 @@ pub(super) enum Reply {
     Admitted { cluster: u128, number: u64, members: Vec<Member>, seed: [u64; 4] },
     /// The reply to [`Request::Standing`].
     Standing(Standing),
+    /// The reply to [`Request::FormatLevel`].
+    FormatLevel(FormatLevel),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -202,6 +207,7 @@ impl Handler for Service {
             encode(&match request {
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
                 Some(Request::Meet) => Reply::Member,
+                Some(Request::FormatLevel) => Reply::FormatLevel(peers.highest_level),
                 Some(Request::Standing) => standing::describe(&main, &catalog, from.node).await,
                 Some(Request::Here(address)) => receive_address(&peers, &from, address),
                 Some(Request::Leaving) => {

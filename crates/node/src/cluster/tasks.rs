@@ -14,7 +14,7 @@ use super::peers::Absence;
 use super::placer::ClusterTables;
 use super::splits::ClockSample;
 use super::supervision::{Tasks, Workers};
-use super::{CHECK_INTERVAL, ClusterStatus, State, announce};
+use super::{CHECK_INTERVAL, ClusterStatus, State, announce, format_level};
 
 impl Tasks {
     /// Starts to enter the cluster, and lists the tasks that every cluster node has.
@@ -37,6 +37,10 @@ impl Tasks {
         tasks.add_for_member("balancing", status, GroupController::balance);
         tasks.add_for_member("reconciler", status, reconcile_jobs);
         tasks.add_for_member("jobs", status, run_jobs);
+        let state = status.state_sender.clone();
+        tasks.add_for_member("format-level", status, move |controller, main| {
+            format_level::follow(controller.peers, main, state.clone())
+        });
         tasks
     }
 

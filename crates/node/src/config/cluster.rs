@@ -82,6 +82,14 @@ impl NodeBuilder {
         self
     }
 
+    /// Keeps the cluster at this format level or below, so that an upgrade can still be rolled back; see
+    /// `docs/upgrading.md` in the repository. Default: the newest level.
+    #[must_use]
+    pub fn max_format_level(mut self, level: u16) -> Self {
+        self.cluster.max_format_level = Some(level);
+        self
+    }
+
     /// How long replicated RAM tables under load poll for the next message before sleeping. Polling trades
     /// CPU time for lower wake-up latency. Zero disables it, and values are capped at 2 ms. Default: 200 µs.
     #[must_use]

@@ -101,6 +101,7 @@ impl Engine {
             enough,
             zones,
             is_fenced,
+            level: self.machine.level,
         });
     }
 

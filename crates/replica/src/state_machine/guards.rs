@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_store::{Fence, GuardedChange, SchemaChange, StoreError, TableId};
+use mnemon_store::{Commit, Fence, GuardedChange, Op, SchemaChange, StoreError, TableId, TableOp};
 use serde::{Deserialize, Serialize};
 
 use super::{Effects, StateMachine};
@@ -112,11 +112,19 @@ impl StateMachine {
                 }
                 SchemaChange::Version { table, version, sealed: false }
             }
-            GuardedChange::Replace { table, definition, replaces, fence } => {
-                if !self.has_fence(replaces, fence) || !self.is_reserved_by(table, by) {
-                    return Err(StoreError::Cancelled);
-                }
+            GuardedChange::Replace { table, replaces, fence, .. }
+            | GuardedChange::ReplaceRows { table, replaces, fence }
+                if !self.has_fence(replaces, fence) || !self.is_reserved_by(table, by) =>
+            {
+                return Err(StoreError::Cancelled);
+            }
+            GuardedChange::Replace { table, definition, replaces, .. } => {
                 SchemaChange::Replace { table, definition, replaces }
+            }
+            GuardedChange::ReplaceRows { table, replaces, fence } => {
+                self.change_guarded(to, index, GuardedChange::Unfence { table: replaces, fence }, by)?;
+                self.swap_rows(to, index, replaces, table)?;
+                SchemaChange::Drop { table }
             }
             GuardedChange::Redefine { table, expected, definition, indexes } => {
                 let copy = to.store.copy(table)?;
@@ -151,6 +159,21 @@ impl StateMachine {
             }
         };
         self.change_schema(to, index, &change, by)
+    }
+
+    /// Exchanges the rows of an open table with those of a reserved one.
+    fn swap_rows(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        table: TableId,
+        reserved: TableId,
+    ) -> Result<(), StoreError> {
+        let version = to.store.copy(reserved)?.schema_version() + 1;
+        to.store.change_schema(&SchemaChange::Version { table: reserved, version, sealed: false })?;
+        let ops = vec![TableOp { table, op: Op::Swap { with: reserved } }];
+        self.recent_writes.record(&ops, index);
+        to.store.commit_agreed(&Commit { time_ms: self.time_ms, ops, ..Commit::default() }).map(drop)
     }
 
     /// Releases a reservation whose proposer never received the table's ID.

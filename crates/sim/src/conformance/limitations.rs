@@ -128,15 +128,15 @@ pub const ALL: &[Limitation] = &[
         features: &[(Tables, "`T.COPY`")],
     },
     Limitation {
-        title: "Fixed schema",
-        reason: "A change of attributes takes effect at one point in a log, and an eventual table has no log. Export\n\
-                 the table and import it into a new one.",
+        title: "Only new attributes",
+        reason: "The replicas of an eventual table change their attributes at different times, so they can only\n\
+                 append attributes with constant defaults. For other changes, export the table and import it into a\n\
+                 new one.",
         placements: EVENTUAL,
         is_on_all_nodes: true,
         errors: UNSUPPORTED,
         features: &[
             (Tables, "`T.TRANSFORM`"),
-            (Rust, "`open_or_create` with new fields"),
             (Rust, "`open_or_create` with a default that is not constant"),
             (Rust, "`transform_table`"),
         ],
@@ -175,18 +175,5 @@ pub const ALL: &[Limitation] = &[
         is_on_all_nodes: false,
         errors: &["NOCOPY", "NoCopy", "no_copy"],
         features: &[(Rust, "`dirty_read`"), (Erlang, "`dirty_read`")],
-    },
-    Limitation {
-        title: "Runs program code",
-        reason: "Only a replica can rewrite a table's records, and a closure or a function that computes a default\n\
-                 cannot be sent to it. These calls fail with `NoCopy`, which lists the nodes that have a replica.\n\
-                 Once one of those nodes has converted the records, the same call opens the table on any node.",
-        placements: SUBSET,
-        is_on_all_nodes: false,
-        errors: &["NoCopy"],
-        features: &[
-            (Rust, "`open_or_create` with a default that is not constant"),
-            (Rust, "`transform_table`"),
-        ],
     },
 ];

@@ -16,7 +16,7 @@ const FAILOVER_MS: u64 = 10_000;
 
 /// The result of `mnemon check quorum` on a node.
 pub(crate) async fn allows_a_failure(cluster: &Cluster, via: usize) -> bool {
-    let Ok(Nodes { nodes }) = http::get(cluster, via, "/api/v1/nodes").await else { return false };
+    let Ok(Nodes { nodes, .. }) = http::get(cluster, via, "/api/v1/nodes").await else { return false };
     let placement = http::get::<Placement>(cluster, via, "/api/v1/placement").await;
     placement.is_ok_and(|placement| tolerates_a_failure(&nodes, &placement.groups))
 }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use mnemon_control::FormatLevel;
 use tokio::time::sleep;
 
 use super::membership::until_ready;
@@ -15,6 +16,7 @@ use crate::timeline::note;
 const CHECKS: usize = 100;
 
 pub(super) async fn roll(cluster: &Cluster) -> Done {
+    cluster.installed_level.set(FormatLevel::NEWEST);
     for node in cluster.members() {
         while !cluster.are_all_ready() {
             sleep(POLL).await;

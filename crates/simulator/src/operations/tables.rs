@@ -48,10 +48,7 @@ pub(super) async fn run(
             change_copies(cluster, table, via, Some(*from), Some(*to)).await
         }
         TableOperation::ChangeSetting(setting) => super::settings::change(cluster, name, *setting, via).await,
-        TableOperation::Transform => {
-            let added = cluster.history.new_value();
-            command(cluster, via, None, &format!("T.TRANSFORM {name} ATTRS {ATTRIBUTES},added{added}")).await
-        }
+        TableOperation::Transform => super::transforms::add_attribute(cluster, table, via).await,
         TableOperation::ChangeStorage(storage) => {
             let to = Placement { storage: *storage, ..now.clone() };
             change(cluster, table, via, &format!("T.STORAGE {name} {storage}"), to).await

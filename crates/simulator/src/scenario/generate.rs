@@ -96,6 +96,8 @@ impl Scenario {
             let Some(operation) = operation.filter(|operation| operation.min_nodes() <= self.nodes) else {
                 continue;
             };
+            let restarts_all = operation == Operation::Nodes(NodeOperation::RollingRestart);
+            self.settings.start_on_old_version |= restarts_all && self.seed.is_multiple_of(2);
             let is_on_nodes = matches!(operation, Operation::Nodes(_));
             let back = way_back(&operation, &tables[0]).filter(|_| random.chance(35));
             let at_ms = at_ms + random.below(100);
@@ -147,6 +149,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         replace_after_s: random.pick(&[6, 600, 600]),
         start_together: random.chance(50),
         create_at_start: random.chance(30),
+        start_on_old_version: false,
         think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
         burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),
         initial_rows,

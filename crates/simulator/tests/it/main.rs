@@ -9,6 +9,7 @@ mod scripts;
 mod seeds;
 mod settings;
 mod stored;
+mod upgrades;
 
 use mnemon_simulator::{Runner, Summary};
 

@@ -65,6 +65,12 @@ impl SwapHistory {
 }
 
 impl Swaps {
+    /// Replaces the history with the clock of the last swap, as a group's snapshot has recorded it.
+    pub(crate) fn reset(&self, last: u64) {
+        *self.history.lock() = SwapHistory { moves: VecDeque::new(), forgotten: last };
+        self.last.store(last, Ordering::SeqCst);
+    }
+
     /// Returns the first swap after `moment`, which is a commit clock and a swap number within that commit.
     fn after(&self, moment: (u64, u32)) -> Option<Moved> {
         self.history.lock().moves.iter().find(|moved| moved.at > moment).copied()
@@ -185,7 +191,8 @@ impl Store {
             match of.swaps.after(moment) {
                 Some(moved) => {
                     moment = moved.at;
-                    home = Some(self.copy(moved.to)?);
+                    let replaced = StoreError::SnapshotExpired("its rows were replaced after it was opened");
+                    home = Some(self.copy(moved.to).map_err(|_| replaced)?);
                 }
                 None if last <= moment.0 => return Ok(home.map(|home| (home, moment.0))),
                 None => {

@@ -70,7 +70,7 @@ enum LoadMode {
 }
 
 impl Catalog {
-    /// Starts loading a new table, which will replace any existing table of the same name.
+    /// Starts loading a new table, which will replace any local table of the same name.
     ///
     /// # Errors
     /// `Unsupported` for a table on disk without a data directory and for `db0`…`db15`, `Loading`,
@@ -88,22 +88,10 @@ impl Catalog {
             self.create_anywhere(schema).await?;
             return self.bulk_load_in_place(&name).await;
         }
-        // From here on, the new table is either local or replaces an unpartitioned, strongly consistent
-        // table.
         let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
         let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
-        // A replacement keeps the placement of the existing table. A new table keeps its original placement
-        // if this node is in a cluster.
-        let is_shared =
-            there.as_ref().map_or(*schema.placement() != Placement::Local, |there| there.is_shared());
-        if is_shared && self.has_groups() {
-            if let Some(old) = there.as_ref().filter(|old| !old.is_remote() && old.is_write_locked()) {
-                // An abandoned in-place load leaves the table write-locked, which would make fencing it fail,
-                // so unlock it first. Unlocking does not lift the fence of another move.
-                let unlocked = self.set_version(old, old.next_schema_version(), false).await;
-                unlocked.map_err(|refused| old.explain(refused).before_switch())?;
-            }
-            return self.begin_shared(changing, there, schema).await;
+        if there.is_none() && *schema.placement() != Placement::Local && self.has_groups() {
+            return self.begin_placed(changing, schema).await;
         }
         let schema = schema.alter().placement(Placement::Local).build()?;
         self.begin_hidden_load(changing, schema, false).await

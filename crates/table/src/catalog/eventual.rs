@@ -3,11 +3,13 @@
 //! The main group stores their names and schemas as placeholders. Each node keeps the rows in a separate
 //! group, which converges with the other nodes' replicas. A replica takes its settings from the table's placeholder
 //! whenever its node applies a change of it. Settings do not affect how rows merge, so nodes may differ meanwhile.
+//! Added attributes are applied in the same way: see `attributes.rs` in `mnemon_eventual`.
 
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
 use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{Group, NewTable, StoreError, TableId};
+use mnemon_store::{Group, SchemaJob, StoreError, TableId};
 
 use super::placeholders::Located;
 use super::placing::new_table;
@@ -17,11 +19,21 @@ use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, Storage};
 use crate::table::Table;
 
-/// Describes the table to create for a placeholder. Its table number is the same on all nodes.
-pub(super) fn numbered(placeholder: TableId, schema: &Schema) -> Result<NewTable, TableError> {
+/// Creates the table for a placeholder in a replica. Its table number is the same on all nodes.
+pub(super) fn create_in(
+    replica: &dyn Group,
+    placeholder: TableId,
+    schema: &Schema,
+) -> Result<TableId, TableError> {
     let mut new = new_table(schema)?;
+    let is_database = new.number.is_some() || schema.is_database_partition();
     new.number.get_or_insert(placeholder.number());
-    Ok(new)
+    let created = if is_database {
+        replica.reserve_table(new)
+    } else {
+        replica.reserve_records(new, schema.record_shape())
+    };
+    Ok(created.ready().ok_or(StoreError::Closed)??)
 }
 
 impl Catalog {
@@ -78,23 +90,31 @@ impl Catalog {
     /// nothing if the replica exists.
     pub(super) fn open_eventual(&self, placeholder: TableId, schema: &Schema) {
         let Some(group) = self.eventual.get() else { return };
-        let made = match numbered(placeholder, schema) {
-            Ok(new) => group.reserve_table(new).ready(),
+        match create_in(&**group, placeholder, schema).and_then(|id| Ok(group.store().copy(id)?)) {
+            Ok(copy) => self.take_in(group.store(), copy, schema.clone()),
+            Err(TableError::Store(StoreError::Exists(_))) => {}
             Err(cause) => {
-                tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventually consistent table");
-                return;
-            }
-        };
-        match made.map(|made| made.and_then(|id| group.store().copy(id))) {
-            Some(Ok(copy)) => self.take_in(group.store(), copy, schema.clone()),
-            Some(Err(StoreError::Exists(_))) | None => {}
-            Some(Err(cause)) => {
                 tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventually consistent table");
             }
         }
     }
 
-    /// Applies the settings of an eventual table to this node's replica of it, or of its partitions.
+    /// Replaces the schema `source` of an eventual table with one that has more attributes. Returns the number of rows.
+    pub(crate) async fn add_eventual_attributes(
+        &self,
+        source: &Schema,
+        schema: Schema,
+    ) -> Result<u64, TableError> {
+        let name = source.name();
+        self.placer(name)?.require_level(FormatLevel::EVENTUAL_ATTRIBUTES).await?;
+        let rows = self.table_anywhere(name)?.count_rows().await?;
+        let change = |goal: &Schema| {
+            if goal == source { Ok(schema) } else { Err(TableError::Transforming(name.to_owned())) }
+        };
+        self.change_goal(name, &SchemaJob::default(), change).await.map(|()| rows)
+    }
+
+    /// Applies the goal of an eventual table to this node's replica of it, or of its partitions.
     pub(super) fn follow_eventual_goal(&self, goal: &Schema) {
         let partitions = self.partitioned_table(goal.name());
         let names = partitions.map_or_else(|| vec![goal.name().to_owned()], |of| of.names().to_vec());
@@ -102,18 +122,29 @@ impl Catalog {
         for table in names.iter().filter_map(|name| self.handle_here(name)) {
             let present = Arc::clone(&table.schema());
             let is_replica = present.is_eventual() && !table.is_remote();
-            if !is_replica || present.attributes() != goal.attributes() {
+            if !is_replica || !present.can_follow(goal) {
                 continue;
             }
-            let applied = present.with_settings(settings.clone(), goal.version()).and_then(|schema| {
-                table.store().align_indexes(table.copy(), schema.indexes())?;
-                table.set_schema(schema);
-                Ok(())
-            });
+            let schema = present.with_attributes_of(goal).with_settings(settings.clone(), goal.version());
+            let applied = schema.and_then(|schema| self.apply_eventual_schema(&table, schema));
             if let Err(cause) = applied {
                 tracing::error!(table = goal.name(), %cause, "could not change the settings of this node's replica");
             }
         }
+    }
+
+    fn apply_eventual_schema(&self, table: &Table, schema: Schema) -> Result<(), TableError> {
+        let is_extended = schema.arity() > table.schema().arity();
+        if is_extended && let Some(replica) = self.group_of_store(table.store()) {
+            replica.extend_records(table.id(), schema.record_shape(), &|| table.begin_layout_change(&schema));
+        }
+        table.store().align_indexes(table.copy(), schema.indexes())?;
+        table.set_schema(schema);
+        if is_extended {
+            table.end_layout_change();
+            table.store().begin_schema_epoch(table.copy());
+        }
+        Ok(())
     }
 }
 

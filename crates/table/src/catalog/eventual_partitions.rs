@@ -109,11 +109,12 @@ impl Catalog {
         }
     }
 
-    /// Gives a replica that does not serve yet the current indexes of its table, and returns the partition's
-    /// current schema. This is cheap while the replica is empty.
+    /// Gives a replica that does not serve yet the current attributes and indexes of its table, and returns the
+    /// partition's current schema. This is cheap while the replica is empty.
     pub fn align_eventual_partition(&self, partition: &EventualPartition, replica: &dyn Group) -> Schema {
         let schema = self.with_table_settings(partition.schema.clone());
         for copy in replica.store().copies() {
+            replica.extend_records(copy.id(), schema.record_shape(), &|| ());
             if let Err(cause) = replica.store().align_indexes(&copy, schema.indexes()) {
                 tracing::error!(table = schema.name(), %cause, "could not build the indexes of a partition");
             }
@@ -133,8 +134,7 @@ impl EventualPartition {
     ///
     /// # Errors
     /// `Store` if the replica already has the table.
-    pub async fn create_in(&self, replica: &dyn Group) -> Result<(), TableError> {
-        replica.reserve_table(super::eventual::numbered(self.placeholder, &self.schema)?).await?;
-        Ok(())
+    pub fn create_in(&self, replica: &dyn Group) -> Result<(), TableError> {
+        super::eventual::create_in(replica, self.placeholder, &self.schema).map(drop)
     }
 }

@@ -21,7 +21,6 @@ use super::placeholders::MAIN;
 use crate::error::TableError;
 use crate::remote::{Reply, Request};
 use crate::row_transfer::random_number;
-use crate::table::Table;
 use crate::table_version::TableVersion;
 
 /// Why rows are fenced.
@@ -95,9 +94,8 @@ impl Catalog {
 }
 
 impl MoveFence {
-    /// Blocks writes to the first version of a handle, for a switch in that version's group.
-    pub(super) async fn in_own_group(handle: &Table) -> Result<Self, TableError> {
-        let table = handle.first_version();
+    /// Blocks writes to a table, for a switch in its own group.
+    pub(super) async fn in_own_group(table: &TableVersion) -> Result<Self, TableError> {
         Self::set(table.local_replica()?.clone(), table.id(), table.name(), random_number()).await
     }
 
@@ -112,6 +110,11 @@ impl MoveFence {
     /// Replaces the fenced table with one that this node has reserved in the same group.
     pub(super) async fn switch(&mut self, table: TableId, definition: Vec<u8>) -> Result<(), TableError> {
         self.decide(GuardedChange::Replace { table, definition, replaces: self.table, fence: self.id }).await
+    }
+
+    /// Gives the fenced table the rows of one that this node has reserved in the same group.
+    pub(super) async fn replace_rows(&mut self, table: TableId) -> Result<(), TableError> {
+        self.decide(GuardedChange::ReplaceRows { table, replaces: self.table, fence: self.id }).await
     }
 
     /// Drops the fenced table.

@@ -100,8 +100,10 @@ impl Catalog {
             || self.table_anywhere(name).err().unwrap_or_else(|| TableError::Transforming(name.to_owned()));
         let goal = self.goal(name).ok_or_else(interfered)?;
         let schema = change(goal.schema())?;
-        let wanted = schema.settings();
-        let is_reached = || self.goal(name).is_some_and(|goal| goal.schema().settings() == wanted);
+        let wanted = schema.clone();
+        let is_wanted =
+            |of: &Schema| (of.settings(), of.attributes()) == (wanted.settings(), wanted.attributes());
+        let is_reached = || self.goal(name).is_some_and(|goal| is_wanted(goal.schema()));
         // A placeholder has no rows, so it needs no indexes.
         let redefine = goal.replace(schema, Vec::new())?;
         job.decide()?;
@@ -126,7 +128,12 @@ impl Catalog {
         let remote = self.places.lock().remote.get(goal.name()).cloned();
         let Some(table) = remote.filter(|table| table.id() == placeholder) else { return };
         // Start from the handle's schema, which knows the table's Rust type.
-        let schema = table.schema().with_settings(goal.settings(), goal.version());
-        table.set_schema(schema.unwrap_or_else(|_| goal.clone()));
+        let schema = table.schema().with_attributes_of(goal).with_settings(goal.settings(), goal.version());
+        let schema = schema.unwrap_or_else(|_| goal.clone());
+        if schema.arity() == table.schema().arity() {
+            table.set_schema(schema);
+        } else {
+            table.renew_schema(schema, 0);
+        }
     }
 }

@@ -112,6 +112,26 @@ impl Catalog {
 
     /// Waits until a job has ended, and the reachable nodes have applied its result.
     pub(super) async fn await_job(&self, table: &str, job: JobId) -> Result<(), TableError> {
+        self.settle_job(table, job, self.job_result(table, job).await).await
+    }
+
+    /// Cleans up after a job that has ended with `result`, and waits until the reachable nodes have applied that.
+    pub(super) async fn settle_job<T>(
+        &self,
+        table: &str,
+        job: JobId,
+        result: Result<T, TableError>,
+    ) -> Result<T, TableError> {
+        if !matches!(result, Err(TableError::OutcomeUnknown(_))) {
+            // The leader's cleanup repeats this if it fails.
+            drop(self.drop_leftovers().await);
+            self.wait_for_nodes().await;
+        }
+        result.inspect(|_| tracing::info!(%job, table, "table change completed"))
+    }
+
+    /// Waits until this node has applied the end of a job.
+    pub(super) async fn job_result(&self, table: &str, job: JobId) -> Result<(), TableError> {
         let log = self.job_log(table).map_err(|cause| cause.after_partial("the job was submitted"))?;
         let outcome = wait(&*log, job).await.map_err(|cause| {
             StoreError::OutcomeUnknown(format!(
@@ -120,14 +140,8 @@ impl Catalog {
                  Its last problem was: {cause}"
             ))
         })?;
-        // The leader's cleanup repeats this if it fails.
-        drop(self.drop_leftovers().await);
-        self.wait_for_nodes().await;
         match outcome {
-            Outcome::Done => {
-                tracing::info!(%job, table, "table change completed");
-                Ok(())
-            }
+            Outcome::Done => Ok(()),
             Outcome::Cancelled => Err(TableError::Cancelled(table.to_owned())),
             Outcome::Failed(Failure { message, error }) => {
                 Err(match error.and_then(|error| serde_json::from_slice(&error).ok()) {

@@ -11,7 +11,9 @@
 
 mod attempt;
 mod plan;
+mod restoring;
 mod rewriting;
+mod staging;
 mod target;
 
 use std::sync::Arc;
@@ -25,11 +27,12 @@ use super::fencing::{FencePurpose, MoveFence};
 use super::moving::{RowMapping, records};
 use crate::error::TableError;
 use crate::row_stream::{RowChange, RowStream};
-use crate::schema::Schema;
+use crate::schema::{Placement, Schema};
 use crate::table::Table;
 pub use plan::LayoutChange;
-pub use rewriting::RowReplacement;
-pub(super) use target::Target;
+pub use restoring::{RestoreInto, RowReplacement};
+pub(crate) use staging::StagingStep;
+use target::Target;
 
 /// The source is fenced after a round that has copied at most this many rows.
 const FEW_ROWS: u64 = 256;
@@ -41,30 +44,21 @@ const RESTARTS_MAX: u32 = 3;
 const CONCURRENT_STREAMS: usize = 64;
 
 /// A migration from one source.
-pub(super) struct Migration<'m> {
-    pub(super) catalog: &'m Catalog,
-    pub(super) source: &'m Arc<Table>,
+struct Migration<'m> {
+    catalog: &'m Catalog,
+    source: &'m Arc<Table>,
     /// The source's schema, from which that of the target was derived.
-    pub(super) before: &'m Schema,
-    pub(super) progress: &'m SchemaJob,
-    pub(super) fencing: Fencing,
-}
-
-/// Where the source is fenced.
-#[derive(Clone, Copy)]
-pub(super) enum Fencing {
-    /// It is a local table.
-    Local,
-    /// The switch is in the source's own group.
-    OwnGroup,
-    /// The switch is in the main group, and completes the job of this attempt.
-    MainGroup(AttemptId),
+    before: &'m Schema,
+    progress: &'m SchemaJob,
+    attempt: AttemptId,
 }
 
 /// Blocks writes to the source until it is dropped.
 enum Fenced<'m> {
     Local(LocalLock<'m>),
     Replicated(MoveFence),
+    /// The target's session holds the fence.
+    InSession,
 }
 
 /// The state of a running migration.
@@ -82,17 +76,12 @@ struct Round {
 }
 
 impl<'m> Migration<'m> {
-    /// Runs all steps, and returns the number of records in the first round.
-    pub(super) async fn run(
-        &self,
-        target: Target<'m>,
-        mapping: Option<RowMapping>,
-    ) -> Result<u64, TableError> {
-        let (filled, records) = self.fill(target, mapping).await?;
-        self.switch(filled).await.map(|()| records)
+    /// Runs all steps, without changing the records.
+    async fn run(&self, target: Target<'m>) -> Result<(), TableError> {
+        self.switch(self.fill(target, None).await?.0).await
     }
 
-    /// Runs the steps before the switch.
+    /// Runs the steps before the switch. Also returns the number of records in the first round.
     async fn fill(
         &self,
         target: Target<'m>,
@@ -106,7 +95,7 @@ impl<'m> Migration<'m> {
             }
             copying.target.clear(self.source).await.map_err(TableError::before_switch)?;
             if restarts > RESTARTS_MAX {
-                self.fence(&mut copying).await?;
+                self.fence(&mut copying, FencePurpose::Move).await?;
             }
         }
     }
@@ -115,6 +104,7 @@ impl<'m> Migration<'m> {
         self.progress.decide()?;
         match fenced {
             Some(Fenced::Replicated(fence)) => target.switch(Some(fence)).await,
+            Some(Fenced::InSession) => target.switch(None).await,
             Some(Fenced::Local(lock)) => {
                 lock.give_up().await?;
                 target.switch(None).await.inspect_err(|_| self.catalog.close_if_given_up(self.source))
@@ -143,11 +133,8 @@ impl<'m> Migration<'m> {
             }
         }
         self.progress.enter("switching", 0);
-        self.fence(copying).await?;
-        let schema = self.catalog.current_schema(self.source);
-        let (_, (schema, _)) = try_join(self.round(&mut streams, copying), schema).await?;
-        // The switch would undo a schema change made during the copy.
-        if schema == *self.before { Ok(records) } else { Err(TableError::Transforming(self.source.name())) }
+        self.fence(copying, FencePurpose::Move).await?;
+        try_join(self.round(&mut streams, copying), self.check_schema()).await.map(|_| records)
     }
 
     /// Copies one round of every stream.
@@ -174,17 +161,24 @@ impl<'m> Migration<'m> {
         Ok(round)
     }
 
-    async fn fence(&self, copying: &mut Copying<'m>) -> Result<(), TableError> {
-        if copying.fenced.is_none() {
-            copying.fenced = Some(match self.fencing {
-                Fencing::Local => Fenced::Local(LocalLock::take(self.catalog, self.source).await?),
-                Fencing::OwnGroup => Fenced::Replicated(MoveFence::in_own_group(self.source).await?),
-                Fencing::MainGroup(AttemptId(id)) => {
-                    Fenced::Replicated(self.catalog.fence(self.before.name(), id, FencePurpose::Move).await?)
-                }
-            });
+    async fn fence(&self, copying: &mut Copying<'m>, purpose: FencePurpose) -> Result<(), TableError> {
+        if copying.fenced.is_some() {
+            return Ok(());
         }
+        copying.fenced = Some(if let Target::Staged(staging) = &copying.target {
+            staging.run(StagingStep::Fence).await.map(|()| Fenced::InSession)?
+        } else if *self.before.placement() == Placement::Local {
+            Fenced::Local(LocalLock::take(self.catalog, self.source).await?)
+        } else {
+            Fenced::Replicated(self.catalog.fence(self.before.name(), self.attempt.0, purpose).await?)
+        });
         Ok(())
+    }
+
+    /// Fails if the source's schema has changed, because the switch would undo that change.
+    async fn check_schema(&self) -> Result<(), TableError> {
+        let (schema, _) = self.catalog.current_schema(self.source).await?;
+        if schema == *self.before { Ok(()) } else { Err(TableError::Transforming(self.source.name())) }
     }
 }
 

@@ -6,19 +6,15 @@
 //! Invariant: these updates never return a partition to an earlier goal. An update reads the partition's
 //! definition, then the current goal, and takes effect only if that definition is unchanged.
 
-use std::time::Duration;
-
 use mnemon_store::StoreError;
 
 use super::goal::StoredDefinition;
+use super::placing::APPLY_TIMEOUT;
 use super::{Catalog, table_of_partition};
 use crate::error::TableError;
 use crate::remote::{Reply, Request};
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
-
-/// How long to wait for the reachable replicas of a partition to apply its new settings.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Catalog {
     /// The goal of the table whose layout includes this partition. A partition that is being filled has none.
@@ -26,14 +22,15 @@ impl Catalog {
         let table = table_of_partition(partition.name())?;
         let is_in_layout = self.partitioned_table(table)?.names().iter().any(|name| name == partition.name());
         let goal = self.goal(table)?;
-        (is_in_layout && goal.schema().attributes() == partition.attributes()).then(|| goal.schema().clone())
+        (is_in_layout && partition.can_follow(goal.schema())).then(|| goal.schema().clone())
     }
 
-    /// Returns a partition's schema with the settings of its table. Other schemas are returned unchanged.
+    /// Returns a partition's schema with the settings and attributes of its table. Other schemas are returned unchanged.
     pub(super) fn with_table_settings(&self, schema: Schema) -> Schema {
         let Some(goal) = self.goal_of_partition(&schema) else { return schema };
         // The settings are valid, because the table has the same attributes.
         schema
+            .with_attributes_of(&goal)
             .with_settings(goal.partition_settings(), schema.version().max(goal.version()))
             .unwrap_or(schema)
     }

@@ -74,7 +74,12 @@ impl<S: Serialize> Located<S> {
 
 /// Finds an open or reserved table by the name in its definition.
 pub(super) fn table_named(store: &Store, name: &str) -> Option<TableId> {
-    store.copies().iter().find_map(|copy| {
+    tables_named(store, name).next()
+}
+
+/// Like `table_named`, but returns both a table and its reserved replacement.
+pub(super) fn tables_named(store: &Store, name: &str) -> impl Iterator<Item = TableId> {
+    store.copies().into_iter().filter_map(move |copy| {
         let schema = serde_json::from_slice::<Schema>(&copy.definition()).ok()?;
         (schema.name() == name).then(|| copy.id())
     })
@@ -108,7 +113,7 @@ impl Catalog {
     }
 
     /// Whether the name belongs to a table of the cluster, as opposed to a local or missing one.
-    pub(super) fn is_replicated(&self, name: &str) -> bool {
+    pub(crate) fn is_replicated(&self, name: &str) -> bool {
         // While a move is being applied, its table may have neither a placeholder nor a handle.
         let _following = self.following.lock();
         self.group_of(name).is_some() || self.handle_here(name).is_some_and(|table| table.is_shared())

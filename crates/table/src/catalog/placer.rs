@@ -4,7 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use mnemon_control::{AttemptId, JobLog};
+use mnemon_control::{AttemptId, FormatLevel, JobLog};
 use mnemon_store::Group;
 
 use super::Catalog;
@@ -35,6 +35,12 @@ pub trait Placer: Send + Sync {
     /// This node's replica of the main group, while it is running.
     fn job_log(&self) -> Option<Arc<dyn JobLog>>;
 
+    /// The cluster's format level, as far as this node knows.
+    fn format_level(&self) -> FormatLevel;
+
+    /// Raises the cluster's format level if necessary. Fails with `NeedsUpgrade` if it cannot reach `level`.
+    fn require_level(&self, level: FormatLevel) -> Placing<()>;
+
     /// This node's catalog.
     fn catalog(&self) -> Arc<Catalog>;
 
@@ -64,4 +70,12 @@ pub struct GroupPlace {
     pub number: u32,
     /// This node's replica, if it has one.
     pub here: Option<Arc<dyn Group>>,
+}
+
+impl Catalog {
+    /// The format level of this node's cluster, if it has one.
+    #[must_use]
+    pub fn format_level(&self) -> Option<u16> {
+        Some(self.router.placer()?.format_level().0)
+    }
 }

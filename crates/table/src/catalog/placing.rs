@@ -1,4 +1,4 @@
-//! Creates replicated tables, and replaces them within their group.
+//! Creates replicated tables.
 //!
 //! The table is reserved (`reservation.rs`), its rows are loaded, and one entry in the group's log opens it on all
 //! nodes.
@@ -9,12 +9,8 @@ use std::time::Duration;
 use mnemon_store::{Group, NewTable};
 use tokio::sync::MutexGuard;
 
-use super::changes::ChangeGuard;
-use super::fencing::MoveFence;
-use super::migration::{Fencing, Migration, Target};
-use super::moving::RowMapping;
 use super::placeholders::MAIN;
-use super::reservation::{Claim, Replaces};
+use super::reservation::Claim;
 use super::{BulkLoad, Catalog, GroupPlace, database_number, definition};
 use crate::boxed::Boxed;
 use crate::error::TableError;
@@ -42,7 +38,7 @@ pub(super) fn new_table(schema: &Schema) -> Result<NewTable, TableError> {
 }
 
 /// How long to wait for reachable nodes to apply a table change.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Catalog {
     /// Creates a replicated table.
@@ -75,75 +71,13 @@ impl Catalog {
         }
     }
 
-    /// Transforms a replicated table. The records are converted into a hidden table, which then replaces the
-    /// old one on all nodes. Returns the number of records.
-    pub(crate) async fn transform_shared(
-        &self,
-        changing: MutexGuard<'_, ()>,
-        source: &Schema,
-        schema: Schema,
-        mapping: RowMapping,
-        listed: &ChangeGuard<'_>,
-    ) -> Result<u64, TableError> {
-        listed.begin()?;
-        let old = self.user_table(schema.name())?.newest_handle();
-        let target = Target::Table(Box::new(self.reserve_replacement(changing, &old, schema).await?));
-        // This node has now applied every earlier transformation, and its reservation prevents new ones.
-        old.check_schema_is(source)?;
-        let migration = Migration {
-            catalog: self,
-            source: &old,
-            before: source,
-            progress: listed.job(),
-            fencing: Fencing::OwnGroup,
-        };
-        let count = migration.run(target, Some(mapping)).await?;
-        self.wait_for_nodes().await;
-        let remembered = self.remember_schema(&old).await;
-        remembered.map_err(|cause| cause.after_partial("the records were transformed"))?;
-        Ok(count)
-    }
-
-    /// Starts loading a replicated table. If it replaces `old`, that table is fenced against writes.
-    pub(super) async fn begin_shared<'c>(
-        &'c self,
-        changing: MutexGuard<'c, ()>,
-        old: Option<Arc<Table>>,
-        schema: Schema,
-    ) -> Result<BulkLoad<'c>, TableError> {
-        let Some(old) = old else { return self.begin_placed(changing, schema).await };
-        let mut bulk_load = self.reserve_replacement(changing, &old, schema).await?;
-        bulk_load.replace_fenced(Some(MoveFence::in_own_group(&old).await?));
-        Ok(bulk_load)
-    }
-
-    /// Reserves a table that will replace `old` in its group.
-    async fn reserve_replacement<'c>(
-        &'c self,
-        changing: MutexGuard<'c, ()>,
-        old: &Table,
-        schema: Schema,
-    ) -> Result<BulkLoad<'c>, TableError> {
-        let (old, name) = (old.first_version(), old.name());
-        let before = Arc::clone(&old.schema());
-        if before.is_eventual() {
-            return Err(TableError::eventual(&name));
-        }
-        let schema = schema.alter().storage(before.storage()).placement(before.placement().clone());
-        let schema = schema.version(old.next_schema_version()).build()?;
-        let group = self.group_of_store(old.store()).ok_or_else(|| TableError::NoTable(name.clone()))?;
-        let claim = Claim { replaces: Replaces::ReplicatedTable, attempt: None };
-        let reserved = self.reserve_rows(Some(changing), schema, group, claim, None).await;
-        if matches!(reserved, Err(TableError::Transforming(_))) {
-            // Another node is already replacing the table.
-            self.wait_for_reserved(&aside(&name)).await;
-        }
-        reserved
-    }
-
     /// Starts loading a new table. If this node is not in its group, the table is first created
     /// on the group's nodes, and so is visible during the load.
-    fn begin_placed<'c>(&'c self, changing: MutexGuard<'c, ()>, schema: Schema) -> Boxed<'c, BulkLoad<'c>> {
+    pub(super) fn begin_placed<'c>(
+        &'c self,
+        changing: MutexGuard<'c, ()>,
+        schema: Schema,
+    ) -> Boxed<'c, BulkLoad<'c>> {
         Box::pin(async move {
             let schema = schema.alter().version(1).build()?;
             let (name, place) = (schema.name().to_owned(), self.group_for(&schema).await?);

@@ -136,7 +136,7 @@ impl Catalog {
     }
 
     /// Reserves a table in one group.
-    pub(super) async fn reserve_rows<'c>(
+    async fn reserve_rows<'c>(
         &'c self,
         changing: Option<MutexGuard<'c, ()>>,
         schema: Schema,
@@ -155,7 +155,7 @@ impl Catalog {
     }
 
     /// Reserves a name in a group. In the main group, waits until the other nodes have freed it.
-    async fn reserve_name(
+    pub(super) async fn reserve_name(
         &self,
         group: Arc<dyn Group>,
         mut new: NewTable,

@@ -58,7 +58,8 @@ impl TableVersion {
         Ok(perform(self, epoch, &self.counter_op(key, attribute, by)?))
     }
 
-    /// The record that a counter starts from: the key, zero in the counter, nil elsewhere.
+    /// The record that a counter starts from: the key, zero in the counter, nil elsewhere. Attributes that were added to
+    /// an eventual table have their defaults, as in a record that another replica creates before it adds them.
     pub(crate) fn initial_record(&self, key: &Term, attribute: u16) -> Result<Record, TableError> {
         let schema = self.schema();
         if attribute == 0 || usize::from(attribute) >= schema.arity() {
@@ -67,10 +68,13 @@ impl TableVersion {
             return Err(TableError::BadRecord { table: self.name(), cause });
         }
         let (zero, nil) = (Term::Int(0), Term::nil());
-        let record = Record::new((0..schema.arity()).map(|place| match place {
-            0 => key,
-            place if place == usize::from(attribute) => &zero,
-            _ => &nil,
+        let defaults =
+            if schema.added_attributes() > 0 { schema.record_shape().defaults } else { Vec::new() };
+        let default = |place: usize| defaults.get((place + defaults.len()).checked_sub(schema.arity())?);
+        let record = Record::new((0..schema.arity()).map(|place| match default(place).unwrap_or(&nil) {
+            _ if place == 0 => key,
+            value if place == usize::from(attribute) && *value == nil => &zero,
+            value => value,
         }))?;
         schema.check(record.as_ref())?;
         Ok(record)

@@ -80,7 +80,7 @@ impl TableCall {
         (call.to, reply.map_err(TableError::after_routing))
     }
 
-    /// The schema version that the replica must have. The attributes of a partition never change.
+    /// The schema version that the replica must have. For a partition, this is the number of added attributes, if any.
     ///
     /// # Errors
     /// `Transforming` if the request is not valid for that schema.
@@ -93,7 +93,11 @@ impl TableCall {
         if !is_valid {
             return Err(TableError::Transforming(self.table.name()));
         }
-        Ok((!self.to.is_partition()).then(|| schema.version()))
+        Ok(if self.to.is_partition() {
+            Some(schema.added_attributes()).filter(|added| *added > 0)
+        } else {
+            Some(schema.version())
+        })
     }
 
     /// Adopts the replica's schema if it differs, and makes errors name the whole table.

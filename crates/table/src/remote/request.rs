@@ -5,7 +5,7 @@ use mnemon_term::{Record, Term};
 use serde::{Deserialize, Serialize};
 
 use super::RemoteError;
-use crate::catalog::FencePurpose;
+use crate::catalog::{FencePurpose, StagingStep};
 use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Pattern, Query};
@@ -21,7 +21,7 @@ use crate::transform::Column;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Envelope<R> {
     pub(super) address: Address,
-    /// The schema version that the request was prepared for, or `None` for a partition.
+    /// The schema version that the request was prepared for: see `TableCall::schema_version`.
     pub(super) schema: Option<u64>,
     /// Whether the request continues a session on the receiving node.
     pub(super) is_in_session: bool,
@@ -89,6 +89,12 @@ pub(crate) enum Request {
     },
     /// Gives a partition the current settings of its table: see `catalog/partition_settings.rs`.
     ApplySettings,
+    /// Reserves new rows with this schema, as JSON: see `catalog/migration/staging.rs`.
+    OpenStaging(#[serde(with = "serde_bytes")] Vec<u8>),
+    Stage {
+        session: u64,
+        step: StagingStep,
+    },
 }
 
 /// A read of records or keys.
@@ -145,6 +151,7 @@ impl Request {
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
             Self::Write(_) | Self::Clear | Self::Commit(_) | Self::Alter(_) | Self::Fill { .. } => false,
+            Self::OpenStaging(_) | Self::Stage { .. } => false,
             // The lost reply may have carried events or a notification.
             Self::Events { .. } | Self::AwaitElement { .. } => false,
             Self::Transaction(step) => step.is_repeatable(),
@@ -186,6 +193,8 @@ impl Request {
                 | Self::TakeTurn(_)
                 | Self::KeepAlive { .. }
                 | Self::ApplySettings
+                | Self::OpenStaging(_)
+                | Self::Stage { .. }
                 | Self::Close { .. }
         )
     }

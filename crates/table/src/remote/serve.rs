@@ -9,6 +9,7 @@ use super::{Read, RemoteError, Reply, Request};
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::reading;
+use crate::schema::partition_of;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 use crate::view::{CurrentView, SnapshotView, View};
@@ -62,7 +63,12 @@ impl Table {
         if version.is_remote() || request.uses_schema() && shape % 2 == 1 {
             return Err(TableError::Transforming(version.name()));
         }
-        if request.uses_schema() && schema.is_some_and(|schema| schema != version.schema().version()) {
+        if version.schema().is_eventual() && partition_of(version.schema().name()).is_some() {
+            if request.uses_schema() && schema.unwrap_or(0) != version.schema().added_attributes() {
+                // One of the two nodes has not added the attributes yet.
+                return Err(TableError::Transforming(version.name()));
+            }
+        } else if request.uses_schema() && schema.is_some_and(|schema| schema != version.schema().version()) {
             // Otherwise the caller could adopt the outdated schema of a replica that lags.
             version.read_barrier().await?;
             let schema = serde_json::to_string(&**version.schema());
@@ -115,6 +121,8 @@ impl TableVersion {
             Request::Transaction(step) => self.run_transaction_step(step, epoch).await,
             Request::TakeTurn(turn) => self.catalog()?.open_turn(self, turn).await,
             Request::ApplySettings => Box::pin(self.apply_table_settings()).await,
+            Request::OpenStaging(schema) => Box::pin(self.open_staging(schema)).await,
+            Request::Stage { session, step } => Box::pin(self.stage(*session, step)).await,
             Request::KeepAlive { session } => Ok(Reply::Flag(self.router.sessions.keep_alive(*session))),
             Request::Close { session } => {
                 Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })

@@ -41,6 +41,7 @@ impl SchemaBuilder {
             consistency: Consistency::default(),
             partitions: 0,
             of_database: false,
+            defaults: Vec::new(),
             record_type: RecordTypeCell::default(),
         };
         Self {
@@ -75,6 +76,7 @@ impl SchemaBuilder {
     /// Adds an attribute. The first one is the key. If none are added, they are `key` and `val`.
     pub fn attribute(mut self, name: impl Into<String>, takes: AttributeType) -> Self {
         self.definition.attributes.push(Attribute::new(name, takes));
+        self.definition.defaults.clear();
         self
     }
 
@@ -82,6 +84,7 @@ impl SchemaBuilder {
     pub fn attributes(mut self, attributes: impl IntoIterator<Item = Attribute>) -> Self {
         self.definition.attributes = attributes.into_iter().collect();
         self.definition.fields.clear();
+        self.definition.defaults.clear();
         self.definition.record_type = RecordTypeCell::default();
         self
     }

@@ -97,7 +97,12 @@ impl Schema {
     }
 
     #[inline]
-    fn check_attribute(&self, attribute: &Attribute, key: bool, term: TermRef<'_>) -> Result<(), TableError> {
+    pub(super) fn check_attribute(
+        &self,
+        attribute: &Attribute,
+        key: bool,
+        term: TermRef<'_>,
+    ) -> Result<(), TableError> {
         if attribute.attribute_type().admits(term) || (term.is_nil() && !key) {
             return Ok(());
         }

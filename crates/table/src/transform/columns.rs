@@ -31,6 +31,16 @@ impl Reshape {
         Self(new.attribute_names().iter().map(column).collect())
     }
 
+    /// The values of the new attributes, if this only appends constants.
+    fn appended_to(&self, old: &Schema, new: &Schema) -> Option<Vec<Term>> {
+        let (kept, added) = self.0.split_at_checked(old.arity())?;
+        let keeps_old = new.attributes().starts_with(old.attributes())
+            && kept.iter().zip(0..).all(|(column, place)| *column == Column::Old(place));
+        let constant =
+            |column: &Column| if let Column::Constant(term) = column { Some(term.clone()) } else { None };
+        (keeps_old && self.0.len() == new.arity()).then(|| added.iter().map(constant).collect())?
+    }
+
     /// Converts a record to the new attributes.
     ///
     /// # Errors
@@ -45,24 +55,29 @@ impl Reshape {
 }
 
 impl Catalog {
-    /// Like [`Catalog::transform_from`], but also works on a node without a replica.
+    /// Like [`Catalog::transform_from`], but runs on a node with a replica, and can add attributes to an eventual
+    /// table.
     ///
     /// # Errors
-    /// Same as `transform_from`, without `NoCopy`.
+    /// Same as `transform_from`.
     pub async fn reshape_table(
         self: &Arc<Self>,
         source: Schema,
         schema: Schema,
         reshape: Reshape,
     ) -> Result<u64, TableError> {
+        if source.is_eventual() && self.is_replicated_user_table(source.name()) {
+            super::check_fixed_settings(&source, &schema)?;
+            let defaults = reshape
+                .appended_to(&source, &schema)
+                .ok_or_else(|| TableError::fixed_attributes(source.name()))?;
+            return Box::pin(
+                self.add_eventual_attributes(&source, schema.with_defaults(&source, &defaults)?),
+            )
+            .await;
+        }
         if !self.is_altered_elsewhere(source.name()) {
-            let local = reshape.clone();
-            match self.transform_from(source.clone(), schema.clone(), move |record| local.apply(record)).await
-            {
-                // The replica has left this node in the meantime.
-                Err(TableError::NoCopy { .. }) => {}
-                done => return done,
-            }
+            return self.transform_from(source, schema, move |record| reshape.apply(record)).await;
         }
         let json = |schema: &Schema| {
             serde_json::to_string(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))

@@ -22,7 +22,6 @@ mod step;
 mod torn;
 mod transfers;
 mod turns;
-mod unsure;
 
 use machine::{Machine, Shape};
 use mnemon_sim::{cases, scaled};

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use redis::cmd;
 
+use super::container::logs;
 use super::load::{Load, connect};
 use super::{Kubernetes, size};
 use crate::cluster::ask;
@@ -35,6 +36,27 @@ fn an_update_under_load_loses_no_write_and_empties_no_cache() {
         assert_eq!(size(address, "sessions"), 100);
     }
     assert_eq!(kubernetes.restarts(), 0);
+}
+
+#[test]
+#[ignore = "takes minutes: `just all` runs it"]
+fn an_update_does_not_stop_a_node_while_another_is_missing() {
+    let Some(kubernetes) = Kubernetes::start("kubernetes_missing") else { return };
+    kubernetes.apply();
+    kubernetes.settle();
+    let (mut client, mut updated_first) =
+        (connect(kubernetes.address(1), 0).unwrap(), connect(kubernetes.address(2), 0).unwrap());
+    let missing = kubernetes.machines.pod("mnemon-0").unwrap();
+    missing.signal("STOP");
+    wait_until(|| kubernetes.machines.service().len() == 2);
+    kubernetes.plane.kubectl(&["rollout", "restart", "statefulset/mnemon"]);
+    wait_until(|| logs(&kubernetes.machines.place).contains("waiting until these nodes are ready: mnemon-0"));
+    // The terminating pod still completes the quorum.
+    ask::<()>(&mut client, &["SET", "k", "v"]).unwrap();
+    assert_eq!(ask::<String>(&mut updated_first, &["GET", "k"]).unwrap(), "v");
+    missing.signal("CONT");
+    kubernetes.settle();
+    assert_eq!(kubernetes.members(), ["mnemon-0", "mnemon-1", "mnemon-2"]);
 }
 
 /// The replica count and storage of each table that is placed on a subset of the nodes.

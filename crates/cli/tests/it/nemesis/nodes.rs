@@ -155,7 +155,8 @@ impl<'a> Nodes<'a> {
             endpoint.check_ready()?;
             Ok((endpoint.get("nodes")?, endpoint.get("placement")?))
         };
-        let (api::Nodes { nodes }, api::Placement { groups }) = query().map_err(|cause| cause.to_string())?;
+        let (api::Nodes { nodes, .. }, api::Placement { groups }) =
+            query().map_err(|cause| cause.to_string())?;
         let are_all_up = nodes.len() == self.running().len() && nodes.iter().all(|node| node.state == "up");
         if are_all_up && tolerates_a_failure(&nodes, &groups) {
             return Ok(());

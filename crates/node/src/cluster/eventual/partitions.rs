@@ -201,8 +201,7 @@ impl GroupController {
             (Some(own), _) => (own.replica, own.phase),
             (None, Some(partition)) => {
                 let replica = replicas.new_partition_replica(&self.catalog);
-                partition.create_in(&*replica).await?;
-                self.catalog.align_eventual_partition(partition, &*replica);
+                partition.create_in(&*replica)?;
                 (replica, Phase::Loading)
             }
             (None, None) => return Ok(()),
@@ -223,6 +222,9 @@ impl GroupController {
             && let (Some(wanted), others) = self.own_and_others(group)
             && wanted == id
         {
+            if phase == Phase::Loading {
+                self.catalog.align_eventual_partition(partition, &*replica);
+            }
             replication.set_remotes(others.clone());
             let is_away =
                 |other: &Remote| !self.peers.can_reach(other.node) && began.elapsed() >= CONNECT_WITHIN;

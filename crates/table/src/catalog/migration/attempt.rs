@@ -5,7 +5,7 @@ use mnemon_control::{AttemptId, Verdict};
 use mnemon_store::{SchemaJob, StoreError};
 
 use super::plan::Plan;
-use super::{Fencing, LayoutChange, LocalLock, Migration, Target};
+use super::{LayoutChange, LocalLock, Migration, Target};
 use crate::boxed::Boxed;
 use crate::catalog::placeholders::PARTITIONS;
 use crate::catalog::reservation::{Claim, Replaces};
@@ -64,10 +64,7 @@ impl Catalog {
         progress: &SchemaJob,
     ) -> Result<Verdict, TableError> {
         progress.enter("preparing", 0);
-        let (replaces, fencing) = match plan.is_local() {
-            true => (Replaces::LocalTable, Fencing::Local),
-            false => (Replaces::ReplicatedTable, Fencing::MainGroup(attempt)),
-        };
+        let replaces = if plan.is_local() { Replaces::LocalTable } else { Replaces::ReplicatedTable };
         let (Plan { source, before, mut after }, claim) = (plan, Claim { replaces, attempt: Some(attempt) });
         let name = before.name();
         if database_number(name).is_some() {
@@ -97,8 +94,8 @@ impl Catalog {
         };
         // The other nodes have marked the table when they applied the reservation.
         let _moving = (!self.is_partition(name)).then(|| self.moving(name));
-        let migration = Migration { catalog: self, source: &source, before: &before, progress, fencing };
-        migration.run(target, None).await.map(|_| Verdict::Done)
+        let migration = Migration { catalog: self, source: &source, before: &before, progress, attempt };
+        migration.run(target).await.map(|()| Verdict::Done)
     }
 
     /// Passes the job to a node of the target group, because only those can fill a reserved table.

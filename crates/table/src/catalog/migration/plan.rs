@@ -163,16 +163,20 @@ impl Catalog {
 }
 
 impl TableVersion {
+    /// Whether a bulk load has locked this replica.
+    pub(super) fn is_locked_without_fence(&self) -> bool {
+        let group = self.router.catalog().and_then(|catalog| catalog.group_of_store(self.store()));
+        self.is_write_locked()
+            && group.is_some_and(|group| group.fences().iter().all(|(id, _)| *id != self.id()))
+    }
+
     /// Replies with this replica's current schema.
     ///
     /// # Errors
     /// `Transforming` if a restore has locked the table, because it could not be fenced after its rows are copied.
     pub(crate) async fn current_definition(&self) -> Result<Reply, TableError> {
         self.read_barrier().await?;
-        let group = self.router.catalog().and_then(|catalog| catalog.group_of_store(self.store()));
-        if self.is_write_locked()
-            && group.is_some_and(|group| group.fences().iter().all(|(id, _)| *id != self.id()))
-        {
+        if self.is_locked_without_fence() {
             return Err(TableError::Transforming(self.name()));
         }
         Ok(Reply::Definition {

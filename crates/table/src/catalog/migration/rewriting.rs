@@ -1,148 +1,190 @@
-//! Transforms or restores a partitioned table by filling new partitions, so that all change at once. These jobs need
-//! a closure or a file, so they end with the node that submits them.
+//! The job that transforms or restores a strong replicated table. It needs a closure or a file, so it ends with the
+//! node that submits it.
+//!
+//! A partitioned table gets new partitions, and the switch in the main group completes the job. An unpartitioned
+//! table switches in its own group, which cannot check the job. That switch is therefore proposed only after the job
+//! has ended, when it can no longer be cancelled.
 
 use std::sync::Arc;
 
-use mnemon_control::{AttemptId, JobId, Verdict};
-use mnemon_store::{Row, SchemaJob};
-use tokio::sync::{mpsc, oneshot};
+use mnemon_control::{AttemptId, FormatLevel, Verdict};
+use mnemon_store::SchemaJob;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
-use super::{Fencing, Migration, Target};
+use super::restoring::Backup;
+use super::staging::{Staging, StagingStep, aborted};
+use super::{Copying, Migration, Target};
 use crate::catalog::reservation::{Claim, Replaces};
-use crate::catalog::{Catalog, FencePurpose, RowMapping};
+use crate::catalog::{Catalog, FencePurpose, RowMapping, database_number};
 use crate::error::TableError;
+use crate::remote::Request;
 use crate::schema::{Consistency, Schema};
-use crate::table::Table;
 
-/// Replaces all rows of a partitioned table. The table is unchanged, and stays in use, until
-/// [`finish`](Self::finish) succeeds. Writes made until then are discarded with the old rows.
-#[derive(Debug)]
-#[must_use = "the table is unchanged until this is finished"]
-pub struct RowReplacement<'c> {
-    catalog: &'c Catalog,
-    name: String,
-    job: JobId,
-    /// Batches of rows, followed by `None`.
-    batches: mpsc::Sender<Option<Vec<Row>>>,
+/// The source of a table's new rows.
+pub(super) enum NewRows {
+    /// The present rows, converted.
+    Mapped(RowMapping),
+    /// Only the rows of a backup.
+    Restored(Backup),
+    /// The present rows, and then those of a backup.
+    Merged(Backup),
+}
+
+/// A requested transformation or restore.
+pub(super) struct Rewrite {
+    /// The schema that the caller has seen.
+    pub(super) source: Schema,
+    /// The new schema, or `None` to keep the current one. The layout is always kept.
+    pub(super) schema: Option<Schema>,
+    pub(super) rows: NewRows,
+}
+
+/// The result of the steps before the switch.
+struct Filled {
+    records: u64,
+    /// Set if the submitter must still switch the table.
+    staging: Option<Staging>,
+}
+
+/// A rewrite that continues if this is dropped. Its result is the number of records that it has copied.
+pub(super) type RewriteTask = JoinHandle<Result<u64, TableError>>;
+
+pub(super) async fn join(task: &mut RewriteTask) -> Result<u64, TableError> {
+    task.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
 }
 
 impl Catalog {
-    /// Rewrites every record of a partitioned table whose schema is `source`. Returns the number of records.
-    pub(crate) async fn transform_partitioned(
+    /// Rewrites every record of a table whose schema is `source`. Returns the number of records.
+    pub(crate) async fn transform_replicated(
         &self,
         source: Schema,
         schema: Schema,
         mapping: RowMapping,
     ) -> Result<u64, TableError> {
-        let (name, (report, mut reported)) = (source.name().to_owned(), oneshot::channel());
         if source.is_eventual() {
-            return Err(TableError::eventual(&name));
+            return Err(TableError::fixed_attributes(source.name()));
         }
-        self.await_earlier_job(&name).await?;
-        let transform = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
-            let table = catalog.routed_table(source.name())?.newest_handle();
-            let (before, version) = catalog.current_schema(&table).await?;
-            table.check_schema_is(&source)?;
-            let after = schema
-                .alter()
-                .version(version)
-                .placement(before.placement().clone())
-                .storage(before.storage());
-            let after = after.partitioned(before.partitions().unwrap_or(1)).build()?;
-            let target = catalog.next_partitions(&after, attempt).await?;
-            let _moving = catalog.moving(source.name());
-            let fencing = Fencing::MainGroup(attempt);
-            let migration = Migration {
-                catalog: &catalog,
-                source: &table,
-                before: &before,
-                progress: &progress,
-                fencing,
-            };
-            let filled = migration.fill(target, Some(mapping)).await;
-            drop(report.send(filled.as_ref().map(|(_, records)| *records).map_err(Clone::clone)));
-            migration.switch(filled?.0).await.map(|()| Verdict::Done)
-        };
-        let job = self.start_own_job(&name, "transform".to_owned(), transform).await?;
-        let ended = self.await_job(&name, job.ok_or_else(|| TableError::Transforming(name.clone()))?).await;
-        match (ended, reported.try_recv()) {
-            // The log has only the text of some errors that a closure can return.
-            (Ok(()) | Err(TableError::Elsewhere(_)), Ok(Err(cause))) | (Err(cause), _) => Err(cause),
-            (Ok(()), records) => records.unwrap_or(Ok(0)),
-        }
+        join(
+            &mut self
+                .start_rewrite(Rewrite { source, schema: Some(schema), rows: NewRows::Mapped(mapping) })
+                .await?,
+        )
+        .await
     }
 
-    /// Starts to replace all rows of a strong partitioned table or database, even if partitions are lost. The caller
-    /// must have validated the rows against `checked`. Returns `None` for any other table.
+    /// Starts a rewrite in a task.
     ///
     /// # Errors
-    /// `NoQuorum`; `Transforming` if another job is changing the table.
-    pub async fn replace_rows(&self, checked: &Schema) -> Result<Option<RowReplacement<'_>>, TableError> {
-        let (name, checked) = (checked.name().to_owned(), checked.clone());
-        if self.partitions_of(&name).is_none_or(|of| of.partition_layout.consistency != Consistency::Strong) {
-            return Ok(None);
+    /// `NeedsUpgrade`, `NoQuorum`; `Transforming` if another job of the table is stalled.
+    pub(super) async fn start_rewrite(&self, rewrite: Rewrite) -> Result<RewriteTask, TableError> {
+        let name = rewrite.source.name();
+        self.await_earlier_job(name).await?;
+        let (placer, table) = (self.placer(name)?, self.routed_table(name)?);
+        if table.partitions().is_none() && (table.is_remote() || database_number(name).is_some()) {
+            placer.require_level(FormatLevel::STAGING).await?;
         }
-        self.await_earlier_job(&name).await?;
-        let (batches, received) = mpsc::channel(1);
-        let restore = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
-            let table = catalog.routed_table(checked.name())?.newest_handle();
-            if table.partitions().is_none() || table.schema().attributes() != checked.attributes() {
-                return Err(TableError::Transforming(table.name()));
-            }
-            catalog.restore_partitions(&table, received, attempt, &progress).await.map(|()| Verdict::Done)
-        };
-        let job = self.start_own_job(&name, "restore".to_owned(), restore).await?;
-        let job = job.ok_or_else(|| TableError::Transforming(name.clone()))?;
-        Ok(Some(RowReplacement { catalog: self, name, job, batches }))
+        Ok(tokio::spawn(placer.catalog().run_rewrite(rewrite)))
     }
 
-    async fn restore_partitions(
+    async fn run_rewrite(self: Arc<Self>, rewrite: Rewrite) -> Result<u64, TableError> {
+        let (name, (report, mut reported)) = (rewrite.source.name().to_owned(), oneshot::channel());
+        let description = if matches!(rewrite.rows, NewRows::Mapped(_)) { "transform" } else { "restore" };
+        let work = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
+            catalog.attempt_rewrite(rewrite, attempt, &progress, report).await.map(|()| Verdict::Done)
+        };
+        let job = self.start_own_job(&name, description.to_owned(), work).await?;
+        let job = job.ok_or_else(|| TableError::Transforming(name.clone()))?;
+        let ended = self.job_result(&name, job).await;
+        // An attempt that has not reported by now cannot switch.
+        reported.close();
+        let result = match (ended, reported.try_recv()) {
+            (Ok(()), Ok(Ok(Filled { records, staging: Some(staging) }))) => {
+                self.switch_staged(&name, &staging).await.map(|()| records)
+            }
+            (ended, Ok(Ok(Filled { records, staging: None }))) => ended.map(|()| records),
+            // The log has only the text of some errors that a closure can return.
+            (Err(TableError::Elsewhere(_)), Ok(Err(cause))) => Err(cause),
+            (Ok(()) | Err(TableError::OutcomeUnknown(_)), _) => Err(aborted()),
+            (Err(cause), _) => Err(cause),
+        };
+        self.settle_job(&name, job, result).await
+    }
+
+    async fn switch_staged(&self, name: &str, staging: &Staging) -> Result<(), TableError> {
+        staging.run(StagingStep::Switch).await?;
+        if let Ok(table) = self.table_anywhere(name) {
+            // This only updates the schema of a remote handle. If it fails, the next request does so.
+            drop(table.ask(Request::Schema).await);
+        }
+        Ok(())
+    }
+
+    /// Runs the job's only attempt. It reports before the switch, because the end of the job drops this future.
+    async fn attempt_rewrite(
         &self,
-        table: &Table,
-        mut batches: mpsc::Receiver<Option<Vec<Row>>>,
+        Rewrite { source, schema, rows }: Rewrite,
         attempt: AttemptId,
         progress: &SchemaJob,
+        report: oneshot::Sender<Result<Filled, TableError>>,
     ) -> Result<(), TableError> {
-        let (name, (before, version)) = (table.name(), self.current_schema(table).await?);
-        let mut target = self.next_partitions(&before.alter().version(version).build()?, attempt).await?;
-        let _moving = self.moving(&name);
-        progress.enter("loading records", 0);
-        while let Some(rows) = batches.recv().await.ok_or_else(|| TableError::Cancelled(name.clone()))? {
-            progress.advance(rows.len() as u64);
-            target.load(table, rows).await?;
+        let table = self.routed_table(source.name())?.newest_handle();
+        let (before, version) = self.current_schema(&table).await?;
+        let is_as_seen = match rows {
+            NewRows::Mapped(_) => before == source,
+            NewRows::Restored(_) | NewRows::Merged(_) => {
+                (before.kind(), before.attributes()) == (source.kind(), source.attributes())
+            }
+        };
+        if !is_as_seen || before.is_eventual() {
+            return Err(TableError::Transforming(table.name()));
         }
-        let fence = self.fence(&name, attempt.0, FencePurpose::Discard).await?;
-        if self.current_schema(table).await?.0 != before {
-            return Err(TableError::Transforming(name));
+        let after = with_layout_of(&before, schema.as_ref().unwrap_or(&before), version)?;
+        let (target, _moving) = if after.partitions().is_some() {
+            let claim = Claim { replaces: Replaces::ReplicatedTable, attempt: Some(attempt) };
+            (
+                Target::Partitions(self.create_partitions(&after, claim).await?),
+                Some(self.moving(after.name())),
+            )
+        } else {
+            (Target::Staged(Staging::open(&table, &after).await?), None)
+        };
+        let migration = Migration { catalog: self, source: &table, before: &before, progress, attempt };
+        // The previous job may have switched the table since its schema was read.
+        migration.check_schema().await?;
+        match migration.fill_with(target, rows).await {
+            Ok((Copying { target: Target::Staged(staging), .. }, records)) => {
+                report.send(Ok(Filled { records, staging: Some(staging) })).map_err(|_| aborted())
+            }
+            filled => {
+                let outcome = filled.as_ref().map(|&(_, records)| Filled { records, staging: None });
+                report.send(outcome.map_err(Clone::clone)).map_err(|_| aborted())?;
+                migration.switch(filled?.0).await
+            }
         }
-        target.switch(Some(fence)).await
-    }
-
-    async fn next_partitions(&self, schema: &Schema, attempt: AttemptId) -> Result<Target<'_>, TableError> {
-        let claim = Claim { replaces: Replaces::ReplicatedTable, attempt: Some(attempt) };
-        self.create_partitions(schema, claim).await.map(Target::Partitions)
     }
 }
 
-impl RowReplacement<'_> {
-    /// Adds rows.
-    ///
-    /// # Errors
-    /// The error of the job, which has had no effect.
-    pub async fn put(&self, rows: Vec<Row>) -> Result<(), TableError> {
-        match self.batches.send(Some(rows)).await {
-            Ok(()) => Ok(()),
-            Err(_) => self.catalog.await_job(&self.name, self.job).await.map_err(TableError::before_switch),
-        }
+impl<'m> Migration<'m> {
+    /// Fills the target and fences the source.
+    async fn fill_with(&self, target: Target<'m>, rows: NewRows) -> Result<(Copying<'m>, u64), TableError> {
+        let ((mut copying, records), backup) = match rows {
+            NewRows::Mapped(mapping) => return self.fill(target, Some(mapping)).await,
+            NewRows::Merged(backup) => (self.fill(target, None).await?, backup),
+            NewRows::Restored(backup) => ((Copying { target, mapping: None, fenced: None }, 0), backup),
+        };
+        backup.load(self.source, &mut copying.target, self.progress).await?;
+        self.fence(&mut copying, FencePurpose::Discard).await?;
+        self.check_schema().await.map(|()| (copying, records))
     }
+}
 
-    /// Switches the table to the new rows.
-    ///
-    /// # Errors
-    /// After `OutcomeUnknown`, the table has either all old rows or all new ones. Otherwise it is unchanged.
-    pub async fn finish(self) -> Result<(), TableError> {
-        // If the job has already ended, its outcome says why.
-        drop(self.batches.send(None).await);
-        self.catalog.await_job(&self.name, self.job).await
+/// Returns `schema` with the placement, storage and partition count of `present`.
+fn with_layout_of(present: &Schema, schema: &Schema, version: u64) -> Result<Schema, TableError> {
+    let schema = schema.alter().version(version).consistency(Consistency::Strong);
+    let schema = schema.placement(present.placement().clone()).storage(present.storage());
+    match present.partitions() {
+        Some(count) => schema.partitioned(count).build(),
+        None => schema.unpartitioned().build(),
     }
 }

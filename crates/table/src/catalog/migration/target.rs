@@ -5,6 +5,7 @@ use mnemon_store::collection::End;
 use mnemon_store::op::ListStep;
 use mnemon_store::{Cause, Commit, Expiry, Kind, Op, Row, TableOp, When, row_image};
 
+use super::staging::{Staging, StagingStep};
 use crate::catalog::bulk_load::{BulkLoad, put_row};
 use crate::catalog::fencing::MoveFence;
 use crate::catalog::partition_lifecycle::NewPartitions;
@@ -25,6 +26,8 @@ pub(in crate::catalog) enum Target<'c> {
     Table(Box<BulkLoad<'c>>),
     /// Partitions on any nodes. They are reached through the handle of the source.
     Partitions(NewPartitions),
+    /// Rows in the source's own group.
+    Staged(Staging),
 }
 
 impl Target<'_> {
@@ -51,8 +54,13 @@ impl Target<'_> {
     }
 
     /// Adds the rows of a backup. In a bag, rows with the same key are merged.
-    pub(super) async fn load(&mut self, source: &Table, rows: Vec<Row>) -> Result<(), TableError> {
-        if source.kind() != Kind::Bag {
+    pub(super) async fn load(
+        &mut self,
+        source: &Table,
+        kind: Kind,
+        rows: Vec<Row>,
+    ) -> Result<(), TableError> {
+        if kind != Kind::Bag {
             return self.write(source, &Vec::from_iter(rows.into_iter().map(RowChange::Put))).await;
         }
         let mut ops = Vec::new();
@@ -88,6 +96,10 @@ impl Target<'_> {
         let on = |table| ops.into_iter().map(|op| TableOp { table, op }).collect();
         match self {
             Self::Table(load) => load.submit(on(load.table().id())).await,
+            Self::Staged(staging) => {
+                let commit = Commit { ops: on(source.id()), ..Commit::default() }.encode()?;
+                staging.run(StagingStep::Write(commit)).await
+            }
             Self::Partitions(NewPartitions { of, destinations, .. }) => {
                 let parts = split_commit(of, Commit { ops: on(source.id()), ..Commit::default() })?;
                 let send = |(index, commit): (usize, _)| source.ask_at(destinations[index].clone(), commit);
@@ -116,6 +128,7 @@ impl Target<'_> {
                 load.open_reserved().await
             }
             Self::Partitions(partitions) => partitions.reserved.open(fence.as_mut()).await,
+            Self::Staged(staging) => staging.run(StagingStep::Switch).await,
         }
     }
 }

@@ -1,0 +1,33 @@
+//! The format level, which lets nodes of two versions share a cluster during a rolling upgrade.
+//!
+//! Invariant: a log entry or request that a level introduces is used only after the main group has committed that
+//! level. The level never decreases.
+
+use serde::{Deserialize, Serialize};
+
+/// A version of the log entries, snapshots and messages that nodes exchange.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct FormatLevel(pub u16);
+
+impl FormatLevel {
+    /// The lowest level that this version supports, and the level of a cluster that has never raised it.
+    pub const OLDEST: Self = Self(5);
+    /// Adds staged replacements of a remote table or of a database.
+    pub const STAGING: Self = Self(6);
+    /// Adds new attributes on eventual tables.
+    pub const EVENTUAL_ATTRIBUTES: Self = Self(6);
+    /// The highest level that this version supports.
+    pub const NEWEST: Self = Self(6);
+}
+
+impl Default for FormatLevel {
+    fn default() -> Self {
+        Self::OLDEST
+    }
+}
+
+impl std::fmt::Display for FormatLevel {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}

@@ -1,0 +1,91 @@
+//! Restoring a replicated table or database changes all its rows or none.
+
+use mnemon::backup::{BackupError, BackupReader, Mode, Progress, RestorePlan, Source, restore, write_backup};
+use mnemon::{Event, Node, NodeBuilder, Placement};
+
+use crate::cluster::{cluster, cluster_with, start_member, stop};
+use crate::remote::on;
+use crate::remote_commands::Client;
+
+async fn back_up(node: &Node, table: &str) -> Vec<u8> {
+    let catalog = node.catalog();
+    let moment = catalog.moment_of(Some(&[table.to_owned()]), 60_000).await;
+    tokio::task::block_in_place(|| {
+        let source = Source { catalog, moment: &moment, node: "n1", id: [7; 16] };
+        write_backup(&source, None, "b", Vec::new(), &Progress::default()).unwrap().0
+    })
+}
+
+/// Restores a file. If `is_interrupted`, the file loses its end after it was verified.
+async fn restore_from(node: &Node, file: &[u8], plan: &RestorePlan, is_interrupted: bool) {
+    // The end blocks of the table and the backup take 96 bytes.
+    let mut versions = [file, &file[..file.len() - if is_interrupted { 96 } else { 0 }]].into_iter();
+    let open = || BackupReader::open("b", versions.next().unwrap());
+    let restored = restore(node.catalog(), open, plan, &Progress::default()).await;
+    assert!(
+        matches!((&restored, is_interrupted), (Ok(_), false) | (Err(BackupError::Corrupt { .. }), true)),
+        "{restored:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_restore_leaves_a_table_unchanged() {
+    let nodes = cluster("atomic_restore", 2).await;
+    let create = |name| nodes[1].create_table::<(u8, u8)>(name);
+    for table in [
+        create("local_replica").copies(Placement::All),
+        create("remote").copies(on(&["n1"])),
+        create("partitioned").partitioned(2).copies(Placement::Count(1)),
+    ] {
+        let table = table.await.unwrap();
+        table.write(&(1, 0)).await.unwrap();
+        let file = back_up(&nodes[1], &table.name()).await;
+        let values = async || [table.read(&1).await.unwrap(), table.read(&2).await.unwrap()];
+        for (mode, other) in [(Mode::Keep, Some((2, 9))), (Mode::Clear, None), (Mode::Recreate, None)] {
+            let plan = RestorePlan::only([table.name()], mode);
+            table.write(&(1, 9)).await.unwrap();
+            table.write(&(2, 9)).await.unwrap();
+            restore_from(&nodes[1], &file, &plan, true).await;
+            assert_eq!(values().await, [Some((1, 9)), Some((2, 9))], "{plan:?}");
+            restore_from(&nodes[1], &file, &plan, false).await;
+            assert_eq!(values().await, [Some((1, 0)), other], "{plan:?}");
+        }
+    }
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_is_notified_of_a_restore_that_keeps_the_number_of_rows() {
+    let nodes = cluster("restore_subscriber", 1).await;
+    let table = nodes[0].create_table::<(u8, u8)>("t").copies(Placement::All).await.unwrap();
+    table.write(&(1, 0)).await.unwrap();
+    let file = back_up(&nodes[0], "t").await;
+    table.write(&(1, 9)).await.unwrap();
+    let mut events = table.subscribe().unwrap();
+    restore_from(&nodes[0], &file, &RestorePlan::only(["t"], Mode::Recreate), false).await;
+    table.write(&(2, 9)).await.unwrap();
+    assert!(matches!(events.recv().await, Ok(Some(Event::Lagged))));
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_is_restored_atomically_and_a_new_replica_agrees_on_later_watches() {
+    let with_resp = |builder: NodeBuilder| builder.resp(([127, 0, 0, 1], 0).into()).password("operator");
+    let mut nodes = cluster_with("atomic_database", 1, with_resp).await;
+    nodes[0].place_table("db0", Placement::All).await.unwrap();
+    let (mut client, plan) = (Client::connect(&nodes[0], 0).await, RestorePlan::only(["db0"], Mode::Clear));
+    client.check(&[("RPUSH list a b", "2")]).await;
+    let file = back_up(&nodes[0], "db0").await;
+    client.check(&[("DEL list", "1"), ("SET k new", "OK"), ("WATCH list", "OK")]).await;
+    restore_from(&nodes[0], &file, &plan, true).await;
+    client.check(&[("KEYS *", "k")]).await;
+    restore_from(&nodes[0], &file, &plan, false).await;
+    let set = [("MULTI", "OK"), ("SET k watched", "QUEUED")];
+    client.check(&[set[0], set[1], ("EXEC", "nil"), ("KEYS *", "list"), ("LRANGE list 0 -1", "a b")]).await;
+
+    // This node starts from a snapshot, so it has not applied the restore itself.
+    nodes.push(start_member(with_resp(Node::builder()), "atomic_database", 2, nodes.first()).await);
+    client.check(&[("WATCH k", "OK"), set[0], set[1], ("EXEC", "OK")]).await;
+    Client::connect(&nodes[1], 0).await.check(&[("GET k", "watched")]).await;
+    stop(nodes).await;
+}

@@ -1,0 +1,141 @@
+//! Stages new rows for an unpartitioned table in the table's own group, on behalf of any node.
+//!
+//! One replica holds the reservation and the fence in a session. If the session ends before the switch, both are
+//! released and the table is unchanged.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_control::FormatLevel;
+use mnemon_store::{Check, Commit, Group, GuardedChange, NewTable, StoreError};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use crate::catalog::definition;
+use crate::catalog::fencing::MoveFence;
+use crate::catalog::goal::StoredDefinition;
+use crate::catalog::placeholders::tables_named;
+use crate::catalog::placing::{APPLY_TIMEOUT, new_table};
+use crate::catalog::reservation::{Claim, Replaces, ReservedName};
+use crate::error::TableError;
+use crate::remote::{RemoteSession, Reply, Request};
+use crate::router::Destination;
+use crate::schema::Schema;
+use crate::table_version::TableVersion;
+
+/// How long a session outlives its caller. This is short because the session may hold a fence.
+const IDLE_LIMIT: Duration = Duration::from_secs(6);
+
+/// A request in a staging session.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum StagingStep {
+    /// Applies an encoded [`Commit`] to the staged rows.
+    Write(#[serde(with = "serde_bytes")] Vec<u8>),
+    /// Blocks writes to the table.
+    Fence,
+    /// Replaces the fenced table with the staged rows.
+    Switch,
+}
+
+/// The caller's handle of a staging session.
+pub(in crate::catalog) struct Staging(RemoteSession);
+
+/// The state of a session on its replica.
+struct StagedRows {
+    /// Declared first, so that dropping lifts the fence before it releases the rows.
+    fence: Option<MoveFence>,
+    rows: ReservedName,
+    version: u64,
+    group: Arc<dyn Group>,
+}
+
+impl Staging {
+    /// Reserves empty rows with this schema. The caller must be running the table's job.
+    pub(super) async fn open(table: &TableVersion, schema: &Schema) -> Result<Self, TableError> {
+        let request = Request::OpenStaging(definition(schema)?);
+        let (session, _) = RemoteSession::open(table, Destination::whole(table.name()), request).await?;
+        Ok(Self(session.kept_alive(IDLE_LIMIT)))
+    }
+
+    pub(super) async fn run(&self, step: StagingStep) -> Result<(), TableError> {
+        match self
+            .0
+            .ask(Request::Stage { session: self.0.id, step })
+            .await
+            .map_err(TableError::after_routing)?
+        {
+            Reply::NoSession => Err(aborted()),
+            reply => reply.flag().map(drop),
+        }
+    }
+}
+
+pub(super) fn aborted() -> TableError {
+    let cause =
+        "the change was aborted and had no effect, because a replica was unavailable or has moved; retry";
+    StoreError::NoQuorum(cause.to_owned()).into()
+}
+
+impl TableVersion {
+    /// Opens a staging session on this replica.
+    pub(crate) async fn open_staging(&self, definition: &[u8]) -> Result<Reply, TableError> {
+        self.read_barrier().await?;
+        if self.is_write_locked() {
+            return Err(TableError::Transforming(self.name()));
+        }
+        let (catalog, stored) =
+            (self.catalog()?, StoredDefinition::parse(self.id(), Arc::new(definition.to_vec()))?);
+        let group = catalog.group_of_store(self.store()).ok_or(StoreError::Closed)?;
+        // The session of an earlier job may be on a node that is down. Older versions reserve rows without a job.
+        let may_revoke = catalog.placer(&self.name())?.format_level() >= FormatLevel::STAGING;
+        for earlier in
+            tables_named(self.store(), &self.name()).filter(|table| may_revoke && *table != self.id())
+        {
+            group.change_guarded(GuardedChange::Revoke(earlier)).await?;
+        }
+        let new = NewTable { number: None, ..new_table(stored.schema())? };
+        let (version, claim) = (new.version, Claim { replaces: Replaces::ReplicatedTable, attempt: None });
+        let rows = catalog.reserve_name(group.clone(), new, claim).await?;
+        self.open_session(Mutex::new(StagedRows { fence: None, rows, version, group }), IDLE_LIMIT)
+            .map(Reply::opened)
+    }
+
+    /// Runs a step in a session of this replica.
+    pub(crate) async fn stage(&self, session: u64, step: &StagingStep) -> Result<Reply, TableError> {
+        let Some(staged) = self.session::<Mutex<StagedRows>>(session) else { return Ok(Reply::NoSession) };
+        let mut staged = staged.lock().await;
+        match step {
+            StagingStep::Write(commit) => staged.write(self, Commit::decode(commit)?).await?,
+            StagingStep::Fence => staged.fence = Some(MoveFence::in_own_group(self).await?),
+            StagingStep::Switch => {
+                self.router.sessions.close(session);
+                staged.switch(self).await?;
+            }
+        }
+        Ok(Reply::Flag(true))
+    }
+}
+
+impl StagedRows {
+    async fn write(&self, table: &TableVersion, mut commit: Commit<'_>) -> Result<(), TableError> {
+        commit.ops.iter_mut().for_each(|op| op.table = self.rows.id);
+        commit.checks = vec![Check::Schema { table: self.rows.id, version: self.version }];
+        let outcomes = match self.group.commit(&commit).await {
+            Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => return Err(aborted()),
+            applied => applied?.outcomes,
+        };
+        let refusal = outcomes.into_iter().find_map(Result::err);
+        refusal.map_or(Ok(()), |cause| Err(TableError::Refused { table: table.name(), cause }))
+    }
+
+    async fn switch(&mut self, table: &TableVersion) -> Result<(), TableError> {
+        let (catalog, fence) = (table.catalog()?, self.fence.as_mut().ok_or_else(aborted)?);
+        if table.is_numbered() {
+            return fence.replace_rows(self.rows.id).await;
+        }
+        self.rows.open(Some(fence)).await?;
+        let remembered = catalog.remember_schema(&table.owner()).await;
+        self.group.copied(None, Some(APPLY_TIMEOUT)).await;
+        remembered.map_err(|cause| cause.after_partial("the records were replaced"))
+    }
+}
