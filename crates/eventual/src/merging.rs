@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use mnemon_store::op::SetStep;
 use mnemon_store::{Cause, Commit, ExpireWhen, Expiry, Kind, Op, Row, TableOp, Value, When};
+use mnemon_term::{RecordRef, TermRef};
 
 use crate::change::{Bytes, Change, Element, Whole, is_set, names_of, value_of};
 use crate::eventual_replica::EventualReplica;
@@ -128,6 +129,7 @@ impl EventualReplica {
                 drop(self.store.commit(&commit));
             }
         }
+        self.start_nil_counters(locked, &parts, now_ms);
         let is_there = locked.row().is_some();
         if !lost.is_empty() {
             locked.add_tombstone(latest, Some(lost.into()));
@@ -136,6 +138,24 @@ impl EventualReplica {
             locked.add_tombstone(latest, None);
         }
         locked.keep(parts, is_there);
+    }
+
+    /// Counts from zero in attributes that have increments but are nil. This happens when two nodes create a record
+    /// by incrementing different attributes.
+    fn start_nil_counters(&self, locked: &Locked<'_>, parts: &Parts, now_ms: u64) {
+        for place in parts.shares.keys() {
+            if let CounterLocation::Attribute(attribute) = place
+                && let Some(row) = locked.row().filter(|row| row.as_collection().is_none())
+                && let (record, position) = (RecordRef::trusted(row.body()), usize::from(*attribute))
+                && record.get(position).is_some_and(TermRef::is_nil)
+                && let Some(Ok(counted)) = parts.sum(place).map(|sum| record.with(position, sum))
+            {
+                let (key, body) = (locked.key.into(), counted.into_bytes().into());
+                let put =
+                    Op::Put { key, body, expiry: Expiry::Keep, when: When::Present, over_bytes_only: false };
+                drop(self.store.commit_one(&locked.table.copy, now_ms, &put));
+            }
+        }
     }
 }
 

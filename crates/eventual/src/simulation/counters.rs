@@ -103,3 +103,19 @@ fn a_derived_deletion_is_not_attributed_to_another_node() {
     cluster.settle();
     assert_all_show(&cluster, 3);
 }
+
+#[test]
+fn concurrent_increments_of_different_attributes_create_one_record() {
+    let cluster = Cluster::new(3, Random::from_state(1));
+    let blank = Record::new(&[Term::from("k"), Term::nil(), Term::nil()]).unwrap();
+    for attribute in [1, 2] {
+        let initial = Some(blank.as_ref().with(usize::from(attribute), 0).unwrap().into_bytes().into());
+        let count = Op::Counter { key: b"k"[..].into(), attribute, by: 5, initial, expires_at: None };
+        cluster.nodes[usize::from(attribute)].run(RECORDS, &count).unwrap();
+    }
+    cluster.settle();
+    assert_eq!(cluster.difference(), None);
+    let row =
+        cluster.nodes[0].engine.table_numbered(RECORDS).unwrap().copy.get_including_expired(b"k").unwrap();
+    assert_eq!(row.body(), Record::new(&[Term::from("k"), Term::from(5), Term::from(5)]).unwrap().as_bytes());
+}
