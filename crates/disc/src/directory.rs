@@ -174,7 +174,13 @@ impl DataDirectory {
         checkpoints: Vec<CheckpointRef>,
         meta: Vec<u8>,
     ) -> Result<(), DiscError> {
-        let names = self.disc.list().map_err(DiscError::io("list", "the data directory"))?;
+        let mut names = self.disc.list().map_err(DiscError::io("list", "the data directory"))?;
+        // Other threads may be writing temporary files, such as the marker of a restore.
+        names.retain(|name| {
+            name.strip_suffix(TEMP_SUFFIX).is_none_or(|name| {
+                parse_checkpoint_name(name).is_some() || parse_manifest_name(name).is_some()
+            })
+        });
         // A checkpoint that was already missing stays listed until its table is cleared or dropped.
         let new = checkpoints.iter().filter(|of| !self.manifest.checkpoints.contains(of));
         if let Some(absent) = new.map(CheckpointRef::file).find(|file| !names.contains(file)) {

@@ -255,3 +255,12 @@ fn a_newer_format_is_refused_by_its_number() {
     let refused = DataDirectory::on(Arc::new(disc), RANDOM).unwrap_err();
     assert!(matches!(refused, DiscError::UnknownFormat { found: 200, .. }), "{refused}");
 }
+
+#[test]
+fn a_checkpoint_keeps_the_temporary_file_of_a_concurrent_writer() {
+    let disc = FaultyDisc::new();
+    let mut directory = DataDirectory::on(Arc::new(disc.clone()), RANDOM).unwrap();
+    disc.create("marker.draft", 0).unwrap();
+    checkpoint(&mut directory, 1, 1).unwrap();
+    disc.rename("marker.draft", "marker").unwrap();
+}
