@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use redis::{Connection, RedisResult, Value, cmd};
+use tokio::net::TcpSocket;
 
 use crate::crash::connect;
 use crate::data::{kept_place, place};
@@ -26,6 +27,8 @@ pub(crate) struct Cluster {
     /// Flags for nodes that join or restart.
     pub(crate) flags: Vec<String>,
     environment: Environment,
+    /// Sockets that are bound to the ports of stopped nodes.
+    reserved_ports: Vec<TcpSocket>,
 }
 
 /// Returns the environment of the node with this data directory.
@@ -43,7 +46,8 @@ impl Cluster {
         let first = start_in(environment(&data), &data, "n1", "127.0.0.1:0", flags);
         let addresses = vec![cluster_address(&first)];
         let clients = vec![first.address()];
-        Self { place, nodes: vec![Some(first)], addresses, clients, flags: Vec::new(), environment }
+        let (flags, reserved_ports) = Default::default();
+        Self { place, nodes: vec![Some(first)], addresses, clients, flags, environment, reserved_ports }
     }
 
     /// Starts another node and waits until it has joined.
@@ -74,12 +78,30 @@ impl Cluster {
 
     pub(crate) fn kill(&mut self, at: usize) {
         drop(self.nodes[at].take().map(Running::stop));
+        self.reserve_ports(at);
     }
 
     /// Stops a node gracefully and returns its log.
     pub(crate) fn stop(&mut self, at: usize) -> String {
         self.node(at).signal("TERM");
-        self.nodes[at].take().expect("it runs").end().1
+        let log = self.nodes[at].take().expect("it runs").end().1;
+        self.reserve_ports(at);
+        log
+    }
+
+    /// Keeps the system from assigning a stopped node's ports to another process. The sockets do not listen, so
+    /// connections are refused, and Linux lets the node bind the ports again.
+    fn reserve_ports(&mut self, at: usize) {
+        let reserve = |address| -> std::io::Result<TcpSocket> {
+            let socket = TcpSocket::new_v4()?;
+            socket.set_reuseaddr(true)?;
+            socket.bind(address)?;
+            Ok(socket)
+        };
+        if cfg!(target_os = "linux") {
+            let addresses = self.addresses[at].parse().into_iter().chain([self.clients[at]]);
+            self.reserved_ports.extend(addresses.flat_map(reserve));
+        }
     }
 
     /// Restarts a killed node. It needs only its old address to rejoin.
