@@ -383,7 +383,9 @@ impl GroupController {
             let member = now.members.iter().find(|member| member.node == *node);
             member.is_some_and(|member| !is_excluded(member) && now.is_settled(member.number))
         };
-        let are_all_settled = !placed.nodes.is_empty() && placed.nodes.iter().all(is_settled);
+        // Otherwise the removal would leave the group without a quorum.
+        let reachable = placed.nodes.iter().filter(|node| self.peers.can_reach(NodeId(**node))).count();
+        let are_all_settled = 2 * reachable > placed.nodes.len() && placed.nodes.iter().all(is_settled);
         let is_in_cluster =
             |node: u128| node == self.peers.own().0 || self.peers.members.number_of(NodeId(node)).is_some();
         let is_removable = |member: &&Member| {

@@ -47,9 +47,14 @@ impl ReplicaState {
     /// the group's replicas, any of which may be outdated.
     fn is_current(&self, placed: &Placed, views: &[&Self]) -> bool {
         let is_settled = |view: &Self| view.voters.contains(&self.member) || view.voters.len() >= VOTERS_MAX;
+        // One of two voters can continue alone only after both have stored the removal of any third.
+        let is_becoming_a_pair = match self.voters.len() {
+            2 => !self.has_confirmed_members,
+            voters => voters > 2 && placed.nodes.len() == 2,
+        };
         self.has_leader
             && !placed.excluded.contains(&self.member)
-            && (self.voters.len() != 2 || self.has_confirmed_members)
+            && !is_becoming_a_pair
             && is_settled(self)
             && views.iter().all(|view| !view.has_leader || view.voters.is_empty() || is_settled(view))
     }
