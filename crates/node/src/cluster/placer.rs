@@ -277,7 +277,9 @@ impl Placer for ClusterTables {
     fn has_placement(&self, group: u32, placement: &Placement) -> bool {
         let Some(placed) = self.placed().remove(&group) else { return false };
         let peers = &self.controller.peers;
-        if placed.nodes == [peers.own().0] && peers.own_removal.receiver_count() > 0 {
+        let loses_rows =
+            peers.own_removal.receiver_count() > 0 || placed.in_ram && peers.stopping.has(peers.own());
+        if placed.nodes == [peers.own().0] && loses_rows {
             return false;
         }
         match placement {

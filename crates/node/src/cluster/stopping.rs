@@ -28,8 +28,16 @@ pub(super) const FORWARDED_MAX: u32 = 1 << 28;
 impl GroupController {
     /// The number of single-copy RAM partitions on or moving to this node, or `None` if the cluster has none.
     fn single_copy_partition_count(&self) -> Option<usize> {
+        let groups = self.copies.get(MAIN)?.member.groups();
+        let is_only_in_own_ram = |group: &u32| {
+            groups
+                .borrow()
+                .get(group)
+                .is_some_and(|placed| placed.in_ram && placed.nodes == [self.peers.own().0])
+        };
         // Counted first, because they may become current at any time.
-        let staged = self.catalog.staged_single_copies();
+        let staged =
+            self.catalog.groups_of_staged_partitions().into_iter().filter(is_only_in_own_ram).count();
         let mut all = self.catalog.everything_partitioned();
         all.retain(|(_, of)| of.partition_layout.in_ram && of.partition_layout.copies == 1);
         let is_here = |name: &&String| {
@@ -65,6 +73,8 @@ impl GroupController {
 
     /// Waits until other nodes have taken over the single-copy RAM partitions, or are unable to.
     pub(super) async fn move_single_copy_partitions(&self) {
+        // A new partition is either reserved before this point, and is counted, or `has_placement` refuses it.
+        self.peers.stopping.add(self.peers.own());
         let Some((main, mut least)) = self.copies.get(MAIN).zip(self.single_copy_partition_count()) else {
             return;
         };

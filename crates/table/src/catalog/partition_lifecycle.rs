@@ -16,7 +16,7 @@ use super::reservation::{Claim, ReservedName};
 use super::{Catalog, PartitionLayout, Partitioned};
 use crate::error::TableError;
 use crate::router::Destination;
-use crate::schema::{Placement, Schema, Storage};
+use crate::schema::{Placement, Schema};
 
 /// The number of partitions that are created concurrently.
 const CONCURRENT_CREATIONS: usize = 16;
@@ -82,19 +82,12 @@ impl Catalog {
         Ok(spread(count, copies, &nodes))
     }
 
-    /// The number of single-copy RAM partitions on this node that are not part of their table's current layout.
+    /// The group of each partition that is reserved or open, but is not part of its table's current layout.
     #[must_use]
-    pub fn staged_single_copies(&self) -> usize {
-        let mut tables = self.tables();
-        tables.retain(|table| {
-            let (name, schema) = (table.name(), table.schema());
-            schema.storage() == Storage::Ram
-                && matches!(schema.placement(), Placement::Nodes(nodes) if nodes.len() == 1)
-                && parent_of(&name).is_some()
-                && self.whole_of(&name).is_none()
-                && self.placed_here(&name).is_some()
-        });
-        tables.len()
+    pub fn groups_of_staged_partitions(&self) -> Vec<u32> {
+        let is_staged = |name: &str| parent_of(name).is_some() && self.whole_of(name).is_none();
+        let claims = self.group_claims().unwrap_or_default().into_iter();
+        claims.filter(|(_, name)| is_staged(name)).map(|(group, _)| group).collect()
     }
 
     /// The layout that a partitioned schema would get.

@@ -29,7 +29,7 @@ pub trait Placer: Send + Sync {
     -> Placing<bool>;
 
     /// Whether the group has this placement, according to this node's replica of the main group. Returns
-    /// `false` if this node is the group's only node and is being removed from the cluster.
+    /// `false` if this node is the group's only node and is about to lose the rows, by leaving or stopping.
     fn has_placement(&self, group: u32, placement: &Placement) -> bool;
 
     /// This node's replica of the main group, while it is running.
