@@ -5,6 +5,7 @@ mod audit;
 mod backup;
 mod changes;
 mod cluster;
+mod forgetting;
 mod import;
 mod leaving;
 mod left_out;
@@ -20,8 +21,8 @@ mod tree;
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{
-    Audit, BackupStatus, Cancelled, Client, Clients, ClusterTables, Disc, LetGo, Nodes, Placement, Splits,
-    Status, Table, TableSummary, Tree,
+    Audit, BackupStatus, Cancelled, Client, Clients, ClusterTables, Disc, Nodes, Placement, Splits, Status,
+    Table, TableSummary, Tree,
 };
 use serde::Serialize;
 
@@ -61,8 +62,11 @@ enum CtlCommand {
         #[command(flatten)]
         options: Options,
     },
-    /// Removes a permanently lost node from the cluster.
+    /// Removes a permanently lost node from the cluster, after listing the tables that may lose data.
     Forget {
+        /// Only lists the tables that would lose data.
+        #[arg(long)]
+        dry_run: bool,
         /// The name of the node.
         name: String,
         #[command(flatten)]
@@ -94,7 +98,10 @@ enum CtlCommand {
     },
     /// Lists the cluster's jobs and this node's table changes: moves, index builds and transformations.
     Changes {
-        /// Shows their progress until all have ended, successfully or not.
+        /// Lists the recent jobs that have failed or were cancelled.
+        #[arg(long, conflicts_with = "follow")]
+        failed: bool,
+        /// Shows their progress until all have ended. Exits with 1 if a job fails or is cancelled.
         #[arg(long)]
         follow: bool,
         #[command(flatten)]
@@ -163,11 +170,7 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             }
             leaving::run(*if_scaled_down, options)?;
         }
-        CtlCommand::Forget { name, options: Options { output, target } } => {
-            let path = format!("/api/v1/nodes/{}/forget", percent_encode(name));
-            let gone: LetGo = target.decode_response(&target.post(&path, b"{}")?)?;
-            show(*output, &gone, |gone| format!("{} is no longer a member of the cluster\n", gone.name));
-        }
+        CtlCommand::Forget { name, dry_run, options } => forgetting::run(name, *dry_run, options)?,
         CtlCommand::Recover(recovering) => recovering.run()?,
         CtlCommand::Alarms(listing) => alarms::list(listing)?,
         CtlCommand::Alarm { action } => alarms::act(action)?,
@@ -189,8 +192,8 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             let found: Table = target.read(&format!("/api/v1/tables/{}", percent_encode(name)))?;
             show(*output, &found, format_table_details);
         }
-        CtlCommand::Changes { follow: true, options } => changes::follow(options)?,
-        CtlCommand::Changes { follow: false, options } => changes::list(options)?,
+        CtlCommand::Changes { follow: true, options, .. } => changes::follow(options)?,
+        CtlCommand::Changes { follow: false, failed, options } => changes::list(*failed, options)?,
         CtlCommand::Cancel { name, options: Options { output, target } } => {
             let path = format!("/api/v1/tables/{}/cancel-change", percent_encode(name));
             let cancelled: Cancelled = target.decode_response(&target.post(&path, b"{}")?)?;

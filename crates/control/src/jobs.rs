@@ -77,6 +77,11 @@ impl Jobs {
         self.unfinished.values()
     }
 
+    /// The most recently ended jobs, in the order in which they ended.
+    pub fn ended(&self) -> &[Job] {
+        &self.ended
+    }
+
     /// The current attempts of all jobs.
     pub fn attempts(&self) -> impl Iterator<Item = &Attempt> {
         self.unfinished().filter_map(Job::attempt)

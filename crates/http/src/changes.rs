@@ -14,7 +14,8 @@ use crate::route::{Shared, json};
 
 /// `GET /api/v1/changes`
 pub(crate) async fn list(State(shared): State<Shared>) -> Response {
-    json(StatusCode::OK, &api::Changes { changes: shown(shared.node.catalog()) })
+    let failed = shared.node.catalog().failed_jobs().into_iter().map(show).collect();
+    json(StatusCode::OK, &api::Changes { changes: shown(shared.node.catalog()), failed })
 }
 
 /// `POST /api/v1/tables/NAME/cancel-change?node=NAME`. If the rollback does not finish in time, the response
@@ -56,7 +57,11 @@ fn refused(cause: &TableError) -> Failure {
 
 /// The running and queued changes.
 pub(crate) fn shown(catalog: &Catalog) -> Vec<api::Change> {
-    let show = |change: TableChange| api::Change {
+    catalog.changes().into_iter().map(show).collect()
+}
+
+fn show(change: TableChange) -> api::Change {
+    api::Change {
         table: change.table,
         what: change.what,
         phase: change.phase.to_owned(),
@@ -67,6 +72,5 @@ pub(crate) fn shown(catalog: &Catalog) -> Vec<api::Change> {
         job: change.job,
         node: change.node,
         last_error: change.last_error,
-    };
-    catalog.changes().into_iter().map(show).collect()
+    }
 }

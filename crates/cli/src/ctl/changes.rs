@@ -1,5 +1,6 @@
 //! `mnemon ctl changes`: lists the jobs and table changes in progress, or follows them until they end.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mnemon_http::api::{Change, Changes};
@@ -13,31 +14,42 @@ const PATH: &str = "/api/v1/changes";
 const BAR: &str = "{msg} {bar:32} {human_pos} of {human_len} rows";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) fn list(Options { output, target }: &Options) -> Result<(), CliError> {
-    let Changes { changes } = target.read(PATH)?;
-    show(*output, &changes, |changes| describe(changes));
+pub(super) fn list(only_failed: bool, Options { output, target }: &Options) -> Result<(), CliError> {
+    let Changes { changes, failed } = target.read(PATH)?;
+    show(*output, &if only_failed { failed } else { changes }, |changes| describe(changes));
     Ok(())
 }
 
 /// Shows the progress of the oldest change until none is left.
+///
+/// # Errors
+/// `Refused` if a job that was in progress has failed or was cancelled.
 pub(super) fn follow(Options { target, .. }: &Options) -> Result<(), CliError> {
     let (bar, mut shown) = (bar(None, BAR), String::new());
-    while let Some(change) = target.read::<Changes>(PATH)?.changes.first() {
-        let Change { table, what, phase, last_error, .. } = change;
-        let cause = last_error.as_ref().map(|cause| format!(" (last error: {cause})")).unwrap_or_default();
-        let status = format!("{table}: {what}: {phase}{cause}");
+    let (mut followed, mut failures) = (BTreeSet::new(), Vec::new());
+    loop {
+        let Changes { changes, failed } = target.read(PATH)?;
+        failures.extend(failed.iter().filter(|change| followed.remove(&change.job)).map(status));
+        followed.extend(changes.iter().map(|change| change.job));
+        let Some(change) = changes.first() else { break };
+        let status = status(change);
         if status != shown {
             print_status(&bar, &status);
             shown = status;
         }
-        bar.set_message(table.clone());
+        bar.set_message(change.table.clone());
         bar.set_length(change.total.max(change.done));
         bar.set_position(change.done);
         #[expect(clippy::disallowed_methods, reason = "the route can only be polled")]
         std::thread::sleep(POLL_INTERVAL);
     }
     bar.finish_and_clear();
-    Ok(())
+    if failures.is_empty() { Ok(()) } else { Err(CliError::Refused(failures.join("; "))) }
+}
+
+fn status(Change { table, what, phase, last_error, .. }: &Change) -> String {
+    let cause = last_error.as_ref().map(|cause| format!(" (last error: {cause})")).unwrap_or_default();
+    format!("{table}: {what}: {phase}{cause}")
 }
 
 fn describe(changes: &[Change]) -> String {

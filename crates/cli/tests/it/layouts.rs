@@ -1,6 +1,8 @@
 //! Changes of a database's layout, the jobs that run them, and the replacement of lost partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use redis::{Connection, FromRedisValue, Value};
@@ -117,7 +119,12 @@ fn a_job_is_listed_and_cancelled_on_another_node() {
         let changes: Vec<BTreeMap<String, Option<String>>> = run(&mut second, "T.CHANGES");
         changes.iter().any(|change| change["job"].is_some() && change["table"].as_deref() == Some("db0"))
     });
+    let follow = ["ctl", "changes", "--follow", "--connect", &cluster.node(1).http()];
+    let mut following = binary().args(follow).stderr(Stdio::piped()).spawn().unwrap();
+    following.stderr.as_mut().unwrap().read_exact(&mut [0]).expect("it reports the job");
     assert_eq!(run::<u8>(&mut second, "T.CANCEL db0"), 1);
+    assert!(!following.wait().unwrap().success());
+    assert!(ctl(&cluster, 1, &["changes", "--failed"]).contains("db0"));
     let reply = placing.join().unwrap();
     assert!(reply.contains("CANCELLED"), "{reply}");
     cluster.restart(2);
@@ -149,6 +156,7 @@ fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
     run::<()>(&mut client, "T.PLACE db1 COPIES all");
     run::<()>(&mut client, "T.PLACE db1 COPIES n3");
     cluster.kill(2);
+    assert!(ctl(&cluster, 0, &["forget", "n3", "--dry-run"]).contains(&reset));
     let forget = ["ctl", "forget", "n3", "--connect", &cluster.node(0).http()];
     wait_until(|| finished(binary().args(forget)).status.success());
     wait_until(|| only_on(&cluster, "n3").is_empty());

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 pub struct Changes {
     /// The running and queued changes, oldest first.
     pub changes: Vec<Change>,
+    /// The jobs that have failed or were cancelled, among the last 64 of the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<Change>,
 }
 
 /// A table change in progress.

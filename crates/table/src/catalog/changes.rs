@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mnemon_control::Job;
+use mnemon_control::{Job, Outcome};
 use mnemon_store::{SchemaJob, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -75,6 +75,23 @@ impl Catalog {
         }
         changes.extend(self.in_progress.0.lock().iter().map(|change| change.show(now_ms)));
         changes
+    }
+
+    /// Returns the cluster's recent jobs that have failed or were cancelled, in the order in which they ended.
+    #[must_use]
+    pub fn failed_jobs(&self) -> Vec<TableChange> {
+        let Ok(log) = self.job_log("") else { return Vec::new() };
+        let show = |job: &Job| {
+            let shown = self.show_job(job, log.store().now_ms());
+            match job.outcome()? {
+                Outcome::Done => None,
+                Outcome::Cancelled => Some(TableChange { phase: "cancelled", is_cancelled: true, ..shown }),
+                Outcome::Failed(failure) => {
+                    Some(TableChange { phase: "failed", last_error: Some(failure.message.clone()), ..shown })
+                }
+            }
+        };
+        log.jobs().borrow().ended().iter().filter_map(show).collect()
     }
 
     fn show_job(&self, job: &Job, now_ms: u64) -> TableChange {

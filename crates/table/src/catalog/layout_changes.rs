@@ -76,7 +76,11 @@ impl Catalog {
         is_eventual: bool,
     ) -> Result<(), TableError> {
         let (placement, partitions) = (Some(Placement::Count(copies)), Some(count));
-        self.change_layout(name, LayoutChange { placement, partitions, storage, is_eventual }).await
+        self.change_layout(
+            name,
+            LayoutChange { placement, partitions, storage, is_eventual, resets_lost: false },
+        )
+        .await
     }
 
     /// Like `place_table`, but also moves a partition. For the balancer: the job of a partition is not resumed,

@@ -136,7 +136,7 @@ impl Catalog {
             Some(placeholder) if database_number(name).is_none() => {
                 Box::pin(self.drop_placed(name, placeholder)).await
             }
-            Some(placeholder) if self.is_lost(name) => Box::pin(self.reset_database(name, placeholder)).await,
+            Some(_) if self.is_lost(name) => Box::pin(self.reset_database(name)).await,
             _ => self.drop_here(name).await.map_err(TableError::after_routing),
         }
     }

@@ -3,9 +3,9 @@
 
 use mnemon_store::{GuardedChange, TableId};
 
-use super::Catalog;
 use super::partitions::{parent_of, spread};
 use super::placeholders::table_named;
+use super::{Catalog, LayoutChange};
 use crate::error::TableError;
 use crate::schema::Placement;
 
@@ -33,7 +33,7 @@ impl Catalog {
     }
 
     /// Recreates an unpartitioned database that has no replica, empty, with the same number of copies if possible.
-    pub(super) async fn reset_database(&self, name: &str, lost: TableId) -> Result<(), TableError> {
+    pub(super) async fn reset_database(&self, name: &str) -> Result<(), TableError> {
         let before = self.routed_table(name)?.schema().clone();
         let up = self.placer(name)?.nodes_up().len();
         let copies = match before.placement() {
@@ -42,11 +42,9 @@ impl Catalog {
             Placement::Local | Placement::All => up,
         };
         let copies = u16::try_from(copies.min(up).max(1)).unwrap_or(u16::MAX);
-        let schema = before.alter().placement(Placement::Count(copies)).build()?;
-        self.drop_placed(name, lost).await?;
-        self.create_placed(schema).await?;
-        self.wait_for_nodes().await;
-        Ok(())
+        let placement = Some(Placement::Count(copies));
+        self.change_layout(name, LayoutChange { placement, resets_lost: true, ..LayoutChange::default() })
+            .await
     }
 
     /// Recreates a partition, empty, on the given nodes after all its replicas have lost their rows.

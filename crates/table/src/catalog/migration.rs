@@ -76,18 +76,13 @@ struct Round {
 }
 
 impl<'m> Migration<'m> {
-    /// Runs all steps, without changing the records.
-    async fn run(&self, target: Target<'m>) -> Result<(), TableError> {
-        self.switch(self.fill(target, None).await?.0).await
-    }
-
     /// Runs the steps before the switch. Also returns the number of records in the first round.
     async fn fill(
         &self,
         target: Target<'m>,
         mapping: Option<RowMapping>,
     ) -> Result<(Copying<'m>, u64), TableError> {
-        let (mut copying, mut restarts) = (Copying { target, mapping, fenced: None }, 0);
+        let (mut copying, mut restarts) = (Copying::new(target, mapping), 0);
         loop {
             match self.copy(&mut copying).await {
                 Err(TableError::SnapshotExpired(_)) if restarts <= RESTARTS_MAX => restarts += 1,
@@ -182,7 +177,11 @@ impl<'m> Migration<'m> {
     }
 }
 
-impl Copying<'_> {
+impl<'m> Copying<'m> {
+    fn new(target: Target<'m>, mapping: Option<RowMapping>) -> Self {
+        Self { target, mapping, fenced: None }
+    }
+
     /// Applies the mapping, on a blocking thread because it may be slow.
     async fn map(&mut self, mut changes: Vec<RowChange>) -> Result<Vec<RowChange>, TableError> {
         let Some(mapping) = self.mapping.take_if(|_| !changes.is_empty()) else { return Ok(changes) };

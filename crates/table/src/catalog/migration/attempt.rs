@@ -5,11 +5,11 @@ use mnemon_control::{AttemptId, Verdict};
 use mnemon_store::{SchemaJob, StoreError};
 
 use super::plan::Plan;
-use super::{LayoutChange, LocalLock, Migration, Target};
+use super::{Copying, LayoutChange, LocalLock, Migration, Target};
 use crate::boxed::Boxed;
 use crate::catalog::placeholders::PARTITIONS;
 use crate::catalog::reservation::{Claim, Replaces};
-use crate::catalog::{Catalog, database_number};
+use crate::catalog::{Catalog, FencePurpose, database_number};
 use crate::error::TableError;
 use crate::remote::{Alteration, Request};
 use crate::schema::Placement;
@@ -28,7 +28,7 @@ impl Catalog {
             let _changing = if self.is_replicated(name) { None } else { Some(self.changing.lock().await) };
             progress.enter("preparing", 0);
             let Some(plan) = self.plan(name, change).await? else { return Ok(Verdict::Done) };
-            if self.move_whole_group(&plan, attempt, progress).await? {
+            if plan.keeps_rows && self.move_whole_group(&plan, attempt, progress).await? {
                 plan.source.ask(Request::Alter(Alteration::Placed(plan.after.placement().clone()))).await?;
                 return Ok(Verdict::Done);
             }
@@ -65,7 +65,8 @@ impl Catalog {
     ) -> Result<Verdict, TableError> {
         progress.enter("preparing", 0);
         let replaces = if plan.is_local() { Replaces::LocalTable } else { Replaces::ReplicatedTable };
-        let (Plan { source, before, mut after }, claim) = (plan, Claim { replaces, attempt: Some(attempt) });
+        let (Plan { source, before, mut after, keeps_rows }, claim) =
+            (plan, Claim { replaces, attempt: Some(attempt) });
         let name = before.name();
         if database_number(name).is_some() {
             // A database has the same ID in every attempt, so only its version can reject an earlier attempt's rows.
@@ -95,7 +96,13 @@ impl Catalog {
         // The other nodes have marked the table when they applied the reservation.
         let _moving = (!self.is_partition(name)).then(|| self.moving(name));
         let migration = Migration { catalog: self, source: &source, before: &before, progress, attempt };
-        migration.run(target).await.map(|()| Verdict::Done)
+        let filled = if keeps_rows {
+            migration.fill(target, None).await?.0
+        } else {
+            let mut empty = Copying::new(target, None);
+            migration.fence(&mut empty, FencePurpose::Discard).await.map(|()| empty)?
+        };
+        migration.switch(filled).await.map(|()| Verdict::Done)
     }
 
     /// Passes the job to a node of the target group, because only those can fill a reserved table.

@@ -24,6 +24,9 @@ pub struct LayoutChange {
     pub storage: Option<Storage>,
     /// Whether an empty local database becomes eventually consistent.
     pub is_eventual: bool,
+    /// Whether the table starts empty in its new layout. The change is skipped unless all its replicas are lost.
+    #[serde(default)]
+    pub resets_lost: bool,
 }
 
 /// A table with its current and its next schema.
@@ -31,11 +34,13 @@ pub(in crate::catalog) struct Plan {
     pub(super) source: Arc<Table>,
     pub(super) before: Schema,
     pub(super) after: Schema,
+    pub(super) keeps_rows: bool,
 }
 
 impl std::fmt::Display for LayoutChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let parts = [
+            self.resets_lost.then(|| "reset".to_owned()),
             self.partitions.map(|count| format!("partitions {count}")),
             self.placement.as_ref().map(|placement| format!("copies {placement}")),
             self.storage.map(|storage| format!("storage {storage}")),
@@ -91,7 +96,7 @@ impl LayoutChange {
         // Apply a list of node names even if it is unchanged, because some of those nodes may have been replaced.
         let is_unchanged =
             (placement, partitions, storage) == (before.placement(), before.partitions(), before.storage());
-        if is_unchanged && !matches!(placement, Placement::Nodes(_)) {
+        if is_unchanged && !self.resets_lost && !matches!(placement, Placement::Nodes(_)) {
             return Ok(None);
         }
         let after = before.alter().version(version).placement(placement.clone()).storage(storage);
@@ -118,13 +123,17 @@ impl Catalog {
         change: &LayoutChange,
     ) -> Result<Option<Plan>, TableError> {
         let source = self.routed_table(name)?.newest_handle();
-        let (before, version) = self.current_schema(&source).await?;
+        let (before, version) = match change.resets_lost {
+            false => self.current_schema(&source).await?,
+            true if self.is_lost(name) => (Schema::clone(&source.schema()), source.next_schema_version()),
+            true => return Ok(None),
+        };
         let Some(after) = change.apply(&before, version)? else { return Ok(None) };
         if after.partitions().is_some() {
             self.placements_of_partitions(&after)?;
             self.next_layout(&after)?;
         }
-        Ok(Some(Plan { source, before, after }))
+        Ok(Some(Plan { source, before, after, keeps_rows: !change.resets_lost }))
     }
 
     /// A table's schema, and the lowest version that its next schema may have. For a partitioned table, this is as

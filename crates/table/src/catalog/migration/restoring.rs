@@ -60,7 +60,7 @@ impl Catalog {
             return Ok(None);
         }
         if !table.is_remote() && table.is_locked_without_fence() {
-            // An interrupted bulk load has left this lock. Another one keeps it until the rows are complete.
+            // An interrupted bulk load has left this lock. A new bulk load keeps it until the rows are complete.
             if into != RestoreInto::NewTable {
                 return Ok(None);
             }

@@ -171,7 +171,7 @@ impl<'m> Migration<'m> {
         let ((mut copying, records), backup) = match rows {
             NewRows::Mapped(mapping) => return self.fill(target, Some(mapping)).await,
             NewRows::Merged(backup) => (self.fill(target, None).await?, backup),
-            NewRows::Restored(backup) => ((Copying { target, mapping: None, fenced: None }, 0), backup),
+            NewRows::Restored(backup) => ((Copying::new(target, None), 0), backup),
         };
         backup.load(self.source, &mut copying.target, self.progress).await?;
         self.fence(&mut copying, FencePurpose::Discard).await?;
