@@ -65,6 +65,11 @@ impl Machine {
         self.process.borrow().is_some()
     }
 
+    /// Whether the node has a replica that refuses writes because the table is being replaced.
+    pub(crate) fn has_fenced_table(&self) -> bool {
+        self.program.lock().upgrade().is_some_and(|program| program.has_fenced_table())
+    }
+
     /// Whether the process is running, and neither paused nor suspended.
     pub(crate) fn is_executing(&self) -> bool {
         self.is_running() && self.pauses.get() == 0 && self.suspends.get() == 0

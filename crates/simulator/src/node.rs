@@ -72,8 +72,14 @@ pub(crate) async fn main(
     };
     *slot.lock() = Weak::new();
     drop(program);
+    // A request to leave can complete during the shutdown.
+    let left = node.left();
     node.shutdown().await;
-    exit
+    tokio::select! {
+        biased;
+        () = left, if exit == Exit::Stopped => Exit::Left,
+        () = std::future::ready(()) => exit,
+    }
 }
 
 async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {

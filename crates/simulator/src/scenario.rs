@@ -117,6 +117,14 @@ pub enum Trigger {
         /// The number of steps since it began.
         step: u64,
     },
+    /// A step after an operation has blocked writes to a table, shortly before it switches to a new copy. The fault
+    /// is skipped if no table is fenced during the operation.
+    Fenced {
+        /// The index of the operation.
+        operation: usize,
+        /// The number of steps since the fence.
+        step: u64,
+    },
 }
 
 /// The nodes that a fault affects.

@@ -127,19 +127,33 @@ impl Schedule {
 
     /// Waits for a trigger. Returns `false` if it will never occur.
     async fn is_reached(&self, trigger: Trigger) -> bool {
-        let (operation, step) = match trigger {
+        let cluster = &self.cluster;
+        match trigger {
             Trigger::At(at_ms) => {
-                let lead_ms = at_ms.min(self.cluster.scenario.settings.burst_ms / 2);
+                let lead_ms = at_ms.min(cluster.scenario.settings.burst_ms / 2);
                 sleep(Duration::from_millis(at_ms - lead_ms)).await;
-                self.cluster.stir();
+                cluster.stir();
                 sleep(Duration::from_millis(lead_ms)).await;
-                return true;
+                true
             }
-            Trigger::Step { operation, step } => (operation, step),
-        };
+            Trigger::Step { operation, step } => {
+                self.during(operation, |first| cluster.steps.get() >= first + step).await
+            }
+            Trigger::Fenced { operation, step } => {
+                self.during(operation, |_| cluster.nodes.iter().any(|node| node.machine.has_fenced_table()))
+                    .await;
+                let fenced = cluster.steps.get();
+                self.during(operation, |_| cluster.steps.get() >= fenced + step).await
+            }
+        }
+    }
+
+    /// Waits until an operation is running and `condition` holds for the step at which it began. Returns `false` if
+    /// the operation ends first.
+    async fn during(&self, operation: usize, condition: impl Fn(u64) -> bool) -> bool {
         loop {
             match self.operations.get(operation).map(Cell::get) {
-                Some(Progress::Running(first)) if self.cluster.steps.get() >= first + step => return true,
+                Some(Progress::Running(first)) if condition(first) => return true,
                 Some(Progress::Ended) | None => return false,
                 Some(_) => sleep(Duration::from_millis(self.cluster.scenario.settings.tick_ms)).await,
             }

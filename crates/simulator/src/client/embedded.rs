@@ -29,6 +29,10 @@ impl Program {
         Self { catalog, tables: Mutex::default() }
     }
 
+    pub(crate) fn has_fenced_table(&self) -> bool {
+        self.catalog.tables().iter().any(|table| table.is_write_locked())
+    }
+
     async fn open(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let kept = self.tables.lock().get(name).cloned();
         if let Some(table) = kept {

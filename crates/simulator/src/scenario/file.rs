@@ -36,7 +36,7 @@ impl Scenario {
             }
         }
         for (index, planned) in self.faults.iter().enumerate() {
-            if let Trigger::Step { operation, .. } = planned.trigger
+            if let Trigger::Step { operation, .. } | Trigger::Fenced { operation, .. } = planned.trigger
                 && operation >= self.operations.len()
             {
                 return Err(format!(

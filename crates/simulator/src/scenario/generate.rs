@@ -24,7 +24,7 @@ impl Scenario {
         let random = &mut Random::from_state(seed);
         if seed.is_multiple_of(3) {
             let sweep = Sweep::draw(seed, random.pick(Operation::KINDS), random.pick(Fault::KINDS));
-            return sweep.point(step(random), target_in_operation(random));
+            return sweep.point(step(random), target_in_operation(random)).aim_at_fences(random);
         }
         let nodes = random.pick(&[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7]);
         let nodes = if random.chance(2) { 12 } else { nodes };
@@ -43,7 +43,25 @@ impl Scenario {
             scenario.faults.push(PlannedFault { trigger, target, fault, for_ms });
         }
         scenario.add_background_fault(random);
-        scenario
+        scenario.aim_at_fences(random)
+    }
+
+    /// Moves some faults to just after the fence of an operation that copies a table. The switch to the copy takes
+    /// a few of up to 200 steps, so a random step would seldom meet it.
+    fn aim_at_fences(mut self, random: &mut Random) -> Self {
+        use TableOperation::{ChangeStorage, Partition, Place, Restore, Transform};
+        for planned in &mut self.faults {
+            if let Trigger::Step { operation, .. } = planned.trigger
+                && let Operation::Table(
+                    _,
+                    Place(_) | Partition { .. } | Transform | ChangeStorage(_) | Restore { .. },
+                ) = self.operations[operation].operation
+                && random.chance(50)
+            {
+                planned.trigger = Trigger::Fenced { operation, step: random.below(12) };
+            }
+        }
+        self
     }
 
     /// Sometimes adds a fault that lasts through the operations and the other faults.
@@ -70,7 +88,7 @@ impl Scenario {
             (0..25, _, Some(previous)) => {
                 let trigger = match previous.trigger {
                     Trigger::At(at_ms) => Trigger::At(at_ms + random.below(previous.for_ms + 1_000)),
-                    Trigger::Step { operation, step } => {
+                    Trigger::Step { operation, step } | Trigger::Fenced { operation, step } => {
                         Trigger::Step { operation, step: step + random.below(20) }
                     }
                 };

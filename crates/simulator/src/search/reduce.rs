@@ -63,12 +63,14 @@ fn smaller(scenario: &Scenario) -> Vec<Scenario> {
 fn remove_operation(scenario: &mut Scenario, index: usize) {
     let removed = scenario.operations.remove(index);
     for planned in &mut scenario.faults {
-        match &mut planned.trigger {
-            Trigger::Step { operation, .. } if *operation == index => {
-                planned.trigger = Trigger::At(removed.at_ms)
-            }
-            Trigger::Step { operation, .. } if *operation > index => *operation -= 1,
-            _ => {}
+        let (Trigger::Step { operation, .. } | Trigger::Fenced { operation, .. }) = &mut planned.trigger
+        else {
+            continue;
+        };
+        if *operation == index {
+            planned.trigger = Trigger::At(removed.at_ms);
+        } else {
+            *operation -= usize::from(*operation > index);
         }
     }
 }
