@@ -8,11 +8,12 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, but with a fresh seed, and what takes too long for it.
-all: _verify-long (differential "20000") (crash "200") (nemesis "200") (sim "600") sim-scale
+all: _verify-long (sim "600") sim-scale
 
+# The long differential, crash and nemesis runs are part of these steps, so they need no further builds.
 _verify-long:
-    MNEMON_LONG_TESTS=1 MNEMON_SEED="$(date +%s)" bash .ci/run
-    MNEMON_LONG_TESTS=1 bash .ci/run docs package benchmarks release
+    MNEMON_LONG_TESTS=1 MNEMON_COMMANDS=20000 MNEMON_SEED="$(date +%s)" bash .ci/run
+    MNEMON_LONG_TESTS=1 MNEMON_CRASH_ROUNDS=200 MNEMON_NEMESIS_ROUNDS=200 bash .ci/run docs package benchmarks release
 
 # Format, and apply the lints' own suggestions.
 fix:
