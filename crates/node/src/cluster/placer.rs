@@ -57,6 +57,14 @@ impl ClusterTables {
         self.replicas(group).into_iter().filter(|node| *node != self.own_node()).map(NodeId).collect()
     }
 
+    fn check_any_reachable(&self, new_nodes: &[u128]) -> Result<(), StoreError> {
+        if new_nodes.iter().any(|node| self.controller.peers.can_reach(NodeId(*node))) {
+            return Ok(());
+        }
+        let names = self.controller.copies.names_of(new_nodes).join(", ");
+        Err(StoreError::NoQuorum(format!("none of the table's new nodes can be reached: {names}")))
+    }
+
     /// Sends a change of a table to each node in turn, until one runs it. Returns `None` if none has.
     async fn delegate(
         &self,
@@ -250,6 +258,7 @@ impl Placer for ClusterTables {
             others.retain(|_, placed| placed.in_ram == now.in_ram);
             let can_reach = |node| controller.peers.can_reach(NodeId(node));
             let (nodes, copies) = chosen(&placement, &this.members(), &others, can_reach, own)?;
+            this.check_any_reachable(&nodes)?;
             // List the nodes that already have the rows first. They need no transfer.
             let stays = |node: &u128| now.nodes.contains(node);
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
@@ -271,6 +280,23 @@ impl Placer for ClusterTables {
                 }
             }
             Ok(false)
+        })
+    }
+
+    fn await_rows(&self, group: u32) -> Placing<()> {
+        let this = Self { controller: self.controller.clone() };
+        Box::pin(async move {
+            loop {
+                let nodes = this.controller.nodes_of(group).unwrap_or_default();
+                this.check_any_reachable(&nodes)?;
+                for node in nodes {
+                    let state = this.controller.replica_state(NodeId(node), group).await;
+                    if state.is_some_and(|state| state.voters.contains(&state.member)) {
+                        return Ok(());
+                    }
+                }
+                sleep(POLL_INTERVAL).await;
+            }
         })
     }
 

@@ -93,15 +93,18 @@ impl GroupController {
     pub(super) async fn current_replicas(&self, group: u32, placed: &Placed) -> Vec<u128> {
         let mut states = Vec::new();
         for &node in &placed.nodes {
-            let state = if NodeId(node) == self.peers.own() {
-                self.copies.get(group).map(|copy| ReplicaState::of(&copy.member))
-            } else {
-                self.probe(NodeId(node), group).await.ok().flatten()
-            };
-            states.extend(state.map(|state| (node, state)));
+            states.extend(self.replica_state(NodeId(node), group).await.map(|state| (node, state)));
         }
         let views: Vec<&ReplicaState> = states.iter().map(|(_, state)| state).collect();
         states.iter().filter(|(_, state)| state.is_current(placed, &views)).map(|(node, _)| *node).collect()
+    }
+
+    /// The state of a replica on this node or another. Returns `None` if it is missing or cannot be reached.
+    pub(super) async fn replica_state(&self, node: NodeId, group: u32) -> Option<ReplicaState> {
+        if node == self.peers.own() {
+            return self.copies.get(group).map(|copy| ReplicaState::of(&copy.member));
+        }
+        self.probe(node, group).await.ok().flatten()
     }
 
     /// Requests the state of a node's replica of a group. Returns `None` if the node has no open replica.

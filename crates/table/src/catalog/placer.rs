@@ -28,6 +28,10 @@ pub trait Placer: Send + Sync {
     fn move_group(&self, attempt: AttemptId, group: u32, table: &str, placement: &Placement)
     -> Placing<bool>;
 
+    /// Waits until one of the nodes that are assigned to a group has its rows. Fails with `NoQuorum` if none of
+    /// them can be reached.
+    fn await_rows(&self, group: u32) -> Placing<()>;
+
     /// Whether the group has this placement, according to this node's replica of the main group. Returns
     /// `false` if this node is the group's only node and is about to lose the rows, by leaving or stopping.
     fn has_placement(&self, group: u32, placement: &Placement) -> bool;

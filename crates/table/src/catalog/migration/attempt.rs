@@ -53,8 +53,13 @@ impl Catalog {
             return Ok(false);
         };
         progress.enter("moving replicas", 0);
-        Ok(placer.has_placement(group, after.placement())
-            || placer.move_group(attempt, group, name, after.placement()).await?)
+        let is_placed = placer.has_placement(group, after.placement())
+            || placer.move_group(attempt, group, name, after.placement()).await?;
+        // A user may retire the old nodes as soon as the job is done. The balancer must not wait for one partition.
+        if is_placed && !self.is_partition(name) {
+            placer.await_rows(group).await?;
+        }
+        Ok(is_placed)
     }
 
     async fn migrate(
