@@ -55,6 +55,19 @@ async fn an_interrupted_restore_leaves_a_table_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn simultaneous_restores_of_a_table_run_one_after_another() {
+    let nodes = cluster("simultaneous_restores", 2).await;
+    let table =
+        nodes[0].create_table::<(u8, u8)>("t").partitioned(2).copies(Placement::Count(2)).await.unwrap();
+    table.write(&(1, 0)).await.unwrap();
+    let (file, plan) = (back_up(&nodes[0], "t").await, RestorePlan::only(["t"], Mode::Clear));
+    table.write(&(1, 9)).await.unwrap();
+    tokio::join!(restore_from(&nodes[0], &file, &plan, false), restore_from(&nodes[0], &file, &plan, false));
+    assert_eq!(table.read(&1).await.unwrap(), Some((1, 0)));
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_subscriber_is_notified_of_a_restore_that_keeps_the_number_of_rows() {
     let nodes = cluster("restore_subscriber", 1).await;
     let table = nodes[0].create_table::<(u8, u8)>("t").copies(Placement::All).await.unwrap();

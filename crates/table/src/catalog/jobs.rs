@@ -13,6 +13,13 @@ use super::Catalog;
 use crate::error::TableError;
 use crate::remote::RemoteError;
 
+/// The behaviour of a submission if the table already has a job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfBusy {
+    Wait,
+    GiveUp,
+}
+
 impl Catalog {
     pub(super) fn job_log(&self, table: &str) -> Result<Arc<dyn JobLog>, TableError> {
         self.placer(table)?
@@ -37,11 +44,12 @@ impl Catalog {
     }
 
     /// Submits a job that only this node can run, and runs `work` in a task as its only attempt. Returns `None` if
-    /// the table already has a job.
+    /// it gives up.
     pub(super) async fn start_own_job<F>(
         &self,
         name: &str,
         description: String,
+        if_busy: IfBusy,
         work: impl FnOnce(Arc<Self>, AttemptId, Arc<SchemaJob>) -> F + Send + 'static,
     ) -> Result<Option<JobId>, TableError>
     where
@@ -51,8 +59,16 @@ impl Catalog {
         let (catalog, node, (reply, submission)) = (placer.catalog(), placer.own_name(), oneshot::channel());
         let spec = JobSpec { table: name.clone(), description, goal: None, resumes: false };
         tokio::spawn(async move {
+            let submit = async {
+                loop {
+                    match catalog.submit_job(spec.clone(), node.clone()).await {
+                        Ok(None) if if_busy == IfBusy::Wait => catalog.await_earlier_job(&name).await?,
+                        submitted => return submitted,
+                    }
+                }
+            };
             // If the outcome is unknown, the job never starts, and the reconciler ends it.
-            let submitted = catalog.submit_job(spec.clone(), node).await.map_err(TableError::before_switch);
+            let submitted = submit.await.map_err(TableError::before_switch);
             drop(reply.send(submitted.clone()));
             let Ok(Some((job, attempt))) = submitted else { return };
             let progress = Arc::new(SchemaJob::default());

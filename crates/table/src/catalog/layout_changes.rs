@@ -6,6 +6,7 @@ use mnemon_control::JobSpec;
 use mnemon_store::SchemaJob;
 use mnemon_store::group::EVENTUAL_GROUP;
 
+use super::jobs::IfBusy;
 use super::placeholders::PARTITIONS;
 use super::{Catalog, CopyChange, LayoutChange};
 use crate::boxed::Boxed;
@@ -134,7 +135,7 @@ impl Catalog {
                     let run = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
                         catalog.attempt_layout_change((&table, &change), attempt, &progress).await
                     };
-                    self.start_own_job(name, description, run).await?
+                    self.start_own_job(name, description, IfBusy::GiveUp, run).await?
                 } else {
                     let goal = serde_json::to_vec(&change)
                         .map_err(|cause| TableError::BadSchema(cause.to_string()))?;

@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use mnemon_control::Verdict;
 use mnemon_store::{SchemaChange, StoreError, TableId};
 
+use super::jobs::IfBusy;
 use super::partitions::{parent_of, spread};
 use super::placeholders::{Located, PARTITIONS, table_named};
 use super::reservation::{Claim, ReservedName};
@@ -45,7 +46,7 @@ impl Catalog {
             catalog.create_partitions(&schema, claim).await?.reserved.open(None).await?;
             Ok(Verdict::Done)
         };
-        match self.start_own_job(&name, "create".to_owned(), create).await? {
+        match self.start_own_job(&name, "create".to_owned(), IfBusy::GiveUp, create).await? {
             Some(job) => self.await_job(&name, job).await,
             None => Err(TableError::TableExists(name)),
         }

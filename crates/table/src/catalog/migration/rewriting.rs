@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use super::restoring::Backup;
 use super::staging::{Staging, StagingStep, aborted};
 use super::{Copying, Migration, Target};
+use crate::catalog::jobs::IfBusy;
 use crate::catalog::reservation::{Claim, Replaces};
 use crate::catalog::{Catalog, FencePurpose, RowMapping, database_number};
 use crate::error::TableError;
@@ -93,7 +94,7 @@ impl Catalog {
         let work = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
             catalog.attempt_rewrite(rewrite, attempt, &progress, report).await.map(|()| Verdict::Done)
         };
-        let job = self.start_own_job(&name, description.to_owned(), work).await?;
+        let job = self.start_own_job(&name, description.to_owned(), IfBusy::Wait, work).await?;
         let job = job.ok_or_else(|| TableError::Transforming(name.clone()))?;
         let ended = self.job_result(&name, job).await;
         // An attempt that has not reported by now cannot switch.
