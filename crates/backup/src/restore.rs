@@ -175,6 +175,12 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
                     table.schema.kind()
                 ));
             }
+            if schema.migrations() != table.schema.migrations() {
+                return misfit(
+                    "the existing table and the backup have different migrations; drop the table and restore it \
+                     again, and the program will apply the missing ones",
+                );
+            }
             Ok(Action::InPlace { clear: mode != Mode::Keep, schema: Box::new(schema) })
         }
         _ if table.database => misfit("this node has no numbered database of that name"),
@@ -383,7 +389,7 @@ impl<R: Read> Run<'_, R> {
             return self.replace(replacement, table, action).await;
         }
         let mut bulk_load = self.catalog.bulk_load_in_place(table.name()).await?;
-        let has_attributes = |schema: &Schema| bulk_load.table().schema().attributes() == schema.attributes();
+        let has_attributes = |schema: &Schema| bulk_load.table().schema().has_records_of(schema);
         let is_as_checked = matches!(action, Action::InPlace { schema, .. } if has_attributes(schema));
         if !is_as_checked || bulk_load.has_changed_since(self.epoch) {
             // The schema changed after the backup was validated against it. Nothing has been written yet, and

@@ -16,6 +16,10 @@ impl FormatLevel {
     pub const STAGING: Self = Self(6);
     /// Adds new attributes on eventual tables.
     pub const EVENTUAL_ATTRIBUTES: Self = Self(6);
+    /// Adds conditional writes of records, and requests for the time to live of a remote record.
+    pub const RECORD_OPTIONS: Self = Self(6);
+    /// Adds named migrations.
+    pub const MIGRATIONS: Self = Self(6);
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(6);
 }

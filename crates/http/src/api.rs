@@ -347,6 +347,12 @@ impl Group {
         let spare = self.up.len().checked_sub(self.needed.max(1))?;
         Some(spare.saturating_sub(self.catching_up.len()))
     }
+
+    /// Whether removing a node may lose acknowledged writes, because too few other replicas are current.
+    pub fn depends_on(&self, name: &str) -> bool {
+        let current = self.up.iter().filter(|node| *node != name && !self.catching_up.contains(node));
+        self.nodes.iter().any(|node| node == name) && current.count() < self.needed.max(1)
+    }
 }
 
 /// Whether the cluster and all its tables stay available if any one node fails. `mnemon check quorum` reports

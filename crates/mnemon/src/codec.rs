@@ -5,15 +5,17 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use mnemon_store::{Collection, Row, Value};
-use mnemon_table::schema::{FieldOrder, FieldType, read_as, write_as};
-use mnemon_table::{Object, Prepared, Table, TableError};
+use mnemon_table::schema::{FieldOrder, FieldType, Schema, read_as, write_as};
+use mnemon_table::{Object, Table, TableError};
 use mnemon_term::key::{KeyBytes, NumberKey};
-use mnemon_term::{Record, RecordRef, Term, to_int, to_key, to_term};
+use mnemon_term::{RecordRef, Term, to_int, to_key, to_term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::layout::{key_type, order_of, record_type};
+use crate::encoded::{Encoded, Merger};
+use crate::layout::{decode, key_type, order_of, record_type};
 use crate::shape::{Shape, shape_of};
 
 /// Encodes a key for lookup in the table.
@@ -60,7 +62,13 @@ pub(crate) struct Codec {
     is_typed: bool,
     /// The type of the key field.
     key: FieldType,
+    /// The number of the table's migrations when the handle was created.
+    migrations: usize,
+    /// The field orders that were last looked up for reading and for writing.
+    recent: Arc<[RecentOrder; 2]>,
 }
+
+type RecentOrder = ArcSwapOption<(Arc<Schema>, Option<Arc<FieldOrder>>)>;
 
 impl Codec {
     /// # Errors
@@ -77,7 +85,42 @@ impl Codec {
         }
         let is_typed = !matches!(shape_of::<T>(), Shape::Open);
         let key = key_type::<T>(order.as_deref());
-        Ok(Self { order, shape, is_typed, key })
+        Ok(Self {
+            order,
+            shape,
+            is_typed,
+            key,
+            migrations: schema.migrations().len(),
+            recent: Arc::default(),
+        })
+    }
+
+    /// Refuses a schema whose records may have another meaning than when the handle was created.
+    pub(crate) fn check_migrations(&self, schema: &Schema) -> Result<(), TableError> {
+        if self.is_typed && self.migrations != schema.migrations().len() {
+            return Err(TableError::BadSchema(format!(
+                "table {:?} was migrated or restored after this program opened it; open it again with its migrations",
+                schema.name()
+            )));
+        }
+        Ok(())
+    }
+
+    /// The field order for a schema that may be newer or older than the handle.
+    fn order_in<T: DeserializeOwned>(
+        &self,
+        schema: &Arc<Schema>,
+        recent: &RecentOrder,
+    ) -> Result<Option<Arc<FieldOrder>>, TableError> {
+        if let Some((known, order)) = recent.load().as_deref()
+            && Arc::ptr_eq(known, schema)
+        {
+            return Ok(order.clone());
+        }
+        self.check_migrations(schema)?;
+        let order = order_of::<T>(schema).map_err(|misfit| misfit.into_error(schema.name()))?;
+        recent.store(Some(Arc::new((schema.clone(), order.clone()))));
+        Ok(order)
     }
 
     /// Checks that `key` has the table's key type. Called only after a miss, so successful reads do not pay
@@ -104,9 +147,26 @@ impl Codec {
         // Check the layout version after reading the record. A new version is published before any record is
         // written in the new layout, so this order cannot miss a change.
         if Some(table.shape()) != self.shape {
-            return decode_with_old_schema(table, version, record);
+            return self.decode_with_own_schema(table, version, record);
         }
-        read_as(record, self.order.as_deref()).map_err(|error| unreadable(table, version, record, &error))
+        read_as(record, self.order.as_deref())
+            .or_else(|_| self.decode_with_own_schema(table, version, record))
+    }
+
+    /// Decodes a record using the schema it was written with.
+    #[cold]
+    fn decode_with_own_schema<T: DeserializeOwned>(
+        &self,
+        table: &Table,
+        version: u64,
+        record: RecordRef<'_>,
+    ) -> Result<T, TableError> {
+        let schema = table.schema_of(version);
+        let read = match self.order_in::<T>(&schema, &self.recent[0]) {
+            Ok(order) => decode(record, &schema, order.as_deref()),
+            Err(misfit) => Err(mnemon_term::Error::Shape(misfit.to_string())),
+        };
+        read.map_err(|error| unreadable(table, version, record, &error))
     }
 
     /// Decodes the first record of a row.
@@ -153,21 +213,22 @@ impl Codec {
     /// # Errors
     /// `BadRecord` if the value cannot be encoded, or if the table's Rust type could not read the result.
     #[inline]
-    pub(crate) fn record<T>(&self, table: &Table, value: &T) -> Result<Prepared<Record>, TableError>
+    pub(crate) fn encode<T>(&self, table: &Table, value: &T) -> Result<Encoded, TableError>
     where
         T: Serialize + DeserializeOwned,
     {
-        let epoch = table.schema_epoch();
-        let written = if Some(table.shape()) == self.shape {
-            write_as(value, self.order.as_deref())
+        let (schema_epoch, shape) = (table.schema_epoch(), table.shape());
+        let order = if Some(shape) == self.shape {
+            &self.order
         } else {
-            let schema = table.schema();
-            let order = order_of::<T>(&schema).map_err(|misfit| misfit.into_error(schema.name()))?;
-            write_as(value, order.as_deref())
+            &self.order_in::<T>(&table.schema(), &self.recent[1])?
         };
-        let record = written.map_err(|cause| bad_record(table, &cause))?;
-        let record = if self.is_typed { record } else { table.schema().admit(record)? };
-        Ok(Prepared::new(epoch, record))
+        let record = write_as(value, order.as_deref()).map_err(|cause| bad_record(table, &cause))?;
+        if !self.is_typed {
+            return Ok(Encoded { record: table.schema().admit(record)?, schema_epoch, shape, merger: None });
+        }
+        let merger = Merger::if_needed::<T>(&record, order.as_ref());
+        Ok(Encoded { record, schema_epoch, shape, merger })
     }
 }
 
@@ -211,21 +272,6 @@ impl DecodeErrors {
 
 fn bad_record(table: &Table, cause: &mnemon_term::Error) -> TableError {
     TableError::BadRecord { table: table.name(), cause: cause.to_string() }
-}
-
-/// Decodes a record using the schema it was written with.
-#[cold]
-fn decode_with_old_schema<T: DeserializeOwned>(
-    table: &Table,
-    version: u64,
-    record: RecordRef<'_>,
-) -> Result<T, TableError> {
-    let schema = table.schema_of(version);
-    let read = match order_of::<T>(&schema) {
-        Ok(order) => read_as(record, order.as_deref()),
-        Err(misfit) => Err(mnemon_term::Error::Shape(misfit.into_error(schema.name()).to_string())),
-    };
-    read.map_err(|error| unreadable(table, version, record, &error))
 }
 
 /// Builds the error for a record that cannot be decoded, naming its table and key.

@@ -2,13 +2,13 @@
 //! field type.
 
 use mnemon_table::query::Query;
-use mnemon_table::schema::{FieldOrder, Schema, read_as};
+use mnemon_table::schema::{FieldOrder, Schema};
 use mnemon_table::{Table, TableError as Error};
 use mnemon_term::RecordRef;
 use serde::de::DeserializeOwned;
 
 use crate::codec::bodies;
-use crate::layout::order_of;
+use crate::layout::{decode, order_of};
 
 /// Number of records sampled.
 const SAMPLE_SIZE: usize = 8;
@@ -63,7 +63,7 @@ impl DecodeSample {
         schema: &Schema,
         order: Option<&FieldOrder>,
     ) {
-        match read_as::<T>(record, order) {
+        match decode::<T>(record, schema, order) {
             Ok(_) => self.read += 1,
             Err(error) => {
                 self.refused += 1;

@@ -2,13 +2,15 @@
 //! opened.
 //!
 //! A record is a sequence of attributes, so a type with the same field order is read and written by position.
-//! A type whose fields have been reordered is read and written by name.
+//! A type whose fields have been reordered is read and written by name. So is the type of an older program, which
+//! lacks the attributes that a newer one has appended.
 
 use std::any::type_name;
 use std::sync::Arc;
 
 use mnemon_table::TableError as Error;
-use mnemon_table::schema::{FieldOrder, FieldType, RecordType, Schema, recode};
+use mnemon_table::schema::{FieldOrder, FieldSource, FieldType, RecordType, Schema, read_as, recode};
+use mnemon_term::{Record, RecordRef, from_named_record};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -17,7 +19,7 @@ use crate::shape::{Shape, field_at, field_indexes, field_named, shape_of};
 /// The reason a table's records cannot be read as a type.
 #[derive(Debug, PartialEq)]
 pub(crate) enum LayoutMismatch {
-    /// The type has all of the table's attributes, plus these new fields.
+    /// The type has all of the table's required attributes, plus these new fields.
     NewFields(Vec<&'static str>),
     /// Any other mismatch, with a description.
     Other(String),
@@ -29,8 +31,7 @@ impl LayoutMismatch {
         let cause = match self {
             Self::NewFields(names) => format!(
                 "the type has the new fields {}. Open the table with `open_or_create` to fill them with \
-                 default values, or convert the records with `transform_table`, which is safe to call at \
-                 every start",
+                 default values, or convert the records with a `migration` or `transform_table`",
                 names.join(", ")
             ),
             Self::Other(cause) => cause,
@@ -68,39 +69,74 @@ pub(crate) fn order_of<T: DeserializeOwned>(
     // names in another order, the type has no aliases. Otherwise, find out which names belong to the same
     // field.
     let places = if is_reordered { (0..listed.len()).collect() } else { field_indexes::<T>(listed) };
-    match_fields(&names, listed, &places, schema.knows_fields())
+    match_fields(schema, listed, &places)
 }
 
-/// Matches the table's attribute `names` to the field names and aliases in `listed`. `places` holds the field
-/// index of each listed name. `are_fields` is true if `names` came from a Rust type's fields.
+/// The attributes of a schema for which `T` has no field, although it has all required ones.
+pub(crate) fn unknown_attributes<T: DeserializeOwned>(schema: &Schema) -> Vec<&str> {
+    let Shape::Struct(listed) = shape_of::<T>() else { return Vec::new() };
+    let appended = schema.field_names().into_iter().skip(schema.required_arity());
+    appended.filter(|name| schema.knows_fields() && !listed.contains(name)).collect()
+}
+
+/// Decodes a record of a schema. An older program stores nil in an appended attribute whose default is not constant.
+/// If the field does not accept nil, it takes its default now.
+pub(crate) fn decode<T: DeserializeOwned>(
+    record: RecordRef<'_>,
+    schema: &Schema,
+    order: Option<&FieldOrder>,
+) -> Result<T, mnemon_term::Error> {
+    let mut decoded = read_as(record, order);
+    if decoded.is_ok() {
+        return decoded;
+    }
+    let (mut names, mut values) = (schema.field_names(), Vec::from_iter(record));
+    while let Err(mnemon_term::Error::Attribute { index, .. }) = decoded
+        && (schema.required_arity()..names.len()).contains(&index)
+        && values.get(index).is_some_and(|value| value.is_nil())
+    {
+        names.remove(index);
+        values.remove(index);
+        decoded = from_named_record(Record::new(values.iter().copied())?.as_ref(), &names);
+    }
+    decoded
+}
+
+/// Matches the table's attributes to the field names and aliases in `listed`. `places` holds the field index of each
+/// listed name.
 fn match_fields(
-    names: &[&str],
+    schema: &Schema,
     listed: &[&'static str],
     places: &[usize],
-    are_fields: bool,
 ) -> Result<Option<Arc<FieldOrder>>, LayoutMismatch> {
+    let (names, required) = (schema.field_names(), schema.required_arity());
     let fields = places.last().map_or(0, |last| last + 1);
     let place_of = |name: &str| listed.iter().position(|known| *known == name).map(|at| places[at]);
     let found: Vec<Option<usize>> = names.iter().map(|name| place_of(name)).collect();
     let are_in_place = found.iter().enumerate().all(|(at, place)| place.is_none_or(|place| place == at));
-    if !are_fields && are_in_place && fields == names.len() {
+    if !schema.knows_fields() && are_in_place && fields == names.len() {
         // The attributes were named independently of the type, so some names may differ. Match by position.
         return Ok(None);
     }
-    let unknown: Vec<&str> =
-        names.iter().zip(&found).filter(|(_, place)| place.is_none()).map(|(name, _)| *name).collect();
+    let unknown: Vec<&str> = names
+        .iter()
+        .zip(&found)
+        .take(required)
+        .filter(|(_, place)| place.is_none())
+        .map(|(name, _)| *name)
+        .collect();
     let new: Vec<&'static str> = (0..fields)
         .filter(|field| !found.contains(&Some(*field)))
         .filter_map(|field| places.iter().position(|place| *place == field).map(|at| listed[at]))
         .collect();
-    let places: Vec<usize> = found.into_iter().flatten().collect();
+    let places: Vec<usize> = found.iter().copied().flatten().collect();
     match (unknown.is_empty(), new.is_empty()) {
         (true, true) if places.len() != fields => {
             let is_shared = |place: usize| places.iter().filter(|other| **other == place).count() > 1;
             let shared: Vec<&str> = names
                 .iter()
-                .zip(&places)
-                .filter(|(_, place)| is_shared(**place))
+                .zip(&found)
+                .filter(|(_, place)| place.is_some_and(is_shared))
                 .map(|(name, _)| *name)
                 .collect();
             Err(LayoutMismatch::Other(format!(
@@ -109,15 +145,23 @@ fn match_fields(
                 shared.join(", ")
             )))
         }
-        (true, true) if places.is_sorted() => Ok(None),
+        (true, true) if places.is_sorted() && places.len() == names.len() => Ok(None),
         (true, true) => {
             let names = names.iter().map(|name| (*name).to_owned()).collect();
-            Ok(Some(Arc::new(FieldOrder { names, places })))
+            let defaults = schema.defaults();
+            let source = |(at, field): (usize, Option<usize>)| {
+                field
+                    .map_or_else(|| FieldSource::Unknown(defaults[at - required].clone()), FieldSource::Field)
+            };
+            Ok(Some(Arc::new(FieldOrder {
+                names,
+                places: found.into_iter().enumerate().map(source).collect(),
+            })))
         }
         (true, false) => Err(LayoutMismatch::NewFields(new)),
         (false, _) => Err(LayoutMismatch::Other(format!(
             "the table has the attributes {} and the type has the fields {}: the type lacks {}. Rewrite \
-             the records with `transform_table`; a renamed field can keep its old name with \
+             the records with a `migration` or `transform_table`; a renamed field can keep its old name with \
              `#[serde(alias = \"…\")]`",
             names.join(", "),
             listed.join(", "),
@@ -140,6 +184,23 @@ pub(crate) fn with_fields<T: DeserializeOwned>(schema: Schema) -> Result<Schema,
         (0..names.len()).filter_map(first).collect()
     };
     schema.alter().fields(fields).build()
+}
+
+/// The name and the aliases of the field of `T` at a position.
+fn names_of_field<T: DeserializeOwned>(position: usize) -> Vec<&'static str> {
+    let Shape::Struct(listed) = shape_of::<T>() else { return Vec::new() };
+    let names = listed.iter().zip(field_indexes::<T>(listed));
+    names.filter(|(_, field)| *field == position).map(|(name, _)| *name).collect()
+}
+
+/// The name of the attribute that stores the field of `T` at a position.
+pub(crate) fn attribute_of<T: DeserializeOwned>(schema: &Schema, position: usize) -> Result<&str, Error> {
+    let (names, fields) = (names_of_field::<T>(position), schema.field_names());
+    let place =
+        fields.iter().position(|name| names.contains(name)).or((!schema.knows_fields()).then_some(position));
+    let missing =
+        || Error::BadQuery(format!("table {:?} has no attribute for the field {names:?}", schema.name()));
+    Ok(place.and_then(|place| schema.attributes().get(place)).ok_or_else(missing)?.name())
 }
 
 /// Returns the type of the key field.
@@ -183,7 +244,9 @@ mod tests {
     fn order<T: DeserializeOwned>(names: &[&str]) -> Result<Option<Vec<usize>>, LayoutMismatch> {
         let schema = Schema::builder("t");
         let schema = names.iter().fold(schema, |schema, name| schema.attribute(*name, AttributeType::Any));
-        order_of::<T>(&schema.build().unwrap()).map(|order| order.map(|order| order.places.clone()))
+        let field = |source: &FieldSource| if let FieldSource::Field(at) = source { Some(*at) } else { None };
+        order_of::<T>(&schema.build().unwrap())
+            .map(|order| order.map(|of| of.places.iter().filter_map(field).collect()))
     }
 
     #[derive(Serialize, Deserialize)]

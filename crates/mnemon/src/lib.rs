@@ -30,6 +30,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! With [`#[derive(Record)]`](TypedRecord), the compiler checks keys and conditions.
+//!
 //! ## Kinds of tables
 //!
 //! | kind | a key holds | good for |
@@ -113,7 +115,8 @@
 //! ## Clustering
 //!
 //! [`NodeBuilder::cluster`] makes the node a member of a cluster, and [`TableBuilder::copies`] selects the
-//! nodes that store a table. A replicated table survives the loss of a minority of its nodes.
+//! nodes that store a table. A replicated table survives the loss of a minority of its nodes. [`Locks`] has locks
+//! and leader election, and [`testing`] runs a cluster inside a test. See `docs/deploying.md` for a whole service.
 //!
 //! ## Attributes and Rust types
 //!
@@ -123,7 +126,8 @@
 //! attributes by name. [`Table<Vec<Term>>`](Term) can read any table.
 //!
 //! Call [`Node::open_or_create`] at every start: it opens or creates the table, and sets new fields to their
-//! defaults. For other changes to the type, [`Node::transform_table`] rewrites the records.
+//! defaults. Older versions of the program keep working. For other changes to the type, a
+//! [`migration`](TableBuilder::migration) rewrites the records.
 //!
 //! # Cargo features
 //!
@@ -169,12 +173,18 @@ mod budget;
 pub mod cluster;
 mod codec;
 mod decode_sample;
+mod encoded;
+mod filter;
 mod layout;
+mod locks;
 mod node;
 mod range;
 mod shape;
 mod table;
+#[cfg(feature = "cluster")]
+pub mod testing;
 mod transaction;
+mod typed_record;
 
 /// Configuration for connections from Erlang and Elixir nodes. See [`NodeBuilder::erlang`].
 #[cfg(feature = "erlang")]
@@ -183,10 +193,18 @@ pub mod erlang {
     pub use mnemon_node::{Cookie, ErlangConfig, ErlangError, ErlangName, Functions};
 }
 
+pub use filter::{Field, Filter, Operand};
+pub use locks::{Lock, Locks};
 /// Backup files: the types used by [`Node::backup`] and [`Node::restore`], and functions to traverse,
 /// rewrite, export and import backups.
 #[doc(inline)]
 pub use mnemon_backup as backup;
+/// See [`TypedRecord`].
+///
+pub use mnemon_derive::Record;
+#[cfg(feature = "cluster")]
+#[doc(inline)]
+pub use mnemon_node::MembershipError;
 #[doc(inline)]
 pub use mnemon_node::NodeError as StartError;
 #[cfg(feature = "http")]
@@ -208,7 +226,10 @@ pub use mnemon_table::schema::{
 pub use mnemon_table::{Object, TableChange, TableError as Error, TableInfo, TransactionOptions, query};
 #[doc(inline)]
 pub use mnemon_term::{Atom, Record, Term};
-pub use node::{Node, NodeBuilder};
+pub use node::{Node, NodeBuilder, NotReady};
 pub use range::{IntoKeyRange, KeyRange};
-pub use table::{Event, Load, Snapshot, Subscription, Table, TableBuilder};
+pub use table::{
+    Difference, Event, Load, OnDifference, Setting, Snapshot, Subscription, Table, TableBuilder,
+};
 pub use transaction::Transaction;
+pub use typed_record::TypedRecord;

@@ -2,16 +2,20 @@
 
 mod backup;
 mod builder;
+mod lifecycle;
 #[cfg(feature = "cluster")]
 mod membership;
 mod servers;
 pub(crate) mod transform;
 
 pub use builder::NodeBuilder;
+pub use lifecycle::NotReady;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
 use mnemon_distribution::Cluster;
 use mnemon_otp::System;
 use mnemon_table::schema::{AccessMode, Placement, Schema};
@@ -58,6 +62,9 @@ struct Running {
     system: System,
     catalog: Arc<Catalog>,
     backups: Arc<mnemon_backup::Backups>,
+    is_for_development: bool,
+    lifecycle: Weak<mnemon_node::Lifecycle>,
+    failure: Shared<BoxFuture<'static, String>>,
     /// Runs the background work of table handles that are opened outside a runtime.
     runtime: Option<Handle>,
     /// Taken by the first caller of `shutdown`. Later callers wait on the lock until shutdown completes.
@@ -74,6 +81,9 @@ impl Running {
             system: node.system().clone(),
             catalog: node.catalog().clone(),
             backups: node.backups().clone(),
+            is_for_development: false,
+            lifecycle: node.lifecycle(),
+            failure: node.failed().boxed().shared(),
             runtime: Handle::try_current().ok(),
             node: Mutex::new(None),
         }
@@ -94,9 +104,9 @@ impl Node {
         NodeBuilder::new(mnemon_node::Node::builder())
     }
 
-    pub(crate) fn new(node: mnemon_node::Node) -> Self {
+    pub(crate) fn new(node: mnemon_node::Node, is_for_development: bool) -> Self {
         let running = Running::of(&node);
-        Self(Arc::new(Running { node: Mutex::new(Some(node)), ..running }))
+        Self(Arc::new(Running { node: Mutex::new(Some(node)), is_for_development, ..running }))
     }
 
     /// The node's name.
@@ -145,7 +155,7 @@ impl Node {
     /// When awaited: [`Error::TableExists`], also for `db0`…`db15` and the names of their partitions, such as
     /// `db1:20`; [`Error::BadSchema`].
     pub fn create_table<T: Serialize + DeserializeOwned>(&self, name: impl Into<String>) -> TableBuilder<T> {
-        TableBuilder::new(self.0.catalog.clone(), name.into())
+        TableBuilder::new(self.0.catalog.clone(), name.into(), self.0.is_for_development)
     }
 
     /// Opens a table of `T`s, creating it if it does not exist. Call this at every start, and await the
@@ -154,7 +164,10 @@ impl Node {
     /// If the table exists, its kind and attributes are checked against the definition, matching fields to
     /// attributes by name. A new field of `T` is added to every record with its default (`#[serde(default)]`,
     /// or `None` for an `Option`). Missing indexes are built, and a time to live in the definition is
-    /// applied. All other settings of the table are unchanged.
+    /// applied. For other settings, see [`TableBuilder::on_difference`].
+    ///
+    /// `T` may lack fields that a newer version of the program has added, so old and new versions can run together.
+    /// For other changes of the type, use a [`migration`](TableBuilder::migration).
     ///
     /// # Errors
     /// When awaited: [`Error::BadSchema`] describing the mismatch, in which case the table is unchanged, and
@@ -202,7 +215,7 @@ impl Node {
         T: Serialize + DeserializeOwned,
     {
         fits::<T>(&schema)?;
-        Table::created(create(&self.0.catalog, with_fields::<T>(schema)?).await?)
+        Table::created(&self.0.catalog, create(&self.0.catalog, with_fields::<T>(schema)?).await?)
     }
 
     /// Opens an existing table as a table of `T`s. Fields are matched to attributes by name.
@@ -227,7 +240,7 @@ impl Node {
             DecodeSample::of::<T>(&table).check(name)?;
         }
         let _runtime = self.0.runtime.as_ref().map(Handle::enter);
-        Table::of(table)
+        Table::of(&self.0.catalog, table)
     }
 
     /// Waits until the given tables are loaded, like Mnesia's `wait_for_tables`. Use it on a node that
@@ -453,16 +466,6 @@ impl Node {
     #[must_use]
     pub fn catalog(&self) -> &Arc<Catalog> {
         &self.0.catalog
-    }
-
-    /// Stops the node: stops accepting Redis clients, closes their connections and ends background work.
-    /// Every caller waits until shutdown is complete. Existing table handles can still read and write.
-    /// Expired records stay invisible to readers but are no longer deleted.
-    pub async fn shutdown(&self) {
-        let mut running = self.0.node.lock().await;
-        if let Some(node) = running.take() {
-            node.shutdown().await;
-        }
     }
 }
 

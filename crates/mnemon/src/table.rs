@@ -1,20 +1,26 @@
-//! The typed table handle and its single-key reads and writes.
+//! The typed table handle and its single-key reads.
 //!
-//! Queries, dirty operations, `fetch` and subscriptions are in submodules. Operations that span several keys
+//! Writes, queries, dirty operations, `fetch` and subscriptions are in submodules. Operations that span several keys
 //! or steps belong to [`Transaction`](crate::Transaction).
 
 mod builder;
+mod differences;
 mod dirty;
+mod expiry;
 mod fetch;
 mod info;
+mod migrations;
 mod new_fields;
 mod opening;
 mod query;
+mod retry;
 mod subscription;
 mod unreadable;
 mod walk;
+mod writes;
 
 pub use builder::TableBuilder;
+pub use differences::{Difference, OnDifference, Setting};
 pub use fetch::Load;
 pub(crate) use opening::create;
 pub use query::Snapshot;
@@ -22,18 +28,20 @@ pub use subscription::{Event, Subscription};
 pub(crate) use walk::key;
 
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_store::{Cause, Op, OpError, Outcome};
-use mnemon_table::{InfoWatch, Prepared, TableError as Error, TableVersion};
-use mnemon_term::{Record, RecordRef, Term};
+use mnemon_table::{Catalog, InfoWatch, Prepared, TableError as Error, TableVersion};
+use mnemon_term::{RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::budget;
 use crate::codec::{self, Codec};
+use crate::encoded::Encoded;
 use crate::shape::{Shape, shape_of};
+use retry::Retry;
 
 /// A table whose records are values of `T`.
 ///
@@ -51,7 +59,7 @@ use crate::shape::{Shape, shape_of};
 ///
 /// **Errors** common to all methods: [`Error::NoTable`] after the table is dropped, and [`Error::Term`] if a
 /// key cannot be encoded or a record is not a `T` (possible only if other types or Redis clients also write
-/// to the table). Writes fail with [`Error::Transforming`] while
+/// to the table). Writes to a local table fail with [`Error::Transforming`] while
 /// [`Node::transform_table`](crate::Node::transform_table) runs.
 ///
 /// ```
@@ -76,6 +84,9 @@ use crate::shape::{Shape, shape_of};
 pub struct Table<T> {
     table: Arc<mnemon_table::Table>,
     codec: Codec,
+    /// Runs the transactions that some writes need.
+    catalog: Weak<Catalog>,
+    differences: Arc<[Difference]>,
     /// Keeps the results of `size` and `info` fresh while the rows are not local.
     info_watch: Arc<InfoWatch>,
     /// Marks the record type without owning a `T`, so the handle is `Send` and `Sync` for any `T`.
@@ -107,20 +118,21 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// # Errors
     /// Same as `of`.
-    pub(crate) fn created(table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
+    pub(crate) fn created(catalog: &Arc<Catalog>, table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
         if shape_of::<T>() == Shape::Open {
             table.schema().set_record_type(None);
         }
-        Self::of(table)
+        Self::of(catalog, table)
     }
 
     /// Wraps a table in a typed handle.
     ///
     /// # Errors
     /// [`Error::BadSchema`], describing the mismatch, if the records cannot be read as `T`.
-    pub(crate) fn of(table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
+    pub(crate) fn of(catalog: &Arc<Catalog>, table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
         let codec = Codec::new::<T>(&table)?;
-        Ok(Self { info_watch: table.watch_info(), table, codec, records: PhantomData })
+        let (catalog, differences) = (Arc::downgrade(catalog), Arc::default());
+        Ok(Self { info_watch: table.watch_info(), table, codec, catalog, differences, records: PhantomData })
     }
 
     /// Returns the record stored under `key`. In a bag, returns the oldest one.
@@ -192,7 +204,13 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[cold]
     async fn lookup_remote<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
         let key = codec::term(key)?;
-        let found = self.table.lookup(&key).await?;
+        let mut retry = Retry::new(&self.table);
+        let found = loop {
+            match self.table.lookup(&key).await {
+                Ok(found) => break found,
+                Err(error) => retry.after(error).await?,
+            }
+        };
         if found.is_empty() {
             self.check_key(&key)?;
         }
@@ -212,110 +230,22 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         Ok(any)
     }
 
-    /// Writes a record, replacing any record with the same key. In a bag, adds the record unless an equal one
-    /// exists. The table's time to live applies.
-    ///
-    /// # Errors
-    /// [`Error::BadRecord`] if the value cannot be encoded or does not match the table's schema;
-    /// [`Error::ReadOnly`].
-    #[doc(alias = "insert")]
-    #[doc(alias = "set")]
-    #[doc(alias = "put")]
-    #[doc(alias = "upsert")]
-    pub async fn write(&self, record: &T) -> Result<(), Error> {
-        budget::consume().await;
-        self.version().write(self.record(record)?.as_ref()).await
+    #[inline]
+    pub(crate) fn encode(&self, record: &T) -> Result<Encoded, Error> {
+        self.codec.encode(&self.table, record)
     }
 
-    /// Like [`write`](Self::write), but overrides the table's time to live. `ttl` is rounded up to whole
-    /// milliseconds.
-    ///
-    /// # Errors
-    /// Same as `write`.
-    pub async fn write_with_ttl(&self, record: &T, ttl: Duration) -> Result<(), Error> {
-        budget::consume().await;
-        self.version().write_with_ttl(self.record(record)?.as_ref(), to_ms(ttl)).await
-    }
-
-    /// Writes a record only if its key is absent. Returns whether it was written.
-    ///
-    /// # Errors
-    /// Same as [`write`](Self::write).
-    #[doc(alias = "insert")]
-    #[doc(alias = "set_nx")]
-    #[doc(alias = "try_insert")]
-    pub async fn insert_new(&self, record: &T) -> Result<bool, Error> {
-        budget::consume().await;
-        self.version().insert_new(self.record(record)?.as_ref()).await
-    }
-
-    /// Deletes all records under `key`. Returns whether there were any.
-    ///
-    /// # Errors
-    /// [`Error::ReadOnly`].
-    #[doc(alias = "remove")]
-    #[doc(alias = "del")]
-    pub async fn delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
-        budget::consume().await;
-        let bytes = codec::key_bytes(&self.table, key)?;
-        let version = self.version();
-        // Await in a separate statement, so that the temporary operation is not borrowed across the await.
-        let verdict = version.submit(&delete_op(&bytes));
-        let any = match verdict.await {
-            Ok(outcome) => removed(&self.accepted(outcome)?),
-            Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
-                version.delete(&codec::term(key)?).await?
-            }
-            Err(error) => return Err(error),
-        };
-        self.deleted(key, any)
-    }
-
-    /// Deletes the record equal to `record`, and returns whether it existed. In a bag, other records with the
-    /// same key remain.
-    ///
-    /// # Errors
-    /// Same as [`write`](Self::write).
-    pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
-        budget::consume().await;
-        self.version().delete_object(self.record(record)?.as_ref()).await
-    }
-
-    /// Atomically adds `by` to an integer attribute and returns the new value, without a transaction. The
-    /// record's expiry is unchanged. A missing record is created with `nil` in its other attributes, so
-    /// either make those fields `Option`s or write the record first.
-    ///
-    /// # Errors
-    /// [`Error::BadRecord`] for an unknown attribute; [`Error::Refused`] if the attribute is not an integer
-    /// or the result overflows 64 bits; [`Error::Unsupported`] in a bag; [`Error::ReadOnly`].
-    #[doc(alias = "incr")]
-    #[doc(alias = "increment")]
-    pub async fn update_counter<K: Serialize + ?Sized>(
-        &self,
-        key: &K,
-        attribute: &str,
-        by: i64,
-    ) -> Result<i64, Error> {
-        budget::consume().await;
-        let version = self.version();
-        let (place, key) = (place_of(&self.table, attribute)?, codec::term(key)?);
-        self.check_key(&key)?;
-        version.update_counter(&key, place, by).await
-    }
-
-    /// Deletes all records and returns their number. Their memory is freed without blocking writers.
-    ///
-    /// # Errors
-    /// [`Error::ReadOnly`].
-    #[doc(alias = "truncate")]
-    #[doc(alias = "delete_all")]
-    pub async fn clear(&self) -> Result<u64, Error> {
-        budget::consume().await;
-        self.table.clear().await
-    }
-
-    pub(crate) fn record(&self, record: &T) -> Result<Prepared<Record>, Error> {
-        self.codec.record(&self.table, record)
+    /// Returns the position of a counter attribute.
+    pub(crate) fn place_of(&self, attribute: &str) -> Result<Prepared<u16>, Error> {
+        let (epoch, schema) = (self.table.schema_epoch(), self.table.schema());
+        self.codec.check_migrations(&schema)?;
+        schema.place_of(attribute).map(|place| Prepared::new(epoch, place)).ok_or_else(|| Error::BadRecord {
+            table: schema.name().to_owned(),
+            cause: format!(
+                "there is no attribute {attribute:?} to increment; the attributes are {}",
+                schema.attribute_names().join(", ")
+            ),
+        })
     }
 
     /// Returns the version of the table that currently holds the rows. Writes call this before encoding the
@@ -338,21 +268,9 @@ fn removed(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Removed(Some(_)))
 }
 
-/// Returns the position of a counter attribute.
-pub(crate) fn place_of(table: &mnemon_table::Table, attribute: &str) -> Result<Prepared<u16>, Error> {
-    let (epoch, schema) = (table.schema_epoch(), table.schema());
-    schema.place_of(attribute).map(|place| Prepared::new(epoch, place)).ok_or_else(|| Error::BadRecord {
-        table: schema.name().to_owned(),
-        cause: format!(
-            "there is no attribute {attribute:?} to increment; the attributes are {}",
-            schema.attribute_names().join(", ")
-        ),
-    })
-}
-
-/// Converts to milliseconds, rounding up.
+/// Converts to milliseconds, rounding up. The result is limited so that it fits in a request to another node.
 pub(crate) fn to_ms(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX).min(u64::MAX >> 2)
 }
 
 impl<T> Clone for Table<T> {
@@ -360,6 +278,8 @@ impl<T> Clone for Table<T> {
         Self {
             table: self.table.clone(),
             codec: self.codec.clone(),
+            catalog: self.catalog.clone(),
+            differences: self.differences.clone(),
             info_watch: self.info_watch.clone(),
             records: PhantomData,
         }

@@ -2,20 +2,27 @@
 //!
 //! `mnemon_table` implements isolation and atomicity. This module adds the Rust types.
 
-use mnemon_table::TableError as Error;
+use std::time::Duration;
+
 use mnemon_table::query::{Pattern, Query};
+use mnemon_table::schema::{Consistency, Kind};
+use mnemon_table::{Object, Prepared, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::codec::{self, DecodeErrors};
+use crate::codec;
+use crate::encoded::Encoded;
 use crate::range::IntoKeyRange;
-use crate::table::{Table, key, place_of};
+use crate::table::{Table, key, to_ms};
 
 /// The handle through which one attempt of a transaction reads and writes. See
 /// [`Node::transaction`](crate::Node::transaction).
 ///
 /// Reads see a consistent state plus the transaction's own writes. Writes are invisible to others until the
 /// commit. Using the handle after its closure has returned fails with [`Error::NoTransaction`].
+///
+/// A search fails with [`Error::Term`] if it finds a record that cannot be decoded, so that a transaction never
+/// commits on a partial result.
 ///
 /// **Errors** common to all methods: [`Error::Conflict`] if data that was read has changed (return it, and
 /// the closure is retried), [`Error::TooLarge`] if scans have read more than 10,000 rows,
@@ -60,10 +67,11 @@ impl Transaction {
         if found.is_empty() {
             table.check_key(&key)?;
         }
-        table.values(&found)
+        decode_all(table, &found)
     }
 
-    /// Writes a record; in a bag, adds it.
+    /// Writes a record; in a bag, adds it. If the stored record may have fields that `T` does not know, this
+    /// reads it and keeps them.
     ///
     /// # Errors
     /// [`Error::BadRecord`], [`Error::ReadOnly`], [`Error::ReadOnlyTransaction`].
@@ -71,8 +79,36 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let record = table.record(record)?;
-        self.0.write(table.untyped(), record.as_ref()).await
+        self.put(table.untyped(), table.encode(record)?, None).await
+    }
+
+    /// Like [`write`](Self::write), but overrides the table's time to live, which counts from this call.
+    ///
+    /// # Errors
+    /// Same as `write`.
+    pub async fn write_with_ttl<T>(&self, table: &Table<T>, record: &T, ttl: Duration) -> Result<(), Error>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        self.put(table.untyped(), table.encode(record)?, Some(to_ms(ttl))).await
+    }
+
+    async fn put(
+        &self,
+        table: &mnemon_table::Table,
+        mut encoded: Encoded,
+        ttl_ms: Option<u64>,
+    ) -> Result<(), Error> {
+        if encoded.merger.is_some() && table.kind() != Kind::Bag {
+            let (key, consistency) = (encoded.key()?, table.schema().consistency());
+            let stored = match consistency {
+                // A transaction that reads an eventual table cannot commit.
+                Consistency::Eventual => Box::pin(table.read(&key)).await?,
+                _ => self.0.read(table, &key).await?,
+            };
+            encoded.record = encoded.merged_with(stored.as_ref())?;
+        }
+        self.0.write_with_ttl(table, encoded.prepared(), ttl_ms).await
     }
 
     /// Writes a record only if its key is absent. Returns whether it was written.
@@ -83,8 +119,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let record = table.record(record)?;
-        self.0.insert_new(table.untyped(), record.as_ref()).await
+        self.0.insert_new(table.untyped(), table.encode(record)?.prepared()).await
     }
 
     /// Deletes all records under `key` without reading it. The call therefore does not report whether any
@@ -110,8 +145,14 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let record = table.record(record)?;
-        self.0.delete_object(table.untyped(), record.as_ref()).await
+        let (encoded, table) = (table.encode(record)?, table.untyped());
+        let stored =
+            if encoded.merger.is_some() { self.0.lookup(table, &encoded.key()?).await? } else { Vec::new() };
+        let record = stored
+            .iter()
+            .find(|stored| encoded.matches(stored))
+            .map_or(encoded.record.as_ref(), Object::record);
+        self.0.delete_object(table, Prepared::new(encoded.schema_epoch, record)).await
     }
 
     /// Adds to an integer attribute and returns the new value. See [`Table::update_counter`].
@@ -129,7 +170,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         K: Serialize + ?Sized,
     {
-        let (place, key) = (place_of(table.untyped(), attribute)?, codec::term(key)?);
+        let (place, key) = (table.place_of(attribute)?, codec::term(key)?);
         table.check_key(&key)?;
         self.0.update_counter(table.untyped(), &key, place, by).await
     }
@@ -180,7 +221,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        table.values(&self.0.range(table.untyped(), &keys.into_key_range().bounds()?).await?)
+        decode_all(table, &self.0.range(table.untyped(), &keys.into_key_range().bounds()?).await?)
     }
 
     /// The records whose indexed attribute equals a value.
@@ -197,7 +238,7 @@ impl Transaction {
         T: Serialize + DeserializeOwned,
         V: Serialize + ?Sized,
     {
-        table.values(&self.0.index_read(table.untyped(), attribute, &codec::term(value)?).await?)
+        decode_all(table, &self.0.index_read(table.untyped(), attribute, &codec::term(value)?).await?)
     }
 
     /// The records that match a pattern.
@@ -208,7 +249,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        table.values(&self.0.match_object(table.untyped(), pattern).await?)
+        decode_all(table, &self.0.match_object(table.untyped(), pattern).await?)
     }
 
     /// The records that match a query.
@@ -219,7 +260,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        table.values(&self.0.select(table.untyped(), query).await?)
+        decode_all(table, &self.0.select(table.untyped(), query).await?)
     }
 
     /// Folds all records.
@@ -235,16 +276,10 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let mut readable = DecodeErrors::default();
-        let fold = self.0.fold_objects(table.untyped(), start, |sum, object| {
-            match readable.take(table.value(object.version(), object.record())) {
-                Some(value) => step(sum, value),
-                None => sum,
-            }
-        });
-        let sum = fold.await?;
-        readable.end(table.untyped())?;
-        Ok(sum)
+        let step = |sum: Result<A, Error>, object: &Object| {
+            Ok(step(sum?, table.value(object.version(), object.record())?))
+        };
+        self.0.fold_objects(table.untyped(), Ok(start), step).await?
     }
 
     /// Runs a nested transaction (a savepoint). If `body` fails, its writes are rolled back and the outer
@@ -282,4 +317,8 @@ impl Transaction {
     {
         self.0.nested(|inner| body(Self(inner))).await
     }
+}
+
+fn decode_all<T: DeserializeOwned>(table: &Table<T>, objects: &[Object]) -> Result<Vec<T>, Error> {
+    objects.iter().map(|object| table.value(object.version(), object.record())).collect()
 }

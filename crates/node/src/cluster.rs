@@ -12,6 +12,7 @@ mod conditions;
 mod copies;
 mod departures;
 mod discovering;
+mod disposable;
 mod eventual;
 mod format_level;
 mod forwarding;
@@ -177,6 +178,14 @@ fn timing(settings: &ClusterSettings, snapshot_bytes: u64) -> Timing {
     Timing { snapshot_bytes, request_timeout, busy_poll, ..usual }
 }
 
+fn replace_after(settings: &ClusterSettings) -> Duration {
+    settings.replace_after.unwrap_or(if settings.is_disposable {
+        disposable::REPLACE_AFTER
+    } else {
+        REPLACE_AFTER
+    })
+}
+
 impl Cluster {
     /// Opens the cluster listener and starts joining. Use [`Cluster::entered`] to wait for the result.
     ///
@@ -218,7 +227,8 @@ impl Cluster {
             copies: copies.clone(),
             catalog: catalog.clone(),
             timing,
-            replace_after: settings.replace_after.unwrap_or(REPLACE_AFTER),
+            replace_after: replace_after(&settings),
+            founders: settings.expect.filter(|_| directory.membership().is_none()),
             started: tokio::time::Instant::now(),
             missing: watch::Sender::default(),
             outages: Arc::default(),
@@ -255,6 +265,7 @@ impl Cluster {
             peers,
             controller,
             splits: Arc::new(Splits::default()),
+            is_disposable: settings.is_disposable,
             lab: settings.lab,
             start: settings.start_command,
         };
@@ -291,6 +302,18 @@ impl Cluster {
                 Ok(_) => Ok(()),
                 Err(_) => Err(NodeError::Cluster("the node is stopping".to_owned())),
             }
+        }
+    }
+
+    /// Waits until the nodes that start together with this one are members.
+    pub(crate) async fn founders_joined(&self) {
+        let ClusterStatus { controller, peers, .. } = &self.status;
+        controller.founders_joined().await;
+        // The list of nodes that programs see is updated periodically.
+        let lags =
+            || peers.processes().is_some_and(|listed| listed.nodes().len() < self.status.members().len());
+        while controller.founders.is_some() && lags() {
+            tokio::time::sleep(CHECK_INTERVAL / 4).await;
         }
     }
 
@@ -354,6 +377,9 @@ impl Cluster {
 
     /// Moves data that would be lost with this node to other nodes, and transfers its leaderships.
     pub(crate) async fn hand_over(&self) {
+        if self.status.is_disposable && *self.status.state.borrow() == State::In {
+            self.status.leave_before_stopping().await;
+        }
         if *self.status.state.borrow() == State::In {
             self.status.controller.move_single_copy_partitions().await;
             self.status.controller.announce_stop().await;

@@ -66,6 +66,8 @@ pub(crate) struct ClusterSettings {
     pub(crate) accepted_secret: Option<String>,
     /// The node's failure zone.
     pub(crate) zone: Option<String>,
+    /// Whether the node leaves when it stops, and removes lost members.
+    pub(crate) is_disposable: bool,
     /// Whether operators may simulate network splits on this node.
     pub(crate) lab: bool,
     /// Default placement of new tables.

@@ -48,6 +48,7 @@ mod disc_processes;
 mod erlang;
 mod error;
 mod heartbeat;
+mod lifecycle;
 #[cfg(feature = "line")]
 mod line;
 mod loading;
@@ -67,6 +68,9 @@ mod users;
 pub use cluster_settings::new_secret;
 pub use config::NodeBuilder;
 pub use error::NodeError;
+pub use lifecycle::Lifecycle;
+#[cfg(feature = "cluster")]
+pub use lifecycle::membership::MembershipError;
 pub use mnemon_backup::{BackupError, BackupReport, Backups, Mode, RestorePlan, Restored};
 #[cfg(feature = "erlang")]
 pub use mnemon_erlang::{Cookie, ErlangConfig, ErlangError, Functions, NodeName as ErlangName};

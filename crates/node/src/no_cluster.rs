@@ -94,6 +94,10 @@ impl Cluster {
         match *self {}
     }
 
+    pub(crate) async fn founders_joined(&self) {
+        match *self {}
+    }
+
     pub(crate) async fn hand_over(&self) {
         match *self {}
     }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::cluster::Cluster;
 use crate::config::NodeBuilder;
 use crate::disc::{Disc, DiscBytes};
 use crate::error::NodeError;
+use crate::lifecycle::Lifecycle;
 use crate::servers::Servers;
 use crate::tree::Tree;
 use crate::{disc_processes, maintenance};
@@ -33,6 +35,7 @@ pub struct Node {
     tree: Tree,
     backups: NodeBackups,
     cluster: Option<Cluster>,
+    lifecycle: Arc<Lifecycle>,
 }
 
 /// State shared by the parts of a node.
@@ -112,7 +115,14 @@ impl Node {
             let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;
             servers.watch(&tree);
             backups.start_schedule(&settings.backups, base.disc.clone());
-            Ok::<_, NodeError>(Self { base, servers, tree, backups, cluster })
+            let lifecycle = Arc::new(Lifecycle {
+                catalog: base.catalog.clone(),
+                disc: base.disc.as_ref().map(Arc::downgrade).unwrap_or_default(),
+                cluster: cluster.as_ref().map(Cluster::status),
+                tree_failure: tree.failure(),
+                is_stopping: false.into(),
+            });
+            Ok::<_, NodeError>(Self { base, servers, tree, backups, cluster, lifecycle })
         };
         let node = match assemble.await {
             Ok(node) => node,
@@ -129,6 +139,9 @@ impl Node {
         {
             node.shutdown().await;
             return Err(cause);
+        }
+        if let Some(cluster) = node.cluster.as_ref().filter(|_| !settings.load_in_background) {
+            cluster.founders_joined().await;
         }
         Ok(node)
     }
@@ -196,6 +209,12 @@ impl Node {
         &self.base.processes
     }
 
+    /// The node's readiness and membership, until it has stopped.
+    #[must_use]
+    pub fn lifecycle(&self) -> Weak<Lifecycle> {
+        Arc::downgrade(&self.lifecycle)
+    }
+
     /// Waits until the node fails and returns the reason: its processes exceeded their restart limit, or it
     /// was removed from its cluster. The caller should then shut it down. May never complete.
     pub fn failed(&self) -> impl Future<Output = String> + Send + use<> {
@@ -232,22 +251,37 @@ impl Node {
 
     /// Makes `/readyz` report that the node is not ready. Clients are still served until [`Node::shutdown`].
     pub fn drain(&self) {
+        self.lifecycle.is_stopping.store(true, Ordering::SeqCst);
         self.servers.drain();
     }
 
     /// Stops the node: fails `/readyz`, stops accepting clients, closes connections, stops background work,
     /// and stops HTTP last. Tables remain readable through existing handles.
     pub fn shutdown(self) -> Boxed<()> {
-        Box::pin(self.stop_parts())
+        Box::pin(async {
+            self.stop_application().await;
+            self.base.processes.free_names().await;
+            if let Some(cluster) = &self.cluster {
+                cluster.hand_over().await;
+            }
+            self.stop_parts().await;
+        })
+    }
+
+    /// Like [`shutdown`](Self::shutdown), but hands no tables, leaderships or names over to other nodes.
+    pub fn abort(self) -> Boxed<()> {
+        Box::pin(async {
+            self.stop_application().await;
+            self.stop_parts().await;
+        })
+    }
+
+    async fn stop_application(&self) {
+        self.drain();
+        self.tree.stop_application_processes().await;
     }
 
     async fn stop_parts(mut self) {
-        self.drain();
-        self.tree.stop_application_processes().await;
-        self.base.processes.free_names().await;
-        if let Some(cluster) = &self.cluster {
-            cluster.hand_over().await;
-        }
         self.tree.disable_root_restart();
         self.servers.stop_clients(&self.tree).await;
         self.backups.shutdown().await;
@@ -266,6 +300,7 @@ impl Node {
         }
         self.tree.stop().await;
         self.servers.shutdown().await;
+        self.base.catalog.close_feed();
         tracing::info!(name = self.name(), "node stopped");
     }
 }

@@ -66,6 +66,10 @@ impl Clock for GroupClock {
         u64::try_from(self.passed_ms().saturating_add(self.offset_ms.load(Ordering::Relaxed))).unwrap_or(0)
     }
 
+    fn skip_to(&self, now_ms: u64) {
+        self.follow(now_ms);
+    }
+
     /// The monotonic time for deadlines, elections and leases, independent of the leader's time. Compare
     /// readings only with others from the same clock.
     fn monotonic(&self) -> Option<Instant> {

@@ -22,6 +22,10 @@ pub trait Clock: Send + Sync + 'static {
     fn monotonic(&self) -> Option<Instant> {
         None
     }
+
+    /// Advances a clock that only estimates the time of another one.
+    #[doc(hidden)]
+    fn skip_to(&self, _now_ms: u64) {}
 }
 
 /// The operating system's clocks.
@@ -73,5 +77,9 @@ impl<C: Clock + ?Sized> Clock for std::sync::Arc<C> {
 
     fn monotonic(&self) -> Option<Instant> {
         (**self).monotonic()
+    }
+
+    fn skip_to(&self, now_ms: u64) {
+        (**self).skip_to(now_ms);
     }
 }

@@ -25,13 +25,13 @@ pub(crate) struct LargeRows {
 }
 
 impl LargeRows {
-    /// Prebuilds rows for the large values that are written unconditionally and unchanged. Returns `None` if
+    /// Prebuilds rows for the large values that will probably be written unchanged. Returns `None` if
     /// there are none.
     #[inline]
     pub(crate) fn build<'o>(ops: impl Iterator<Item = (Kind, &'o Op<'o>)>) -> Option<Box<Self>> {
         let mut large = None;
         for (kind, op) in ops {
-            if let Op::Put { key, body, expiry, when: When::Always, .. } = op
+            if let Op::Put { key, body, expiry, when: When::Always | When::KeepsFields, .. } = op
                 && body.len() >= LARGE
                 && kind != Kind::Bag
             {

@@ -46,6 +46,8 @@ pub enum When {
     Absent,
     /// Write when the key (or field) is present.
     Present,
+    /// Write a record unless it [may drop fields](mnemon_term::fields::may_drop_fields) of the stored one.
+    KeepsFields,
 }
 
 /// The condition for setting an expiry, as in Redis's `EXPIRE`. A row without an expiry counts as expiring

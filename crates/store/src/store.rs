@@ -155,6 +155,11 @@ impl Store {
         self.time.resume(saved_ms);
     }
 
+    /// See [`GroupTime::skip_to`].
+    pub fn skip_time(&self, time_ms: u64) {
+        self.time.skip_to(time_ms);
+    }
+
     /// Sets the initial group time. Call this before any other time has been exposed.
     pub fn begin_time(&self, time_ms: u64) {
         self.time.begin_at(time_ms);

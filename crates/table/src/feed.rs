@@ -234,6 +234,11 @@ impl Feed {
         self.subscribers.lock().remove(&table);
     }
 
+    /// Ends the subscriptions of all tables.
+    pub(crate) fn close_all(&self) {
+        self.subscribers.lock().clear();
+    }
+
     /// Moves the subscribers of table `from` to table `to`, which must already publish its commits. Pass
     /// `is_whole: false` if some changes may not have been reported; the subscribers then receive `Lagged`.
     pub(crate) fn hand_over(&self, from: TableId, to: TableId, is_whole: bool) {

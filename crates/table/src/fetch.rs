@@ -54,6 +54,11 @@ impl Fetched {
     }
 }
 
+tokio::task_local! {
+    /// The key that this task is loading, and the keys of the loaders that have started it.
+    static LOADING: Vec<(Arc<Loads>, Vec<u8>)>;
+}
+
 /// A table's running loads, by encoded key.
 #[derive(Default)]
 pub(crate) struct Loads(Mutex<HashMap<Vec<u8>, watch::Receiver<Progress>>>);
@@ -138,6 +143,7 @@ impl Table {
             return Ok(Fetched::Found(found));
         }
         let bytes = self.key_bytes(key);
+        self.check_not_loading(key)?;
         let claim = loop {
             match self.loads.claim(&bytes) {
                 Ok(claim) => break claim,
@@ -153,22 +159,41 @@ impl Table {
             Err(found) => return Ok(Fetched::Found(found)),
         };
         claim.progress.send_modify(|progress| progress.lease = Some(lease.clone()));
-        let mut running = claim.progress.subscribe();
-        let load = tokio::spawn(loader(key.clone()));
-        tokio::spawn(finish(self.clone(), (key.clone(), lease), load, claim));
+        let (mut running, shape) = (claim.progress.subscribe(), self.shape());
+        let mut callers = LOADING.try_with(Vec::clone).unwrap_or_default();
+        callers.push((self.loads.clone(), bytes));
+        let load = tokio::spawn(LOADING.scope(callers, loader(key.clone())));
+        tokio::spawn(finish(self.clone(), (key.clone(), lease, shape), load, claim));
         answer_of(&mut running).await.map(Fetched::Loaded)
+    }
+
+    /// Checks that the calling task is not the loader of this key, nor one that such a loader has started.
+    ///
+    /// # Errors
+    /// `LoadFailed`.
+    pub fn check_not_loading(&self, key: &Term) -> Result<(), TableError> {
+        let is_own =
+            |(loads, loading): &(_, Vec<u8>)| Arc::ptr_eq(loads, &self.loads) && **loading == *self.key(key);
+        if LOADING.try_with(|callers| callers.iter().any(is_own)).unwrap_or(false) {
+            let cause = format!(
+                "a loader of table {:?} has fetched its own key, and would wait forever",
+                self.name()
+            );
+            return Err(TableError::LoadFailed(cause));
+        }
+        Ok(())
     }
 }
 
 /// Awaits a load, caches its record if requested, and notifies the waiting callers.
 async fn finish<E: std::fmt::Display>(
     table: Arc<Table>,
-    (key, lease): (Term, Arc<KeyLease>),
+    (key, lease, shape): (Term, Arc<KeyLease>, u32),
     load: tokio::task::JoinHandle<Result<Load, E>>,
     claim: Claim,
 ) {
     let answer = match load.await {
-        Ok(Ok(loaded)) => keep(&table, &key, loaded, &lease).await,
+        Ok(Ok(loaded)) => keep(&table, &key, loaded, &lease, shape).await,
         Ok(Err(error)) => Err(TableError::LoadFailed(error.to_string())),
         Err(stopped) if stopped.is_panic() => {
             Err(TableError::LoadFailed(format!("the loader panicked: {}", panic_text(stopped.into_panic()))))
@@ -182,21 +207,53 @@ async fn finish<E: std::fmt::Display>(
     progress.send_modify(|progress| progress.answer = Some(answer));
 }
 
-async fn keep(table: &Table, key: &Term, load: Load, lease: &KeyLease) -> Result<Record, TableError> {
+/// `shape` is the table's shape before the load.
+async fn keep(
+    table: &Table,
+    key: &Term,
+    load: Load,
+    lease: &KeyLease,
+    shape: u32,
+) -> Result<Record, TableError> {
     let (record, ttl_ms, is_cached) = match load {
         Load::Commit(record) => (record, None, true),
         Load::CommitFor(record, ttl_ms) => (record, Some(ttl_ms), true),
         Load::Ignore(record) => (record, None, false),
     };
+    match store(table, key, &record, is_cached.then_some((lease, ttl_ms))).await {
+        Ok(newer) => Ok(newer.unwrap_or(record.value)),
+        // Attributes were appended after the record was encoded. Return it without caching it.
+        Err(TableError::Transforming(_) | TableError::BadRecord { .. })
+            if table.schema().had_arity(record.value.as_ref().arity())
+                && let Some(extended) = table.schema().record_shape().extend(record.value.as_bytes()) =>
+        {
+            Ok(Record::from_bytes(extended)?)
+        }
+        // The record is still valid, but the table is about to move or change.
+        Err(TableError::Transforming(_)) if table.shape() == shape && shape.is_multiple_of(2) => {
+            Ok(record.value)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Validates a loaded record, and caches it if there is a lease. Returns the stored record if that is newer.
+async fn store(
+    table: &Table,
+    key: &Term,
+    record: &Prepared<Record>,
+    caching: Option<(&KeyLease, Option<u64>)>,
+) -> Result<Option<Record>, TableError> {
     if *table.record_key(record.value.as_ref())? != *table.key(key) {
         return Err(TableError::LoadFailed(
             "the loader returned a record whose key differs from the requested key".to_owned(),
         ));
     }
-    if !is_cached || lease.fill(table, &record, ttl_ms).await? {
-        return Ok(record.value);
+    let Some((lease, ttl_ms)) = caching else { return Ok(None) };
+    if lease.fill(table, record, ttl_ms).await? {
+        return Ok(None);
     }
-    table.read(key).await?.map_or(Ok(record.value), |newer| newer.to_record())
+    table.read(key).await?.map(|newer| newer.to_record()).transpose()
 }
 
 fn panic_text(panic: Box<dyn std::any::Any + Send>) -> String {

@@ -5,6 +5,7 @@
 //! writes are the same commits.
 
 mod dirty;
+mod expiry;
 mod writes;
 
 use mnemon_store::Snapshot;

@@ -43,9 +43,10 @@ impl TableVersion {
             Request::Info => (all(), Merge::Info),
             Request::Clear => (all(), Merge::Writes),
             Request::Write(write) => (vec![of.of_key_bytes(&self.key_of(write))], Merge::First),
-            Request::Read(Read::Lookup(key)) | Request::TakeLease(key) => {
-                (vec![of.of_key_bytes(&self.key(key))], Merge::First)
-            }
+            Request::Read(Read::Lookup(key))
+            | Request::TakeLease(key)
+            | Request::TimeToLive(key)
+            | Request::Expire { key, .. } => (vec![of.of_key_bytes(&self.key(key))], Merge::First),
             // The keys of a blocked client may be in different partitions after a change of the layout.
             Request::JoinQueue(awaited)
                 if awaited.keys.windows(2).all(|pair| of.of_row(&pair[0]) == of.of_row(&pair[1])) =>
@@ -72,7 +73,10 @@ impl TableVersion {
     pub(crate) fn key_of(&self, write: &Write) -> Vec<u8> {
         match write {
             Write::Delete(key) | Write::Count { key, .. } => self.key_bytes(key),
-            Write::Put { record, .. } | Write::InsertNew(record) | Write::DeleteObject(record) => {
+            Write::Put { record, .. }
+            | Write::PutIf { record, .. }
+            | Write::InsertNew(record)
+            | Write::DeleteObject(record) => {
                 let mut key = Vec::new();
                 self.schema().key_of(record.as_ref(), &mut key);
                 key

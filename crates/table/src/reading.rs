@@ -190,7 +190,12 @@ pub(crate) fn match_object(
     pattern: &Pattern,
 ) -> Result<Vec<Object>, TableError> {
     let route = Route::choose(&pattern.to_condition(), table.kind(), &table.copy().indexed());
-    find(view, table, route, (None, false), |object| pattern.matches(object.record()))
+    // The pattern of an older program lacks the attributes that were appended since.
+    let is_older = table.schema().had_arity(pattern.slots().len());
+    let padded = is_older.then(|| pattern.padded_to(table.schema().arity()));
+    find(view, table, route, (None, false), |object| {
+        padded.as_ref().unwrap_or(pattern).matches(object.record())
+    })
 }
 
 /// Reads the records that the access path `route` selects, and returns those for which `wanted` is true.

@@ -179,7 +179,7 @@ impl Table {
                     if let Some(of) = remote.partitions.as_ref().filter(|_| before.partitions().is_some()) {
                         // Records of the old partitions may still be on their way to a caller.
                         current.schema_history = before.schema_history.clone();
-                        if before.schema().attributes() != schema.attributes()
+                        if !before.schema().has_records_of(&schema)
                             || before.schema().field_names() != schema.field_names()
                         {
                             current.begin_layout_change_after(first_version_of(of.epoch), &schema);

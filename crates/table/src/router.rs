@@ -16,11 +16,13 @@ mod partial;
 mod transport;
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use mnemon_control::FormatLevel;
 use mnemon_store::StoreError;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -55,6 +57,8 @@ pub struct Router {
     /// The state that this node's replicas keep for requests with several steps.
     pub(crate) sessions: Sessions,
     pub(crate) causes: Causes,
+    /// The highest format level seen so far, which saves asking the placer on each write.
+    level: AtomicU16,
     placer: OnceLock<Weak<dyn Placer>>,
     transport: OnceLock<Weak<dyn Transport>>,
 }
@@ -95,6 +99,24 @@ impl Router {
 
     pub(crate) fn placer(&self) -> Option<Arc<dyn Placer>> {
         self.placer.get()?.upgrade()
+    }
+
+    /// Whether this node is standalone, or its cluster has reached a format level.
+    pub(crate) fn has_level(&self, level: FormatLevel) -> bool {
+        if self.level.load(Ordering::Relaxed) >= level.0 {
+            return true;
+        }
+        let Some(current) = self.placer().map(|placer| placer.format_level()) else { return true };
+        self.level.fetch_max(current.0, Ordering::Relaxed);
+        current >= level
+    }
+
+    /// Raises the cluster's format level if necessary. Fails with `NeedsUpgrade` if it cannot reach `level`.
+    pub(crate) async fn require_level(&self, level: FormatLevel) -> Result<(), TableError> {
+        match self.placer().filter(|_| !self.has_level(level)) {
+            Some(placer) => placer.require_level(level).await,
+            None => Ok(()),
+        }
     }
 
     /// The catalog, if this node is running in a cluster.
@@ -229,6 +251,7 @@ impl Router {
         let outcome = C::outcome(&reply);
         part.reply = Some(reply);
         part.next = match outcome {
+            Outcome::Rejected(Rejected::Locked) if call.is_outdated() => Next::Finish,
             _ if matches!(location, Location::Outdated) => Next::Split,
             Outcome::Unknown if call.only_reads() => Next::Retry,
             Outcome::Done | Outcome::Unknown => Next::Finish,

@@ -141,7 +141,7 @@ async fn send_pages(of: &TableSnapshot, send: &PageSender, ahead: &Semaphore) ->
         table.destinations().into_iter().map(|to| RowStream::of_snapshot(table, to)).collect();
     let scans: Vec<RowStream> = join_all(opening).await.into_iter().collect::<Result<_, _>>()?;
     // Opening a scan updates the handle's schema, and a later transformation ends the scan.
-    if of.table.schema().attributes() != of.schema.attributes() {
+    if !of.table.schema().has_records_of(&of.schema) {
         return Err(TableError::Transforming(table.name()));
     }
     for mut scan in scans {

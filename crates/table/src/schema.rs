@@ -11,12 +11,14 @@ mod defaults;
 mod definition;
 mod record_type;
 mod settings;
+mod unknown_fields;
 
 pub use attribute::{Attribute, AttributeType, parse_attributes};
 pub use builder::SchemaBuilder;
 pub use choice::{AccessMode, Consistency, Placement, Storage, durability_text, parse_durability};
 pub use mnemon_store::Kind;
-pub use record_type::{FieldOrder, FieldType, RecordType, read_as, recode, write_as};
+pub use record_type::{FieldOrder, FieldSource, FieldType, RecordType, read_as, recode, write_as};
+pub use unknown_fields::keep_unknown_fields;
 
 pub(crate) use check::shortened;
 
@@ -185,6 +187,16 @@ impl Schema {
     /// The schema version, which starts at 1 and increases with each change.
     pub fn version(&self) -> u64 {
         self.0.version
+    }
+
+    /// The names of the migrations that were applied, oldest first.
+    pub fn migrations(&self) -> &[String] {
+        &self.0.migrations
+    }
+
+    /// Whether a record has the same meaning under both schemas.
+    pub fn has_records_of(&self, other: &Self) -> bool {
+        self.attributes() == other.attributes() && self.migrations() == other.migrations()
     }
 
     /// The position of the named attribute. O(attributes).

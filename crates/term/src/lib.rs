@@ -31,6 +31,7 @@
 mod atom;
 mod de;
 mod error;
+pub mod fields;
 mod float;
 pub mod json;
 pub mod key;

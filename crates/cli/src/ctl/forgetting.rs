@@ -37,11 +37,10 @@ pub(super) fn run(name: &str, dry_run: bool, Options { output, target }: &Option
 impl AtRisk {
     fn without(name: &str, groups: &[Group]) -> Self {
         let mut at_risk = Self::default();
-        for group in groups.iter().filter(|group| group.nodes.iter().any(|node| node == name)) {
-            let current = group.up.iter().filter(|node| *node != name && !group.catching_up.contains(node));
+        for group in groups.iter().filter(|group| group.depends_on(name)) {
             if group.nodes.len() == 1 {
                 at_risk.lost.extend_from_slice(&group.tables);
-            } else if current.count() < group.needed {
+            } else {
                 at_risk.incomplete.extend_from_slice(&group.tables);
             }
         }

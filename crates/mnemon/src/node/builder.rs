@@ -123,7 +123,17 @@ impl NodeBuilder {
     /// [`StartError`](crate::StartError) for an invalid setting, an address that cannot be bound, or a data
     /// directory that is in use or damaged. Nothing is left running after an error.
     pub async fn start(self) -> Result<Node, NodeError> {
-        self.0.start().await.map(Node::new)
+        self.0.start().await.map(|node| Node::new(node, false))
+    }
+
+    /// Starts a node on which the table definitions of a cluster work unchanged. It ignores their `copies`,
+    /// `partitioned` and `consistency`, and without a data directory also their storage. All its tables are local, so
+    /// it accepts some transactions that a cluster refuses.
+    ///
+    /// # Errors
+    /// Same as [`start`](Self::start).
+    pub async fn start_for_development(self) -> Result<Node, NodeError> {
+        self.0.start().await.map(|node| Node::new(node, true))
     }
 }
 

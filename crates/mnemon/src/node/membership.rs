@@ -1,10 +1,10 @@
-//! Cluster settings: addresses, discovery and authentication.
+//! Cluster membership: its settings, and leaving.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Node, NodeBuilder};
-use crate::Placement;
+use crate::{MembershipError, Placement};
 
 impl NodeBuilder {
     /// Makes the node a cluster member that listens for other nodes on this address. Tables created with
@@ -48,7 +48,8 @@ impl NodeBuilder {
     }
 
     /// Bootstraps a cluster from this number of nodes: one of them creates the cluster once all have seen
-    /// each other. [`join`](Self::join) must list all of them, including this one.
+    /// each other. [`join`](Self::join) must list all of them, including this one. On an empty data
+    /// directory, [`start`](Self::start) returns when they have all joined.
     pub fn expect(self, nodes: usize) -> Self {
         Self(self.0.expect(nodes))
     }
@@ -72,9 +73,19 @@ impl NodeBuilder {
     }
 
     /// How long a node may be down before its partition replicas are recreated on other nodes. Default: 10
-    /// minutes.
+    /// minutes, or 15 seconds for a [`disposable`](Self::disposable) node.
     pub fn replace_after(self, time: Duration) -> Self {
         Self(self.0.replace_after(time))
+    }
+
+    /// Declares that the node never restarts with the same data directory, like a pod of a Kubernetes Deployment.
+    /// Set it on all nodes. Default: `false`.
+    ///
+    /// [`Node::shutdown`] then [leaves](Node::leave) the cluster, unless no other node can continue it. A member that
+    /// is absent for [`replace_after`](Self::replace_after) is removed, and the other nodes take over its replicas.
+    /// It stays a member if removing it could lose writes to a strong table.
+    pub fn disposable(self, is_disposable: bool) -> Self {
+        Self(self.0.disposable(is_disposable))
     }
 
     /// Keeps the cluster at this format level or below, so that an upgrade can still be rolled back; see
@@ -108,6 +119,11 @@ impl NodeBuilder {
         Self(self.0.default_copies(placement))
     }
 
+    /// Allows [`Node::cut_off`].
+    pub(crate) fn lab(self) -> Self {
+        Self(self.0.lab(true))
+    }
+
     /// The address for Redis Cluster clients, which can access `db0` if it is partitioned. Requires
     /// [`cluster`](Self::cluster) and [`resp`](Self::resp). Default: none.
     pub fn resp_cluster(self, address: SocketAddr) -> Self {
@@ -120,5 +136,40 @@ impl Node {
     #[must_use]
     pub fn cluster_addr(&self) -> Option<SocketAddr> {
         self.addresses().cluster
+    }
+
+    /// Moves this node's replicas to the other nodes, however long that takes, and leaves the cluster. Call
+    /// [`shutdown`](Self::shutdown) afterwards, which deletes the local replicas.
+    ///
+    /// # Errors
+    /// [`MembershipError::Refused`] for the last node, or if a table was placed on this node alone;
+    /// [`MembershipError::Unavailable`] if the remaining nodes would have no quorum.
+    pub async fn leave(&self) -> Result<(), MembershipError> {
+        self.0.lifecycle.upgrade().ok_or(MembershipError::NoCluster)?.leave().await
+    }
+
+    /// Simulates a network split from exactly these nodes. Does nothing if this node has stopped.
+    pub(crate) fn cut_off(&self, nodes: Vec<String>) {
+        drop(self.0.lifecycle.upgrade().map(|lifecycle| lifecycle.cut_off(nodes)));
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.0.lifecycle.strong_count() > 0
+    }
+
+    /// Stops without handing anything over to other nodes.
+    pub(crate) async fn abort(&self) {
+        if let Some(node) = self.0.node.lock().await.take() {
+            node.abort().await;
+        }
+    }
+
+    /// Removes a permanently lost node from the cluster. Writes that only that node has stored are lost.
+    ///
+    /// # Errors
+    /// [`MembershipError::NoNode`]; [`MembershipError::Refused`] if the node is running;
+    /// [`MembershipError::Unavailable`] without a quorum.
+    pub async fn forget(&self, name: &str) -> Result<(), MembershipError> {
+        self.0.lifecycle.upgrade().ok_or(MembershipError::NoCluster)?.forget(name).await
     }
 }

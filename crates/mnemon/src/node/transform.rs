@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use mnemon_table::schema::{Attribute, AttributeType, FieldOrder, Schema, read_as, write_as};
+use mnemon_table::schema::{Attribute, AttributeType, FieldOrder, Schema, write_as};
 use mnemon_table::{Catalog, TableError as Error};
 use mnemon_term::RecordRef;
 use serde::Serialize;
@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::Node;
 use crate::decode_sample::DecodeSample;
-use crate::layout::{LayoutMismatch, fits, order_of, with_fields};
+use crate::layout::{LayoutMismatch, decode, fits, order_of, unknown_attributes, with_fields};
 use crate::shape::{Shape, field_indexes, shape_of};
 use crate::table::Table;
 
@@ -25,8 +25,8 @@ impl Node {
     ///
     /// The call can stay in the program until the type changes again: if the records can be read as `New` but
     /// no longer as `Old`, the table is just opened. If both types can read the same records, a completed
-    /// migration cannot be detected and every call converts them again; rename the changed field to avoid
-    /// this. Adding fields with defaults needs no migration: see [`Node::open_or_create`].
+    /// migration cannot be detected and every call converts them again; a named
+    /// [`migration`](crate::TableBuilder::migration) avoids this. Adding fields with defaults needs no migration: see [`Node::open_or_create`].
     ///
     /// Overlapping calls, on one node or several, behave as if made one after another: the first converts the records, and the others
     /// wait for it and open the table.
@@ -97,6 +97,7 @@ impl Node {
         let old = Schema::clone(&table.schema());
         let is_done = order_of::<New>(&old).is_ok()
             && (order_of::<Old>(&old).is_err()
+                || unknown_attributes::<Old>(&old).len() > unknown_attributes::<New>(&old).len()
                 || DecodeSample::anywhere::<Old>(&table).await?.fails()
                     && DecodeSample::anywhere::<New>(&table).await?.fits());
         if shape % 2 == 1 || table.shape() != shape {
@@ -104,11 +105,11 @@ impl Node {
             return Err(Error::Transforming(name.to_owned()));
         }
         if is_done {
-            return Table::of(table);
+            return Table::of(self.catalog(), table);
         }
         let schema = reshaped::<New>(&old)?;
         rewrite(self.catalog(), old, schema, change).await?;
-        Table::of(self.catalog().table_anywhere(name)?)
+        Table::of(self.catalog(), self.catalog().table_anywhere(name)?)
     }
 }
 
@@ -126,10 +127,16 @@ where
     F: Fn(Old) -> New + Send + 'static,
 {
     let name = old.name();
-    let read_in = read_order::<Old>(&old)?;
+    if let unknown @ [_, ..] = unknown_attributes::<Old>(&old).as_slice() {
+        return Err(Error::BadSchema(format!(
+            "converting table {name:?} would discard the attributes {}; add them to the old type",
+            unknown.join(", ")
+        )));
+    }
+    let (read_in, source) = (read_order::<Old>(&old)?, old.clone());
     let write_in = order_of::<New>(&schema).map_err(|misfit| misfit.into_error(name))?;
     let change = move |record: RecordRef<'_>| {
-        let new = change(read_as(record, read_in.as_deref())?);
+        let new = change(decode(record, &source, read_in.as_deref())?);
         Ok(write_as(&new, write_in.as_deref())?)
     };
     catalog.transform_from(old, schema, change).await.map(drop)
@@ -148,7 +155,14 @@ pub(crate) fn read_order<T: DeserializeOwned>(schema: &Schema) -> Result<Option<
 }
 
 /// Returns `old` with its attributes replaced by the fields of `T`.
-fn reshaped<T: DeserializeOwned>(old: &Schema) -> Result<Schema, Error> {
+pub(crate) fn reshaped<T: DeserializeOwned>(old: &Schema) -> Result<Schema, Error> {
+    let schema = old.alter().attributes(attributes_of::<T>(old)).build()?;
+    fits::<T>(&schema)?;
+    with_fields::<T>(schema)
+}
+
+/// Returns one attribute per field of `T`, with the name and type that it has in `old`, if any.
+pub(crate) fn attributes_of<T: DeserializeOwned>(old: &Schema) -> Vec<Attribute> {
     let names: Vec<&str> = match shape_of::<T>() {
         Shape::Struct(listed) => attribute_names::<T>(listed, old),
         _ => old.attribute_names(),
@@ -157,10 +171,7 @@ fn reshaped<T: DeserializeOwned>(old: &Schema) -> Result<Schema, Error> {
         let known = old.attributes().iter().find(|attribute| attribute.name() == name);
         known.map_or(AttributeType::Any, Attribute::attribute_type)
     };
-    let attributes = names.iter().map(|name| Attribute::new(*name, takes(name)));
-    let schema = old.alter().attributes(attributes).build()?;
-    fits::<T>(&schema)?;
-    with_fields::<T>(schema)
+    names.iter().map(|name| Attribute::new(*name, takes(name))).collect()
 }
 
 /// Returns one name per field of `T`. Among a field's aliases, the one that the table already uses is

@@ -14,9 +14,12 @@ use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::opening::{RequestedSettings, create, open};
+use super::differences::{OnDifference, Setting};
+use super::migrations::Migration;
+use super::opening::{OpenOptions, create, open};
 use super::{Table, to_ms};
-use crate::layout::{fits, with_fields};
+use crate::layout::{attribute_of, fits, unknown_attributes, with_fields};
+use crate::node::transform::attributes_of;
 use crate::shape::{Shape, field_indexes, shape_of};
 
 /// Pause between attempts to open a table that is being created or transformed.
@@ -60,27 +63,27 @@ pub struct TableBuilder<T> {
     catalog: Arc<Catalog>,
     name: String,
     schema: Result<SchemaBuilder, Error>,
-    named: bool,
     /// Whether to open the table if it already exists.
     opens: bool,
-    /// The explicitly requested table kind. If `None`, an existing table keeps its kind.
-    kind: Option<Kind>,
-    /// The explicitly requested time to live. If `None`, an existing table keeps its time to live.
-    ttl: Option<Duration>,
+    options: OpenOptions,
+    /// The positions of the fields for which the record type declares an index.
+    indexed_fields: &'static [usize],
+    /// Whether settings that the node cannot provide are ignored.
+    is_for_development: bool,
     records: PhantomData<fn(T) -> T>,
 }
 
 impl<T> TableBuilder<T> {
-    pub(crate) fn new(catalog: Arc<Catalog>, name: String) -> Self {
+    pub(crate) fn new(catalog: Arc<Catalog>, name: String, is_for_development: bool) -> Self {
         let schema = Ok(catalog.schema(name.clone()));
         Self {
             catalog,
             name,
             schema,
-            named: false,
             opens: false,
-            kind: None,
-            ttl: None,
+            options: OpenOptions::default(),
+            indexed_fields: &[],
+            is_for_development,
             records: PhantomData,
         }
     }
@@ -89,15 +92,70 @@ impl<T> TableBuilder<T> {
         Self { opens: true, ..self }
     }
 
+    pub(crate) fn index_fields(self, indexed_fields: &'static [usize]) -> Self {
+        Self { indexed_fields, ..self }
+    }
+
     fn with(mut self, change: impl FnOnce(SchemaBuilder) -> SchemaBuilder) -> Self {
         self.schema = self.schema.map(change);
         self
     }
 
+    fn set(mut self, setting: Setting, change: impl FnOnce(SchemaBuilder) -> SchemaBuilder) -> Self {
+        let needs_cluster = matches!(setting, Setting::Copies | Setting::Partitions | Setting::Consistency);
+        let lacks_disc = setting == Setting::Storage && !self.catalog.has_place_for(Storage::Disc);
+        if self.is_for_development && (needs_cluster || lacks_disc) {
+            return self;
+        }
+        self.options.explicit.insert(setting);
+        self.with(change)
+    }
+
+    /// Selects how [`open_or_create`](crate::Node::open_or_create) handles a [`Setting`] in which the existing table
+    /// differs from this definition. Settings that the definition omits are not compared. Default: a warning.
+    pub fn on_difference(mut self, handling: OnDifference) -> Self {
+        self.options.on_difference = handling;
+        self
+    }
+
+    /// Adds a named migration, which converts every record of an existing table. List migrations oldest first.
+    /// [`open_or_create`](crate::Node::open_or_create) applies those that the table lacks, each atomically and once
+    /// per cluster. A new table counts as having them all.
+    ///
+    /// A program that does not list the table's latest migration can no longer use the table. Indexes on removed
+    /// fields are dropped. Otherwise this works like [`transform_table`](crate::Node::transform_table), so `change`
+    /// must keep the key and may be called several times for one record.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = mnemon::Node::builder().start().await?;
+    /// type Price = (String, u64);
+    ///
+    /// node.open_or_create::<Price>("prices").await?.write(&("nuts".into(), 7)).await?;
+    /// for _restart in 0..2 {
+    ///     let to_cents = |(article, euros): Price| (article, euros * 100);
+    ///     let prices = node.open_or_create::<Price>("prices").migration("cents", to_cents).await?;
+    ///     assert_eq!(prices.read("nuts").await?, Some(("nuts".into(), 700)));
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn migration<Old, New>(mut self, name: &str, change: impl Fn(Old) -> New + Send + 'static) -> Self
+    where
+        Old: DeserializeOwned + 'static,
+        New: Serialize + DeserializeOwned + 'static,
+    {
+        if self.options.migrations.iter().any(|earlier| earlier.name == name) {
+            let cause = format!("table {:?}: two migrations have the name {name:?}", self.name);
+            self.schema = Err(Error::BadSchema(cause));
+        }
+        self.options.migrations.push(Migration::new(name.to_owned(), change));
+        self.with(|schema| schema.migration(name))
+    }
+
     /// Sets the table kind: [`Kind::Set`] (the default), [`Kind::OrderedSet`] for range queries, or
     /// [`Kind::Bag`] for multiple records per key.
     pub fn kind(mut self, kind: Kind) -> Self {
-        self.kind = Some(kind);
+        self.options.kind = Some(kind);
         self.with(|schema| schema.kind(kind))
     }
 
@@ -105,7 +163,7 @@ impl<T> TableBuilder<T> {
     /// `id:int, name:string` to also type-check records from other writers. Required for a type with
     /// `#[serde(alias)]`, because serde lists aliases as fields.
     pub fn attributes(mut self, attributes: &str) -> Self {
-        self.named = true;
+        self.options.explicit.insert(Setting::Attributes);
         self.schema = self.schema.and_then(|schema| Ok(schema.attributes(parse_attributes(attributes)?)));
         self
     }
@@ -117,31 +175,30 @@ impl<T> TableBuilder<T> {
     }
 
     /// Sets the default time to live of a record, measured from its last write, with millisecond resolution.
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = Some(ttl);
+    pub fn ttl(self, ttl: Duration) -> Self {
         self.with(|schema| schema.ttl_ms(to_ms(ttl)))
     }
 
     /// Limits the number of records (keys, in a bag). Above the limit, rarely read records are evicted.
     pub fn max_entries(self, entries: u64) -> Self {
-        self.with(|schema| schema.max_entries(entries))
+        self.set(Setting::MaxEntries, |schema| schema.max_entries(entries))
     }
 
     /// Limits the total size of the records. Above the limit, rarely read records are evicted.
     pub fn max_bytes(self, bytes: u64) -> Self {
-        self.with(|schema| schema.max_bytes(bytes))
+        self.set(Setting::MaxBytes, |schema| schema.max_bytes(bytes))
     }
 
     /// Stores records in RAM only, even if the node has a data directory. After a restart the table exists
     /// but is empty.
     pub fn ram(self) -> Self {
-        self.with(|schema| schema.storage(Storage::Ram).durability(Durability::default()))
+        self.set(Setting::Storage, |schema| schema.storage(Storage::Ram).durability(Durability::default()))
     }
 
     /// Stores the table in RAM and on disk, syncing commits according to `durability`. Requires a data
     /// directory.
     pub fn disc(self, durability: Durability) -> Self {
-        self.with(|schema| schema.storage(Storage::Disc).durability(durability))
+        self.set(Setting::Storage, |schema| schema.storage(Storage::Disc).durability(durability))
     }
 
     /// Stores the table on disk only, so it can be larger than memory, syncing commits according to
@@ -149,7 +206,7 @@ impl<T> TableBuilder<T> {
     /// ([`Builder::disc_cache_bytes`](crate::NodeBuilder::disc_cache_bytes)) is read from disk on the calling
     /// thread. Size limits are not supported. Requires a data directory.
     pub fn disc_only(self, durability: Durability) -> Self {
-        self.with(|schema| schema.storage(Storage::DiscOnly).durability(durability))
+        self.set(Setting::Storage, |schema| schema.storage(Storage::DiscOnly).durability(durability))
     }
 
     /// Selects the nodes that store the table: only this one ([`Placement::Local`], the default), all
@@ -161,7 +218,7 @@ impl<T> TableBuilder<T> {
     /// A node without a replica forwards operations to a node that has one. The `dirty_` methods need a local
     /// replica. Without one they return [`Error::NoCopy`], which lists the nodes that have one.
     pub fn copies(self, placement: Placement) -> Self {
-        self.with(|schema| schema.placement(placement))
+        self.set(Setting::Copies, |schema| schema.placement(placement))
     }
 
     /// Splits the table into 1 to 1,024 partitions, so it can be larger than one machine's memory. Set the
@@ -177,7 +234,7 @@ impl<T> TableBuilder<T> {
     /// [`max_bytes`](Self::max_bytes) are divided among the partitions. To partition an existing table, use
     /// [`Node::partition_table`](crate::Node::partition_table).
     pub fn partitioned(self, partitions: u32) -> Self {
-        self.with(|schema| schema.partitioned(partitions))
+        self.set(Setting::Partitions, |schema| schema.partitioned(partitions))
     }
 
     /// Selects whether replicas agree on each write (the default) or accept writes independently. With
@@ -185,17 +242,17 @@ impl<T> TableBuilder<T> {
     /// [partition](Self::partitioned), and stays writable during network failures. Reads may be stale, so
     /// transactions that read the table, `insert_new` and transformations are rejected.
     pub fn consistency(self, consistency: Consistency) -> Self {
-        self.with(|schema| schema.consistency(consistency))
+        self.set(Setting::Consistency, |schema| schema.consistency(consistency))
     }
 
     /// Sets the load priority at startup, like Mnesia's `load_order`. Higher values load first. Default: 0.
     pub fn load_order(self, load_order: i32) -> Self {
-        self.with(|schema| schema.load_order(load_order))
+        self.set(Setting::LoadOrder, |schema| schema.load_order(load_order))
     }
 
     /// Whether the table may be written; [`Node::set_access`](crate::Node::set_access) changes it later.
     pub fn access(self, access: AccessMode) -> Self {
-        self.with(|schema| schema.access(access))
+        self.set(Setting::Access, |schema| schema.access(access))
     }
 }
 
@@ -207,8 +264,12 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
     /// given, if the numbers of fields and attributes differ, or if [`SchemaBuilder::build`] rejects the
     /// schema.
     pub fn schema(self) -> Result<Schema, Error> {
-        let mut schema = self.schema?;
-        if !self.named {
+        self.definition()
+    }
+
+    fn definition(&self) -> Result<Schema, Error> {
+        let mut schema = self.schema.clone()?;
+        if !self.options.explicit.contains(&Setting::Attributes) {
             schema = match shape_of::<T>() {
                 Shape::Struct(fields) if has_aliases::<T>(fields) => {
                     // An existing table supplies the attribute names.
@@ -218,7 +279,13 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
                              list the names explicitly, as in `attributes(\"id, name\")`";
                         return Err(Error::BadSchema(format!("table {:?}: {cause}", self.name)));
                     };
-                    schema.attributes(table.schema().attributes().iter().cloned())
+                    let present = table.schema();
+                    let is_same = fits::<T>(&present).is_ok() && unknown_attributes::<T>(&present).is_empty();
+                    schema.attributes(if is_same {
+                        present.attributes().to_vec()
+                    } else {
+                        attributes_of::<T>(&present)
+                    })
                 }
                 Shape::Struct(fields) => schema.attributes(parse_attributes(&fields.join(","))?),
                 // A pair uses the default attributes `key` and `val`.
@@ -233,7 +300,10 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
         }
         let schema = schema.build()?;
         fits::<T>(&schema)?;
-        with_fields::<T>(schema)
+        self.indexed_fields.iter().try_fold(with_fields::<T>(schema)?, |schema, position| {
+            let attribute = attribute_of::<T>(&schema, *position)?;
+            schema.alter().unindex(attribute).index(attribute).build()
+        })
     }
 }
 
@@ -251,17 +321,14 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
     /// # Errors
     /// [`Error::TableExists`], and the errors of [`schema`](TableBuilder::schema).
     fn into_future(self) -> Self::IntoFuture {
-        let catalog = self.catalog.clone();
-        let wanted = RequestedSettings { kind: self.kind, ttl: self.ttl };
-        let opens = self.opens;
-        let schema = self.schema();
+        let (schema, Self { catalog, opens, options, .. }) = (self.definition(), self);
         Box::pin(async move {
             let schema = schema?;
             let name = schema.name().to_owned();
             loop {
                 let opens = opens && !catalog.is_partition(&name);
                 if opens && catalog.table_anywhere(&name).is_ok() {
-                    match open::<T>(&catalog, &schema, wanted).await {
+                    match open::<T>(&catalog, &schema, &options).await {
                         // Another node is applying the same schema change.
                         Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
                         opened => return opened,
@@ -275,7 +342,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                     {
                         tokio::time::sleep(RETRY_INTERVAL).await;
                     }
-                    created => return Table::created(created?),
+                    created => return Table::created(&catalog, created?),
                 }
             }
         })

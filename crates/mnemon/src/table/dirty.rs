@@ -2,13 +2,13 @@
 //!
 //! Single-key operations are as atomic as their async variants. Multi-record reads do not use a snapshot.
 
-use mnemon_store::{Op, Outcome};
-use mnemon_table::TableError as Error;
+use mnemon_store::{Kind, Op, Outcome};
 use mnemon_table::query::{Pattern, Query};
+use mnemon_table::{Prepared, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Table, delete_op, place_of, removed};
+use super::{Table, delete_op, removed};
 use crate::codec;
 use crate::range::IntoKeyRange;
 
@@ -44,12 +44,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         }
     }
 
-    /// See [`write`](Self::write).
+    /// See [`write`](Self::write). Fields that `T` does not know are copied from the stored record in a separate
+    /// step, so a concurrent change of them may be lost.
     ///
     /// # Errors
     /// Same as `write`.
     pub fn dirty_write(&self, record: &T) -> Result<(), Error> {
-        self.table.dirty_write(self.record(record)?.as_ref())
+        let mut encoded = self.encode(record)?;
+        if encoded.merger.is_some() && self.table.kind() != Kind::Bag && !self.table.is_remote() {
+            encoded.record = encoded.merged_with(self.table.dirty_read(&encoded.key()?)?.as_ref())?;
+        }
+        self.table.dirty_write(encoded.prepared())
     }
 
     /// See [`insert_new`](Self::insert_new).
@@ -57,7 +62,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `insert_new`.
     pub fn dirty_insert_new(&self, record: &T) -> Result<bool, Error> {
-        self.table.dirty_insert_new(self.record(record)?.as_ref())
+        self.table.dirty_insert_new(self.encode(record)?.prepared())
     }
 
     /// See [`delete`](Self::delete).
@@ -74,7 +79,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `delete_object`.
     pub fn dirty_delete_object(&self, record: &T) -> Result<bool, Error> {
-        self.table.dirty_delete_object(self.record(record)?.as_ref())
+        let encoded = self.encode(record)?;
+        let is_deleted = self.table.dirty_delete_object(encoded.prepared())?;
+        if is_deleted || encoded.merger.is_none() {
+            return Ok(is_deleted);
+        }
+        match self.table.dirty_lookup(&encoded.key()?)?.iter().find(|stored| encoded.matches(stored)) {
+            Some(stored) => {
+                self.table.dirty_delete_object(Prepared::new(encoded.schema_epoch, stored.record()))
+            }
+            None => Ok(false),
+        }
     }
 
     /// See [`update_counter`](Self::update_counter).
@@ -87,7 +102,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         by: i64,
     ) -> Result<i64, Error> {
-        let (place, key) = (place_of(&self.table, attribute)?, codec::term(key)?);
+        let (place, key) = (self.place_of(attribute)?, codec::term(key)?);
         self.check_key(&key)?;
         self.table.dirty_update_counter(&key, place, by)
     }

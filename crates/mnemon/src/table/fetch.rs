@@ -1,11 +1,13 @@
 //! `fetch`: using a table as a read-through cache.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_table::TableError as Error;
+use mnemon_table::{Prepared, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::Mutex;
 
 use super::{Table, to_ms};
 use crate::codec;
@@ -23,10 +25,11 @@ pub enum Load<T> {
 
 impl<T: Serialize + DeserializeOwned> Load<T> {
     fn encode(self, table: &Table<T>) -> Result<mnemon_table::Load, Error> {
+        let encode = |value| table.encode(&value).map(|of| Prepared::new(of.schema_epoch, of.record));
         Ok(match self {
-            Self::Commit(value) => mnemon_table::Load::Commit(table.record(&value)?),
-            Self::CommitFor(value, ttl) => mnemon_table::Load::CommitFor(table.record(&value)?, to_ms(ttl)),
-            Self::Ignore(value) => mnemon_table::Load::Ignore(table.record(&value)?),
+            Self::Commit(value) => mnemon_table::Load::Commit(encode(value)?),
+            Self::CommitFor(value, ttl) => mnemon_table::Load::CommitFor(encode(value)?, to_ms(ttl)),
+            Self::Ignore(value) => mnemon_table::Load::Ignore(encode(value)?),
         })
     }
 }
@@ -43,7 +46,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// and later callers do not wait for that load.
     ///
     /// # Errors
-    /// [`Error::LoadFailed`] if the loader fails, panics or returns a different key, and the errors of
+    /// [`Error::LoadFailed`] if the loader fails, panics, fetches its own key or returns a different one, and the errors of
     /// [`write`](Self::write).
     ///
     /// ```
@@ -83,6 +86,42 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         match fetched {
             mnemon_table::Fetched::Found(object) => self.value(object.version(), object.record()),
             mnemon_table::Fetched::Loaded(record) => self.value(u64::MAX, record.as_ref()),
+        }
+    }
+
+    /// Like [`fetch`](Self::fetch), but returns the loader's error unchanged. An error is not shared: after a load
+    /// has failed, the next waiting caller runs its own loader.
+    ///
+    /// # Errors
+    /// The error of `loader`, or the converted error of `fetch`.
+    pub async fn try_fetch<K, L, E>(&self, key: &K, loader: L) -> Result<T, E>
+    where
+        K: Serialize + ?Sized,
+        L: Future<Output = Result<Load<T>, E>> + Send + 'static,
+        E: From<Error> + Send + 'static,
+    {
+        if let Some(found) = self.read(key).await? {
+            return Ok(found);
+        }
+        self.table.check_not_loading(&codec::term(key)?)?;
+        let own = Arc::new(Mutex::new((Some(loader), None)));
+        loop {
+            let shared = own.clone();
+            let load = async move {
+                let (loader, failure) = &mut *shared.lock().await;
+                loader.take().ok_or("the loader has already run")?.await.map_err(|error| {
+                    *failure = Some(error);
+                    "the loader of another caller has failed"
+                })
+            };
+            let error = match self.fetch(key, load).await {
+                Ok(record) => return Ok(record),
+                Err(error) => error,
+            };
+            let (unused_loader, failure) = &mut *own.lock().await;
+            if unused_loader.is_none() || !matches!(error, Error::LoadFailed(_)) {
+                return Err(failure.take().unwrap_or_else(|| error.into()));
+            }
         }
     }
 }

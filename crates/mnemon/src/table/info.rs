@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mnemon_table::schema::Schema;
 use mnemon_table::{TableError as Error, TableInfo, TableVersion};
 
-use super::Table;
+use super::{Difference, Table};
 use crate::budget;
 
 impl<T> Table<T> {
@@ -19,6 +19,13 @@ impl<T> Table<T> {
     #[must_use]
     pub fn schema(&self) -> Arc<Schema> {
         Arc::clone(&self.untyped().schema())
+    }
+
+    /// The settings of the definition that the table did not have when
+    /// [`Node::open_or_create`](crate::Node::open_or_create) returned this handle.
+    #[must_use]
+    pub fn differences(&self) -> &[Difference] {
+        &self.differences
     }
 
     /// Returns the number of records (keys, in a bag), including expired records that have not been deleted

@@ -1,20 +1,19 @@
 //! Adds a type's new fields to the records of a table.
 //!
-//! The replicas of an eventual table extend their own records, and may not have the type. Its defaults are
-//! therefore evaluated here and sent as constants, like those of `T.TRANSFORM`. A node without a replica does the
-//! same during an upgrade.
+//! The defaults are evaluated here and stored in the schema, for the records that older programs insert. The
+//! replicas of an eventual table, which may not have the type, also use them to extend their own records.
 
 use std::sync::Arc;
 
 use mnemon_table::query::Query;
-use mnemon_table::schema::{Attribute, AttributeType, Schema, read_as, write_as};
+use mnemon_table::schema::{Attribute, AttributeType, FieldOrder, Schema, write_as};
 use mnemon_table::{Catalog, Column, Reshape, TableError as Error};
-use mnemon_term::Term;
+use mnemon_term::{Record, RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::layout::order_of;
-use crate::node::transform::{read_order, rewrite};
+use crate::layout::{decode, order_of};
+use crate::node::transform::read_order;
 use crate::shape::sample_with_fields;
 
 /// Appends `fields` of `T`, with their defaults, to the records of the table whose schema is `old`.
@@ -26,51 +25,82 @@ pub(super) async fn add_fields<T>(
     catalog: &Arc<Catalog>,
     old: &Schema,
     fields: &[&'static str],
+    definition: &Schema,
 ) -> Result<(), Error>
 where
     T: Serialize + DeserializeOwned + 'static,
 {
-    let schema = extended(old, fields)?;
-    let refusal = match rewrite::<T, T, _>(catalog, old.clone(), schema.clone(), |record| record).await {
-        Err(refusal @ (Error::Unsupported { .. } | Error::NeedsUpgrade { .. })) => refusal,
-        done => return done,
+    let schema = extended(old, fields, definition)?;
+    let defaults = constant_defaults::<T>(catalog, old, &schema).await;
+    let schema = match &defaults {
+        Ok(defaults) => schema.with_defaults(
+            old,
+            &Vec::from_iter(defaults.iter().map(|of| of.clone().unwrap_or(Term::nil()))),
+        )?,
+        // A field has no default, which only an empty table allows. Older programs must not insert records without it.
+        Err(Error::Term(_)) if sample_with_fields::<T>(&schema.field_names()).is_some() => {
+            schema.alter().attributes(schema.attributes().to_vec()).fields(schema.field_names()).build()?
+        }
+        // The type rejects all samples, so its defaults are unknown.
+        Err(Error::Term(_)) => schema,
+        Err(error) => return Err(error.clone()),
     };
-    let defaults = constant_defaults::<T>(catalog, old, &schema)
-        .await?
-        .ok_or(refusal)?
-        .into_iter()
-        .map(Column::Constant);
+    let source = old.clone();
+    let (read_in, write_in) = (read_order::<T>(old)?, write_order::<T>(&schema)?);
+    let append = move |record: RecordRef<'_>| {
+        let extended = write_as(&decode::<T>(record, &source, read_in.as_deref())?, write_in.as_deref())?;
+        // The existing attributes may have fields that `T` does not know, so they are copied unchanged.
+        Ok(Record::new(record.iter().chain(extended.as_ref().iter().skip(source.arity())))?)
+    };
+    let refusal = match catalog.transform_from(old.clone(), schema.clone(), append).await {
+        Err(refusal @ (Error::Unsupported { .. } | Error::NeedsUpgrade { .. })) => refusal,
+        done => return done.map(drop),
+    };
+    let defaults: Option<Vec<_>> =
+        defaults?.into_iter().map(|default| default.map(Column::Constant)).collect();
+    let defaults = defaults.ok_or(refusal)?;
     let reshape = Reshape((0..=u16::MAX).take(old.arity()).map(Column::Old).chain(defaults).collect());
     catalog.reshape_table(old.clone(), schema, reshape).await.map(drop)
 }
 
-/// Returns `old` with an attribute appended for each of `fields`.
-fn extended(old: &Schema, fields: &[&'static str]) -> Result<Schema, Error> {
-    let new = fields.iter().map(|name| Attribute::new(*name, AttributeType::Any));
+fn write_order<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Arc<FieldOrder>>, Error> {
+    order_of::<T>(schema).map_err(|misfit| misfit.into_error(schema.name()))
+}
+
+/// Returns `old` with an attribute appended for each of `fields`. Their defaults are nil.
+fn extended(old: &Schema, fields: &[&'static str], definition: &Schema) -> Result<Schema, Error> {
+    let defined =
+        |name: &str| definition.attributes().iter().find(|attribute| attribute.name() == name).cloned();
+    let new =
+        fields.iter().map(|name| defined(name).unwrap_or_else(|| Attribute::new(*name, AttributeType::Any)));
     let attributes = old.attributes().iter().cloned().chain(new);
     let names = old.field_names().into_iter().chain(fields.iter().copied());
-    old.alter().attributes(attributes).fields(names).build()
+    old.alter()
+        .attributes(attributes)
+        .fields(names)
+        .build()?
+        .with_defaults(old, &vec![Term::nil(); fields.len()])
 }
 
 /// Evaluates the defaults of the attributes that `schema` adds to `old`, on a stored record if there is one.
-/// Returns `None` if two evaluations differ.
+/// A default is `None` if two evaluations differ.
 async fn constant_defaults<T>(
     catalog: &Catalog,
     old: &Schema,
     schema: &Schema,
-) -> Result<Option<Vec<Term>>, Error>
+) -> Result<Vec<Option<Term>>, Error>
 where
     T: Serialize + DeserializeOwned,
 {
     let (name, read_in) = (old.name(), read_order::<T>(old)?);
-    let write_in = order_of::<T>(schema).map_err(|misfit| misfit.into_error(name))?;
+    let write_in = write_order::<T>(schema)?;
     let stored = catalog.table_anywhere(name)?.select(&Query::all().limit(1)).await?.pop();
     let evaluate = || {
         let value: T = match &stored {
             Some(stored) if stored.record().arity() != old.arity() => {
                 return Err(Error::Transforming(name.to_owned()));
             }
-            Some(stored) => read_as(stored.record(), read_in.as_deref())?,
+            Some(stored) => decode(stored.record(), old, read_in.as_deref())?,
             None => sample_with_fields(&old.field_names()).ok_or_else(|| {
                 mnemon_term::Error::Shape(
                     "the table is empty, and the type rejects a sample of its old fields".to_owned(),
@@ -79,6 +109,9 @@ where
         };
         Ok(write_as(&value, write_in.as_deref())?.as_ref().to_terms()?.split_off(old.arity()))
     };
-    let defaults = evaluate()?;
-    Ok((defaults == evaluate()?).then_some(defaults))
+    Ok(evaluate()?
+        .into_iter()
+        .zip(evaluate()?)
+        .map(|(first, second)| (first == second).then_some(first))
+        .collect())
 }

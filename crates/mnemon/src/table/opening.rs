@@ -1,23 +1,30 @@
 //! Opens an existing table: checks it against the program's definition and applies compatible changes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use mnemon_table::schema::{Kind, Schema};
 use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::Table;
+use super::differences::{self, OnDifference, Setting};
+use super::migrations::{self, Migration};
 use super::new_fields::add_fields;
-use super::{Table, to_ms};
 use crate::decode_sample::DecodeSample;
-use crate::layout::{LayoutMismatch, order_of};
+use crate::layout::{LayoutMismatch, order_of, unknown_attributes};
+use crate::shape::{Shape, shape_of};
 
-/// The requested table settings, other than attributes and indexes.
-#[derive(Clone, Copy)]
-pub(super) struct RequestedSettings {
+/// The parts of a definition that matter only if the table exists.
+#[derive(Default)]
+pub(super) struct OpenOptions {
+    /// The table kind, if it was set explicitly.
     pub(super) kind: Option<Kind>,
-    pub(super) ttl: Option<Duration>,
+    /// The other settings that were set explicitly. An existing table may have any value for the rest.
+    pub(super) explicit: BTreeSet<Setting>,
+    pub(super) on_difference: OnDifference,
+    pub(super) migrations: Vec<Migration>,
 }
 
 /// Opens the table named by `definition`, and updates its fields, indexes and time to live to match.
@@ -27,7 +34,7 @@ pub(super) struct RequestedSettings {
 pub(super) async fn open<T>(
     catalog: &Arc<Catalog>,
     definition: &Schema,
-    wanted: RequestedSettings,
+    options: &OpenOptions,
 ) -> Result<Table<T>, Error>
 where
     T: Serialize + DeserializeOwned + 'static,
@@ -38,15 +45,21 @@ where
         return Err(Error::TableExists(name.to_owned()));
     }
     let kind = table.kind();
-    if let Some(wanted) = wanted.kind.filter(|wanted| *wanted != kind) {
+    if let Some(wanted) = options.kind.filter(|wanted| *wanted != kind) {
         let cause =
             format!("table {name:?} already exists with kind {kind:?}, but kind {wanted:?} was requested");
         return Err(Error::BadSchema(cause));
     }
-    let schema = Schema::clone(&table.schema());
+    let mut schema = Schema::clone(&table.schema());
+    let mut differences =
+        Vec::from_iter(options.explicit.iter().filter_map(|of| of.compare(definition, &schema)));
+    options.on_difference.check(&schema, &differences)?;
+    if !options.migrations.is_empty() || !schema.migrations().is_empty() && shape_of::<T>() != Shape::Open {
+        schema = migrations::apply(catalog, name, &options.migrations).await?;
+    }
     match order_of::<T>(&schema) {
         Err(LayoutMismatch::NewFields(fields)) => {
-            let added = add_fields::<T>(catalog, &schema, &fields).await;
+            let added = add_fields::<T>(catalog, &schema, &fields, definition).await;
             added.map_err(|error| missing_default_error(name, &fields, error))?;
         }
         Err(misfit) => return Err(misfit.into_error(name)),
@@ -64,12 +77,29 @@ where
             Err(error) => return Err(error),
         }
     }
-    if let Some(ttl) = wanted.ttl.map(to_ms).filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
+    if let Some(ttl) = definition.ttl_ms().filter(|ttl| schema.ttl_ms() != Some(*ttl)) {
         catalog.change_table_ttl(name, Some(ttl)).await?;
+    }
+    if options.on_difference == OnDifference::Apply {
+        differences::apply(catalog, (definition, &schema), &std::mem::take(&mut differences)).await?;
     }
     let table = catalog.table_anywhere(name)?;
     table.refresh_info().await;
-    Table::of(table)
+    let opened = Table::of(catalog, table)?;
+    if opened.schema().migrations() != schema.migrations() {
+        return Err(Error::Transforming(name.to_owned()));
+    }
+    for difference in &differences {
+        tracing::warn!(table = name, %difference, "a setting was not applied; see `TableBuilder::on_difference`");
+    }
+    if let attributes @ [_, ..] = unknown_attributes::<T>(&schema).as_slice() {
+        tracing::warn!(
+            table = name,
+            ?attributes,
+            "the Rust type lacks some attributes; their values are kept"
+        );
+    }
+    Ok(Table { differences: differences.into(), ..opened })
 }
 
 /// Creates a table on the nodes selected by its placement.

@@ -1,7 +1,8 @@
 //! Multi-record reads: ranges, indexes, patterns, queries and folds.
 
-use mnemon_table::TableError as Error;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use mnemon_table::query::{Condition, Pattern, Query, Test};
+use mnemon_table::{RecordScan, TableError as Error};
 use mnemon_term::RecordRef;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -188,6 +189,23 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         let sum = fold.await?;
         readable.end(&self.table)?;
         Ok(sum)
+    }
+
+    /// Returns all records as a stream, which holds only one page of them in memory. It reads a snapshot of each
+    /// partition in turn, and each snapshot lasts up to four hours. An unpartitioned `ordered_set` is in key order.
+    ///
+    /// A record that is not a `T` yields [`Error::Term`], and the stream continues. Any other error ends it, for
+    /// example if the table moves or is transformed.
+    pub fn stream(&self) -> impl Stream<Item = Result<T, Error>> + Unpin + use<T> {
+        let next = |mut scan: RecordScan| async {
+            budget::consume().await;
+            Ok::<_, Error>(scan.next_page().await?.map(|page| (stream::iter(page).map(Ok::<_, Error>), scan)))
+        };
+        let (objects, table) =
+            (stream::try_unfold(RecordScan::new(self.table.clone()), next).try_flatten(), self.clone());
+        objects
+            .boxed()
+            .map(move |object| object.and_then(|object| table.value(object.version(), object.record())))
     }
 
     /// Returns all records and the commit clock at which they were read. O(n).

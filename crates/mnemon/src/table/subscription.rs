@@ -6,6 +6,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use futures_util::{Stream, StreamExt as _, stream};
 use mnemon_store::{Cause, Row};
 use mnemon_table::{Detail, TableError as Error};
 use mnemon_term::RecordRef;
@@ -104,7 +105,7 @@ impl<T: DeserializeOwned> Subscription<T> {
         self.changes.clock()
     }
 
-    /// Waits for the next event. Returns `None` once the table is dropped. Cancel safe: dropping the future
+    /// Waits for the next event. Returns `None` once the table is dropped or the node has stopped. Cancel safe: dropping the future
     /// loses no event.
     ///
     /// # Errors
@@ -118,6 +119,12 @@ impl<T: DeserializeOwned> Subscription<T> {
             }
         }
         self.ready.pop_front().transpose()
+    }
+
+    /// Converts the subscription to a stream of the results of [`recv`](Self::recv).
+    pub fn into_stream(self) -> impl Stream<Item = Result<Event<T>, Error>> + Unpin {
+        let next = |mut events: Self| async { Some((events.recv().await.transpose()?, events)) };
+        Box::pin(stream::unfold(self, next).fuse())
     }
 
     /// Returns the next event if one is available, without waiting.

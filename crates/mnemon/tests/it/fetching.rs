@@ -128,3 +128,22 @@ async fn a_load_goes_on_when_its_caller_is_gone() {
     let second = pages.fetch("/", async { Ok::<_, Infallible>(Load::Commit(page("/", "late"))) }).await;
     assert_eq!(second, Ok(page("/", "home")));
 }
+
+#[tokio::test]
+async fn a_loader_that_fetches_its_own_key_fails() {
+    let node = mnemon::Node::builder().start().await.unwrap();
+    let table = node.create_table::<(u8, u8)>("t").await.unwrap();
+    let inner = table.clone();
+    let load = async move {
+        inner.try_fetch(&1, async { Ok::<_, Error>(Load::Commit((1, 1))) }).await.map(Load::Commit)
+    };
+    assert!(matches!(table.try_fetch(&1, load).await, Err(Error::LoadFailed(_))));
+}
+
+#[tokio::test]
+async fn try_fetch_returns_each_caller_the_error_of_its_own_loader() {
+    let node = mnemon::Node::builder().start().await.unwrap();
+    let table = node.create_table::<(u8, u8)>("t").await.unwrap();
+    let fetch = |rows| table.try_fetch(&1, async move { Err(Error::TooLarge(rows)) });
+    assert_eq!(tokio::join!(fetch(1), fetch(2)), (Err(Error::TooLarge(1)), Err(Error::TooLarge(2))));
+}

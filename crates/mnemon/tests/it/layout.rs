@@ -318,8 +318,8 @@ async fn a_record_that_cannot_be_read_does_not_hide_the_others() {
     assert_eq!(payments.fold(0, |sum, payment| sum + payment.cents).await.unwrap(), 500);
     let query = payments.query(r#"{"from": "Ada"}"#).unwrap();
     assert_eq!(payments.select(&query).await.unwrap(), good);
-    let seen = node.transaction(async |tx| tx.range(&payments, ..).await).await.unwrap();
-    assert_eq!(seen, good);
+    let seen = node.transaction(async |tx| tx.range(&payments, ..).await).await;
+    assert!(matches!(seen, Err(Error::Term(_))), "a transaction must not see a partial result");
 
     let error = payments.read(&2).await.unwrap_err();
     let text = error.to_string();

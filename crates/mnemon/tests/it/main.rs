@@ -4,27 +4,37 @@
 
 mod budget;
 mod cluster;
+mod definitions;
+mod derived;
 mod fetching;
 mod global;
 mod late;
 mod layout;
+mod lifecycle;
 mod line;
+mod locks;
+mod migrations;
+mod mixed_versions;
 mod nodes;
 mod partitioned;
 mod partitioning;
+mod placements;
 mod processes;
 mod queries;
 mod ram;
 mod readme;
+mod record_options;
 mod records;
 mod remote;
 mod remote_commands;
 mod restores;
+mod service;
 mod stored_queries;
 mod subscriptions;
 mod transactions;
 mod transactions_elsewhere;
 mod transforms;
+mod unknown_fields;
 mod upgrades;
 
 use std::path::PathBuf;

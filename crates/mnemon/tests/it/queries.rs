@@ -2,9 +2,12 @@
 
 use std::ops::Bound;
 
+use futures_util::TryStreamExt as _;
 use mnemon::query::{Pattern, Query, Slot, Test};
 use mnemon::{Error, KeyRange, Kind, Node, Table};
 
+use crate::cluster::{cluster, stop};
+use crate::placements::{EVENTUAL, STRONG, define};
 use crate::{User, node, user};
 
 async fn squares(node: &Node) -> Table<(i64, i64)> {
@@ -159,4 +162,24 @@ async fn a_fold_and_a_snapshot_see_all_records_of_one_moment() {
     assert!(after.clock > before.clock);
     assert_eq!(table.info().size, 10);
     assert!(table.info().memory_bytes > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_returns_all_records_on_every_placement() {
+    let nodes = cluster("record_streams", 2).await;
+    let standalone = Node::builder().start().await.unwrap();
+    let placed =
+        STRONG.into_iter().chain(EVENTUAL).map(|placement| define::<(u8, String)>(&nodes[1], placement));
+    // These records take several pages.
+    let records = Vec::from_iter((0..12).map(|key| (key, "x".repeat(100_000))));
+    for table in placed.chain([define(&standalone, "local")]) {
+        let table = table.await.unwrap();
+        for record in &records {
+            table.write(record).await.unwrap();
+        }
+        let mut streamed: Vec<_> = tokio::spawn(table.stream().try_collect()).await.unwrap().unwrap();
+        streamed.sort();
+        assert!(streamed == records, "{}", table.name());
+    }
+    stop(nodes).await;
 }

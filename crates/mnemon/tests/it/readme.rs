@@ -3,6 +3,7 @@
 const PAGES: &[(&str, &str)] = &[
     ("README.md", include_str!("../../../../README.md")),
     ("docs/embedding.md", include_str!("../../../../docs/embedding.md")),
+    ("docs/deploying.md", include_str!("../../../../docs/deploying.md")),
 ];
 
 const EXAMPLES: &[&str] = &[
@@ -12,6 +13,8 @@ const EXAMPLES: &[&str] = &[
     include_str!("../../examples/leaderboard.rs"),
     include_str!("../../examples/jobs.rs"),
     include_str!("../../examples/counter.rs"),
+    include_str!("../../examples/service/main.rs"),
+    include_str!("../../examples/service/app.rs"),
 ];
 
 /// Marks lines of the example that a page omits.

@@ -341,9 +341,9 @@ async fn handles_survive_replica_moves_and_schema_changes() {
     let now = carts::<CartV2>(&nodes[0]).await;
     now.write(&CartV2 { id: 2, gift: true, what: "screws".into(), pieces: 7 }).await.unwrap();
     assert_eq!(any.read(&2).await.unwrap().map(|record| record.len()), Some(4));
-    // As on a node with a replica, the old type cannot read the new field.
-    assert!(matches!(two.read(&2).await, Err(Error::Term(_))));
-    assert!(matches!(one.read(&2).await, Err(Error::Term(_))));
+    for old in [&one, &two] {
+        assert_eq!(old.read(&2).await.unwrap().unwrap().pieces, 7);
+    }
     let new = carts::<CartV2>(&nodes[1]).await;
     assert!(new.read(&2).await.unwrap().unwrap().gift);
     assert_eq!(new.range(..).await.unwrap().len(), 5);

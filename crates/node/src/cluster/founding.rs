@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use mnemon_links::ClusterError;
 
 use super::discovering::{is_address, resolved};
+use super::group_links::MAIN;
+use super::groups::GroupController;
 use super::joining::ANSWER_WITHIN;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
@@ -38,6 +40,19 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
         }
     }
     Ok(())
+}
+
+impl GroupController {
+    /// Waits until the cluster has admitted the nodes that start together. They may have left again since.
+    pub(super) async fn founders_joined(&self) {
+        let Some((main, founders)) = self.copies.get(MAIN).zip(self.founders) else { return };
+        // Members are numbered from 1, in the order in which they join.
+        let (last, mut status) = (founders as u64, main.member.status());
+        tokio::select! {
+            _ = status.wait_for(|now| now.was_removed(last) || now.address_of(last).is_some()) => {}
+            _ = main.member.ended() => {}
+        }
+    }
 }
 
 /// A node's reply to `Request::Meet`.

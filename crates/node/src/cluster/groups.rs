@@ -50,6 +50,8 @@ pub(super) struct GroupController {
     pub(super) timing: Timing,
     /// How long a node may be absent before its partitions are reassigned.
     pub(super) replace_after: Duration,
+    /// The number of nodes that start together, if this node has not been a member before.
+    pub(super) founders: Option<usize>,
     /// When this node started.
     pub(super) started: Instant,
     pub(super) missing: MissingReplicas,

@@ -1,11 +1,14 @@
 //! Member removal: leaving the cluster, forgetting a lost node, and detecting this node's own removal.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_http::api::{ErrorCode, Failure};
-use mnemon_replica::{RaftReplica, Status};
+use mnemon_links::NodeId;
+use mnemon_replica::{Member, RaftReplica, Status};
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::eventual::{EventualReplicas, NotReady, hand_over_after_removal};
@@ -19,6 +22,7 @@ use super::{ClusterStatus, State, announce, hand_over, membership};
 const LEAVE_WITHIN: Duration = Duration::from_secs(8);
 /// How long to wait for this node's tables to move before asking the operator to retry.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the main group must be leaderless before a node asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
@@ -71,6 +75,24 @@ fn check_not_last(now: &Status, own: u64) -> Result<(), Failure> {
     Err(refused("LASTNODE", hint))
 }
 
+/// Refuses to leave if the remaining voters would lack a quorum. They could not even forget the nodes
+/// that are down.
+fn check_quorum_without(main: &RaftReplica, absent: &BTreeSet<u64>) -> Result<(), Failure> {
+    let (own, now) = (main.membership().member, main.status().borrow().clone());
+    let staying = || now.members.iter().filter(|of| of.number != own && now.voters.contains(&of.number));
+    let down: Vec<&str> =
+        staying().filter(|of| absent.contains(&of.number)).map(|of| of.name.as_str()).collect();
+    if down.is_empty() || 2 * down.len() < staying().count() {
+        return Ok(());
+    }
+    let message = format!(
+        "this node cannot leave yet and is still a member: the remaining nodes would have no quorum. \
+         First start {}, or remove permanently lost nodes with `mnemon ctl forget`",
+        down.join(", ")
+    );
+    Err(refused("NOQUORUM", message))
+}
+
 impl ClusterStatus {
     pub(super) fn present(&self) -> Result<Arc<RaftReplica>, Failure> {
         let member = self.member.borrow().clone();
@@ -83,7 +105,7 @@ impl ClusterStatus {
         let member = self.present()?;
         let own = member.membership().member;
         check_not_last(&member.status().borrow(), own)?;
-        self.check_quorum_without(&member)?;
+        check_quorum_without(&member, &self.peers.absent().into_keys().collect())?;
         self.check_no_last_copy(&member)?;
         self.move_partitions_away().await?;
         // A table is either reserved before this point, and `move_replicas_away` waits for it, or it is refused.
@@ -92,12 +114,16 @@ impl ClusterStatus {
         let until = Instant::now() + LEAVE_WITHIN;
         let replicas = self.peers.eventual.get().ok_or_else(joining)?;
         let handed_over = self.controller.hand_over_eventual(replicas).await.map_err(not_ready)?;
-        let mut last = "no other node can be reached".to_owned();
+        let (mut last, mut has_asked) = ("no other node can be reached".to_owned(), false);
         while Instant::now() < until {
             let now = member.status().borrow().clone();
             check_not_last(&now, own)?;
             if let Some(main) = self.copies.get(MAIN) {
                 hand_over(&main).await;
+            }
+            // A voter may have died since the first check, or too recently for that check to notice.
+            if !std::mem::replace(&mut has_asked, true) {
+                check_quorum_without(&member, &self.unresponsive_voters(&now, own).await)?;
             }
             match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
                 Some(Reply::Gone) => {
@@ -113,23 +139,14 @@ impl ClusterStatus {
         Err(refused("NOQUORUM", format!("this node cannot leave yet and is still a member: {last}")))
     }
 
-    /// Refuses to leave if the remaining voters would lack a quorum. They could not even forget the nodes
-    /// that are down.
-    fn check_quorum_without(&self, main: &RaftReplica) -> Result<(), Failure> {
-        let (own, now, absent) =
-            (main.membership().member, main.status().borrow().clone(), self.peers.absent());
-        let staying = || now.members.iter().filter(|of| of.number != own && now.voters.contains(&of.number));
-        let down: Vec<&str> =
-            staying().filter(|of| absent.contains_key(&of.number)).map(|of| of.name.as_str()).collect();
-        if down.is_empty() || 2 * down.len() < staying().count() {
-            return Ok(());
-        }
-        let message = format!(
-            "this node cannot leave yet and is still a member: the remaining nodes would have no quorum. \
-             First start {}, or remove permanently lost nodes with `mnemon ctl forget`",
-            down.join(", ")
-        );
-        Err(refused("NOQUORUM", message))
+    /// The member IDs of the other voters that do not reply to a request now.
+    async fn unresponsive_voters(&self, now: &Status, own: u64) -> BTreeSet<u64> {
+        let ask = |voter: &Member| {
+            let (links, node, number) = (self.peers.links().clone(), NodeId(voter.node), voter.number);
+            async move { links.call(node, encode(&Request::Meet), REPLY_TIMEOUT).await.is_err().then_some(number) }
+        };
+        let voters = now.members.iter().filter(|of| of.number != own && now.voters.contains(&of.number));
+        voters.map(ask).collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect()
     }
 
     /// Refuses to leave if a table was placed by name on this node alone.

@@ -283,6 +283,17 @@ impl Placer for ClusterTables {
         })
     }
 
+    fn await_founders(&self) -> Placing<()> {
+        let controller = self.controller.clone();
+        Box::pin(async move {
+            timeout(controller.timing.request_timeout, controller.founders_joined()).await.map_err(|_| {
+                let cause =
+                    "the table needs nodes that have not joined the new cluster yet; start them and retry";
+                StoreError::NoQuorum(cause.to_owned()).into()
+            })
+        })
+    }
+
     fn await_rows(&self, group: u32) -> Placing<()> {
         let this = Self { controller: self.controller.clone() };
         Box::pin(async move {

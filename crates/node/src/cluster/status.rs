@@ -31,6 +31,7 @@ pub(crate) struct ClusterStatus {
     pub(super) peers: Arc<Peers>,
     pub(super) controller: GroupController,
     pub(super) splits: Arc<Splits>,
+    pub(super) is_disposable: bool,
     pub(super) lab: bool,
     /// The command that starts this node, or empty if not configured.
     pub(super) start: String,

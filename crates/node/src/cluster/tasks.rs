@@ -37,6 +37,9 @@ impl Tasks {
         tasks.add_for_member("balancing", status, GroupController::balance);
         tasks.add_for_member("reconciler", status, reconcile_jobs);
         tasks.add_for_member("jobs", status, run_jobs);
+        if status.is_disposable {
+            tasks.add("disposal", status, ClusterStatus::remove_lost_members);
+        }
         let state = status.state_sender.clone();
         tasks.add_for_member("format-level", status, move |controller, main| {
             format_level::follow(controller.peers, main, state.clone())

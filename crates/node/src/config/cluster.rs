@@ -82,6 +82,14 @@ impl NodeBuilder {
         self
     }
 
+    /// Makes the node leave its cluster when it stops, and remove members that are absent for
+    /// [`replace_after`](Self::replace_after), which then defaults to 15 seconds. Default: false.
+    #[must_use]
+    pub fn disposable(mut self, is_disposable: bool) -> Self {
+        self.cluster.is_disposable = is_disposable;
+        self
+    }
+
     /// Keeps the cluster at this format level or below, so that an upgrade can still be rolled back; see
     /// `docs/upgrading.md` in the repository. Default: the newest level.
     #[must_use]

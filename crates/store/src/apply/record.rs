@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use mnemon_term::fields::may_drop_fields;
 use mnemon_term::{RecordRef, Term, TermRef};
 
 use crate::apply::condition_holds;
@@ -31,7 +32,10 @@ pub(super) fn put(
     if over_bytes_only && present.is_some_and(|row| row.as_collection().is_some()) {
         return Err(OpError::WrongType);
     }
-    if !condition_holds(when, present.is_some()) {
+    let drops_fields = |row: &Row| matches!(row.value(), Value::Bytes(old) if may_drop_fields(RecordRef::trusted(old), RecordRef::trusted(body)));
+    if !condition_holds(when, present.is_some())
+        || when == When::KeepsFields && present.is_some_and(drops_fields)
+    {
         return Ok(Outcome::Put { stored: false, old: present.cloned() });
     }
     let expires_at = slot.expiry(expiry);

@@ -204,6 +204,12 @@ impl GroupTime {
         }
     }
 
+    /// Advances the time and its source at once, without waiting to see whether the jump lasts.
+    pub fn skip_to(&self, time_ms: u64) {
+        self.source.skip_to(time_ms);
+        self.resume(time_ms);
+    }
+
     /// Samples the system clock and adjusts group time towards it. Call this about every 100 ms, right after
     /// deleting expired rows. `expired` is the number of rows deleted, or `None` if some cannot be deleted
     /// yet because tables are still loading. `before_back` is called with the current time just before a

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::Catalog;
 use crate::boxed::Boxed;
 use crate::error::TableError;
-use crate::schema::Schema;
+use crate::schema::{Placement, Schema};
 use crate::table::Table;
 
 /// How long a creation waits for a competing one.
@@ -50,6 +50,18 @@ impl Catalog {
         if schema.has_reserved_name() {
             return self.try_create(schema).await;
         }
+        if let Some(placer) = self.router.placer() {
+            let members = placer.all_nodes();
+            let lacks_nodes = match schema.placement() {
+                Placement::Count(copies) => members.len() < usize::from(*copies),
+                Placement::Nodes(names) => !names.iter().all(|name| members.contains(name)),
+                _ => false,
+            };
+            if lacks_nodes {
+                placer.await_founders().await?;
+            }
+        }
+        self.check_migrations_supported(&schema).await?;
         let until = Instant::now() + within;
         loop {
             match self.try_create(schema.clone()).await {

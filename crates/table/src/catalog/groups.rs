@@ -121,6 +121,11 @@ impl Catalog {
         self.groups.store(Arc::default());
     }
 
+    /// Ends all subscriptions, because the node has stopped.
+    pub fn close_feed(&self) {
+        self.feed.close_all();
+    }
+
     /// The group that this store belongs to, while this node has a replica of it.
     pub(super) fn group_of_store(&self, store: &Store) -> Option<Arc<dyn Group>> {
         self.groups.load().iter().find(|group| std::ptr::eq(group.store(), store)).cloned()

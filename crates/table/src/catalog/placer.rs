@@ -20,6 +20,9 @@ pub trait Placer: Send + Sync {
     /// the future completes.
     fn group(&self, table: &str, placement: &Placement, in_ram: bool) -> Placing<GroupPlace>;
 
+    /// Waits until the nodes that start together have joined. Fails with `NoQuorum` after the quorum wait.
+    fn await_founders(&self) -> Placing<()>;
+
     /// Asks a member of the group to create the table.
     fn create(&self, group: u32, schema: Schema) -> Placing<()>;
 

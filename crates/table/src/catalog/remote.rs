@@ -145,7 +145,7 @@ impl Catalog {
     pub(super) fn renew_remote(&self, name: &str, before: Option<&Arc<Table>>) {
         let Some(before) = before else { return };
         if let Ok(next) = self.remote_table(name, Some(before)) {
-            if before.schema().attributes() == next.schema().attributes() {
+            if before.schema().has_records_of(&next.schema()) {
                 return before.newest_handle().redirect_without_locking(next);
             }
             // Reject the records that were encoded for the old attributes, before and during the redirection.

@@ -1,6 +1,7 @@
 //! Writes of one key. Each is tried on this node's replica first, and goes through the router if there is none
 //! or the rows are moving.
 
+use mnemon_control::FormatLevel;
 use mnemon_store::{Cause, Expiry, Kind, Op, Outcome, When};
 use mnemon_term::{Record, RecordRef, Term};
 
@@ -58,8 +59,8 @@ impl TableVersion {
         Ok(perform(self, epoch, &self.counter_op(key, attribute, by)?))
     }
 
-    /// The record that a counter starts from: the key, zero in the counter, nil elsewhere. Attributes that were added to
-    /// an eventual table have their defaults, as in a record that another replica creates before it adds them.
+    /// The record that a counter starts from: the key, zero in the counter, nil elsewhere. Appended attributes have
+    /// their defaults, as in a record that was created before they were appended.
     pub(crate) fn initial_record(&self, key: &Term, attribute: u16) -> Result<Record, TableError> {
         let schema = self.schema();
         if attribute == 0 || usize::from(attribute) >= schema.arity() {
@@ -68,8 +69,7 @@ impl TableVersion {
             return Err(TableError::BadRecord { table: self.name(), cause });
         }
         let (zero, nil) = (Term::Int(0), Term::nil());
-        let defaults =
-            if schema.added_attributes() > 0 { schema.record_shape().defaults } else { Vec::new() };
+        let defaults = schema.defaults();
         let default = |place: usize| defaults.get((place + defaults.len()).checked_sub(schema.arity())?);
         let record = Record::new((0..schema.arity()).map(|place| match default(place).unwrap_or(&nil) {
             _ if place == 0 => key,
@@ -107,14 +107,7 @@ impl TableVersion {
     /// # Errors
     /// `BadRecord`, `ReadOnly`, `NoTable`.
     pub async fn write(&self, record: impl Into<Prepared<RecordRef<'_>>>) -> Result<(), TableError> {
-        let record = record.into();
-        if self.is_remote() {
-            return written(
-                self.ask_prepared(Prepared::new(record.schema_epoch, put_request(record, None)?)).await?,
-            );
-        }
-        let answer = self.put(Self::perform, record, self.default_expiry(), When::Always)?.await.map(drop);
-        self.follow(answer, || put_request(record, None), written).await
+        self.write_if(record.into(), None, When::Always).await.map(drop)
     }
 
     /// Writes a record that expires after `ttl_ms` milliseconds.
@@ -126,15 +119,7 @@ impl TableVersion {
         record: impl Into<Prepared<RecordRef<'_>>>,
         ttl_ms: u64,
     ) -> Result<(), TableError> {
-        let record = record.into();
-        if self.is_remote() {
-            return written(
-                self.ask_prepared(Prepared::new(record.schema_epoch, put_request(record, Some(ttl_ms))?))
-                    .await?,
-            );
-        }
-        let answer = self.put(Self::perform, record, self.expiry_in(ttl_ms), When::Always)?.await.map(drop);
-        self.follow(answer, || put_request(record, Some(ttl_ms)), written).await
+        self.write_if(record.into(), Some(ttl_ms), When::Always).await.map(drop)
     }
 
     /// Writes a record only if its key is absent. Returns whether it was written.
@@ -142,13 +127,45 @@ impl TableVersion {
     /// # Errors
     /// Same as `write`.
     pub async fn insert_new(&self, record: impl Into<Prepared<RecordRef<'_>>>) -> Result<bool, TableError> {
-        let record = record.into();
-        let request = || Ok(Request::Write(Write::InsertNew(record.value.to_record()?)));
+        self.write_if(record.into(), None, When::Absent).await
+    }
+
+    /// Writes a record if a condition holds, and returns whether it was written. `ttl_ms` overrides the table's time
+    /// to live. Use `When::KeepsFields` only if [`can_check_fields`](Self::can_check_fields).
+    ///
+    /// # Errors
+    /// Same as `write`; `NeedsUpgrade`.
+    pub async fn write_if(
+        &self,
+        record: Prepared<RecordRef<'_>>,
+        ttl_ms: Option<u64>,
+        when: When,
+    ) -> Result<bool, TableError> {
+        let request = || put_request(record.value, ttl_ms, when);
         if self.is_remote() {
-            return self.ask_prepared(Prepared::new(record.schema_epoch, request()?)).await?.flag();
+            let request = request()?;
+            if matches!(request, Request::Write(Write::PutIf { .. })) {
+                self.require_record_options().await?;
+            }
+            return self.ask_prepared(Prepared::new(record.schema_epoch, request)).await?.flag();
         }
-        let written = stored(self.put(Self::perform, record, self.default_expiry(), When::Absent)?.await);
+        let written = stored(self.put(Self::perform, record, self.expiry(ttl_ms), when)?.await);
+        if when != When::Always && ttl_ms.is_some() && !self.can_check_fields() {
+            // Following a move could send the request to a node that is too old for it.
+            return written;
+        }
         self.follow(written, request, Reply::flag).await
+    }
+
+    /// Whether all nodes support `When::KeepsFields`.
+    #[must_use]
+    pub fn can_check_fields(&self) -> bool {
+        self.router.has_level(FormatLevel::RECORD_OPTIONS)
+    }
+
+    #[inline]
+    fn expiry(&self, ttl_ms: Option<u64>) -> Expiry {
+        ttl_ms.map_or_else(|| self.default_expiry(), |ttl_ms| self.expiry_in(ttl_ms))
     }
 
     /// Deletes all records under a key. Returns whether there were any.
@@ -223,8 +240,8 @@ impl TableVersion {
     /// Applies a write from the router to this node's replica. It was prepared in schema epoch `epoch`.
     pub(crate) async fn write_here(&self, write: &Write, epoch: u64) -> Result<Reply, TableError> {
         let (record, expiry, when) = match write {
-            Write::Put { record, ttl_ms: Some(ttl_ms) } => (record, self.expiry_in(*ttl_ms), When::Always),
-            Write::Put { record, ttl_ms: None } => (record, self.default_expiry(), When::Always),
+            Write::Put { record, ttl_ms } => (record, self.expiry(*ttl_ms), When::Always),
+            Write::PutIf { record, ttl_ms, when } => (record, self.expiry(*ttl_ms), *when),
             Write::InsertNew(record) => (record, self.default_expiry(), When::Absent),
             Write::Delete(key) => {
                 return removed(self.perform(self.schema_epoch(), &delete_op(&self.key(key))).await)
@@ -244,12 +261,14 @@ impl TableVersion {
     }
 }
 
-fn put_request(record: Prepared<RecordRef<'_>>, ttl_ms: Option<u64>) -> Result<Request, TableError> {
-    Ok(Request::Write(Write::Put { record: record.value.to_record()?, ttl_ms }))
-}
-
-fn written(reply: Reply) -> Result<(), TableError> {
-    reply.flag().map(drop)
+/// Builds the request of the lowest format level that can express a write.
+fn put_request(record: RecordRef<'_>, ttl_ms: Option<u64>, when: When) -> Result<Request, TableError> {
+    let record = record.to_record()?;
+    Ok(Request::Write(match (when, ttl_ms) {
+        (When::Always, _) => Write::Put { record, ttl_ms },
+        (When::Absent, None) => Write::InsertNew(record),
+        _ => Write::PutIf { record, ttl_ms, when },
+    }))
 }
 
 pub(super) fn stored(outcome: Result<Outcome, TableError>) -> Result<bool, TableError> {

@@ -67,6 +67,11 @@ impl Pattern {
         &self.0
     }
 
+    /// Appends wildcards until there are `arity` slots.
+    pub(crate) fn padded_to(&self, arity: usize) -> Self {
+        Self(self.0.iter().cloned().chain(std::iter::repeat(Slot::Any)).take(arity).collect())
+    }
+
     /// Whether a record matches. O(slots × variables + bytes); allocates nothing with up to four variables.
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {

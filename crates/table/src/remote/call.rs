@@ -88,7 +88,7 @@ impl TableCall {
         let schema = Arc::clone(&self.table.current().schema());
         // A prepared commit was checked against the access mode by its sender only.
         let is_valid = !self.request.depends_on_attributes()
-            || schema.attributes() == self.schema.attributes()
+            || schema.has_records_of(&self.schema)
                 && (schema.access() == self.schema.access() || !matches!(*self.request, Request::Commit(_)));
         if !is_valid {
             return Err(TableError::Transforming(self.table.name()));
@@ -166,6 +166,10 @@ impl Call for TableCall {
 
     fn needs_first_replica(&self) -> bool {
         matches!(*self.request, Request::JoinQueue(_))
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.schema_version().is_err()
     }
 
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply> {

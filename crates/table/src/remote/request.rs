@@ -1,6 +1,6 @@
 //! The requests that a table handle sends to a replica, and their replies.
 
-use mnemon_store::{Awaited, Fence, StoreError};
+use mnemon_store::{Awaited, Fence, StoreError, When};
 use mnemon_term::{Record, Term};
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +95,12 @@ pub(crate) enum Request {
         session: u64,
         step: StagingStep,
     },
+    /// Reads the remaining lifetime of a key: see `operations/expiry.rs`.
+    TimeToLive(Term),
+    Expire {
+        key: Term,
+        ttl_ms: Option<u64>,
+    },
 }
 
 /// A read of records or keys.
@@ -121,6 +127,7 @@ pub(crate) enum Write {
     Delete(Term),
     DeleteObject(Record),
     Count { key: Term, attribute: u16, by: i64 },
+    PutIf { record: Record, ttl_ms: Option<u64>, when: When },
 }
 
 /// A change of a table's schema.
@@ -151,7 +158,7 @@ impl Request {
     pub(super) fn is_repeatable(&self) -> bool {
         match self {
             Self::Write(_) | Self::Clear | Self::Commit(_) | Self::Alter(_) | Self::Fill { .. } => false,
-            Self::OpenStaging(_) | Self::Stage { .. } => false,
+            Self::OpenStaging(_) | Self::Stage { .. } | Self::Expire { .. } => false,
             // The lost reply may have carried events or a notification.
             Self::Events { .. } | Self::AwaitElement { .. } => false,
             Self::Transaction(step) => step.is_repeatable(),
@@ -159,6 +166,7 @@ impl Request {
             | Self::Size
             | Self::Info
             | Self::Read(_)
+            | Self::TimeToLive(_)
             | Self::Fence(..)
             | Self::Definition
             | Self::OpenStream { .. }
@@ -176,7 +184,16 @@ impl Request {
 
     /// Whether the request is a plain read or write, which waits only for its replica.
     pub(super) fn is_plain(&self) -> bool {
-        matches!(self, Self::Size | Self::Info | Self::Read(_) | Self::Write(_) | Self::Commit(_))
+        matches!(
+            self,
+            Self::Size
+                | Self::Info
+                | Self::Read(_)
+                | Self::Write(_)
+                | Self::Commit(_)
+                | Self::TimeToLive(_)
+                | Self::Expire { .. }
+        )
     }
 
     /// Whether the request or its reply is meaningless if the caller has an outdated schema.
@@ -195,6 +212,8 @@ impl Request {
                 | Self::ApplySettings
                 | Self::OpenStaging(_)
                 | Self::Stage { .. }
+                | Self::TimeToLive(_)
+                | Self::Expire { .. }
                 | Self::Close { .. }
         )
     }

@@ -100,6 +100,8 @@ impl TableVersion {
                 read.run(&mut SnapshotView::new(self.store(), &self.snapshot()?), self)
             }
             Request::Write(write) => self.write_here(write, epoch).await,
+            Request::TimeToLive(key) => self.time_to_live_here(key).await,
+            Request::Expire { key, ttl_ms } => self.expire_here(key, *ttl_ms).await,
             Request::Clear => self.clear_here().await.map(Reply::Count),
             Request::Commit(commit) => self.apply_commit(commit).await,
             Request::Alter(alteration) => {

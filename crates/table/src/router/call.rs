@@ -32,6 +32,11 @@ pub trait Call: Send + Sync {
         false
     }
 
+    /// Whether the call was prepared for a schema that has since changed, so that no attempt can succeed.
+    fn is_outdated(&self) -> bool {
+        false
+    }
+
     /// Runs the call on this node's replica.
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply>;
 

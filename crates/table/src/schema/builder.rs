@@ -42,6 +42,7 @@ impl SchemaBuilder {
             partitions: 0,
             of_database: false,
             defaults: Vec::new(),
+            migrations: Vec::new(),
             record_type: RecordTypeCell::default(),
         };
         Self {
@@ -92,6 +93,12 @@ impl SchemaBuilder {
     /// Sets the Rust field name of each attribute. Call this after setting the attributes.
     pub fn fields(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.definition.fields = names.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Records that a named migration was applied.
+    pub fn migration(mut self, name: impl Into<String>) -> Self {
+        self.definition.migrations.push(name.into());
         self
     }
 

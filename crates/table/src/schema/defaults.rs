@@ -1,5 +1,5 @@
-//! The defaults of attributes that were added to an eventual table. The schema keeps them, because records in an
-//! older shape can arrive from another replica at any time.
+//! The defaults of attributes that were appended to a table. The schema keeps them for records in an older shape,
+//! which come from older programs, or from another replica of an eventual table.
 
 use mnemon_store::RecordShape;
 use mnemon_term::{Record, RecordRef, Term};
@@ -11,12 +11,31 @@ use crate::TableError;
 impl Schema {
     /// The number of attributes that were added to an eventual table.
     pub(crate) fn added_attributes(&self) -> u64 {
-        if self.is_eventual() { RecordRef::trusted(&self.0.defaults).arity() as u64 } else { 0 }
+        if self.is_eventual() { (self.arity() - self.required_arity()) as u64 } else { 0 }
+    }
+
+    /// The number of attributes that every program must know. The remaining ones were appended with defaults.
+    #[must_use]
+    pub fn required_arity(&self) -> usize {
+        self.arity().saturating_sub(RecordRef::trusted(&self.0.defaults).arity())
+    }
+
+    /// The defaults of the appended attributes.
+    #[must_use]
+    pub fn defaults(&self) -> Vec<Term> {
+        if self.0.defaults.is_empty() {
+            return Vec::new();
+        }
+        RecordRef::parse(&self.0.defaults).and_then(RecordRef::to_terms).unwrap_or_default()
+    }
+
+    /// Whether records had this arity before some attributes were appended.
+    pub(crate) fn had_arity(&self, arity: usize) -> bool {
+        (self.required_arity()..self.arity()).contains(&arity)
     }
 
     pub(crate) fn record_shape(&self) -> RecordShape {
-        let defaults = RecordRef::parse(&self.0.defaults).and_then(RecordRef::to_terms).unwrap_or_default();
-        RecordShape { arity: self.arity(), defaults }
+        RecordShape { arity: self.arity(), defaults: self.defaults() }
     }
 
     /// Returns the successor of `old` that has this schema's attributes and settings. `added` holds the defaults of
@@ -24,11 +43,11 @@ impl Schema {
     ///
     /// # Errors
     /// `BadRecord` if a default does not have its attribute's type.
-    pub(crate) fn with_defaults(&self, old: &Self, added: &[Term]) -> Result<Self, TableError> {
-        for (attribute, default) in self.attributes()[old.arity()..].iter().zip(added) {
+    pub fn with_defaults(&self, old: &Self, added: &[Term]) -> Result<Self, TableError> {
+        for (attribute, default) in self.attributes().iter().skip(old.arity()).zip(added) {
             self.check_attribute(attribute, false, default.into())?;
         }
-        let defaults = [&old.record_shape().defaults, added].concat();
+        let defaults = [&old.defaults(), added].concat();
         let defaults = if defaults.is_empty() { Vec::new() } else { Record::new(&defaults)?.into_bytes() };
         let extended = old.with_attributes_of(&Self(Definition { defaults, ..self.0.clone() }));
         extended.with_settings(self.settings(), old.version() + 1)

@@ -46,9 +46,12 @@ pub(crate) struct Definition {
     /// Marks a partition of a database whose name a user table could also have.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) of_database: bool,
-    /// The defaults of the attributes that were added to an eventual table, as an encoded record.
+    /// The defaults of the attributes that were appended since the last transformation, as an encoded record.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) defaults: Vec<u8>,
+    /// The names of the migrations that were applied, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) migrations: Vec<String>,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::TableError;
-use crate::schema::Schema;
+use crate::schema::{Schema, keep_unknown_fields};
 
 /// The Rust type of a table's records.
 pub struct RecordType {
@@ -29,13 +29,29 @@ pub struct RecordType {
     pub recode: fn(RecordRef<'_>, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
 }
 
-/// Maps a type's fields to a table whose attributes are in a different order.
+/// Maps a type's fields to a table that has additional attributes, or has them in a different order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldOrder {
     /// The Rust field name of each attribute, in attribute order.
     pub names: Vec<String>,
-    /// The index of each attribute's field within the type.
-    pub places: Vec<usize>,
+    /// The source of each attribute's value.
+    pub places: Vec<FieldSource>,
+}
+
+/// The source of an attribute's value when a Rust value is encoded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FieldSource {
+    /// The field with this index within the type.
+    Field(usize),
+    /// The type has no field for the attribute, which has this default.
+    Unknown(Term),
+}
+
+impl FieldOrder {
+    /// The positions of the attributes for which the type has no field.
+    pub fn unknown(&self) -> impl Iterator<Item = usize> {
+        (0..self.places.len()).filter(|place| matches!(self.places[*place], FieldSource::Unknown(_)))
+    }
 }
 
 /// Decodes a record as a `T`.
@@ -63,11 +79,15 @@ pub fn write_as<T: Serialize>(value: &T, order: Option<&FieldOrder>) -> Result<R
     let Some(order) = order else { return Ok(record) };
     let fields: Vec<TermRef<'_>> = record.as_ref().iter().collect();
     let (index, arity) = (order.places.len(), fields.len());
-    let in_order = order.places.iter().map(|place| fields.get(*place).copied()).collect::<Option<Vec<_>>>();
+    let in_order = order.places.iter().map(|source| match source {
+        FieldSource::Field(place) => fields.get(*place).copied(),
+        FieldSource::Unknown(default) => Some(default.view()),
+    });
+    let in_order = in_order.collect::<Option<Vec<_>>>();
     Record::new(in_order.ok_or(mnemon_term::Error::Arity { expected: index, found: arity })?)
 }
 
-/// Normalizes a record by decoding it as a `T` and encoding it again.
+/// Normalizes a record by decoding it as a `T` and encoding it again. Fields that `T` does not know are kept.
 ///
 /// # Errors
 /// If the record is not a valid `T`.
@@ -75,7 +95,7 @@ pub fn recode<T: Serialize + DeserializeOwned>(
     record: RecordRef<'_>,
     order: Option<&FieldOrder>,
 ) -> Result<Record, mnemon_term::Error> {
-    write_as(&read_as::<T>(record, order)?, order)
+    keep_unknown_fields::<T>(record, write_as(&read_as::<T>(record, order)?, order)?, order)
 }
 
 /// The type of a field, to the extent that it affects encoding and counters.

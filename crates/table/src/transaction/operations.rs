@@ -52,13 +52,28 @@ impl Transaction {
         table: &Table,
         record: impl Into<Prepared<RecordRef<'_>>>,
     ) -> Result<(), TableError> {
-        let Prepared { value: record, schema_epoch } = record.into();
+        self.write_with_ttl(table, record.into(), None).await
+    }
+
+    /// Like `write`. `ttl_ms` overrides the table's time to live.
+    ///
+    /// # Errors
+    /// `NeedsUpgrade`; as `write`.
+    pub async fn write_with_ttl(
+        &self,
+        table: &Table,
+        Prepared { value: record, schema_epoch }: Prepared<RecordRef<'_>>,
+        ttl_ms: Option<u64>,
+    ) -> Result<(), TableError> {
+        if ttl_ms.is_some() {
+            table.require_record_options().await?;
+        }
         if !self.is_local_to_group(table)
             && let Some(reply) = self
                 .run_elsewhere(table, &|| {
                     Ok(Prepared::new(
                         schema_epoch,
-                        Action::Write(Write::Put { record: record.to_record()?, ttl_ms: None }),
+                        Action::Write(Write::Put { record: record.to_record()?, ttl_ms }),
                     ))
                 })
                 .await?
@@ -67,7 +82,8 @@ impl Transaction {
         }
         let (mut attempt, current) = self.enter_for_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
-        attempt.write(&current, &key, record, current.default_expires_at())
+        let expires_at = ttl_ms.map(|ttl_ms| current.now_ms().saturating_add(ttl_ms));
+        attempt.write(&current, &key, record, expires_at.or_else(|| current.default_expires_at()))
     }
 
     /// Writes a record only if its key is absent. Returns whether it was written.

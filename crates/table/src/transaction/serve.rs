@@ -82,9 +82,14 @@ impl ServedAttempt {
     async fn write(&self, table: &Table, write: &Write, epoch: u64) -> Result<Reply, TableError> {
         let (transaction, done) = (&self.transaction, |()| Reply::Flag(true));
         match write {
-            Write::Put { record, .. } => {
-                transaction.write(table, Prepared::new(epoch, record.as_ref())).await.map(done)
-            }
+            Write::Put { record, ttl_ms } => transaction
+                .write_with_ttl(table, Prepared::new(epoch, record.as_ref()), *ttl_ms)
+                .await
+                .map(done),
+            Write::PutIf { .. } => Err(TableError::Unsupported {
+                table: table.name(),
+                cause: "a transaction has no conditional writes",
+            }),
             Write::InsertNew(record) => {
                 transaction.insert_new(table, Prepared::new(epoch, record.as_ref())).await.map(Reply::Flag)
             }

@@ -28,6 +28,7 @@ impl Catalog {
             let _changing = if self.is_replicated(name) { None } else { Some(self.changing.lock().await) };
             progress.enter("preparing", 0);
             let Some(plan) = self.plan(name, change).await? else { return Ok(Verdict::Done) };
+            self.check_migrations_supported(&plan.after).await?;
             if plan.keeps_rows && self.move_whole_group(&plan, attempt, progress).await? {
                 plan.source.ask(Request::Alter(Alteration::Placed(plan.after.placement().clone()))).await?;
                 return Ok(Verdict::Done);

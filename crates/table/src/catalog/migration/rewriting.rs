@@ -20,7 +20,7 @@ use crate::catalog::reservation::{Claim, Replaces};
 use crate::catalog::{Catalog, FencePurpose, RowMapping, database_number};
 use crate::error::TableError;
 use crate::remote::Request;
-use crate::schema::{Consistency, Schema};
+use crate::schema::{Consistency, Placement, Schema};
 
 /// The source of a table's new rows.
 pub(super) enum NewRows {
@@ -66,12 +66,24 @@ impl Catalog {
         if source.is_eventual() {
             return Err(TableError::fixed_attributes(source.name()));
         }
+        self.check_migrations_supported(&schema).await?;
         join(
             &mut self
                 .start_rewrite(Rewrite { source, schema: Some(schema), rows: NewRows::Mapped(mapping) })
                 .await?,
         )
         .await
+    }
+
+    /// Refuses a replicated schema with migrations while an older node could discard their names.
+    pub(in crate::catalog) async fn check_migrations_supported(
+        &self,
+        schema: &Schema,
+    ) -> Result<(), TableError> {
+        if schema.migrations().is_empty() || *schema.placement() == Placement::Local {
+            return Ok(());
+        }
+        self.router.require_level(FormatLevel::MIGRATIONS).await
     }
 
     /// Starts a rewrite in a task.
@@ -134,7 +146,7 @@ impl Catalog {
         let is_as_seen = match rows {
             NewRows::Mapped(_) => before == source,
             NewRows::Restored(_) | NewRows::Merged(_) => {
-                (before.kind(), before.attributes()) == (source.kind(), source.attributes())
+                before.kind() == source.kind() && before.has_records_of(&source)
             }
         };
         if !is_as_seen || before.is_eventual() {

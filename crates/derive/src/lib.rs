@@ -1,0 +1,74 @@
+//! The `Record` derive macro. Use it through the `mnemon` crate.
+//!
+//! The generated code identifies a field by its position, so it does not depend on serde's renaming rules.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote};
+use syn::ext::IdentExt as _;
+use syn::punctuated::Punctuated;
+use syn::{Data, DataStruct, DeriveInput, Error, Field, Fields, Meta, Result, Token};
+
+/// Implements `TypedRecord` for a struct, and adds a `Field` constant for each of its stored fields.
+#[proc_macro_derive(Record, attributes(key, index))]
+pub fn derive_record(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    syn::parse(input).and_then(|input| expand(&input)).unwrap_or_else(Error::into_compile_error).into()
+}
+
+fn expand(input: &DeriveInput) -> Result<TokenStream> {
+    let Data::Struct(DataStruct { fields: Fields::Named(fields), .. }) = &input.data else {
+        return Err(Error::new_spanned(&input.ident, "`Record` needs a struct with named fields"));
+    };
+    let (mut stored, mut indexes) = (Vec::new(), Vec::new());
+    for field in &fields.named {
+        let position = (!is_skipped(field)).then_some(stored.len());
+        if has_marker(field, "key")? && position != Some(0) {
+            return Err(Error::new_spanned(field, "the key must be the first stored field"));
+        }
+        if has_marker(field, "index")? {
+            let refused = || Error::new_spanned(field, "the key and skipped fields cannot have an index");
+            indexes.push(position.filter(|position| *position > 0).ok_or_else(refused)?);
+        }
+        stored.extend(position.map(|_| field));
+    }
+    let key =
+        &stored.first().ok_or_else(|| Error::new_spanned(&input.ident, "a record needs a key field"))?.ty;
+    let constants = stored.iter().enumerate().filter_map(|(position, field)| constant(position, field));
+    let (name, (parameters, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
+    Ok(quote! {
+        #[automatically_derived]
+        impl #parameters ::mnemon::TypedRecord for #name #arguments #bounds {
+            type Key = #key;
+            const INDEXES: &'static [usize] = &[#(#indexes),*];
+        }
+
+        #[allow(dead_code, reason = "a program rarely searches by every field")]
+        impl #parameters #name #arguments #bounds {
+            #(#constants)*
+        }
+    })
+}
+
+fn constant(position: usize, Field { vis, ident, ty, .. }: &Field) -> Option<TokenStream> {
+    let field = ident.as_ref()?.unraw().to_string();
+    let (name, doc) =
+        (format_ident!("{}", field.to_uppercase()), format!("Conditions on the field `{field}`."));
+    Some(quote! {
+        #[doc = #doc]
+        #vis const #name: ::mnemon::Field<Self, #ty> = ::mnemon::Field::at(#position);
+    })
+}
+
+fn has_marker(field: &Field, name: &str) -> Result<bool> {
+    let marker = field.attrs.iter().find(|attribute| attribute.path().is_ident(name));
+    marker.map_or(Ok(false), |marker| marker.meta.require_path_only().map(|_| true))
+}
+
+/// Whether serde leaves the field out. Serde itself reports malformed attributes.
+fn is_skipped(field: &Field) -> bool {
+    let of_serde = field.attrs.iter().filter(|attribute| attribute.path().is_ident("serde"));
+    let lists =
+        of_serde.filter_map(|of| of.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok());
+    lists
+        .flatten()
+        .any(|option| option.path().is_ident("skip") || option.path().is_ident("skip_deserializing"))
+}

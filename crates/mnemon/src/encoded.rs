@@ -1,0 +1,68 @@
+//! An encoded value, and its merging with the stored fields that its type does not know.
+
+use std::sync::Arc;
+
+use mnemon_table::schema::{FieldOrder, keep_unknown_fields};
+use mnemon_table::{Object, Prepared, TableError};
+use mnemon_term::fields::contains_map;
+use mnemon_term::{Record, RecordRef, Term, TermRef};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// An encoded value.
+pub(crate) struct Encoded {
+    pub(crate) record: Record,
+    pub(crate) schema_epoch: u64,
+    /// The table's layout version before the value was encoded.
+    pub(crate) shape: u32,
+    /// Set if the record that this one replaces may have fields that the type does not know.
+    pub(crate) merger: Option<Merger>,
+}
+
+/// Adds the unknown fields of a stored record to its replacement.
+pub(crate) struct Merger {
+    order: Option<Arc<FieldOrder>>,
+    merge: fn(RecordRef<'_>, Record, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
+}
+
+impl Merger {
+    /// Returns `None` if an encoded `T` has no place for unknown fields.
+    #[inline]
+    pub(crate) fn if_needed<T>(record: &Record, order: Option<&Arc<FieldOrder>>) -> Option<Self>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let is_needed = has_unknown(order.map(Arc::as_ref)) || record.as_ref().iter().any(contains_map);
+        is_needed.then(|| Self { order: order.cloned(), merge: keep_unknown_fields::<T> })
+    }
+
+    /// Whether the type lacks whole attributes, and not just possibly some nested fields.
+    pub(crate) fn has_unknown_attributes(&self) -> bool {
+        has_unknown(self.order.as_deref())
+    }
+}
+
+fn has_unknown(order: Option<&FieldOrder>) -> bool {
+    order.is_some_and(|order| order.unknown().next().is_some())
+}
+
+impl Encoded {
+    pub(crate) fn prepared(&self) -> Prepared<RecordRef<'_>> {
+        Prepared::new(self.schema_epoch, self.record.as_ref())
+    }
+
+    pub(crate) fn key(&self) -> Result<Term, TableError> {
+        Ok(self.record.as_ref().key().unwrap_or(TermRef::NIL).to_term()?)
+    }
+
+    /// Returns the record with the unknown fields of `stored`.
+    pub(crate) fn merged_with(&self, stored: Option<&Object>) -> Result<Record, TableError> {
+        let Some((merger, stored)) = self.merger.as_ref().zip(stored) else { return Ok(self.record.clone()) };
+        Ok((merger.merge)(stored.record(), self.record.clone(), merger.order.as_deref())?)
+    }
+
+    /// Whether a stored record equals this one, apart from unknown fields.
+    pub(crate) fn matches(&self, stored: &Object) -> bool {
+        self.merged_with(Some(stored)).is_ok_and(|merged| merged.as_bytes() == stored.record().as_bytes())
+    }
+}

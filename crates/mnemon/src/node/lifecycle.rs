@@ -1,0 +1,46 @@
+//! A node's readiness, failure and shutdown.
+
+use super::Node;
+
+/// The reason why a node cannot serve requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NotReady(String);
+
+impl std::fmt::Display for NotReady {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for NotReady {}
+
+impl Node {
+    /// Checks whether the node can serve requests now. Call it from the service's readiness probe.
+    ///
+    /// # Errors
+    /// [`NotReady`] while the node loads its tables, joins its cluster or stops, while its disk is full or its cluster
+    /// has had no leader for 5 seconds, and after it has failed or left.
+    pub fn ready(&self) -> Result<(), NotReady> {
+        let lifecycle =
+            self.0.lifecycle.upgrade().ok_or_else(|| NotReady("the node has stopped".to_owned()))?;
+        lifecycle.unready_cause().map(NotReady).map_or(Ok(()), Err)
+    }
+
+    /// Waits until the node has failed permanently: its processes have exceeded their restart limit, or its cluster
+    /// has removed it. The program should then shut it down and exit. Never completes otherwise.
+    pub async fn failed(&self) -> NotReady {
+        NotReady(self.0.failure.clone().await)
+    }
+
+    /// Stops the node: stops accepting Redis clients, closes their connections, and ends background work and
+    /// subscriptions. Every caller waits until shutdown is complete.
+    ///
+    /// Local RAM tables stay usable, but their expired records are only hidden, not deleted. Writes to tables on disk
+    /// and to replicated tables fail.
+    pub async fn shutdown(&self) {
+        let mut running = self.0.node.lock().await;
+        if let Some(node) = running.take() {
+            node.shutdown().await;
+        }
+    }
+}

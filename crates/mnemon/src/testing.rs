@@ -1,0 +1,214 @@
+//! A cluster inside one process, for the tests of a program.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Index;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+
+use crate::table::to_ms;
+use crate::{Clock, ManualClock, Node, NodeBuilder, StartError, SystemClock};
+
+const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// Real nodes on loopback ports, with their data in a temporary directory that is deleted on drop.
+///
+/// `cluster[0]` is the node named `n0`, and so on. Methods panic if there is no node with the given index.
+///
+/// ```
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
+/// use mnemon::{Placement, testing::TestCluster};
+///
+/// let mut cluster = TestCluster::start(3).await?;
+/// let sessions = cluster[0].open_or_create::<(u32, u32)>("sessions").copies(Placement::All).await?;
+///
+/// cluster.kill(2).await;
+/// sessions.write_with_ttl(&(1, 1), Duration::from_hours(1)).await?;
+/// cluster.restart(2).await?;
+///
+/// cluster.advance(Duration::from_hours(2));
+/// assert_eq!(sessions.read(&1).await?, None);
+/// cluster.shutdown().await;
+/// # Ok(()) }
+/// ```
+pub struct TestCluster {
+    /// Includes the nodes that have stopped.
+    nodes: Vec<Node>,
+    configure: Box<dyn Fn(NodeBuilder) -> NodeBuilder + Send + Sync>,
+    clock: Arc<SkippingClock>,
+    secret: String,
+    directory: TemporaryDirectory,
+}
+
+/// The system's time plus all skipped time.
+#[derive(Default)]
+struct SkippingClock(ManualClock);
+
+impl Clock for SkippingClock {
+    fn now_ms(&self) -> u64 {
+        SystemClock.now_ms().saturating_add(self.0.now_ms())
+    }
+}
+
+impl TestCluster {
+    /// Starts a cluster of `nodes` nodes.
+    ///
+    /// # Errors
+    /// Same as [`NodeBuilder::start`].
+    pub async fn start(nodes: usize) -> Result<Self, StartError> {
+        Self::start_with(nodes, |builder| builder).await
+    }
+
+    /// Like [`start`](Self::start), with additional settings for every node. The name, data directory, clock, secret
+    /// and cluster addresses cannot be changed.
+    ///
+    /// # Errors
+    /// Same as [`NodeBuilder::start`].
+    pub async fn start_with(
+        nodes: usize,
+        configure: impl Fn(NodeBuilder) -> NodeBuilder + Send + Sync + 'static,
+    ) -> Result<Self, StartError> {
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            configure: Box::new(configure),
+            clock: Arc::default(),
+            secret: mnemon_node::new_secret()?,
+            directory: TemporaryDirectory::create()?,
+        };
+        for _ in 0..nodes {
+            cluster.add().await?;
+        }
+        let sees_all =
+            |node: &Node| node.cluster().nodes().iter().filter(|of| of.down.is_none()).count() == nodes;
+        while !cluster.nodes.iter().all(sees_all) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Ok(cluster)
+    }
+
+    /// Starts a node with an empty data directory, and returns its index once it has joined.
+    ///
+    /// # Errors
+    /// Same as [`NodeBuilder::start`].
+    pub async fn add(&mut self) -> Result<usize, StartError> {
+        let index = self.nodes.len();
+        self.nodes.push(self.builder(index).cluster(ANY_PORT).start().await?);
+        Ok(index)
+    }
+
+    /// Cuts the network between these nodes and all others, which replaces any earlier cut.
+    pub fn cut(&mut self, nodes: &[usize]) {
+        let inside: Vec<&str> = nodes.iter().map(|index| self[*index].name()).collect();
+        for node in &self.nodes {
+            let is_across = |other: &&str| inside.contains(other) != inside.contains(&node.name());
+            node.cut_off(self.nodes.iter().map(Node::name).filter(is_across).map(str::to_owned).collect());
+        }
+    }
+
+    /// Ends the cut.
+    pub fn heal(&mut self) {
+        self.cut(&[]);
+    }
+
+    /// Stops a node as if it had crashed: it sends nothing more, and loses its RAM tables. Unlike after a power loss,
+    /// its disk keeps the writes that were not synced.
+    pub async fn kill(&mut self, index: usize) {
+        let others = self.nodes.iter().map(Node::name).filter(|name| *name != self[index].name());
+        self[index].cut_off(others.map(str::to_owned).collect());
+        self[index].abort().await;
+    }
+
+    /// Shuts a node down gracefully.
+    pub async fn stop(&mut self, index: usize) {
+        self[index].shutdown().await;
+    }
+
+    /// Stops a node if it is running, starts it from its data directory, and waits until it has reached a quorum.
+    /// Open its tables again afterwards.
+    ///
+    /// # Errors
+    /// Same as [`NodeBuilder::start`].
+    pub async fn restart(&mut self, index: usize) -> Result<(), StartError> {
+        self.stop(index).await;
+        self.nodes[index] = self.start_again(index).await?;
+        Ok(())
+    }
+
+    /// Stops all nodes, and starts them together.
+    ///
+    /// # Errors
+    /// Same as [`NodeBuilder::start`].
+    pub async fn restart_all(&mut self) -> Result<(), StartError> {
+        join_all(self.nodes.iter().map(Node::abort)).await;
+        self.nodes = try_join_all((0..self.nodes.len()).map(|index| self.start_again(index))).await?;
+        Ok(())
+    }
+
+    /// Skips time on all nodes, so that records and locks expire. Time also passes by itself. Elections, timeouts and
+    /// tokio's timers are not affected.
+    pub fn advance(&self, time: Duration) {
+        self.clock.0.advance(to_ms(time));
+        self.nodes.iter().for_each(|node| node.catalog().skip_group_times());
+    }
+
+    /// The clock of the nodes, for a program that reads the time itself.
+    #[must_use]
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        self.clock.clone()
+    }
+
+    /// Stops all nodes and deletes their data.
+    pub async fn shutdown(self) {
+        join_all(self.nodes.iter().map(Node::abort)).await;
+    }
+
+    async fn start_again(&self, index: usize) -> Result<Node, StartError> {
+        match self.builder(index).cluster(self[index].cluster_addr().unwrap_or(ANY_PORT)).start().await {
+            // Another socket has taken the port.
+            Err(StartError::Links(_)) => self.builder(index).cluster(ANY_PORT).start().await,
+            started => started,
+        }
+    }
+
+    fn builder(&self, index: usize) -> NodeBuilder {
+        let running = self.nodes.iter().filter(|node| node.is_running()).filter_map(Node::cluster_addr);
+        let (builder, name) = ((self.configure)(Node::builder()).lab(), format!("n{index}"));
+        let builder = builder.data(self.directory.0.join(&name)).name(name).clock(self.clock.clone());
+        builder.secret(&self.secret).join(running.map(|address| address.to_string()))
+    }
+}
+
+impl Index<usize> for TestCluster {
+    type Output = Node;
+
+    fn index(&self, index: usize) -> &Node {
+        &self.nodes[index]
+    }
+}
+
+impl std::fmt::Debug for TestCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TestCluster").field("nodes", &self.nodes).finish_non_exhaustive()
+    }
+}
+
+struct TemporaryDirectory(PathBuf);
+
+impl TemporaryDirectory {
+    fn create() -> Result<Self, StartError> {
+        let path = std::env::temp_dir().join(format!("mnemon-test-{:016x}", RandomState::new().hash_one(())));
+        std::fs::create_dir(&path)
+            .map_err(|cause| StartError::Data(format!("{}: {cause}", path.display())))?;
+        Ok(Self(path))
+    }
+}
+
+impl Drop for TemporaryDirectory {
+    fn drop(&mut self) {
+        drop(std::fs::remove_dir_all(&self.0));
+    }
+}

@@ -1,0 +1,116 @@
+//! The methods of tables whose record type declares its key and indexes.
+
+use std::borrow::Borrow;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::{Error, Filter, Node, Table, TableBuilder, Transaction};
+
+/// A record type whose keys and conditions the compiler checks. Implement it with `#[derive(Record)]`.
+///
+/// The first field is the key, and may be marked with `#[key]`. [`Node::define`] creates an index for each field with
+/// `#[index]`. Each field also gets a [`Field`](crate::Field) constant, named in upper case.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use mnemon::{Node, Record};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Record, Serialize, Deserialize)]
+/// struct User {
+///     #[key]
+///     name: String,
+///     #[index]
+///     age: u8,
+/// }
+///
+/// let node = Node::builder().start().await?;
+/// let users = node.define::<User>("users").await?;
+/// users.write(&User { name: "Ada".into(), age: 36 }).await?;
+/// assert!(users.get("Ada").await?.is_some());
+/// assert_eq!(users.filter(User::AGE.gt(30).and(User::NAME.starts_with("A"))).await?.len(), 1);
+/// # Ok(()) }
+/// ```
+///
+/// A value of the wrong type does not compile:
+///
+/// ```compile_fail,E0277
+/// #[derive(mnemon::Record)]
+/// struct User { name: String, age: u8 }
+///
+/// User::AGE.gt("thirty");
+/// ```
+pub trait TypedRecord {
+    /// The type of the key field.
+    type Key;
+    /// The positions of the indexed fields among the stored ones.
+    const INDEXES: &'static [usize];
+}
+
+impl Node {
+    /// Like [`open_or_create`](Self::open_or_create), with the indexes that the record type declares.
+    pub fn define<T: TypedRecord + Serialize + DeserializeOwned>(
+        &self,
+        name: impl Into<String>,
+    ) -> TableBuilder<T> {
+        self.open_or_create(name).index_fields(T::INDEXES)
+    }
+}
+
+impl<T: TypedRecord + Serialize + DeserializeOwned> Table<T> {
+    /// Like [`read`](Self::read), but accepts only keys of the right type.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn get<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error>
+    where
+        T::Key: Borrow<K>,
+    {
+        self.read(key).await
+    }
+
+    /// Like [`delete`](Self::delete), but accepts only keys of the right type.
+    ///
+    /// # Errors
+    /// Same as `delete`.
+    pub async fn remove<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error>
+    where
+        T::Key: Borrow<K>,
+    {
+        self.delete(key).await
+    }
+
+    /// Returns the records that match a filter. For a limit or the reverse order, use [`Filter::to_query`].
+    ///
+    /// # Errors
+    /// Same as [`select`](Self::select).
+    pub async fn filter(&self, filter: Filter<T>) -> Result<Vec<T>, Error> {
+        self.select(&filter.to_query(self)?).await
+    }
+}
+
+impl Transaction {
+    /// Like [`read`](Self::read), but accepts only keys of the right type.
+    ///
+    /// # Errors
+    /// Same as `read`.
+    pub async fn get<T, K>(&self, table: &Table<T>, key: &K) -> Result<Option<T>, Error>
+    where
+        T: TypedRecord<Key: Borrow<K>> + Serialize + DeserializeOwned,
+        K: Serialize + ?Sized,
+    {
+        self.read(table, key).await
+    }
+
+    /// Returns the records that match a filter.
+    ///
+    /// # Errors
+    /// Same as [`select`](Self::select).
+    pub async fn filter<T>(&self, table: &Table<T>, filter: Filter<T>) -> Result<Vec<T>, Error>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        self.select(table, &filter.to_query(table)?).await
+    }
+}

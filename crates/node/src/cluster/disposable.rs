@@ -1,0 +1,73 @@
+//! Disposable nodes, which never restart with the same data directory. They leave when they stop, and the leader
+//! removes those that have died.
+//!
+//! Invariant: a member is removed only while each of its tables has enough current replicas on other nodes.
+
+use std::time::Duration;
+
+use mnemon_control::JobLog as _;
+use mnemon_http::api::ErrorCode;
+use mnemon_links::NodeId;
+use tokio::time::{Instant, sleep};
+
+use super::ClusterStatus;
+
+/// The default time for which a disposable node may be absent.
+pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(15);
+/// A stopping node gives up leaving after this time.
+const LEAVE_WITHIN: Duration = Duration::from_secs(120);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+impl ClusterStatus {
+    /// Removes lost members whenever this node leads the main group. Runs until the node stops.
+    pub(super) async fn remove_lost_members(self) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if self.present().is_ok_and(|main| main.is_leader()) {
+                self.remove_absent().await;
+            }
+        }
+    }
+
+    async fn remove_absent(&self) {
+        for member in self.members() {
+            let (node, absence) = (member.name, self.peers.absence(NodeId(member.node)));
+            if absence.is_none_or(|absence| absence.since.elapsed() < self.controller.replace_after)
+                || self.probed_placement().await.iter().any(|group| group.depends_on(&node))
+            {
+                continue;
+            }
+            match self.forget(&node).await {
+                Ok(()) => tracing::warn!(node, "removed an absent node from the cluster"),
+                Err(failure) => {
+                    tracing::debug!(node, cause = failure.message, "cannot remove an absent node yet")
+                }
+            }
+        }
+    }
+
+    /// Leaves the cluster if another node can continue it. A dead member delays this until it is removed, because
+    /// the remaining nodes could otherwise lose their quorum.
+    pub(super) async fn leave_before_stopping(&self) {
+        let until = Instant::now() + LEAVE_WITHIN;
+        while let Err(failure) = self.leave().await {
+            let is_transient = matches!(failure.code(), Some(ErrorCode::Moving | ErrorCode::NoQuorum));
+            if !is_transient || !self.has_successor() || Instant::now() >= until {
+                return tracing::warn!(cause = failure.message, "stopping without leaving the cluster");
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Whether the cluster works, and has another node that is not about to stop.
+    fn has_successor(&self) -> bool {
+        let peers = &self.peers;
+        let stays = |node: NodeId| {
+            node != peers.own()
+                && peers.can_reach(node)
+                && !peers.leaving.has(node)
+                && !peers.stopping.has(node)
+        };
+        self.failure().is_none() && self.members().iter().any(|member| stays(NodeId(member.node)))
+    }
+}

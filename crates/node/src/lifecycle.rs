@@ -1,0 +1,43 @@
+//! The readiness and membership of a running node, for the program that embeds it.
+
+#[cfg(feature = "cluster")]
+pub(crate) mod membership;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use mnemon_table::Catalog;
+use tokio::sync::watch;
+
+use crate::cluster::ClusterStatus;
+use crate::disc::Disc;
+
+/// A node's readiness and membership. Holding it keeps the node's replicas open, so store only a weak reference.
+pub struct Lifecycle {
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) disc: Weak<Disc>,
+    pub(crate) cluster: Option<ClusterStatus>,
+    pub(crate) tree_failure: watch::Receiver<Option<String>>,
+    pub(crate) is_stopping: AtomicBool,
+}
+
+impl Lifecycle {
+    /// The reason why the node is not ready, or `None` if it is.
+    #[must_use]
+    pub fn unready_cause(&self) -> Option<String> {
+        let cause = self.is_stopping.load(Ordering::SeqCst).then(|| "the node is stopping".to_owned());
+        let cause =
+            cause.or_else(|| self.tree_failure.borrow().clone()).or_else(|| self.disc.upgrade()?.failure());
+        #[cfg(feature = "cluster")]
+        let cause =
+            cause.or_else(|| self.cluster.as_ref().and_then(|of| of.failure().or_else(|| of.disc_failure())));
+        let cause = cause.or_else(|| self.catalog.load_failure().map(|cause| cause.to_string()));
+        cause.or_else(|| Some(format!("table {:?} is still loading", self.catalog.loading().first()?.table)))
+    }
+}
+
+impl std::fmt::Debug for Lifecycle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Lifecycle").finish_non_exhaustive()
+    }
+}
