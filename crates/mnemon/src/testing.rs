@@ -84,7 +84,9 @@ impl TestCluster {
         }
         let sees_all =
             |node: &Node| node.cluster().nodes().iter().filter(|of| of.down.is_none()).count() == nodes;
-        while !cluster.nodes.iter().all(sees_all) {
+        // The fourth and fifth voters are promoted after their start, and only then may two nodes fail.
+        let is_settled = |node: &Node| sees_all(node) && (nodes < 5 || node.voters() >= 5);
+        while !cluster.nodes.iter().all(is_settled) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(cluster)

@@ -153,6 +153,10 @@ impl Node {
         drop(self.0.lifecycle.upgrade().map(|lifecycle| lifecycle.cut_off(nodes)));
     }
 
+    pub(crate) fn voters(&self) -> usize {
+        self.0.lifecycle.upgrade().map_or(0, |lifecycle| lifecycle.voters())
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.0.lifecycle.strong_count() > 0
     }

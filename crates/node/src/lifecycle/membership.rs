@@ -66,6 +66,12 @@ impl Lifecycle {
         self.running_cluster()?.cut_off(&CutOff { nodes, one_way: false }).map_err(classify)
     }
 
+    /// The number of voters in the main group, or 0 outside a cluster.
+    #[must_use]
+    pub fn voters(&self) -> usize {
+        self.cluster.iter().flat_map(ClusterStatus::nodes).filter(|node| node.role != "follower").count()
+    }
+
     fn running_cluster(&self) -> Result<&ClusterStatus, MembershipError> {
         let cluster = self.cluster.as_ref().filter(|_| !self.is_stopping.load(Ordering::SeqCst));
         cluster.ok_or(MembershipError::NoCluster)
