@@ -146,11 +146,12 @@ impl Codec {
     ) -> Result<T, TableError> {
         // Check the layout version after reading the record. A new version is published before any record is
         // written in the new layout, so this order cannot miss a change.
-        if Some(table.shape()) != self.shape {
-            return self.decode_with_own_schema(table, version, record);
+        if Some(table.shape()) == self.shape
+            && let Ok(value) = read_as(record, self.order.as_deref())
+        {
+            return Ok(value);
         }
-        read_as(record, self.order.as_deref())
-            .or_else(|_| self.decode_with_own_schema(table, version, record))
+        self.decode_with_own_schema(table, version, record)
     }
 
     /// Decodes a record using the schema it was written with.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mnemon_table::schema::{FieldOrder, keep_unknown_fields};
 use mnemon_table::{Object, Prepared, TableError};
-use mnemon_term::fields::contains_map;
+use mnemon_term::fields::{has_maps, may_drop_fields};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -32,7 +32,7 @@ impl Merger {
     where
         T: Serialize + DeserializeOwned,
     {
-        let is_needed = has_unknown(order.map(Arc::as_ref)) || record.as_ref().iter().any(contains_map);
+        let is_needed = has_unknown(order.map(Arc::as_ref)) || has_maps(record.as_ref());
         is_needed.then(|| Self { order: order.cloned(), merge: keep_unknown_fields::<T> })
     }
 
@@ -42,11 +42,13 @@ impl Merger {
     }
 }
 
+#[inline]
 fn has_unknown(order: Option<&FieldOrder>) -> bool {
     order.is_some_and(|order| order.unknown().next().is_some())
 }
 
 impl Encoded {
+    #[inline]
     pub(crate) fn prepared(&self) -> Prepared<RecordRef<'_>> {
         Prepared::new(self.schema_epoch, self.record.as_ref())
     }
@@ -59,6 +61,16 @@ impl Encoded {
     pub(crate) fn merged_with(&self, stored: Option<&Object>) -> Result<Record, TableError> {
         let Some((merger, stored)) = self.merger.as_ref().zip(stored) else { return Ok(self.record.clone()) };
         Ok((merger.merge)(stored.record(), self.record.clone(), merger.order.as_deref())?)
+    }
+
+    /// Adds the unknown fields of `stored` to the record.
+    pub(crate) fn merge(&mut self, stored: Option<&Object>) -> Result<(), TableError> {
+        if self.merger.as_ref().is_some_and(Merger::has_unknown_attributes)
+            || stored.is_some_and(|stored| may_drop_fields(stored.record(), self.record.as_ref()))
+        {
+            self.record = self.merged_with(stored)?;
+        }
+        Ok(())
     }
 
     /// Whether a stored record equals this one, apart from unknown fields.

@@ -79,7 +79,11 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        self.put(table.untyped(), table.encode(record)?, None).await
+        let mut encoded = table.encode(record)?;
+        if encoded.merger.is_some() {
+            self.keep_unknown_fields(table.untyped(), &mut encoded).await?;
+        }
+        self.0.write_with_ttl(table.untyped(), encoded.prepared(), None).await
     }
 
     /// Like [`write`](Self::write), but overrides the table's time to live, which counts from this call.
@@ -90,25 +94,27 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        self.put(table.untyped(), table.encode(record)?, Some(to_ms(ttl))).await
+        let mut encoded = table.encode(record)?;
+        if encoded.merger.is_some() {
+            self.keep_unknown_fields(table.untyped(), &mut encoded).await?;
+        }
+        self.0.write_with_ttl(table.untyped(), encoded.prepared(), Some(to_ms(ttl))).await
     }
 
-    async fn put(
+    async fn keep_unknown_fields(
         &self,
         table: &mnemon_table::Table,
-        mut encoded: Encoded,
-        ttl_ms: Option<u64>,
+        encoded: &mut Encoded,
     ) -> Result<(), Error> {
-        if encoded.merger.is_some() && table.kind() != Kind::Bag {
-            let (key, consistency) = (encoded.key()?, table.schema().consistency());
-            let stored = match consistency {
-                // A transaction that reads an eventual table cannot commit.
-                Consistency::Eventual => Box::pin(table.read(&key)).await?,
-                _ => self.0.read(table, &key).await?,
-            };
-            encoded.record = encoded.merged_with(stored.as_ref())?;
-        }
-        self.0.write_with_ttl(table, encoded.prepared(), ttl_ms).await
+        let stored = if table.kind() == Kind::Bag {
+            None
+        } else if table.schema().consistency() == Consistency::Eventual {
+            // A transaction that reads an eventual table cannot commit.
+            Box::pin(table.read(&encoded.key()?)).await?
+        } else {
+            self.0.read(table, &encoded.key()?).await?
+        };
+        encoded.merge(stored.as_ref())
     }
 
     /// Writes a record only if its key is absent. Returns whether it was written.

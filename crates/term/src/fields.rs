@@ -6,44 +6,56 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::{RecordRef, SeqIter, Term, TermRef};
+use crate::wire::{Body, MAX_DEPTH, body, split};
+use crate::{RecordRef, Term};
 
-/// Whether a term contains a struct or map at any depth.
-#[must_use]
-pub fn contains_map(term: TermRef<'_>) -> bool {
-    match term {
-        TermRef::Map(_) => true,
-        TermRef::Tuple(elements) | TermRef::List(elements) => elements.iter().any(contains_map),
-        _ => false,
-    }
+fn attributes(record: RecordRef<'_>) -> &[u8] {
+    record.as_bytes().get(1..).unwrap_or_default()
 }
 
-/// Whether `old` has a map key that `new` lacks at the same position. O(size).
+/// Whether a record contains a struct or map at any depth.
+#[must_use]
+#[inline]
+pub fn has_maps(record: RecordRef<'_>) -> bool {
+    split(attributes(record)).any(|term| body(term).is_some() && drops(term, &[], 0))
+}
+
+/// Whether `old` has a map or map key that `new` lacks at the same position. O(size).
 ///
 /// Replicas and log replay must agree on the result, so it must never change.
 #[must_use]
 pub fn may_drop_fields(old: RecordRef<'_>, new: RecordRef<'_>) -> bool {
-    drops_in_elements(old.iter(), new.iter())
+    attributes_at_risk(old, new).next().is_some()
 }
 
-fn drops_in_elements(mut old: SeqIter<'_>, mut new: SeqIter<'_>) -> bool {
-    old.any(|old| drops(old, new.next().unwrap_or(TermRef::NIL)))
+/// The positions of the attributes for which [`may_drop_fields`] holds.
+pub fn attributes_at_risk(old: RecordRef<'_>, new: RecordRef<'_>) -> impl Iterator<Item = usize> {
+    let pairs = split(attributes(old)).zip(split(attributes(new))).enumerate();
+    pairs.filter(|(_, (old, new))| drops(old, new, 0)).map(|(place, _)| place)
 }
 
-fn drops(old: TermRef<'_>, new: TermRef<'_>) -> bool {
-    match (old, new) {
-        (TermRef::Map(old), TermRef::Map(new)) => {
+/// Compares two encoded terms. `new` is empty if there is none.
+fn drops(old: &[u8], new: &[u8], depth: usize) -> bool {
+    let Some(old) = body(old).filter(|_| depth < MAX_DEPTH) else { return false };
+    match (old, body(new)) {
+        (Body::Map(old), Some(Body::Map(new))) => {
             // The keys of both maps are sorted, so one pass finds them all.
-            let mut new = new.iter();
-            old.iter().any(|(key, old)| {
-                new.find(|(other, _)| other.exact_eq(key)).is_none_or(|(_, new)| drops(old, new))
+            let mut new = pairs(new);
+            pairs(old).any(|(key, old)| {
+                new.find(|(other, _)| *other == key).is_none_or(|(_, new)| drops(old, new, depth + 1))
             })
         }
-        (TermRef::Tuple(old) | TermRef::List(old), TermRef::Tuple(new) | TermRef::List(new)) => {
-            drops_in_elements(old.iter(), new.iter())
+        (Body::Map(_), _) => true,
+        (Body::Sequence(old), new) => {
+            let mut new = split(if let Some(Body::Sequence(new)) = new { new } else { &[] });
+            split(old).any(|old| drops(old, new.next().unwrap_or_default(), depth + 1))
         }
-        _ => contains_map(old),
     }
+}
+
+fn pairs(map: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let mut terms = split(map);
+    std::iter::from_fn(move || terms.next().zip(terms.next()))
 }
 
 /// The fields of a stored value that are lost when it is decoded and encoded again.

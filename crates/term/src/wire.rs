@@ -99,6 +99,28 @@ pub(crate) fn span(bytes: &[u8]) -> Option<usize> {
     skip.checked_add(len).filter(|&end| end <= bytes.len())
 }
 
+/// Splits consecutive terms without decoding them. Stops at a malformed one.
+#[inline]
+pub(crate) fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || bytes.split_off(..span(bytes)?))
+}
+
+/// The encoded elements of a container.
+pub(crate) enum Body<'a> {
+    Sequence(&'a [u8]),
+    Map(&'a [u8]),
+}
+
+/// The body of one encoded term, or `None` if it is not a container.
+#[inline]
+pub(crate) fn body(term: &[u8]) -> Option<Body<'_>> {
+    match *term.first()? {
+        ..TUPLE_8 => None,
+        MAP_8 | MAP_32 => term.get(head(term)?.skip..).map(Body::Map),
+        _ => term.get(head(term)?.skip..).map(Body::Sequence),
+    }
+}
+
 /// Reads the term at the start of `bytes` and returns it with its length. `depth` is the number of enclosing
 /// containers; a container at [`MAX_DEPTH`] is malformed. O(1), except for the UTF-8 check of an atom.
 #[inline]

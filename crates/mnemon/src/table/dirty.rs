@@ -52,7 +52,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub fn dirty_write(&self, record: &T) -> Result<(), Error> {
         let mut encoded = self.encode(record)?;
         if encoded.merger.is_some() && self.table.kind() != Kind::Bag && !self.table.is_remote() {
-            encoded.record = encoded.merged_with(self.table.dirty_read(&encoded.key()?)?.as_ref())?;
+            encoded.merge(self.table.dirty_read(&encoded.key()?)?.as_ref())?;
         }
         self.table.dirty_write(encoded.prepared())
     }

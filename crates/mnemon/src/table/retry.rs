@@ -22,7 +22,11 @@ pub(super) struct Retry<'t> {
 impl<'t> Retry<'t> {
     #[inline]
     pub(super) fn new(table: &'t Table) -> Self {
-        Self { table, shape: table.shape(), began: (!table.answers_at_once()).then(Instant::now) }
+        Self {
+            table,
+            shape: table.shape(),
+            began: (table.id().is_shared() && !table.answers_at_once()).then(Instant::now),
+        }
     }
 
     /// Pauses before the next attempt, or returns the error if it is final.

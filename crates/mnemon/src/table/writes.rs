@@ -183,19 +183,25 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         let mut retry = Retry::new(&self.table);
         loop {
             let (version, encoded) = (self.version(), self.encode(value)?);
-            let merger =
-                encoded.merger.as_ref().filter(|_| when == When::Always && version.kind() != Kind::Bag);
-            let mut written = Ok(false);
-            if merger.is_none_or(|merger| !merger.has_unknown_attributes() && version.can_check_fields()) {
-                let when = if merger.is_some() { When::KeepsFields } else { when };
-                written = version.write_if(encoded.prepared(), ttl_ms, when).await;
-            }
-            if merger.is_some() && matches!(written, Ok(false)) {
-                written = merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms).await.map(|()| true);
-            }
+            let written = match &encoded.merger {
+                Some(merger) if when == When::Always && version.kind() != Kind::Bag => {
+                    let checked = if merger.has_unknown_attributes() || !version.can_check_fields() {
+                        Ok(false)
+                    } else {
+                        version.write_if(encoded.prepared(), ttl_ms, When::KeepsFields).await
+                    };
+                    match checked {
+                        Ok(false) => {
+                            merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms).await.map(|()| true)
+                        }
+                        checked => checked,
+                    }
+                }
+                _ => version.write_if(encoded.prepared(), ttl_ms, when).await,
+            };
             match written {
                 Err(error) => retry.after(error).await?,
-                written => return written,
+                Ok(is_written) => return Ok(is_written),
             }
         }
     }

@@ -150,8 +150,8 @@ impl TableVersion {
             return self.ask_prepared(Prepared::new(record.schema_epoch, request)).await?.flag();
         }
         let written = stored(self.put(Self::perform, record, self.expiry(ttl_ms), when)?.await);
-        if when != When::Always && ttl_ms.is_some() && !self.can_check_fields() {
-            // Following a move could send the request to a node that is too old for it.
+        // A node of an older level could not decode the request that follows a move.
+        if written.is_ok() || when != When::Always && ttl_ms.is_some() && !self.can_check_fields() {
             return written;
         }
         self.follow(written, request, Reply::flag).await

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mnemon_term::fields::{UnknownFields, contains_map, may_drop_fields};
+use mnemon_term::fields::{UnknownFields, attributes_at_risk};
 use mnemon_term::{Record, RecordRef, Result, Term, TermRef};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -34,14 +34,8 @@ fn merge(
     for (place, value) in unknown().filter_map(|place| Some((place, stored.get(place)?))) {
         new = new.as_ref().with(place, value)?;
     }
-    if !may_drop_fields(stored, new.as_ref()) {
-        return Ok(new);
-    }
-    for (place, value) in stored.iter().enumerate().skip(1) {
-        let is_changed = new.as_ref().get(place).is_some_and(|new| !new.exact_eq(value));
-        if is_changed && contains_map(value) {
-            new = merge_attribute(value.to_term()?, place, new, recode)?;
-        }
+    for place in Vec::from_iter(attributes_at_risk(stored, new.as_ref())) {
+        new = merge_attribute(stored.get(place).unwrap_or(TermRef::NIL).to_term()?, place, new, recode)?;
     }
     Ok(new)
 }
