@@ -89,7 +89,7 @@ impl EventualReplica {
 
     /// Initializes the store's time from the cluster time.
     pub fn begin_time(&self, time_ms: u64) {
-        self.store.begin_time(time_ms);
+        self.store.time().begin_at(time_ms);
         self.awaits_time.store(false, Ordering::SeqCst);
     }
 

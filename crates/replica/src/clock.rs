@@ -126,7 +126,7 @@ mod tests {
         let store = Store::new(StoreConfig::new(Box::new(GroupClock::new(|| 5 * HOUR_MS))));
         assert!(store.now_ms() >= 5 * HOUR_MS);
         for time_ms in [3 * HOUR_MS, 7 * HOUR_MS] {
-            store.begin_time(time_ms);
+            store.time().begin_at(time_ms);
             assert!((time_ms..time_ms + HOUR_MS).contains(&store.now_ms()));
         }
     }

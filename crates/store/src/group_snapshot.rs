@@ -174,7 +174,7 @@ impl Store {
             loads.push(load);
         }
         self.set_clock(image.clock);
-        self.resume_time(image.time_ms);
+        self.time().resume(image.time_ms);
         Ok(Loading::new(directory, loads))
     }
 

@@ -163,7 +163,7 @@ impl Store {
             .open_log(config, monotonic_clock, |record| self.replay(&record, &mut replay).map_err(Failure));
         let opened = opened.map_err(|Failure(cause)| cause)?;
         self.set_clock(replay.clock);
-        self.resume_time(replay.time.1);
+        self.time().resume(replay.time.1);
         let mut copies = self.copies();
         copies.sort_unstable_by_key(|copy| copy.id());
         let recovered = |id| Recovered { table: id, definition: self.definition_of(id) };

@@ -150,19 +150,9 @@ impl Store {
         self.clock.store(clock, Ordering::SeqCst);
     }
 
-    /// Resumes group time from the time saved before a restart or leader change.
-    pub fn resume_time(&self, saved_ms: u64) {
-        self.time.resume(saved_ms);
-    }
-
-    /// See [`GroupTime::skip_to`].
-    pub fn skip_time(&self, time_ms: u64) {
-        self.time.skip_to(time_ms);
-    }
-
-    /// Sets the initial group time. Call this before any other time has been exposed.
-    pub fn begin_time(&self, time_ms: u64) {
-        self.time.begin_at(time_ms);
+    /// Returns the group time, for callers that set it.
+    pub fn time(&self) -> &GroupTime {
+        &self.time
     }
 
     /// Returns the replica of a table.

@@ -257,7 +257,8 @@ fn the_only_copy_stays_until_another_node_has_it_also_over_a_restart() {
     ask::<()>(&mut third, &["T.WRITE", "notes", r#"{"id":1}"#]).unwrap();
     // First the destination node is down, and then the source node.
     cluster.kill(0);
-    ask::<()>(&mut third, &["T.PLACE", "notes", "COPIES", "n1"]).unwrap();
+    let stalled = ask::<()>(&mut third, &["T.PLACE", "notes", "COPIES", "n1"]).unwrap_err();
+    assert_eq!(stalled.code(), Some("OUTCOMEUNKNOWN"));
     cluster.kill(2);
     cluster.restart(2);
     cluster.restart(0);

@@ -38,6 +38,8 @@ mod import;
 mod interrupted_moves;
 #[cfg(target_os = "linux")]
 mod kubernetes;
+#[cfg(unix)]
+mod lab;
 #[cfg(target_os = "linux")]
 mod larger;
 mod layouts;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 /// The workspace crates that each crate may depend on. Crates reachable through these count as lower layers.
 const LAYERS: &[(&str, &[&str])] = &[
     ("allocator", &[]),
+    ("derive", &[]),
     ("term", &[]),
     ("platform", &[]),
     ("disc", &["platform"]),
@@ -52,7 +53,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
-    ("mnemon", &["backup", "distribution", "node", "otp", "table", "store", "term"]),
+    ("mnemon", &["backup", "derive", "distribution", "node", "otp", "table", "store", "term"]),
     ("http-cache", &["mnemon"]),
     (
         "cli",

@@ -31,11 +31,11 @@ impl Engine {
         let store = &self.context.shared.store;
         match self.leader_time {
             LeaderTime::Unknown => {
-                store.begin_time(time_ms);
+                store.time().begin_at(time_ms);
                 self.leader_time = LeaderTime::CatchingUp { until_ms: self.now_ms() + CATCH_UP_MS };
             }
             LeaderTime::CatchingUp { until_ms } => {
-                store.resume_time(time_ms);
+                store.time().resume(time_ms);
                 if self.now_ms() >= until_ms {
                     self.leader_time = LeaderTime::Known;
                 }
@@ -53,7 +53,7 @@ impl Engine {
         };
         if self.member.is_leader() {
             clock.lead();
-            self.context.shared.store.resume_time(clock.now_ms());
+            self.context.shared.store.time().resume(clock.now_ms());
         }
         self.leader_time = LeaderTime::Known;
     }

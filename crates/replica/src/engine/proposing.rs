@@ -63,7 +63,7 @@ impl Engine {
             // Resume from the previous leader's time. After that the time follows this node's clock; see
             // `GroupTime`.
             self.confirm_time();
-            self.context.shared.store.resume_time(self.machine.time_ms);
+            self.context.shared.store.time().resume(self.machine.time_ms);
             self.leader_time = LeaderTime::Known;
         }
         let time_ms = self.context.shared.store.now_ms();

@@ -101,7 +101,7 @@ impl Store {
         });
         report.log_damage = read.map_err(|Failure(cause)| cause)?;
         self.set_clock(replay.clock);
-        self.resume_time(replay.time.1);
+        self.time().resume(replay.time.1);
         self.swap_salvaged(&replay)?;
         for (table, cause) in replay.swapped.lost() {
             self.copy(table)?.clear_without_events(replay.clock);

@@ -61,7 +61,7 @@ fn operations_keep_their_tags() {
     assert_tags::<ScoreWhen>("0:Always 1:Higher 2:Lower");
     assert_tags::<Span>("0:Ranks 1:Scores 2:Members");
     assert_tags::<StreamTrim>("0:Length 1:Before");
-    assert_tags::<When>("0:Always 1:Absent 2:Present");
+    assert_tags::<When>("0:Always 1:Absent 2:Present 3:KeepsFields");
 }
 
 /// A one-element value of each type. The first byte is the tag.

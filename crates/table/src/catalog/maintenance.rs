@@ -164,7 +164,7 @@ impl Catalog {
 
     /// Advances the time of all replicas to that of this node. For tests that have advanced the clocks of all nodes.
     pub fn skip_group_times(&self) {
-        self.groups.load().iter().for_each(|group| group.store().skip_time(self.now_ms()));
+        self.groups.load().iter().for_each(|group| group.store().time().skip_to(self.now_ms()));
     }
 }
 
