@@ -12,6 +12,7 @@ use futures_util::future::{join_all, try_join_all};
 use crate::table::to_ms;
 use crate::{Clock, ManualClock, Node, NodeBuilder, StartError, SystemClock};
 
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Real nodes on loopback ports, with their data in a temporary directory that is deleted on drop.
@@ -87,7 +88,7 @@ impl TestCluster {
         // The fourth and fifth voters are promoted after their start, and only then may two nodes fail.
         let is_settled = |node: &Node| sees_all(node) && (nodes < 5 || node.voters() >= 5);
         while !cluster.nodes.iter().all(is_settled) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(cluster)
     }
@@ -169,10 +170,17 @@ impl TestCluster {
     }
 
     async fn start_again(&self, index: usize) -> Result<Node, StartError> {
-        match self.builder(index).cluster(self[index].cluster_addr().unwrap_or(ANY_PORT)).start().await {
-            // Another socket has taken the port.
-            Err(StartError::Links(_)) => self.builder(index).cluster(ANY_PORT).start().await,
-            started => started,
+        let (mut address, mut retries) = (self[index].cluster_addr().unwrap_or(ANY_PORT), 0..200);
+        loop {
+            match self.builder(index).cluster(address).start().await {
+                // Another socket has taken the port.
+                Err(StartError::Links(_)) if address != ANY_PORT => address = ANY_PORT,
+                // A thread of the stopped node may still be writing a snapshot, which keeps the directory locked.
+                Err(StartError::Data(_)) if retries.next().is_some() => {
+                    tokio::time::sleep(POLL_INTERVAL).await
+                }
+                started => return started,
+            }
         }
     }
 

@@ -95,8 +95,15 @@ impl RaftReplica {
         *shared.last.lock() = member.log().last_entry();
         let engine = Engine::new(member, journal, base, context);
         let (task, running) = (OnceLock::new(), Mutex::new(None));
-        let raft_replica =
-            Arc::new(Self { membership, shared, links, inbox: input_sender, task, arrivals, running });
+        let raft_replica = Arc::new(Self {
+            membership,
+            shared,
+            links,
+            inbox: input_sender,
+            task,
+            arrivals: Arc::downgrade(&arrivals),
+            running,
+        });
         Ok(Opening { raft_replica, engine, opened, inbox })
     }
 }

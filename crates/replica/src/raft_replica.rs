@@ -42,7 +42,8 @@ pub struct RaftReplica {
     pub(crate) inbox: Sender<Input>,
     /// Set for a RAM group while its task runs.
     pub(crate) task: OnceLock<Weak<Driver>>,
-    pub(crate) arrivals: Arc<Mutex<SnapshotReceiver>>,
+    /// Weak, so that a table handle does not keep the directory of a closed replica locked.
+    pub(crate) arrivals: Weak<Mutex<SnapshotReceiver>>,
     pub(crate) running: Mutex<Option<Running>>,
 }
 
@@ -106,7 +107,8 @@ impl RaftReplica {
     /// # Errors
     /// The reason for rejecting the part, to be returned to the sender.
     pub fn receive_part(&self, from: u64, part: &[u8]) -> Result<(), GroupError> {
-        let arrived = self.arrivals.lock().take(from, part)?;
+        let arrived =
+            self.arrivals.upgrade().ok_or(GroupError::Store(StoreError::Closed))?.lock().take(from, part)?;
         if let Some(arrived) = arrived {
             self.send_input(Input::ReceivedSnapshot(Box::new(arrived)));
         }

@@ -125,3 +125,22 @@ async fn a_node_does_not_leave_just_after_another_voter_was_lost() {
     define::<Pair>(&cluster[0], "all").await.unwrap().write(&(1, 1)).await.unwrap();
     cluster.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_restarts_while_its_old_table_handles_exist() {
+    let mut cluster = TestCluster::start(2).await.unwrap();
+    let mut old = Vec::new();
+    for placement in ["all", "remote", "partitioned"] {
+        let table = define::<Pair>(&cluster[1], placement).await.unwrap();
+        table.write(&(1, 1)).await.unwrap();
+        old.push(table);
+    }
+    cluster.restart(1).await.unwrap();
+    for table in old {
+        assert_eq!(
+            define::<Pair>(&cluster[1], &table.name()).await.unwrap().read(&1).await.unwrap(),
+            Some((1, 1))
+        );
+    }
+    cluster.shutdown().await;
+}
