@@ -265,7 +265,10 @@ impl Engine {
 
     fn handle_frame(&mut self, frame: Frame) {
         match frame {
-            Frame::Proposals(proposals) => {
+            Frame::Proposals(mut proposals) => {
+                // A member of an earlier generation may refer to entries that this log never gets. Waiting for them
+                // would block all other proposals.
+                proposals.retain(|proposal| proposal.made_at <= self.member.last_index());
                 self.record_activity();
                 self.accept(proposals);
             }
