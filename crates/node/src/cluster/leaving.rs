@@ -50,6 +50,15 @@ fn not_ready(cause: NotReady) -> Failure {
             ErrorCode::Moving,
             format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
         ),
+        NotReady::Ahead(by_ms) => {
+            let message = format!(
+                "this node cannot leave and is still a member: the other nodes reject its writes to eventual tables, \
+                 which are {} s in the future. Correct its clock and retry after that time, or restart it to discard \
+                 those writes",
+                by_ms / 1_000
+            );
+            refused("ERR", message)
+        }
         NotReady::Unrecorded(cause) => refused(
             "ERR",
             format!(

@@ -31,6 +31,8 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(30);
 pub(in crate::cluster) enum NotReady {
     /// These nodes are still loading this node's rows.
     Loading(Vec<String>),
+    /// The other nodes reject this node's writes, whose timestamps are this many milliseconds in the future.
+    Ahead(u64),
     /// This node has replicas of eventual partitions.
     Partitions(usize),
     /// These nodes have not confirmed this node's writes.
@@ -69,7 +71,9 @@ impl GroupController {
         let loading = self.members_missing_rows(replicas).await;
         if !loading.is_empty() {
             sleep(PAUSE).await;
-            return Err(NotReady::Loading(names(loading)));
+            return Err(replicas
+                .ahead_ms()
+                .map_or_else(|| NotReady::Loading(names(loading)), NotReady::Ahead));
         }
         let pause = replica.pause_writes();
         // A replica that is registered after this check sees the pause, and does not serve.
