@@ -21,6 +21,8 @@ pub(crate) struct Table {
     pub(crate) is_in_service: Cell<bool>,
     /// The era in which the table has certainly lost its only replica.
     lost_in_era: Cell<Option<usize>>,
+    /// Machines that were lost with a replica. A node that replaces one by name may get that replica again.
+    former_holders: RefCell<Vec<usize>>,
     /// Whether the table is being dropped or created.
     pub(crate) is_replaced: Cell<bool>,
     /// The number of requests so far that may have dropped the table.
@@ -66,6 +68,7 @@ impl Table {
             name: spec.name.clone(),
             is_in_service: Cell::new(true),
             lost_in_era: Cell::new(None),
+            former_holders: RefCell::default(),
             is_replaced: Cell::new(false),
             drops: Cell::new(0),
             was_unordered: Cell::new(placement.is_eventual || placement.partitions.is_some()),
@@ -152,8 +155,13 @@ impl Table {
     /// The fewest replicas that the table may have in RAM, if one of them may be on `machine`.
     fn replicas_in_ram(&self, machine: usize, members: usize) -> Option<usize> {
         let placements = self.placements.borrow();
-        let in_ram = placements.iter().filter(|of| of.storage == Storage::Ram && of.may_use(machine));
-        in_ram.map(|placement| placement.replicas(members)).min()
+        let may_have_returned = self.former_holders.borrow().contains(&machine);
+        let replicas = |of: &Placement| match of.copies {
+            _ if of.may_use(machine) => Some(of.replicas(members)),
+            Copies::Named(_) if may_have_returned => Some(of.replicas(members) + 1),
+            _ => None,
+        };
+        placements.iter().filter(|of| of.storage == Storage::Ram).filter_map(replicas).min()
     }
 
     /// Records what a RAM table may lose when a process ends. See `docs/guarantees.md`.
@@ -218,6 +226,9 @@ impl Table {
         if self.placements.borrow().iter().any(is_last) {
             self.abandon(timeline::now());
             self.lost_in_era.set(is_certain.then(|| self.era()));
+        }
+        if self.placements.borrow().iter().any(|of| of.may_use(machine)) {
+            self.former_holders.borrow_mut().push(machine);
         }
         self.note_departure(machine, members + 1);
         // Nothing reports when the lost replica has been replaced.
