@@ -30,7 +30,7 @@ struct Entry {
 
 /// Named locks that all nodes of a cluster share. Returned by [`Node::locks`], and cheap to clone.
 ///
-/// A lock is a lease: it expires unless it is renewed, so a dead holder blocks nobody for long. A holder that was
+/// A lock is a lease: it expires unless it is renewed, so the lock of a dead holder is released. A holder that was
 /// paused may not know that its lease has expired. To protect a resource against it, send the [`token`](Lock::token)
 /// with each request, and let the resource reject tokens that are lower than one it has seen.
 ///

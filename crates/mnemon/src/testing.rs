@@ -151,7 +151,7 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Skips time on all nodes, so that records and locks expire. Time also passes by itself. Elections, timeouts and
+    /// Skips time on all nodes, so that records and locks expire. The clock also keeps running. Elections, timeouts and
     /// tokio's timers are not affected.
     pub fn advance(&self, time: Duration) {
         self.clock.0.advance(to_ms(time));

@@ -23,7 +23,7 @@ pub trait Clock: Send + Sync + 'static {
         None
     }
 
-    /// Advances a clock that only estimates the time of another one.
+    /// Advances a replica's estimate of its leader's time. Other clocks ignore this call.
     #[doc(hidden)]
     fn skip_to(&self, _now_ms: u64) {}
 }

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::records::Session;
 
 const VISITS_PER_MINUTE: i64 = 6_000;
-/// How long a worker may take before another one repeats its job.
+/// How long a worker may take before another worker repeats its job.
 const CLAIM_MS: u64 = 30_000;
 
 #[derive(Record, Serialize, Deserialize)]

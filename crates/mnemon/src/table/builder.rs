@@ -119,7 +119,7 @@ impl<T> TableBuilder<T> {
     }
 
     /// Adds a named migration, which converts every record of an existing table. List migrations oldest first.
-    /// [`open_or_create`](crate::Node::open_or_create) applies those that the table lacks, each atomically and once
+    /// [`open_or_create`](crate::Node::open_or_create) applies the missing migrations, each atomically and once
     /// per cluster. A new table counts as having them all.
     ///
     /// A program that does not list the table's latest migration can no longer use the table. Indexes on removed

@@ -1,5 +1,5 @@
 //! Disposable nodes, which never restart with the same data directory. They leave when they stop, and the leader
-//! removes those that have died.
+//! removes dead members.
 //!
 //! Invariant: a member is removed only while each of its tables has enough current replicas on other nodes.
 
