@@ -7,12 +7,16 @@ use std::time::{Duration, Instant};
 
 use mnemon_disc::time::MonotonicClock;
 use mnemon_store::{Clock, SystemClock};
+use parking_lot::Mutex;
 
 use crate::lease_clock::LeaseClock;
 
 /// A leader timestamp up to this much behind the local estimate is attributed to network delay. A larger
-/// difference means that the leader's clock was set back.
-const DELAY_MAX_MS: i64 = 500;
+/// difference may mean that the leader's clock was set back.
+const DELAY_MAX_MS: u64 = 500;
+/// How long the leader's messages must show that its clock was set back. A node that was paused receives old messages
+/// in a burst, and may then have no leader to correct it.
+const CONFIRM_MS: i64 = 1_000;
 
 /// A replica's clock. It advances with the [`LeaseClock`].
 pub struct GroupClock {
@@ -21,6 +25,8 @@ pub struct GroupClock {
     origin: Option<Instant>,
     /// Added to the monotonic milliseconds to obtain the group time.
     offset_ms: AtomicI64,
+    /// The monotonic time since which the leader's messages have been behind, and by how much.
+    behind: Mutex<Option<(i64, u64)>>,
     /// This node's own time source, used while it is the leader.
     own: Box<dyn Fn() -> u64 + Send + Sync>,
 }
@@ -34,8 +40,13 @@ impl GroupClock {
     }
 
     fn with(monotonic_clock: Box<dyn MonotonicClock>, own: Box<dyn Fn() -> u64 + Send + Sync>) -> Self {
-        let clock =
-            Self { monotonic_clock, origin: SystemClock.monotonic(), offset_ms: AtomicI64::new(0), own };
+        let clock = Self {
+            monotonic_clock,
+            origin: SystemClock.monotonic(),
+            offset_ms: AtomicI64::new(0),
+            behind: Mutex::default(),
+            own,
+        };
         clock.lead();
         clock
     }
@@ -46,17 +57,29 @@ impl GroupClock {
 
     /// Adopts this node's own time.
     pub(crate) fn lead(&self) {
-        let own_ms = i64::try_from((self.own)()).unwrap_or(i64::MAX);
-        self.offset_ms.store(own_ms.saturating_sub(self.passed_ms()), Ordering::Relaxed);
+        self.set((self.own)());
     }
 
-    /// Adopts the time received from the leader.
+    /// Adopts a time unconditionally.
+    pub(crate) fn set(&self, time_ms: u64) {
+        let time_ms = i64::try_from(time_ms).unwrap_or(i64::MAX);
+        self.offset_ms.store(time_ms.saturating_sub(self.passed_ms()), Ordering::Relaxed);
+        *self.behind.lock() = None;
+    }
+
+    /// Adopts the time received from the leader, unless the message may have been delayed.
     pub(crate) fn follow(&self, leader_ms: u64) {
-        let leader_ms = i64::try_from(leader_ms).unwrap_or(i64::MAX);
-        let (heard, known) =
-            (leader_ms.saturating_sub(self.passed_ms()), self.offset_ms.load(Ordering::Relaxed));
-        if heard > known || heard < known.saturating_sub(DELAY_MAX_MS) {
-            self.offset_ms.store(heard, Ordering::Relaxed);
+        match self.now_ms().checked_sub(leader_ms) {
+            None => self.set(leader_ms),
+            Some(..=DELAY_MAX_MS) => *self.behind.lock() = None,
+            Some(by_ms) => {
+                let same =
+                    self.behind.lock().filter(|(_, first_ms)| first_ms.abs_diff(by_ms) <= DELAY_MAX_MS);
+                let (since_ms, _) = *self.behind.lock().insert(same.unwrap_or((self.passed_ms(), by_ms)));
+                if self.passed_ms() - since_ms >= CONFIRM_MS {
+                    self.set(leader_ms);
+                }
+            }
         }
     }
 }
@@ -101,7 +124,7 @@ mod tests {
         clock.follow(3 * HOUR_MS);
         store.now_ms();
         assert!(store.monotonic_ms() < began_ms + HOUR_MS);
-        clock.follow(HOUR_MS);
+        clock.set(HOUR_MS);
         store.now_ms();
         let back_ms = store.monotonic_ms();
         while store.monotonic_ms() == back_ms {
@@ -140,6 +163,11 @@ mod tests {
         monotonic_clock.advance_us(100_000);
         clock.follow(50_060);
         assert_eq!(clock.now_ms(), 50_100, "this one was 40 ms on its way");
+        clock.follow(49_000);
+        monotonic_clock.advance_us(1_000_000);
+        clock.follow(19_000);
+        assert_eq!(clock.now_ms(), 51_100, "this one may have waited for a paused node");
+        monotonic_clock.advance_us(1_000_000);
         clock.follow(20_000);
         assert_eq!(clock.now_ms(), 20_000, "the leader's clock was set back, or there is another leader");
         clock.lead();

@@ -31,6 +31,7 @@ impl Engine {
         let store = &self.context.shared.store;
         match self.leader_time {
             LeaderTime::Unknown => {
+                clock.set(time_ms);
                 store.time().begin_at(time_ms);
                 self.leader_time = LeaderTime::CatchingUp { until_ms: self.now_ms() + CATCH_UP_MS };
             }
