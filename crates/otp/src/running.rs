@@ -86,6 +86,28 @@ where
     }
 }
 
+pin_project! {
+    /// Converts the output of a body to its exit reason.
+    pub(crate) struct Exiting<F> {
+        #[pin]
+        body: F,
+    }
+}
+
+impl<F> Exiting<F> {
+    pub(crate) fn new(body: F) -> Self {
+        Self { body }
+    }
+}
+
+impl<F: Future<Output: IntoExit>> Future for Exiting<F> {
+    type Output = ExitReason;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<ExitReason> {
+        self.project().body.poll(cx).map(IntoExit::into_exit)
+    }
+}
+
 /// Logs the exit if it is a crash, and notifies links and monitors.
 pub(crate) fn finish(me: &Me, reason: &ExitReason) {
     let process = me.process();

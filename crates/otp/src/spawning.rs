@@ -20,6 +20,8 @@ pub struct SpawnOptions {
     pub(crate) link: bool,
     pub(crate) monitor: bool,
     pub(crate) runtime: Option<Handle>,
+    /// The size of a body that is boxed, and therefore not part of its task.
+    pub(crate) boxed_bytes: usize,
 }
 
 impl SpawnOptions {

@@ -11,6 +11,7 @@ mod intensity;
 mod rules;
 mod stopping;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,6 +60,14 @@ pub struct SupervisorSpec {
     name: Option<Arc<str>>,
 }
 
+/// Unlike an `async fn`, this does not compile the supervisor again in each crate that starts one.
+fn start_boxed(
+    start: Start<StaticSupervisor>,
+    system: &System,
+) -> Pin<Box<dyn Future<Output = Result<ServerRef<StaticSupervisor>>> + Send + '_>> {
+    Box::pin(start.start(system))
+}
+
 impl SupervisorSpec {
     /// Creates a specification with no children and Elixir's default restart limit of 3 in 5 seconds.
     #[must_use]
@@ -94,7 +103,7 @@ impl SupervisorSpec {
     /// [`Error::ChildPresent`] if two children have the same ID; [`Error::AlreadyStarted`] if the name is
     /// taken.
     pub async fn start(self, system: &System) -> Result<Supervisor> {
-        self.checked()?.start(system).await.map(Supervisor)
+        start_boxed(self.checked()?, system).await.map(Supervisor)
     }
 
     /// Like [`start`](Self::start), but links the supervisor to `me`.

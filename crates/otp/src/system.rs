@@ -175,7 +175,7 @@ impl System {
         match body {
             Ok(body) => {
                 let running = Running::new(me, body);
-                let bytes = u32::try_from(size_of_val(&running)).unwrap_or(u32::MAX);
+                let bytes = u32::try_from(size_of_val(&running) + options.boxed_bytes).unwrap_or(u32::MAX);
                 process.task_bytes.store(bytes, Ordering::Relaxed);
                 // The task is never joined. Exit signals report how it ends.
                 drop(options.runtime.as_ref().unwrap_or(&self.0.handle).spawn(running));

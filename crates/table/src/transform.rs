@@ -18,6 +18,7 @@ use mnemon_store::{
 };
 use mnemon_term::{Record, RecordRef};
 
+use crate::boxed::Boxed;
 use crate::catalog::{Catalog, RowMapping, database_number};
 use crate::error::TableError;
 use crate::schema::Schema;
@@ -55,6 +56,8 @@ struct Rewriting<'r> {
     /// The rows overwritten so far.
     undo: Vec<Row>,
 }
+
+type RecordChange = Box<dyn Fn(RecordRef<'_>) -> Result<Record, TableError> + Send>;
 
 impl Catalog {
     /// Rewrites every record with `change` and activates `schema`. Returns the original number of records; in
@@ -102,34 +105,45 @@ impl Catalog {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
-        if self.is_replicated_user_table(source.name()) {
-            check_fixed_settings(&source, &schema)?;
-            let mapping = row_mapping(schema.clone(), change);
-            return Box::pin(self.transform_replicated(source, schema, mapping)).await;
-        }
-        let table = self.user_table(source.name())?;
-        table.check_schema_is(&source)?;
-        if table.schema().storage() == Storage::Disc {
-            // Fail early if there is no data directory.
-            self.storage_controller(&table)?;
-        }
-        check_fixed_settings(&source, &schema)?;
-        let catalog = self.clone();
-        let transformation = tokio::spawn(async move {
-            let listed = catalog.register_change(&table.name(), "transform".to_owned());
-            let changing = catalog.changing.lock().await;
-            listed.check_cancelled()?;
-            // Another change may have taken effect while this one waited for the lock.
-            table.check_exists()?;
-            table.check_schema_is(&source)?;
-            if table.schema().storage() == Storage::DiscOnly {
+        self.transform_boxed(source, schema, Box::new(change)).await
+    }
+
+    fn transform_boxed(
+        self: &Arc<Self>,
+        source: Schema,
+        schema: Schema,
+        change: RecordChange,
+    ) -> Boxed<'_, u64> {
+        Box::pin(async move {
+            if self.is_replicated_user_table(source.name()) {
+                check_fixed_settings(&source, &schema)?;
                 let mapping = row_mapping(schema.clone(), change);
-                return listed.end(catalog.move_table(changing, schema, Some(mapping), &listed).await);
+                return Box::pin(self.transform_replicated(source, schema, mapping)).await;
             }
-            listed.begin()?;
-            listed.end(catalog.transform(&table, schema, change, listed.job()).await)
-        });
-        transformation.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+            let table = self.user_table(source.name())?;
+            table.check_schema_is(&source)?;
+            if table.schema().storage() == Storage::Disc {
+                // Fail early if there is no data directory.
+                self.storage_controller(&table)?;
+            }
+            check_fixed_settings(&source, &schema)?;
+            let catalog = self.clone();
+            let transformation = tokio::spawn(async move {
+                let listed = catalog.register_change(&table.name(), "transform".to_owned());
+                let changing = catalog.changing.lock().await;
+                listed.check_cancelled()?;
+                // Another change may have taken effect while this one waited for the lock.
+                table.check_exists()?;
+                table.check_schema_is(&source)?;
+                if table.schema().storage() == Storage::DiscOnly {
+                    let mapping = row_mapping(schema.clone(), change);
+                    return listed.end(catalog.move_table(changing, schema, Some(mapping), &listed).await);
+                }
+                listed.begin()?;
+                listed.end(catalog.transform(&table, schema, change, listed.job()).await)
+            });
+            transformation.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+        })
     }
 
     fn is_replicated_user_table(&self, name: &str) -> bool {

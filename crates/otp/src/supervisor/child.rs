@@ -14,7 +14,10 @@ use crate::error::{Error, Result};
 use crate::gen_server::{CatchPanic, GenServer, Start};
 use crate::pid::Pid;
 use crate::reason::{ExitReason, IntoExit};
+use crate::running::Exiting;
 use crate::spawning::SpawnOptions;
+
+type Body = dyn Fn(Context) -> Pin<Box<dyn Future<Output = ExitReason> + Send>> + Send + Sync;
 
 /// When a child is restarted after it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -118,10 +121,19 @@ impl ChildSpec {
         F: Fn(Context) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: IntoExit> + Send + 'static,
     {
-        let body = Arc::new(body);
+        Self::boxed_process(
+            id.into(),
+            module,
+            size_of::<Fut>(),
+            Arc::new(move |me| Box::pin(Exiting::new(body(me)))),
+        )
+    }
+
+    /// Not generic, so that the code for spawning is compiled once for all bodies.
+    fn boxed_process(id: Arc<str>, module: &'static str, boxed_bytes: usize, body: Arc<Body>) -> Self {
         Self::new(id, move |me| {
-            let (body, options) = (body.clone(), SpawnOptions::new().link().module(module));
-            std::future::ready(me.spawn_with(options, move |me| body(me)).map(|spawned| spawned.pid))
+            let options = SpawnOptions { boxed_bytes, ..SpawnOptions::new().link().module(module) };
+            std::future::ready(me.spawn_with(options, &*body).map(|spawned| spawned.pid))
         })
     }
 
@@ -148,6 +160,11 @@ impl ChildSpec {
 
     /// A child supervisor, with no shutdown timeout.
     pub fn supervisor(id: impl Into<Arc<str>>, spec: SupervisorSpec) -> Self {
+        Self::of_supervisor(id.into(), spec)
+    }
+
+    /// Not generic, so that the supervisor is compiled only in this crate.
+    fn of_supervisor(id: Arc<str>, spec: SupervisorSpec) -> Self {
         let child = Self::new(id, move |me| {
             let spec = spec.clone();
             async move { Ok(spec.start_link(&me).await?.pid()) }
@@ -157,6 +174,11 @@ impl ChildSpec {
 
     /// A child dynamic supervisor, with no shutdown timeout.
     pub fn dynamic(id: impl Into<Arc<str>>, spec: DynamicSpec) -> Self {
+        Self::of_dynamic(id.into(), spec)
+    }
+
+    /// Not generic, so that the supervisor is compiled only in this crate.
+    fn of_dynamic(id: Arc<str>, spec: DynamicSpec) -> Self {
         let child = Self::new(id, move |me| {
             let spec = spec.clone();
             async move { Ok(spec.start_link(&me).await?.pid()) }

@@ -18,6 +18,7 @@ use tokio::sync::MutexGuard;
 use super::fencing::MoveFence;
 use super::reservation::ReservedName;
 use super::{Catalog, Partitioned, database_number, definition};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::Request;
 use crate::schema::{Consistency, Placement, Schema, partition_of};
@@ -75,26 +76,29 @@ impl Catalog {
     /// # Errors
     /// `Unsupported` for a table on disk without a data directory and for `db0`…`db15`, `Loading`,
     /// `DiscFull`, `Store`.
-    pub async fn bulk_load_aside(&self, schema: Schema) -> Result<BulkLoad<'_>, TableError> {
-        let changing = self.changing.lock().await;
-        let there = self.tables.load().get(schema.name()).map(Table::newest_handle);
-        if there.is_none() && partition_of(schema.name()).is_some() {
-            let cause = "it is a partition of a table that does not exist on this node; create the partitioned table first";
-            return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
-        }
-        if there.is_none() && (schema.partitions().is_some() || schema.is_eventual()) && self.has_groups() {
-            drop(changing);
-            let name = schema.name().to_owned();
-            self.create_anywhere(schema).await?;
-            return self.bulk_load_in_place(&name).await;
-        }
-        let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
-        let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
-        if there.is_none() && *schema.placement() != Placement::Local && self.has_groups() {
-            return self.begin_placed(changing, schema).await;
-        }
-        let schema = schema.alter().placement(Placement::Local).build()?;
-        self.begin_hidden_load(changing, schema, false).await
+    pub fn bulk_load_aside(&self, schema: Schema) -> Boxed<'_, BulkLoad<'_>> {
+        Box::pin(async move {
+            let changing = self.changing.lock().await;
+            let there = self.tables.load().get(schema.name()).map(Table::newest_handle);
+            if there.is_none() && partition_of(schema.name()).is_some() {
+                let cause = "it is a partition of a table that does not exist on this node; create the partitioned table first";
+                return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
+            }
+            if there.is_none() && (schema.partitions().is_some() || schema.is_eventual()) && self.has_groups()
+            {
+                drop(changing);
+                let name = schema.name().to_owned();
+                self.create_anywhere(schema).await?;
+                return self.bulk_load_in_place(&name).await;
+            }
+            let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
+            let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
+            if there.is_none() && *schema.placement() != Placement::Local && self.has_groups() {
+                return self.begin_placed(changing, schema).await;
+            }
+            let schema = schema.alter().placement(Placement::Local).build()?;
+            self.begin_hidden_load(changing, schema, false).await
+        })
     }
 
     /// Starts loading a hidden table that receives the rows of an existing table. Afterwards, handles of the
@@ -173,29 +177,32 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`, `Loading`, `DiscFull`, `Store`.
-    pub async fn bulk_load_in_place(&self, name: &str) -> Result<BulkLoad<'_>, TableError> {
-        let changing = self.changing.lock().await;
-        let table = self.table_as_whole(name)?;
-        if table.is_remote() {
-            // Another node may have changed the schema.
-            table.ask(Request::Schema).await?;
-        }
-        if table.is_remote() || table.schema().is_eventual() {
-            let way = LoadMode::Elsewhere { partitions: None };
-            return Ok(BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: true });
-        }
-        // A damaged table must be cleared first.
-        table.check_replaceable()?;
-        let sealed = table.next_schema_version();
-        let way = LoadMode::InPlace { sealed, begun: false };
-        // Create the guard first, so that writes are unblocked if this future is dropped.
-        let bulk_load = BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: false };
-        self.set_version(&bulk_load.table, sealed, true).await?;
-        Ok(bulk_load)
+    pub fn bulk_load_in_place<'f, 'c: 'f>(&'c self, name: &'f str) -> Boxed<'f, BulkLoad<'c>> {
+        Box::pin(async move {
+            let changing = self.changing.lock().await;
+            let table = self.table_as_whole(name)?;
+            if table.is_remote() {
+                // Another node may have changed the schema.
+                table.ask(Request::Schema).await?;
+            }
+            if table.is_remote() || table.schema().is_eventual() {
+                let way = LoadMode::Elsewhere { partitions: None };
+                return Ok(BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: true });
+            }
+            // A damaged table must be cleared first.
+            table.check_replaceable()?;
+            let sealed = table.next_schema_version();
+            let way = LoadMode::InPlace { sealed, begun: false };
+            // Create the guard first, so that writes are unblocked if this future is dropped.
+            let bulk_load =
+                BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: false };
+            self.set_version(&bulk_load.table, sealed, true).await?;
+            Ok(bulk_load)
+        })
     }
 }
 
-impl BulkLoad<'_> {
+impl<'c> BulkLoad<'c> {
     /// The table that is being loaded.
     #[must_use]
     pub fn table(&self) -> &Arc<Table> {
@@ -226,19 +233,21 @@ impl BulkLoad<'_> {
     ///
     /// # Errors
     /// `NoTable` if the table has no such partition; `NoQuorum`, `OutcomeUnknown`.
-    pub async fn select_partitions(&mut self, names: &[String]) -> Result<(), TableError> {
-        let all = self.table.first_version().partitions().map_or(&[][..], |of| of.names());
-        let position = |name: &String| {
-            all.iter().position(|of| of == name).ok_or_else(|| TableError::NoTable(name.clone()))
-        };
-        let selected = names.iter().map(position).collect::<Result<Vec<_>, _>>()?;
-        for name in if names.is_empty() { all } else { names } {
-            self.catalog.reset_if_lost(name).await?;
-        }
-        if let LoadMode::Elsewhere { partitions } = &mut self.way {
-            *partitions = Some(selected).filter(|selected| !selected.is_empty());
-        }
-        Ok(())
+    pub fn select_partitions<'f>(&'f mut self, names: &'f [String]) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let all = self.table.first_version().partitions().map_or(&[][..], |of| of.names());
+            let position = |name: &String| {
+                all.iter().position(|of| of == name).ok_or_else(|| TableError::NoTable(name.clone()))
+            };
+            let selected = names.iter().map(position).collect::<Result<Vec<_>, _>>()?;
+            for name in if names.is_empty() { all } else { names } {
+                self.catalog.reset_if_lost(name).await?;
+            }
+            if let LoadMode::Elsewhere { partitions } = &mut self.way {
+                *partitions = Some(selected).filter(|selected| !selected.is_empty());
+            }
+            Ok(())
+        })
     }
 
     fn selection(&self) -> Option<(&Partitioned, &[usize])> {
@@ -256,19 +265,21 @@ impl BulkLoad<'_> {
     ///
     /// # Errors
     /// Same as [`BulkLoad::put`].
-    pub async fn clear(&mut self) -> Result<(), TableError> {
-        if let Some((of, selected)) = self.selection() {
-            for index in selected {
-                self.table.ask_at(of.destination(*index), Request::Clear).await?;
+    pub fn clear(&mut self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            if let Some((of, selected)) = self.selection() {
+                for index in selected {
+                    self.table.ask_at(of.destination(*index), Request::Clear).await?;
+                }
+                return Ok(());
             }
-            return Ok(());
-        }
-        // An unpartitioned remote table is cleared by the commit below, which also works if it is read-only.
-        if self.is_elsewhere() && (self.table.partitions().is_some() || !self.table.is_remote()) {
-            return self.table.clear().await.map(drop);
-        }
-        let op = TableOp { table: self.table.id(), op: Op::Clear };
-        self.submit(vec![op]).await
+            // An unpartitioned remote table is cleared by the commit below, which also works if it is read-only.
+            if self.is_elsewhere() && (self.table.partitions().is_some() || !self.table.is_remote()) {
+                return self.table.clear().await.map(drop);
+            }
+            let op = TableOp { table: self.table.id(), op: Op::Clear };
+            self.submit(vec![op]).await
+        })
     }
 
     /// Loads rows, skipping expired ones. Row versions are not preserved. Records are not validated, so the
@@ -327,14 +338,16 @@ impl BulkLoad<'_> {
     /// # Errors
     /// After `DiscFull` or `Store`, a hidden table is discarded, and a table loaded in place keeps rejecting
     /// writes. After `OutcomeUnknown`, the load may have completed.
-    pub async fn finish(mut self) -> Result<Arc<Table>, TableError> {
-        // This step of a bulk load cannot be cancelled.
-        self.complete(&Arc::default()).await?;
-        match self.way {
-            // The catalog creates its own handle for a replicated table, as on every other node.
-            LoadMode::Reserved { .. } => self.catalog.table_anywhere(&self.table.name()),
-            _ => Ok(self.table.clone()),
-        }
+    pub fn finish(mut self) -> Boxed<'c, Arc<Table>> {
+        Box::pin(async move {
+            // This step of a bulk load cannot be cancelled.
+            self.complete(&Arc::default()).await?;
+            match self.way {
+                // The catalog creates its own handle for a replicated table, as on every other node.
+                LoadMode::Reserved { .. } => self.catalog.table_anywhere(&self.table.name()),
+                _ => Ok(self.table.clone()),
+            }
+        })
     }
 
     /// Like `finish`, but keeps the schema lock so that the caller can undo its own steps on failure. `job`

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::Catalog;
+use crate::boxed::Boxed;
 use crate::error::TableError;
 
 /// The phase of a queued change.
@@ -121,20 +122,22 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoChange` if the table has no running or queued change; `NoQuorum` or `OutcomeUnknown` for a job.
-    pub async fn cancel_change(&self, table: &str) -> Result<bool, TableError> {
-        let of_table: Vec<Arc<Change>> =
-            self.in_progress.0.lock().iter().filter(|change| change.table == table).cloned().collect();
-        // Cancel all before waiting, so that a queued change does not start when its predecessor ends.
-        let cancelled: Vec<bool> = of_table.iter().map(|change| change.job.cancel()).collect();
-        let job = self.cancel_job(table).await?;
-        if of_table.is_empty() && job.is_none() {
-            return Err(TableError::NoChange(table.to_owned()));
-        }
-        for change in &of_table {
-            // An error means that the sender was dropped, so the change has ended in that case too.
-            drop(change.ended.subscribe().wait_for(|ended| *ended).await);
-        }
-        Ok(cancelled.contains(&true) || job == Some(true))
+    pub fn cancel_change<'f>(&'f self, table: &'f str) -> Boxed<'f, bool> {
+        Box::pin(async move {
+            let of_table: Vec<Arc<Change>> =
+                self.in_progress.0.lock().iter().filter(|change| change.table == table).cloned().collect();
+            // Cancel all before waiting, so that a queued change does not start when its predecessor ends.
+            let cancelled: Vec<bool> = of_table.iter().map(|change| change.job.cancel()).collect();
+            let job = self.cancel_job(table).await?;
+            if of_table.is_empty() && job.is_none() {
+                return Err(TableError::NoChange(table.to_owned()));
+            }
+            for change in &of_table {
+                // An error means that the sender was dropped, so the change has ended in that case too.
+                drop(change.ended.subscribe().wait_for(|ended| *ended).await);
+            }
+            Ok(cancelled.contains(&true) || job == Some(true))
+        })
     }
 
     /// Lists a change until the returned guard is dropped.

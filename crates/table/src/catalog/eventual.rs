@@ -15,6 +15,7 @@ use super::placeholders::Located;
 use super::placing::new_table;
 use super::reservation::{Claim, Replaces};
 use super::{Catalog, database_number};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, Storage};
 use crate::table::Table;
@@ -64,26 +65,28 @@ impl Catalog {
     /// # Errors
     /// `BadSchema` if `name` is not a numbered database; `Occupied`; `Unsupported` if it is already
     /// replicated; `NoQuorum`.
-    pub async fn share_database(&self, name: &str) -> Result<(), TableError> {
-        let Some(database) = database_number(name) else {
-            let cause = "only db0 to db15 can be converted to eventual consistency; other tables must be created with it (CONSISTENCY eventual)";
-            return Err(TableError::BadSchema(format!("{name}: {cause}")));
-        };
-        let (own, table) = (self.database(database), name.to_owned());
-        if own.is_shared() {
-            let cause = "the database is already replicated, explicitly or by the default_copies setting; use a different database";
-            return Err(TableError::Unsupported { table, cause });
-        }
-        let schema = own.schema().alter().build()?.eventual()?;
-        let claim = Claim { replaces: Replaces::LocalTable, attempt: None };
-        let mut reserved = self.reserve_place(&Located::new(&schema, EVENTUAL_GROUP), claim).await?;
-        if self.give_up_database(own).is_err() {
-            let (node, keys) = (self.placer(name)?.own_name(), Some(own.size() as u64));
-            return Err(TableError::Occupied { table, node, keys });
-        }
-        reserved.open(None).await?;
-        self.wait_for_nodes().await;
-        Ok(())
+    pub fn share_database<'f>(&'f self, name: &'f str) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let Some(database) = database_number(name) else {
+                let cause = "only db0 to db15 can be converted to eventual consistency; other tables must be created with it (CONSISTENCY eventual)";
+                return Err(TableError::BadSchema(format!("{name}: {cause}")));
+            };
+            let (own, table) = (self.database(database), name.to_owned());
+            if own.is_shared() {
+                let cause = "the database is already replicated, explicitly or by the default_copies setting; use a different database";
+                return Err(TableError::Unsupported { table, cause });
+            }
+            let schema = own.schema().alter().build()?.eventual()?;
+            let claim = Claim { replaces: Replaces::LocalTable, attempt: None };
+            let mut reserved = self.reserve_place(&Located::new(&schema, EVENTUAL_GROUP), claim).await?;
+            if self.give_up_database(own).is_err() {
+                let (node, keys) = (self.placer(name)?.own_name(), Some(own.size() as u64));
+                return Err(TableError::Occupied { table, node, keys });
+            }
+            reserved.open(None).await?;
+            self.wait_for_nodes().await;
+            Ok(())
+        })
     }
 
     /// Creates this node's replica of an eventually consistent table once its placeholder is visible. Does

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::Catalog;
 use super::placeholders::Located;
 use super::reservation::Claim;
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::row_transfer::random_number;
 use crate::schema::{Placement, Schema};
@@ -82,20 +83,22 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`; `Store` if the partition was dropped; `BadSchema` if `nodes` is empty.
-    pub async fn place_eventual_partition(
-        &self,
-        partition: &EventualPartition,
-        nodes: &[String],
-    ) -> Result<(), TableError> {
-        let name = partition.name();
-        if nodes.is_empty() {
-            return Err(TableError::BadSchema(format!(
-                "partition {name:?} must be placed on at least one node"
-            )));
-        }
-        let definition = located(&partition.schema, nodes, &partition.replicas).to_bytes()?;
-        let define = SchemaChange::Define { table: partition.placeholder, definition };
-        Ok(self.main_group(name)?.change_schema(&define).await?)
+    pub fn place_eventual_partition<'f>(
+        &'f self,
+        partition: &'f EventualPartition,
+        nodes: &'f [String],
+    ) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let name = partition.name();
+            if nodes.is_empty() {
+                return Err(TableError::BadSchema(format!(
+                    "partition {name:?} must be placed on at least one node"
+                )));
+            }
+            let definition = located(&partition.schema, nodes, &partition.replicas).to_bytes()?;
+            let define = SchemaChange::Define { table: partition.placeholder, definition };
+            Ok(self.main_group(name)?.change_schema(&define).await?)
+        })
     }
 
     /// Serves an eventual partition from this node's replica, until [`remove_group`](Self::remove_group).

@@ -98,14 +98,17 @@ impl Catalog {
     ///
     /// # Errors
     /// `BadSchema` for an invalid change, and the errors of [`change_layout`](Self::change_layout).
-    pub async fn change_copies(&self, name: &str, change: CopyChange) -> Result<(), TableError> {
-        self.check_placeable(name)?;
-        let with_change = || {
-            let nodes = change.clone().apply(self.nodes_of_table(name)?);
-            let nodes = nodes.map_err(|cause| TableError::BadSchema(format!("table {name:?}: {cause}")))?;
-            Ok(LayoutChange { placement: Some(Placement::Nodes(nodes)), ..LayoutChange::default() })
-        };
-        self.run_layout_job(name, &with_change).await
+    pub fn change_copies<'f>(&'f self, name: &'f str, change: CopyChange) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            self.check_placeable(name)?;
+            let with_change = || {
+                let nodes = change.clone().apply(self.nodes_of_table(name)?);
+                let nodes =
+                    nodes.map_err(|cause| TableError::BadSchema(format!("table {name:?}: {cause}")))?;
+                Ok(LayoutChange { placement: Some(Placement::Nodes(nodes)), ..LayoutChange::default() })
+            };
+            self.run_layout_job(name, &with_change).await
+        })
     }
 
     /// The nodes that are assigned a replica. The actual replicas may be ahead of this or behind it.

@@ -123,22 +123,24 @@ impl Catalog {
     /// # Errors
     /// `NoTable`; `Unsupported` for other databases and partitions; `NoQuorum` if the table or one of its
     /// partitions is unavailable; `DiscFull`, `Store`: the table is unchanged.
-    pub async fn drop_table(&self, name: &str) -> Result<(), TableError> {
-        if self.reset_if_lost(name).await? {
-            return Ok(());
-        }
-        self.check_placeable(name)?;
-        if self.is_replicated(name) {
-            // Catch up with the main group, because another node may have just moved the table.
-            self.main_group(name)?.read().await?;
-        }
-        match self.placeholder_named(name) {
-            Some(placeholder) if database_number(name).is_none() => {
-                Box::pin(self.drop_placed(name, placeholder)).await
+    pub fn drop_table<'f>(&'f self, name: &'f str) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            if self.reset_if_lost(name).await? {
+                return Ok(());
             }
-            Some(_) if self.is_lost(name) => Box::pin(self.reset_database(name)).await,
-            _ => self.drop_here(name).await.map_err(TableError::after_routing),
-        }
+            self.check_placeable(name)?;
+            if self.is_replicated(name) {
+                // Catch up with the main group, because another node may have just moved the table.
+                self.main_group(name)?.read().await?;
+            }
+            match self.placeholder_named(name) {
+                Some(placeholder) if database_number(name).is_none() => {
+                    Box::pin(self.drop_placed(name, placeholder)).await
+                }
+                Some(_) if self.is_lost(name) => Box::pin(self.reset_database(name)).await,
+                _ => self.drop_here(name).await.map_err(TableError::after_routing),
+            }
+        })
     }
 
     /// Drops a local table, or a table of the main group.

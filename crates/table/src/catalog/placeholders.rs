@@ -20,6 +20,7 @@ use super::opened::OpenedTable;
 use super::placing::new_table;
 use super::reservation::Claim;
 use super::{Catalog, PartitionLayout, Partitioned, Placer, database_number};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
@@ -230,37 +231,40 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`.
-    pub async fn make_tables_again(&self, number: u32, group: &Arc<dyn Group>) -> Result<(), TableError> {
-        let exists = |name: &str| self.places.lock().opened.contains_key(&(number, name.to_owned()));
-        let is_missing = |name: &String| self.places.lock().referenced_table(number, name).is_none();
-        for name in self.tables_of_group(number).into_iter().filter(is_missing) {
-            let (main, is_needed) = (self.main_group(&name)?, self.abort_moves(&name).await?);
-            let placeholder = self.places.lock().placeholders.get(&name).copied();
-            let Some(Placeholder { id, .. }) = placeholder.filter(|of| is_needed && of.group == number)
-            else {
-                continue;
-            };
-            let located = serde_json::from_slice::<Located<Schema>>(&main.store().copy(id)?.definition());
-            let Located { schema, .. } = located.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
-            let schema = self.with_table_settings(schema);
-            let superseded = self.places.lock().superseded_table(number, &name);
-            if let Some(table) = superseded {
-                group.change_guarded(GuardedChange::Drop { table, as_of: group.position() }).await?;
-            }
-            let table = match group.reserve_table(new_table(&schema)?).await {
-                Err(StoreError::Exists(_)) if exists(&name) => continue,
-                // The name was reserved by an earlier call, or by a move whose rows are incomplete here.
-                Err(cause @ StoreError::Exists(_)) => {
-                    let reserved = table_named(group.store(), &name).ok_or(cause)?;
-                    group.change_guarded(GuardedChange::Revoke(reserved)).await?;
-                    group.reserve_table(new_table(&schema)?).await?
+    pub fn make_tables_again<'f>(&'f self, number: u32, group: &'f Arc<dyn Group>) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let exists = |name: &str| self.places.lock().opened.contains_key(&(number, name.to_owned()));
+            let is_missing = |name: &String| self.places.lock().referenced_table(number, name).is_none();
+            for name in self.tables_of_group(number).into_iter().filter(is_missing) {
+                let (main, is_needed) = (self.main_group(&name)?, self.abort_moves(&name).await?);
+                let placeholder = self.places.lock().placeholders.get(&name).copied();
+                let Some(Placeholder { id, .. }) = placeholder.filter(|of| is_needed && of.group == number)
+                else {
+                    continue;
+                };
+                let located = serde_json::from_slice::<Located<Schema>>(&main.store().copy(id)?.definition());
+                let Located { schema, .. } =
+                    located.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+                let schema = self.with_table_settings(schema);
+                let superseded = self.places.lock().superseded_table(number, &name);
+                if let Some(table) = superseded {
+                    group.change_guarded(GuardedChange::Drop { table, as_of: group.position() }).await?;
                 }
-                reserved => reserved?,
-            };
-            let version = schema.version() + 1;
-            group.change_schema(&SchemaChange::Version { table, version, sealed: false }).await?;
-        }
-        Ok(())
+                let table = match group.reserve_table(new_table(&schema)?).await {
+                    Err(StoreError::Exists(_)) if exists(&name) => continue,
+                    // The name was reserved by an earlier call, or by a move whose rows are incomplete here.
+                    Err(cause @ StoreError::Exists(_)) => {
+                        let reserved = table_named(group.store(), &name).ok_or(cause)?;
+                        group.change_guarded(GuardedChange::Revoke(reserved)).await?;
+                        group.reserve_table(new_table(&schema)?).await?
+                    }
+                    reserved => reserved?,
+                };
+                let version = schema.version() + 1;
+                group.change_schema(&SchemaChange::Version { table, version, sealed: false }).await?;
+            }
+            Ok(())
+        })
     }
 
     /// Records a newly opened table of the main group if it is a placeholder. Returns whether it is one.

@@ -8,6 +8,7 @@ use mnemon_store::{Group, Replica, TableReplica};
 
 use super::placeholders::{PARTITIONS, Placeholder};
 use super::{Catalog, database_number, table_of_partition};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::{Remote, Request};
 use crate::router::Router;
@@ -108,13 +109,15 @@ impl Catalog {
     /// # Errors
     /// Same as `table_anywhere`; `NoQuorum` without a quorum of the main group if the name is unknown, or when
     /// no node that has the table can be reached.
-    pub async fn open_anywhere(&self, name: &str) -> Result<Arc<Table>, TableError> {
-        self.catch_up_if_unknown(name).await?;
-        let table = self.table_anywhere(name)?;
-        if table.is_remote() {
-            table.ask(Request::Schema).await?;
-        }
-        Ok(table)
+    pub fn open_anywhere<'f>(&'f self, name: &'f str) -> Boxed<'f, Arc<Table>> {
+        Box::pin(async move {
+            self.catch_up_if_unknown(name).await?;
+            let table = self.table_anywhere(name)?;
+            if table.is_remote() {
+                table.ask(Request::Schema).await?;
+            }
+            Ok(table)
+        })
     }
 
     /// Returns the proxy handle of a remote table. `before` is the local replica that is being removed, if

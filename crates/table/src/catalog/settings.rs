@@ -8,6 +8,7 @@ use std::sync::Arc;
 use mnemon_store::{SchemaJob, StoreError};
 
 use super::Catalog;
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::Alteration;
 use crate::schema::{AccessMode, Schema, SchemaBuilder};
@@ -21,9 +22,11 @@ impl Catalog {
     /// # Errors
     /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
     /// added in these cases. `OutcomeUnknown` if a partition is unavailable; it builds the index later.
-    pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
-        let here = Box::pin(self.add_index_in_background(name, attribute));
-        self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned()), here).await
+    pub fn add_table_index<'f>(self: &'f Arc<Self>, name: &'f str, attribute: &'f str) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let here = Box::pin(self.add_index_in_background(name, attribute));
+            self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned()), here).await
+        })
     }
 
     pub(super) async fn add_index_in_background(
@@ -74,9 +77,11 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
-    pub async fn del_table_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
-        let here = Box::pin(self.remove_index(name, attribute));
-        self.alter_anywhere(name, Alteration::DropIndex(attribute.to_owned()), here).await
+    pub fn del_table_index<'f>(&'f self, name: &'f str, attribute: &'f str) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let here = Box::pin(self.remove_index(name, attribute));
+            self.alter_anywhere(name, Alteration::DropIndex(attribute.to_owned()), here).await
+        })
     }
 
     pub(super) async fn remove_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
@@ -99,18 +104,22 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`; `BadSchema` for 0.
-    pub async fn change_table_ttl(&self, name: &str, ttl_ms: Option<u64>) -> Result<(), TableError> {
-        let here = Box::pin(self.change_setting(name, |schema| schema.ttl_ms(ttl_ms)));
-        self.alter_anywhere(name, Alteration::TimeToLive { ttl_ms }, here).await
+    pub fn change_table_ttl<'f>(&'f self, name: &'f str, ttl_ms: Option<u64>) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let here = Box::pin(self.change_setting(name, |schema| schema.ttl_ms(ttl_ms)));
+            self.alter_anywhere(name, Alteration::TimeToLive { ttl_ms }, here).await
+        })
     }
 
     /// Makes a table read-only, or writable again.
     ///
     /// # Errors
     /// `NoTable`; `DiscFull`, `Store`: the mode is unchanged.
-    pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
-        let here = Box::pin(self.change_setting(name, |schema| schema.access(access)));
-        self.alter_anywhere(name, Alteration::Access(access), here).await
+    pub fn change_table_access_mode<'f>(&'f self, name: &'f str, access: AccessMode) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let here = Box::pin(self.change_setting(name, |schema| schema.access(access)));
+            self.alter_anywhere(name, Alteration::Access(access), here).await
+        })
     }
 
     /// Replaces both bounds of a table; `None` means no limit. Excess rows are evicted in the background. O(n) if
@@ -118,16 +127,18 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`; `BadSchema` for 0, and for a bound on a disk-only table.
-    pub async fn change_table_bounds(
-        &self,
-        name: &str,
+    pub fn change_table_bounds<'f>(
+        &'f self,
+        name: &'f str,
         max_entries: Option<u64>,
         max_bytes: Option<u64>,
-    ) -> Result<(), TableError> {
-        let here = Box::pin(
-            self.change_setting(name, |schema| schema.max_entries(max_entries).max_bytes(max_bytes)),
-        );
-        self.alter_anywhere(name, Alteration::Bounds { max_entries, max_bytes }, here).await
+    ) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let here = Box::pin(
+                self.change_setting(name, |schema| schema.max_entries(max_entries).max_bytes(max_bytes)),
+            );
+            self.alter_anywhere(name, Alteration::Bounds { max_entries, max_bytes }, here).await
+        })
     }
 
     pub(super) async fn change_setting(

@@ -9,6 +9,7 @@ use mnemon_store::{Durability, SchemaJob, StorageChange, StoreError, TableId};
 
 use super::moving::copies_rows;
 use super::{Catalog, LayoutChange, definition};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Schema, Storage, durability_text};
 use crate::table::Table;
@@ -75,39 +76,41 @@ impl Catalog {
     /// `Unsupported` without a data directory and for a local database; `BadSchema` if the new storage does not
     /// support the table's size limits; `NoTable`, `Loading`, `DiscFull`, `Store`, `Cancelled`: nothing was
     /// changed.
-    pub async fn change_table_storage(
-        self: &Arc<Self>,
-        name: &str,
+    pub fn change_table_storage<'f>(
+        self: &'f Arc<Self>,
+        name: &'f str,
         storage: Storage,
         durability: Durability,
-    ) -> Result<(), TableError> {
-        self.catch_up_if_unknown(name).await?;
-        if self.is_replicated(name) {
-            return self
-                .change_layout(name, LayoutChange { storage: Some(storage), ..LayoutChange::default() })
-                .await;
-        }
-        let table = self.user_table(name)?;
-        let catalog = self.clone();
-        let changed = tokio::spawn(async move {
-            let what = match storage {
-                Storage::Ram => "storage ram".to_owned(),
-                other => format!("storage {other}, durability {}", durability_text(durability)),
-            };
-            let listed = catalog.register_change(&table.name(), what);
-            let changing = catalog.changing.lock().await;
-            if copies_rows(table.schema().storage(), storage) {
-                let schema = table.schema().alter().storage(storage).durability(durability).build();
-                let moved = match schema {
-                    Ok(schema) => catalog.move_table(changing, schema, None, &listed).await,
-                    Err(refused) => Err(refused),
-                };
-                return listed.end(moved.map(drop));
+    ) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            self.catch_up_if_unknown(name).await?;
+            if self.is_replicated(name) {
+                return self
+                    .change_layout(name, LayoutChange { storage: Some(storage), ..LayoutChange::default() })
+                    .await;
             }
-            listed.begin()?;
-            listed.end(catalog.change_storage(&table, storage, durability, listed.job()).await)
-        });
-        changed.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+            let table = self.user_table(name)?;
+            let catalog = self.clone();
+            let changed = tokio::spawn(async move {
+                let what = match storage {
+                    Storage::Ram => "storage ram".to_owned(),
+                    other => format!("storage {other}, durability {}", durability_text(durability)),
+                };
+                let listed = catalog.register_change(&table.name(), what);
+                let changing = catalog.changing.lock().await;
+                if copies_rows(table.schema().storage(), storage) {
+                    let schema = table.schema().alter().storage(storage).durability(durability).build();
+                    let moved = match schema {
+                        Ok(schema) => catalog.move_table(changing, schema, None, &listed).await,
+                        Err(refused) => Err(refused),
+                    };
+                    return listed.end(moved.map(drop));
+                }
+                listed.begin()?;
+                listed.end(catalog.change_storage(&table, storage, durability, listed.job()).await)
+            });
+            changed.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+        })
     }
 
     async fn change_storage(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 use serde::{Deserialize, Serialize};
 
+use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::remote::Alteration;
@@ -60,30 +61,32 @@ impl Catalog {
     ///
     /// # Errors
     /// Same as `transform_from`.
-    pub async fn reshape_table(
+    pub fn reshape_table(
         self: &Arc<Self>,
         source: Schema,
         schema: Schema,
         reshape: Reshape,
-    ) -> Result<u64, TableError> {
-        if source.is_eventual() && self.is_replicated_user_table(source.name()) {
-            super::check_fixed_settings(&source, &schema)?;
-            let defaults = reshape
-                .appended_to(&source, &schema)
-                .ok_or_else(|| TableError::fixed_attributes(source.name()))?;
-            return Box::pin(
-                self.add_eventual_attributes(&source, schema.with_defaults(&source, &defaults)?),
-            )
-            .await;
-        }
-        if !self.is_altered_elsewhere(source.name()) {
-            return self.transform_from(source, schema, move |record| reshape.apply(record)).await;
-        }
-        let json = |schema: &Schema| {
-            serde_json::to_string(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))
-        };
-        let alteration =
-            Alteration::Reshape { source: json(&source)?, schema: json(&schema)?, columns: reshape.0 };
-        self.forward_alteration(source.name(), alteration).await?.size()
+    ) -> Boxed<'_, u64> {
+        Box::pin(async move {
+            if source.is_eventual() && self.is_replicated_user_table(source.name()) {
+                super::check_fixed_settings(&source, &schema)?;
+                let defaults = reshape
+                    .appended_to(&source, &schema)
+                    .ok_or_else(|| TableError::fixed_attributes(source.name()))?;
+                return Box::pin(
+                    self.add_eventual_attributes(&source, schema.with_defaults(&source, &defaults)?),
+                )
+                .await;
+            }
+            if !self.is_altered_elsewhere(source.name()) {
+                return self.transform_from(source, schema, move |record| reshape.apply(record)).await;
+            }
+            let json = |schema: &Schema| {
+                serde_json::to_string(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))
+            };
+            let alteration =
+                Alteration::Reshape { source: json(&source)?, schema: json(&schema)?, columns: reshape.0 };
+            self.forward_alteration(source.name(), alteration).await?.size()
+        })
     }
 }

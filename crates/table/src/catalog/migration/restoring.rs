@@ -5,6 +5,7 @@ use tokio::sync::mpsc;
 
 use super::Target;
 use super::rewriting::{NewRows, Rewrite, RewriteTask, join};
+use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::schema::{Consistency, Schema};
@@ -44,48 +45,50 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`, `NeedsUpgrade`; `Transforming` if another job is changing the table.
-    pub async fn replace_rows(
-        &self,
-        schema: &Schema,
+    pub fn replace_rows<'f>(
+        &'f self,
+        schema: &'f Schema,
         into: RestoreInto,
-    ) -> Result<Option<RowReplacement>, TableError> {
-        let name = schema.name();
-        if !self.is_replicated(name) || into == RestoreInto::PresentRows && self.has_lost_rows(name) {
-            return Ok(None);
-        }
-        let table = self.routed_table(name)?;
-        let consistency =
-            table.partitions().map_or(table.schema().consistency(), |of| of.partition_layout.consistency);
-        if consistency == Consistency::Eventual {
-            return Ok(None);
-        }
-        if !table.is_remote() && table.is_locked_without_fence() {
-            // An interrupted bulk load has left this lock. A new bulk load keeps it until the rows are complete.
-            if into != RestoreInto::NewTable {
+    ) -> Boxed<'f, Option<RowReplacement>> {
+        Box::pin(async move {
+            let name = schema.name();
+            if !self.is_replicated(name) || into == RestoreInto::PresentRows && self.has_lost_rows(name) {
                 return Ok(None);
             }
-            let unlocked = self.set_version(&table, table.next_schema_version(), false).await;
-            unlocked.map_err(|refused| table.explain(refused).before_switch())?;
-        }
-        let (batches, received) = mpsc::channel(1);
-        let (backup, schema) = (Backup { batches: received, kind: schema.kind() }, schema.clone());
-        let rewrite = match into {
-            RestoreInto::PresentRows => {
-                Rewrite { source: schema, schema: None, rows: NewRows::Merged(backup) }
+            let table = self.routed_table(name)?;
+            let consistency =
+                table.partitions().map_or(table.schema().consistency(), |of| of.partition_layout.consistency);
+            if consistency == Consistency::Eventual {
+                return Ok(None);
             }
-            RestoreInto::EmptyTable => {
-                Rewrite { source: schema, schema: None, rows: NewRows::Restored(backup) }
+            if !table.is_remote() && table.is_locked_without_fence() {
+                // An interrupted bulk load has left this lock. A new bulk load keeps it until the rows are complete.
+                if into != RestoreInto::NewTable {
+                    return Ok(None);
+                }
+                let unlocked = self.set_version(&table, table.next_schema_version(), false).await;
+                unlocked.map_err(|refused| table.explain(refused).before_switch())?;
             }
-            RestoreInto::NewTable => Rewrite {
-                source: Schema::clone(&table.schema()),
-                schema: Some(schema),
-                rows: NewRows::Restored(backup),
-            },
-        };
-        match self.start_rewrite(rewrite).await {
-            Err(TableError::NeedsUpgrade { .. }) if into != RestoreInto::NewTable => Ok(None),
-            task => Ok(Some(RowReplacement { batches, task: task? })),
-        }
+            let (batches, received) = mpsc::channel(1);
+            let (backup, schema) = (Backup { batches: received, kind: schema.kind() }, schema.clone());
+            let rewrite = match into {
+                RestoreInto::PresentRows => {
+                    Rewrite { source: schema, schema: None, rows: NewRows::Merged(backup) }
+                }
+                RestoreInto::EmptyTable => {
+                    Rewrite { source: schema, schema: None, rows: NewRows::Restored(backup) }
+                }
+                RestoreInto::NewTable => Rewrite {
+                    source: Schema::clone(&table.schema()),
+                    schema: Some(schema),
+                    rows: NewRows::Restored(backup),
+                },
+            };
+            match self.start_rewrite(rewrite).await {
+                Err(TableError::NeedsUpgrade { .. }) if into != RestoreInto::NewTable => Ok(None),
+                task => Ok(Some(RowReplacement { batches, task: task? })),
+            }
+        })
     }
 }
 
@@ -120,9 +123,11 @@ impl RowReplacement {
     ///
     /// # Errors
     /// After `OutcomeUnknown`, the table has either all old rows or all new ones. Otherwise it is unchanged.
-    pub async fn finish(mut self) -> Result<(), TableError> {
-        // If the job has already ended, its outcome says why.
-        drop(self.batches.send(None).await);
-        join(&mut self.task).await.map(drop)
+    pub fn finish(mut self) -> Boxed<'static, ()> {
+        Box::pin(async move {
+            // If the job has already ended, its outcome says why.
+            drop(self.batches.send(None).await);
+            join(&mut self.task).await.map(drop)
+        })
     }
 }
