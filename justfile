@@ -12,8 +12,8 @@ all: _verify-long (sim "600") sim-scale
 
 # The long differential, crash and nemesis runs are part of these steps, so they need no further builds.
 _verify-long:
-    MNEMON_LONG_TESTS=1 MNEMON_COMMANDS=20000 MNEMON_SEED="$(date +%s)" bash .ci/run
-    MNEMON_LONG_TESTS=1 MNEMON_CRASH_ROUNDS=200 MNEMON_NEMESIS_ROUNDS=200 bash .ci/run docs package benchmarks release
+    MNEMON_COMMANDS=20000 MNEMON_CRASH_ROUNDS=200 MNEMON_NEMESIS_ROUNDS=200 MNEMON_SEED="$(date +%s)" \
+        bash .ci/run tools format clients lint features examples docs package long
 
 # Format, and apply the lints' own suggestions.
 fix:
@@ -45,7 +45,7 @@ crash ROUNDS="20":
 nemesis ROUNDS="20":
     cargo build --release -p mnemon-cli
     MNEMON_BINARY="${CARGO_TARGET_DIR:-$PWD/target}/release/mnemon" MNEMON_NEMESIS_ROUNDS={{ ROUNDS }} \
-        MNEMON_LONG_TESTS=1 cargo test -p mnemon-cli --test it nemesis -- --nocapture
+        MNEMON_LONG_TESTS=1 cargo test -p mnemon-cli --test it nemesis -- --include-ignored --nocapture
 
 # Runs fresh seeds of the cluster simulator on all cores: `just sim 600`.
 sim SECONDS="60" *ARGS:

@@ -10,6 +10,7 @@ use crate::cluster::{Cluster, ask, refusal};
 use crate::process::{binary, finished, wait_until};
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
     // On a busy machine, the default wait is too short to replicate values of 30 MiB.
     let flags = ["--quorum-wait", "60"];
@@ -207,6 +208,7 @@ fn a_node_that_leaves_gives_its_tables_to_others_first() {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_cluster_without_a_quorum_is_recovered_from_one_node() {
     let mut cluster = Cluster::found("lost_majority", &[]);
     cluster.join();
@@ -248,6 +250,7 @@ fn a_cluster_without_a_quorum_is_recovered_from_one_node() {
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn the_only_copy_stays_until_another_node_has_it_also_over_a_restart() {
     let mut cluster = Cluster::found("only_copy", &[]);
     cluster.join();

@@ -55,6 +55,7 @@ fn increments_through_a_leaving_node_reach_the_remaining_nodes() {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_node_accepts_writes_after_a_failed_leave_and_hands_them_over_if_it_is_removed_later() {
     let flags = ["--lab", "--quorum-wait", "1"];
     let mut cluster = Cluster::found("eventual-failed-leave", &flags);

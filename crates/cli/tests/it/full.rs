@@ -191,6 +191,7 @@ fn run(client: &mut Connection, words: &str) -> RedisResult<Value> {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_full_disc_can_be_emptied_before_and_after_a_crash_and_takes_writes_again() {
     let mounted = match Mounted::make("emptied") {
         Ok(mounted) => mounted,
@@ -289,6 +290,7 @@ fn check_rows(client: &mut Connection, count: u64) {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_full_disc_rejects_disc_only_writes_and_keeps_acknowledged_rows() {
     let mounted = match Mounted::at(place("full-rows"), ROWS_SIZE_MB) {
         Ok(mounted) => mounted,

@@ -139,6 +139,7 @@ fn a_local_table_accepts_writes_again_after_a_cut_while_it_was_being_replicated(
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn the_old_place_of_a_table_refuses_writes_after_its_mover_restarts() {
     let mut cluster = cluster("restarted_mover", 5);
     for table in ["orders", "other"] {
@@ -175,6 +176,7 @@ fn the_old_place_of_a_table_refuses_writes_after_its_mover_restarts() {
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn a_returning_node_keeps_partitions_that_were_recreated_while_it_was_down() {
     const LAYOUT: [&str; 4] = ["PARTITIONS", "2", "COPIES", "3"];
     let mut cluster = cluster("returning_node", 3);
@@ -235,6 +237,7 @@ fn a_database_that_returns_to_its_old_group_has_its_latest_values() {
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn a_drop_or_flush_that_took_effect_does_not_return_noquorum() {
     let mut cluster = cluster("drop_without_quorum", 5);
     // The main group keeps its quorum when the last two nodes stop.

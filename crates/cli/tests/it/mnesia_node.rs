@@ -215,6 +215,7 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_live_import_reports_why_it_cannot_continue() {
     let Some(erlang) = Erlang::start("mnesia-node-lost") else { return };
     let mut theirs = erlang.node("shop");

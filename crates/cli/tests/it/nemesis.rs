@@ -52,6 +52,7 @@ fn guarded(nodes: &Nodes<'_>, work: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
     let seed = setting("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
     println!("repeat with MNEMON_SEED={seed}");

@@ -53,6 +53,7 @@ pub(crate) fn loads(cluster: &Cluster, asked: usize, table: &str) -> BTreeMap<St
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_partitioned_table_works_from_every_node_and_survives_a_kill() {
     let mut cluster = three("divided_table");
     let create = ["T.CREATE", "carts", "ATTRS", "id:int,user:string,seen:int", "INDEX", "user"];

@@ -69,6 +69,7 @@ fn use_table(client: &mut Connection, name: &str, first: usize, end: &AtomicBool
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn a_table_with_records_is_partitioned_while_clients_of_all_nodes_use_it() {
     let mut cluster = Cluster::found("partitioned_by_clients", &[]);
     cluster.join();

@@ -168,6 +168,7 @@ fn transactions_and_watches_hold_within_a_partition_from_any_node() {
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn a_rolling_restart_under_load_empties_no_cache_with_one_copy() {
     let mut cluster = Cluster::found("divided_rolling", &[]);
     cluster.join();
@@ -301,6 +302,7 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
 }
 
 #[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
 fn partitions_on_disc_are_there_after_a_restart_of_all_nodes_and_leave_with_a_node() {
     let mut cluster = Cluster::found("divided_on_disc", &[]);
     cluster.join();

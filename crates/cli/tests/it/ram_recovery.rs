@@ -78,6 +78,7 @@ fn a_ram_table_has_one_history_after_three_of_five_nodes_restart() {
 }
 
 #[test]
+#[ignore = "a variation of another test: `just all` runs it"]
 fn a_ram_table_does_not_continue_from_a_removed_replica() {
     let mut cluster = cluster_of("ram_removed_replica", 4);
     create(&cluster, 0, "t", "n1,n2,n3");

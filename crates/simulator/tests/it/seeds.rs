@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mnemon_sim::scaled;
 use mnemon_simulator::scenario::Sweep;
 use mnemon_simulator::{Fault, Operation, Scenario, Summary};
 
@@ -10,14 +11,16 @@ use crate::{assert_no_failures, runner};
 #[test]
 fn the_first_seeds_violate_no_invariant() {
     let mut summary = Summary::default();
-    runner().run_all((1..=24).map(Scenario::from_seed), |scenario, report| summary.add(scenario, report));
+    runner().run_all((1..=scaled(8, 24)).map(Scenario::from_seed), |scenario, report| {
+        summary.add(scenario, report)
+    });
     assert_no_failures(&summary);
     // The invariants would also hold if the nodes refused everything.
     for (kind, (succeeded, attempted)) in &summary.successes {
         assert!(Operation::KINDS.contains(&kind.as_str()) || succeeded * 2 > *attempted, "{summary}");
     }
     let has_succeeded = |kind: &&&str| summary.successes.get(**kind).is_some_and(|(count, _)| *count > 0);
-    assert!(Operation::KINDS.iter().filter(has_succeeded).count() > 12, "{summary}");
+    assert!(Operation::KINDS.iter().filter(has_succeeded).count() > scaled(4, 12), "{summary}");
 }
 
 #[test]

@@ -8,7 +8,18 @@ use crate::runner;
 
 #[test]
 fn the_scenarios_of_fixed_bugs_pass() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/fixed");
+    assert_all_pass("scenarios/fixed");
+}
+
+#[test]
+#[ignore = "takes a minute of CPU time: `just all` runs it"]
+fn the_slow_scenarios_of_fixed_bugs_pass() {
+    assert_all_pass("scenarios/fixed_slow");
+}
+
+#[cfg(test)]
+fn assert_all_pass(directory: &str) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
     let load = |entry: std::io::Result<std::fs::DirEntry>| {
         let file = entry.unwrap().path();
         (Scenario::load(&file).unwrap(), file)
