@@ -388,8 +388,18 @@ impl<R: Read> Run<'_, R> {
         {
             return self.replace(replacement, table, action).await;
         }
+        if let Action::InPlace { schema, .. } = action
+            && let Some(mut successor) = self.catalog.bulk_load_successor(schema, !clear).await?
+        {
+            let rows = self.fill(&mut successor, table, action).await?;
+            return Ok(successor.finish().await.map(|_| rows)?);
+        }
         let mut bulk_load = self.catalog.bulk_load_in_place(table.name()).await?;
-        let has_attributes = |schema: &Schema| bulk_load.table().schema().has_records_of(schema);
+        let has_attributes = |schema: &Schema| {
+            let present = bulk_load.table().schema();
+            present.has_records_of(schema)
+                && present.index_specs().iter().all(|index| !index.is_unique || schema.has_index(index))
+        };
         let is_as_checked = matches!(action, Action::InPlace { schema, .. } if has_attributes(schema));
         if !is_as_checked || bulk_load.has_changed_since(self.epoch) {
             // The schema changed after the backup was validated against it. Nothing has been written yet, and

@@ -20,8 +20,10 @@ impl FormatLevel {
     pub const RECORD_OPTIONS: Self = Self(6);
     /// Adds named migrations.
     pub const MIGRATIONS: Self = Self(6);
+    /// Adds unique and composite indexes.
+    pub const INDEX_KINDS: Self = Self(7);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
 }
 
 impl Default for FormatLevel {

@@ -6,10 +6,10 @@ use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
 use syn::ext::IdentExt as _;
 use syn::punctuated::Punctuated;
-use syn::{Data, DataStruct, DeriveInput, Error, Field, Fields, Meta, Result, Token};
+use syn::{Data, DataStruct, DeriveInput, Error, Field, Fields, Ident, Meta, Result, Token};
 
 /// Implements `TypedRecord` for a struct, and adds a `Field` constant for each of its stored fields.
-#[proc_macro_derive(Record, attributes(key, index))]
+#[proc_macro_derive(Record, attributes(key, index, unique))]
 pub fn derive_record(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     syn::parse(input).and_then(|input| expand(&input)).unwrap_or_else(Error::into_compile_error).into()
 }
@@ -18,17 +18,25 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
     let Data::Struct(DataStruct { fields: Fields::Named(fields), .. }) = &input.data else {
         return Err(Error::new_spanned(&input.ident, "`Record` needs a struct with named fields"));
     };
-    let (mut stored, mut indexes) = (Vec::new(), Vec::new());
+    let mut stored = Vec::new();
     for field in &fields.named {
         let position = (!is_skipped(field)).then_some(stored.len());
         if has_marker(field, "key")? && position != Some(0) {
             return Err(Error::new_spanned(field, "the key must be the first stored field"));
         }
-        if has_marker(field, "index")? {
-            let refused = || Error::new_spanned(field, "the key and skipped fields cannot have an index");
-            indexes.push(position.filter(|position| *position > 0).ok_or_else(refused)?);
-        }
         stored.extend(position.map(|_| field));
+    }
+    let mut indexes = Vec::new();
+    for marker in ["index", "unique"] {
+        for field in &fields.named {
+            if has_marker(field, marker)? {
+                indexes.push(index(field.ident.iter(), &stored, marker)?);
+            }
+        }
+        for attribute in input.attrs.iter().filter(|attribute| attribute.path().is_ident(marker)) {
+            let names = attribute.parse_args_with(Punctuated::<Ident, Token![,]>::parse_separated_nonempty)?;
+            indexes.push(index(names.iter(), &stored, marker)?);
+        }
     }
     let key =
         &stored.first().ok_or_else(|| Error::new_spanned(&input.ident, "a record needs a key field"))?.ty;
@@ -38,7 +46,7 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
         #[automatically_derived]
         impl #parameters ::mnemon::TypedRecord for #name #arguments #bounds {
             type Key = #key;
-            const INDEXES: &'static [usize] = &[#(#indexes),*];
+            const INDEXES: &'static [::mnemon::DeclaredIndex] = &[#(#indexes),*];
         }
 
         #[allow(dead_code, reason = "a program rarely searches by every field")]
@@ -46,6 +54,15 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
             #(#constants)*
         }
     })
+}
+
+fn index<'i>(names: impl Iterator<Item = &'i Ident>, stored: &[&Field], marker: &str) -> Result<TokenStream> {
+    let position = |name| match stored.iter().position(|field| field.ident.as_ref() == Some(name)) {
+        Some(0) | None => Err(Error::new_spanned(name, "an index needs stored fields other than the key")),
+        Some(position) => Ok(position),
+    };
+    let (fields, is_unique) = (names.map(position).collect::<Result<Vec<_>>>()?, marker == "unique");
+    Ok(quote!(::mnemon::DeclaredIndex { fields: &[#(#fields),*], is_unique: #is_unique }))
 }
 
 fn constant(position: usize, Field { vis, ident, ty, .. }: &Field) -> Option<TokenStream> {

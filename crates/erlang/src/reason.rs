@@ -42,7 +42,7 @@ impl Reason {
         match error {
             TableError::NoTable(_) => Self::NoTable,
             TableError::NoCopy { .. } => Self::NoCopy,
-            TableError::TableExists(_) | TableError::IndexExists { .. } | TableError::Occupied { .. } => {
+            TableError::Duplicate { .. } | TableError::TableExists(_) | TableError::IndexExists { .. } | TableError::Occupied { .. } => {
                 Self::AlreadyExists
             }
             TableError::BadSchema(_) => Self::BadSchema,

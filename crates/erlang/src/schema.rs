@@ -114,7 +114,7 @@ fn parse_options(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
     }
 }
 
-const OPTIONS: &str = "type, attributes, index, access_mode, load_order, ram_copies, disc_copies, disc_only_copies, copies, storage, durability, \
+const OPTIONS: &str = "type, attributes, index, unique, access_mode, load_order, ram_copies, disc_copies, disc_only_copies, copies, storage, durability, \
                        consistency, ttl_ms, max_entries, max_bytes";
 
 fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<SchemaBuilder, ErrorReply> {
@@ -123,15 +123,16 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
     Ok(match option {
         "type" => builder.kind(kind(&word()?)?),
         "attributes" => builder.attributes(attributes(value)?),
-        "index" => {
+        "index" | "unique" => {
             let Term::List(names) = value else {
                 return Err(ErrorReply::new(
                     Reason::BadSchema,
-                    "the index option must be a list of attributes",
+                    format!("the {option} option must be a list of attributes"),
                 ));
             };
             let names = names.iter().map(|name| parse_name(name, "an attribute"));
-            names.collect::<Result<Vec<_>, _>>()?.into_iter().fold(builder, SchemaBuilder::index)
+            let add = if option == "index" { SchemaBuilder::index } else { SchemaBuilder::unique };
+            names.collect::<Result<Vec<_>, _>>()?.into_iter().fold(builder, add)
         }
         "access_mode" => builder.access(word()?.parse::<AccessMode>()?),
         "load_order" => {
@@ -200,11 +201,11 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
     let atoms = |names: Vec<&str>| Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()));
     let word = |word: String| Term::try_atom(word).unwrap_or(Term::nil());
     let number = |number: usize| Term::Int(i64::try_from(number).unwrap_or(i64::MAX));
-    let indexes = schema.indexes().iter().filter_map(|place| schema.attributes().get(usize::from(*place)));
+    let indexes = schema.index_specs();
     let facts = [
         ("type", Term::atom(schema.kind().as_str())),
         ("attributes", atoms(schema.attribute_names())),
-        ("index", atoms(indexes.map(Attribute::name).collect())),
+        ("index", atoms(indexes.iter().map(|index| &*index.name).collect())),
         ("access_mode", word(schema.access().to_string())),
         ("storage", word(schema.storage().to_string())),
         ("copies", Term::from(schema.placement().to_string().as_str())),

@@ -220,7 +220,7 @@ pub use mnemon_otp as otp;
 pub use mnemon_store::{Cause, Clock, Durability, ManualClock, OpError, SystemClock};
 #[doc(inline)]
 pub use mnemon_table::schema::{
-    AccessMode, Attribute, AttributeType, Consistency, Kind, Placement, Schema, SchemaBuilder, Storage,
+    AccessMode, Attribute, AttributeType, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder, Storage,
 };
 #[doc(inline)]
 pub use mnemon_table::{Object, TableChange, TableError as Error, TableInfo, TransactionOptions, query};
@@ -232,4 +232,4 @@ pub use table::{
     Difference, Event, Load, OnDifference, Setting, Snapshot, Subscription, Table, TableBuilder,
 };
 pub use transaction::Transaction;
-pub use typed_record::TypedRecord;
+pub use typed_record::{DeclaredIndex, TypedRecord};

@@ -2,6 +2,7 @@
 
 mod backup;
 mod builder;
+mod indexes;
 mod lifecycle;
 #[cfg(feature = "cluster")]
 mod membership;
@@ -272,17 +273,6 @@ impl Node {
         self.0.catalog.drop_table(name).await
     }
 
-    /// Adds an index while the table stays in use, and returns when the index is ready. O(n log n), on a
-    /// blocking thread.
-    ///
-    /// # Errors
-    /// [`Error::NoTable`], [`Error::IndexExists`], or [`Error::BadSchema`] for an unknown attribute or a
-    /// duplicate index.
-    pub async fn add_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
-        self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.add_table_index(table, attribute).await
-    }
-
     /// Returns the table changes that are running or queued on this node, and the jobs of the whole cluster,
     /// with their progress.
     #[must_use]
@@ -298,15 +288,6 @@ impl Node {
     /// [`Error::NoChange`].
     pub async fn cancel_change(&self, table: &str) -> Result<bool, Error> {
         self.0.catalog.cancel_change(table).await
-    }
-
-    /// Drops an index. Running transactions that use the table are retried.
-    ///
-    /// # Errors
-    /// [`Error::NoTable`], [`Error::NoIndex`].
-    pub async fn drop_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
-        self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.del_table_index(table, attribute).await
     }
 
     /// Makes a table read-only, or writable again.

@@ -10,7 +10,8 @@ use crate::{Error, Filter, Node, Table, TableBuilder, Transaction};
 /// A record type whose keys and conditions the compiler checks. Implement it with `#[derive(Record)]`.
 ///
 /// The first field is the key, and may be marked with `#[key]`. [`Node::define`] creates an index for each field with
-/// `#[index]`. Each field also gets a [`Field`](crate::Field) constant, named in upper case.
+/// `#[index]` or `#[unique]`. On the struct, `#[index(a, b)]` and `#[unique(a, b)]` declare composite indexes.
+/// Each field also gets a [`Field`](crate::Field) constant, named in upper case.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -44,8 +45,17 @@ use crate::{Error, Filter, Node, Table, TableBuilder, Transaction};
 pub trait TypedRecord {
     /// The type of the key field.
     type Key;
-    /// The positions of the indexed fields among the stored ones.
-    const INDEXES: &'static [usize];
+    /// The indexes that [`Node::define`] creates.
+    const INDEXES: &'static [DeclaredIndex];
+}
+
+/// An index of a [`TypedRecord`].
+#[derive(Clone, Copy, Debug)]
+pub struct DeclaredIndex {
+    /// The positions of its fields among the stored ones.
+    pub fields: &'static [usize],
+    /// Whether it is [unique](TableBuilder::unique).
+    pub is_unique: bool,
 }
 
 impl Node {
@@ -54,7 +64,7 @@ impl Node {
         &self,
         name: impl Into<String>,
     ) -> TableBuilder<T> {
-        self.open_or_create(name).index_fields(T::INDEXES)
+        self.open_or_create(name).with_declared_indexes(T::INDEXES)
     }
 }
 

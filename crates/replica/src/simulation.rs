@@ -18,8 +18,8 @@ use std::sync::Arc;
 use mnemon_disc::testing::Fate;
 use mnemon_sim::{Random, Seed, TableState, scaled};
 use mnemon_store::{
-    Commit, Kind, ManualClock, NewTable, Op, Replica, SchemaChange, Store, StoreError, TableId, TableOp,
-    TableOptions, Value,
+    Commit, IndexId, Kind, ManualClock, NewTable, Op, Replica, SchemaChange, Store, StoreError, TableId,
+    TableOp, TableOptions, Value,
 };
 use tokio::sync::oneshot::Receiver as Awaited;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -100,7 +100,14 @@ impl Storm {
         let name = name.to_owned();
         self.propose(
             at,
-            &Body::Table(NewTable { name, number: None, version: 1, spec, indexes: vec![1], definition }),
+            &Body::Table(NewTable {
+                name,
+                number: None,
+                version: 1,
+                spec,
+                indexes: vec![IndexId::on(1)],
+                definition,
+            }),
         )
     }
 

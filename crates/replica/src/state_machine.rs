@@ -385,8 +385,8 @@ impl StateMachine {
             None => self.next_table(to),
         };
         to.store.change_schema(&SchemaChange::Create { table, spec: new.spec })?;
-        for attribute in new.indexes {
-            to.store.change_schema(&SchemaChange::AddIndex { table, attribute })?;
+        for index in new.indexes {
+            to.store.change_schema(&SchemaChange::AddIndex { table, index })?;
         }
         to.store.change_schema(&SchemaChange::Define { table, definition: new.definition })?;
         to.store.change_schema(&SchemaChange::Version { table, version: new.version, sealed: true })?;

@@ -52,6 +52,7 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
         TableError::TableExists(_) | TableError::IndexExists { .. } => "EXISTS",
         TableError::Occupied { keys: None, .. } => "TABLEEXISTS",
         TableError::Occupied { .. } => "NOTEMPTY",
+        TableError::Duplicate { .. } => "DUPLICATE",
         TableError::BadSchema(_) => "BADSCHEMA",
         TableError::BadRecord { .. } | TableError::Term(_) => "BADRECORD",
         TableError::BadKey { .. } => "BADKEY",

@@ -14,8 +14,8 @@ use std::task::{Context, Poll, Waker};
 use std::thread::ThreadId;
 
 use mnemon_store::{
-    Applied, Check, Clock, Commit, CommitResult, LocalReplica, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreConfig, StoreError, TableOp, TableReplica,
+    Applied, Check, Clock, Commit, CommitResult, IndexId, LocalReplica, Op, OpResult, Precondition, Replica,
+    SchemaChange, SchemaJob, Store, StoreConfig, StoreError, TableId, TableOp, TableReplica,
 };
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
@@ -239,6 +239,15 @@ impl Replica for Late {
         self.propose(move |replica| {
             replica.change_schema(&postcard::from_bytes(&bytes).expect("what was encoded can be decoded"))
         })
+    }
+
+    fn build_index(
+        &self,
+        table: TableId,
+        index: IndexId,
+        _: &SchemaJob,
+    ) -> CommitResult<Result<(), StoreError>> {
+        self.propose(move |replica| replica.build_index(table, index, &SchemaJob::default()))
     }
 }
 

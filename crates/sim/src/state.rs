@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use mnemon_store::{Kind, Row, Scan, Source, Store, TableReplica, entry_keys};
+use mnemon_store::{IndexId, Kind, Row, Scan, Source, Store, TableReplica, entry_keys};
 
 use crate::difference::{row_text, same_row};
 
@@ -11,7 +11,7 @@ use crate::difference::{row_text, same_row};
 pub struct TableState {
     rows: Vec<Row>,
     /// Each indexed attribute, with the rows in index order.
-    indexes: Vec<(u16, Vec<Row>)>,
+    indexes: Vec<(IndexId, Vec<Row>)>,
     /// The row count, the count of rows with a time to live, and the byte size. Expired rows are included.
     counts: (usize, usize, usize),
     schema_version: u64,
@@ -53,7 +53,7 @@ impl TableState {
     /// Returns the rows in the order of the index on `attribute`, or no rows if there is no such index.
     #[must_use]
     pub fn index_rows(&self, attribute: u16) -> &[Row] {
-        let found = self.indexes.iter().find(|index| index.0 == attribute);
+        let found = self.indexes.iter().find(|index| index.0 == IndexId::on(attribute));
         found.map_or(&[], |(_, rows)| rows)
     }
 

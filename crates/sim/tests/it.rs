@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use mnemon_sim::{Late, Triple, scratch_directory};
 use mnemon_store::{
-    CommitResult, Expiry, Kind, ManualClock, Op, Outcome, Replica, SchemaChange, StoreConfig, TableId,
-    TableOptions, TableReplica, When,
+    CommitResult, Expiry, IndexId, Kind, ManualClock, Op, Outcome, Replica, SchemaChange, StoreConfig,
+    TableId, TableOptions, TableReplica, When,
 };
 use mnemon_table::schema::Schema;
 use mnemon_term::{Record, Term};
@@ -44,7 +44,7 @@ fn commits_and_schema_changes_reach_all_stores() {
     for make in [Triple::new, Triple::concurrent] {
         let (triple, copy) = triple(make);
         triple
-            .change_schema(&SchemaChange::AddIndex { table: TABLE, attribute: 1 })
+            .change_schema(&SchemaChange::AddIndex { table: TABLE, index: IndexId::on(1) })
             .ready()
             .unwrap()
             .unwrap();
@@ -53,7 +53,7 @@ fn commits_and_schema_changes_reach_all_stores() {
             triple.commit_one(&copy, 1_000, &op).ready().unwrap().unwrap().1.unwrap();
         }
         triple
-            .change_schema(&SchemaChange::DelIndex { table: TABLE, attribute: 1 })
+            .change_schema(&SchemaChange::DelIndex { table: TABLE, index: IndexId::on(1) })
             .ready()
             .unwrap()
             .unwrap();

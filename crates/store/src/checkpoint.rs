@@ -19,6 +19,7 @@ use crate::encoding;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::gate::Damage;
+use crate::index_id::IndexId;
 use crate::journal::Journal;
 use crate::row_image;
 use crate::scan::Scan;
@@ -54,7 +55,7 @@ pub(crate) struct StoreImage {
 pub(crate) struct TableImage {
     pub(crate) table: TableId,
     pub(crate) spec: TableOptions,
-    pub(crate) indexes: Vec<u16>,
+    pub(crate) indexes: Vec<IndexId>,
     pub(crate) schema_version: u64,
     pub(crate) definition: Vec<u8>,
     /// For a disk-only table, the generation number of its on-disk tree, or 0 if it has no tree yet.
@@ -444,7 +445,7 @@ mod tests {
                 disc_only: rows.is_some(),
                 ..TableOptions::new(Kind::Bag)
             },
-            indexes: vec![1],
+            indexes: vec![IndexId::on(1)],
             schema_version: 3,
             definition: b"{}".to_vec(),
             rows,

@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use crate::encoding;
 use crate::error::StoreError;
 use crate::event::{Change, TableId};
+use crate::index_id::IndexId;
 use crate::op::{Bytes, Op, OpError, Outcome};
 use crate::snapshot::Snapshot;
 
@@ -33,7 +34,7 @@ pub enum Check<'a> {
         /// The table.
         table: TableId,
         /// The attribute of the index that was scanned, or `None` for a scan of the rows.
-        index: Option<u16>,
+        index: Option<IndexId>,
         /// The scan's start bound: a key, or an index's composite key.
         from: Bound<Box<[u8]>>,
         /// The scan's end bound.
@@ -168,7 +169,7 @@ mod tests {
                 Check::Key { table: TableId(3), key: b"k"[..].into(), version: 0 },
                 Check::Scan {
                     table: TableId(3),
-                    index: Some(2),
+                    index: Some(IndexId::on(2)),
                     from: Bound::Included(b"a"[..].into()),
                     to: Bound::Unbounded,
                     seen: vec![(b"x"[..].into(), 9)],

@@ -5,6 +5,7 @@ mod long;
 mod row;
 mod scanned;
 mod swap;
+mod unique;
 
 use long::LongCommit;
 use row::still_holds;
@@ -113,6 +114,7 @@ impl Store {
         }
         held.check_write_locks(commit, &locations.ops)?;
         held.check_prepared(commit, &locations, given)?;
+        held.check_unique(commit, &locations.ops)?;
         held.prepare_swaps(commit, &locations, self.clock())?;
         if commit.with_before {
             self.announce_snapshot();
@@ -395,7 +397,7 @@ impl LockSet<'_, '_> {
         match check {
             Check::Scan { index, from, to, seen, .. } => {
                 let now = match index {
-                    Some(attribute) => self.index_scan(place, *attribute, from, to, now_ms)?,
+                    Some(index) => self.index_scan(place, *index, from, to, now_ms)?,
                     None => self.row_scan(place, from, to, now_ms, seen.len())?,
                 };
                 if scanned::same(now, seen) { Ok(()) } else { Err(conflict(None)) }

@@ -20,6 +20,7 @@ use crate::freeing;
 use crate::gate::Gate;
 use crate::hash_rows::Hasher;
 use crate::index::Index;
+use crate::index_id::IndexId;
 use crate::key_waiters::KeyWaiters;
 use crate::kind::Kind;
 use crate::old_versions::Dropped;
@@ -273,8 +274,8 @@ impl TableReplica {
         self.has_indexes.store(any, Ordering::SeqCst);
     }
 
-    pub(crate) fn index(&self, attribute: u16) -> Option<Arc<Index>> {
-        self.indexes.load().iter().find(|index| index.attribute == attribute).cloned()
+    pub(crate) fn index(&self, id: IndexId) -> Option<Arc<Index>> {
+        self.indexes.load().iter().find(|index| index.id == id).cloned()
     }
 
     /// Whether commits report their changes.
@@ -283,10 +284,10 @@ impl TableReplica {
         self.subscribed.load(Ordering::SeqCst)
     }
 
-    /// Returns the attributes whose indexes are fully built.
+    /// Returns the indexes that are fully built.
     #[must_use]
-    pub fn indexed(&self) -> Vec<u16> {
-        self.indexes.load().iter().filter(|index| index.is_complete()).map(|index| index.attribute).collect()
+    pub fn indexed(&self) -> Vec<IndexId> {
+        self.indexes.load().iter().filter(|index| index.is_complete()).map(|index| index.id).collect()
     }
 
     /// Waits for running commits to finish. Later commits see any state that was set before this call.

@@ -2,6 +2,7 @@
 
 use crate::event::TableId;
 use crate::group::Occupied;
+use crate::index_id::IndexId;
 
 /// An error from the store. Nothing was applied, except possibly with `OutcomeUnknown`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,13 +38,21 @@ pub enum StoreError {
     Cancelled,
     /// There is no index on this attribute.
     #[error(
-        "the index on attribute {attribute} was dropped or is newer than the snapshot; retry, or use a query that needs no index"
+        "the index on attribute {index} was dropped or is newer than the snapshot; retry, or use a query that needs no index"
     )]
     NoIndex {
         /// The table.
         table: TableId,
-        /// The attribute's position.
-        attribute: u16,
+        /// The index.
+        index: IndexId,
+    },
+    /// Two rows would have the same values in a unique index.
+    #[error("two records would have the same values in the unique index on attribute {index}")]
+    Duplicate {
+        /// The table.
+        table: TableId,
+        /// The index.
+        index: IndexId,
     },
     /// The table or index already exists.
     #[error("{0} already exists")]

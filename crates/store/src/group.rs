@@ -13,6 +13,7 @@ use crate::copy::TableOptions;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::guarded_change::Fence;
+use crate::index_id::IndexId;
 use crate::record_shape::RecordShape;
 use crate::replica::{CommitResult, Replica};
 use crate::store::Store;
@@ -73,7 +74,7 @@ pub struct NewTable {
     /// Its storage options.
     pub spec: TableOptions,
     /// The positions of the attributes to index.
-    pub indexes: Vec<u16>,
+    pub indexes: Vec<IndexId>,
     /// Its definition, which only the layers above the store interpret.
     pub definition: Vec<u8>,
 }

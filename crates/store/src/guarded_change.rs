@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::event::TableId;
+use crate::index_id::IndexId;
 
 /// Blocks writes and schema changes on a table while its rows are copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +73,7 @@ pub enum GuardedChange {
         /// The new definition.
         definition: Vec<u8>,
         /// The positions of all attributes to index.
-        indexes: Vec<u16>,
+        indexes: Vec<IndexId>,
     },
     /// Opens a reserved table. Refused with `Cancelled` unless the proposer still holds its reservation.
     Open(TableId),

@@ -1,17 +1,17 @@
 //! A secondary index: attribute value → rows, changed under the same locks as the rows themselves.
 //!
-//! An entry's key is the encoded attribute followed by the primary key, and its value is the row. An index
+//! An entry's key is the encoded attributes followed by the primary key, and its value is the row. An index
 //! read therefore takes one lock and returns a consistent set of rows, each with its version.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mnemon_term::RecordRef;
-use mnemon_term::key::{self, Keying};
 use parking_lot::RwLock;
 use smallvec::SmallVec;
 
 use crate::collection::Collection;
 use crate::disc_only::DiscOnlyRows;
+use crate::index_id::IndexId;
 use crate::row::{Row, Value};
 use crate::rows::{HashedKey, Position, Rows};
 use crate::snapshot::VersionRetention;
@@ -19,27 +19,27 @@ use crate::versioned::Versioned;
 
 const BUILDING: u64 = u64::MAX;
 
-/// The index of one attribute.
+/// An index of a table.
 pub(crate) struct Index {
-    pub(crate) attribute: u16,
+    pub(crate) id: IndexId,
     pub(crate) entries: RwLock<Versioned>,
     /// The clock from which the index is complete.
     since: AtomicU64,
 }
 
 impl Index {
-    pub(crate) fn new(attribute: u16) -> Self {
-        Self::of(attribute, Rows::Index(std::collections::BTreeMap::new()))
+    pub(crate) fn new(id: IndexId) -> Self {
+        Self::of(id, Rows::Index(std::collections::BTreeMap::new()))
     }
 
     /// Creates an index whose entries are on disk.
-    pub(crate) fn disc_table(attribute: u16, entries: DiscOnlyRows) -> Self {
-        Self::of(attribute, Rows::DiscOnly(Box::new(entries)))
+    pub(crate) fn disc_table(id: IndexId, entries: DiscOnlyRows) -> Self {
+        Self::of(id, Rows::DiscOnly(Box::new(entries)))
     }
 
-    fn of(attribute: u16, entries: Rows) -> Self {
+    fn of(id: IndexId, entries: Rows) -> Self {
         let entries = RwLock::new(Versioned::new(entries));
-        Self { attribute, entries, since: AtomicU64::new(BUILDING) }
+        Self { id, entries, since: AtomicU64::new(BUILDING) }
     }
 
     pub(crate) fn set_complete(&self, clock: u64) {
@@ -58,12 +58,12 @@ impl Index {
 
 /// Returns a row's index keys: one key, or for a bag one per distinct value among its objects.
 #[must_use]
-pub fn entry_keys(row: &Row, attribute: u16) -> SmallVec<[SmallVec<[u8; 40]>; 1]> {
+pub fn entry_keys(row: &Row, id: IndexId) -> SmallVec<[SmallVec<[u8; 40]>; 1]> {
     let mut keys = SmallVec::new();
     match row.value() {
-        Value::Bytes(body) => keys.extend(entry_key(body, attribute, row.key())),
+        Value::Bytes(body) => keys.extend(entry_key(body, id, row.key())),
         Value::Collection(Collection::Bag(bag)) => {
-            keys.extend(bag.iter().filter_map(|body| entry_key(body, attribute, row.key())));
+            keys.extend(bag.iter().filter_map(|body| entry_key(body, id, row.key())));
             keys.sort_unstable();
             keys.dedup();
         }
@@ -72,10 +72,9 @@ pub fn entry_keys(row: &Row, attribute: u16) -> SmallVec<[SmallVec<[u8; 40]>; 1]
     keys
 }
 
-fn entry_key(body: &[u8], attribute: u16, primary: &[u8]) -> Option<Position> {
-    let value = RecordRef::trusted(body).get(usize::from(attribute))?;
+fn entry_key(body: &[u8], id: IndexId, primary: &[u8]) -> Option<Position> {
     let mut bytes = Vec::with_capacity(32 + primary.len());
-    key::encode(value, Keying::Numeric, &mut bytes);
+    id.encode_values(RecordRef::trusted(body), &mut bytes)?;
     bytes.extend_from_slice(primary);
     Some(Position::from_vec(bytes))
 }
@@ -89,8 +88,8 @@ pub(crate) fn replace(
     keeping: Option<VersionRetention>,
     version: u64,
 ) {
-    let old_keys = old.map(|row| entry_keys(row, index.attribute)).unwrap_or_default();
-    let new_keys = new.map(|row| entry_keys(row, index.attribute)).unwrap_or_default();
+    let old_keys = old.map(|row| entry_keys(row, index.id)).unwrap_or_default();
+    let new_keys = new.map(|row| entry_keys(row, index.id)).unwrap_or_default();
     if let (Rows::DiscOnly(rows), Some(old)) = (&mut entries.rows, old) {
         old_keys.iter().for_each(|key| rows.hold(key, old));
     }

@@ -8,40 +8,45 @@ use mnemon_disc::{DiscError, Purpose};
 use crate::copy::{TableReplica, borrowed};
 use crate::error::StoreError;
 use crate::index::{self, Index};
+use crate::index_id::IndexId;
 use crate::rows::{Rows, Span};
 use crate::schema_job::SchemaJob;
 use crate::store::Store;
 
 impl Store {
-    /// Builds an index without blocking readers or writers. Returns when the index is usable.
+    /// Builds an index without blocking readers or writers. Returns when the index is usable. It does not
+    /// check the existing rows for duplicates.
     ///
     /// # Errors
     /// `Exists`, or for a disk-only table `Disc`, `DiscFull` or `KeyTooLong`. The index is not created.
-    pub fn add_index(&self, copy: &TableReplica, attribute: u16) -> Result<(), StoreError> {
-        self.build_index(copy, attribute, &SchemaJob::default())
+    pub fn add_index(&self, copy: &TableReplica, id: IndexId) -> Result<(), StoreError> {
+        self.build_index(copy, id, &SchemaJob::default(), None)
     }
 
-    /// Like `add_index`, with progress reporting and cancellation. A cancelled index is removed.
+    /// Like `add_index`, with progress reporting and cancellation. A cancelled index is removed. With
+    /// `check_at_ms`, a unique index also requires that the rows that are live at that time have no duplicates.
     ///
     /// # Errors
-    /// Same as [`Store::add_index`], and `Cancelled`.
-    pub(crate) fn build_index(
+    /// Same as [`Store::add_index`], `Cancelled` and `Duplicate`.
+    pub fn build_index(
         &self,
         copy: &TableReplica,
-        attribute: u16,
+        id: IndexId,
         job: &SchemaJob,
+        check_at_ms: Option<u64>,
     ) -> Result<(), StoreError> {
         let index = {
             let _changing = self.changing_copies.lock();
-            if copy.index(attribute).is_some() {
-                return Err(StoreError::Exists(format!("the index on attribute {attribute}")));
+            if copy.index(id).is_some() {
+                return Err(StoreError::Exists(format!("the index on attribute {id}")));
             }
-            copy.attach_index(attribute)
+            copy.attach_index(id)
         };
         // From here on every commit maintains the index. Existing rows are backfilled page by page.
         copy.quiesce();
-        if let Err(cause) = copy.fill_index(self, &index, job) {
-            self.del_index(copy, attribute)?;
+        let check = |()| check_at_ms.map_or(Ok(()), |now_ms| copy.check_existing_rows(id, now_ms));
+        if let Err(cause) = copy.fill_index(self, &index, job).and_then(check) {
+            self.del_index(copy, id)?;
             return Err(cause);
         }
         index.set_complete(self.clock());
@@ -51,17 +56,17 @@ impl Store {
         Ok(())
     }
 
-    /// Builds and drops indexes until exactly these attributes are indexed. The changes are not logged.
+    /// Builds and drops indexes until the table has exactly these. The changes are not logged.
     ///
     /// # Errors
     /// Same as [`Store::add_index`].
-    pub fn align_indexes(&self, copy: &TableReplica, wanted: &[u16]) -> Result<(), StoreError> {
+    pub fn align_indexes(&self, copy: &TableReplica, wanted: &[IndexId]) -> Result<(), StoreError> {
         let built = copy.indexed();
-        for attribute in built.iter().filter(|attribute| !wanted.contains(attribute)) {
-            self.del_index(copy, *attribute)?;
+        for id in built.iter().filter(|id| !wanted.contains(id)) {
+            self.del_index(copy, *id)?;
         }
-        for attribute in wanted.iter().filter(|attribute| !built.contains(attribute)) {
-            self.add_index(copy, *attribute)?;
+        for id in wanted.iter().filter(|id| !built.contains(id)) {
+            self.add_index(copy, *id)?;
         }
         Ok(())
     }
@@ -70,11 +75,11 @@ impl Store {
     ///
     /// # Errors
     /// `NoIndex`.
-    pub fn del_index(&self, copy: &TableReplica, attribute: u16) -> Result<(), StoreError> {
+    pub fn del_index(&self, copy: &TableReplica, id: IndexId) -> Result<(), StoreError> {
         let _changing = self.changing_copies.lock();
         let mut all = Vec::clone(&copy.indexes());
-        let place = all.iter().position(|index| index.attribute == attribute);
-        let place = place.ok_or(StoreError::NoIndex { table: copy.id(), attribute })?;
+        let place = all.iter().position(|index| index.id == id);
+        let place = place.ok_or(StoreError::NoIndex { table: copy.id(), index: id })?;
         let gone = all.remove(place);
         copy.set_indexes(all);
         if let Some(disc_table) = copy.disc_only_part() {
@@ -87,15 +92,13 @@ impl Store {
 
 impl TableReplica {
     /// Adds an empty index, which commits maintain from now on.
-    pub(crate) fn attach_index(&self, attribute: u16) -> Arc<Index> {
+    pub(crate) fn attach_index(&self, id: IndexId) -> Arc<Index> {
         let shard = self.shards.first().filter(|_| self.disc_table.is_some()).map(|shard| shard.write());
         let index = Arc::new(match (&self.disc_table, shard.as_ref().map(|shard| &shard.rows.rows)) {
             // Do this under the lock, or a concurrent flush could leave the index and the rows on different
             // trees.
-            (Some(disc_table), Some(Rows::DiscOnly(rows))) => {
-                Index::disc_table(attribute, disc_table.entries(rows))
-            }
-            _ => Index::new(attribute),
+            (Some(disc_table), Some(Rows::DiscOnly(rows))) => Index::disc_table(id, disc_table.entries(rows)),
+            _ => Index::new(id),
         });
         let mut all = Vec::clone(&self.indexes());
         all.push(index.clone());

@@ -64,6 +64,7 @@ mod group_snapshot;
 mod guarded_change;
 mod hash_rows;
 mod index;
+mod index_id;
 mod indexing;
 mod journal;
 mod key_waiters;
@@ -113,6 +114,7 @@ pub use group::{Conflict, Conflicts, Group, Holders, NewTable, Occupied, SchemaW
 pub use group_snapshot::GroupSnapshot;
 pub use guarded_change::{Fence, GuardedChange};
 pub use index::entry_keys;
+pub use index_id::IndexId;
 pub use journal::purpose_of;
 pub use key_waiters::{Awaited, Demand, KeyWaiter};
 pub use kind::Kind;

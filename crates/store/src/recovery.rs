@@ -27,6 +27,7 @@ use crate::commit::TableOp;
 use crate::disc_only::{Meta, OpenedTree};
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::index_id::IndexId;
 use crate::journal::entry::{self, Entry};
 use crate::op::Op;
 use crate::replica::SchemaChange;
@@ -50,7 +51,7 @@ struct Replay {
     rows: HashMap<TableId, u64>,
     /// The errors of tables whose on-disk rows cannot be read.
     broken: HashMap<TableId, StoreError>,
-    indexes: HashMap<TableId, BTreeSet<u16>>,
+    indexes: HashMap<TableId, BTreeSet<IndexId>>,
     /// For each table, the log entries that are not in its checkpoint, in order.
     logged: HashMap<TableId, Vec<LoggedOp>>,
     /// The clock of the last commit that cleared each table. Earlier commits are irrelevant.
@@ -184,7 +185,7 @@ impl Store {
                 load.copy.record_swap_clock(replay.clock);
             }
             if load.is_empty() {
-                load.missing_indexes().try_for_each(|attribute| self.add_index(&load.copy, attribute))?;
+                load.missing_indexes().try_for_each(|index| self.add_index(&load.copy, index))?;
                 continue;
             }
             load.begin();
@@ -304,12 +305,12 @@ impl Store {
             {
                 Ok(())
             }
-            SchemaChange::AddIndex { table, attribute } => {
-                replay.indexes.entry(*table).or_default().insert(*attribute);
+            SchemaChange::AddIndex { table, index } => {
+                replay.indexes.entry(*table).or_default().insert(*index);
                 Ok(())
             }
-            SchemaChange::DelIndex { table, attribute } => {
-                replay.indexes.entry(*table).or_default().remove(attribute);
+            SchemaChange::DelIndex { table, index } => {
+                replay.indexes.entry(*table).or_default().remove(index);
                 Ok(())
             }
             SchemaChange::Drop { table } | SchemaChange::Replace { replaces: table, .. } => {

@@ -17,6 +17,7 @@ use crate::copy::{TableOptions, TableReplica};
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::guarded_change::GuardedChange;
+use crate::index_id::IndexId;
 use crate::journal::{Appended, Journal};
 use crate::op::{Op, OpError, Outcome};
 use crate::precondition::Precondition;
@@ -105,15 +106,15 @@ pub enum SchemaChange {
     AddIndex {
         /// The table.
         table: TableId,
-        /// The attribute's position.
-        attribute: u16,
+        /// The index.
+        index: IndexId,
     },
     /// Drops an index.
     DelIndex {
         /// The table.
         table: TableId,
-        /// The attribute's position.
-        attribute: u16,
+        /// The index.
+        index: IndexId,
     },
     /// The schema has a new version.
     Version {
@@ -240,11 +241,11 @@ pub trait Replica: Send + Sync + 'static {
     fn build_index(
         &self,
         table: TableId,
-        attribute: u16,
+        index: IndexId,
         job: &SchemaJob,
     ) -> CommitResult<Result<(), StoreError>> {
         match job.check() {
-            Ok(()) => self.change_schema(&SchemaChange::AddIndex { table, attribute }),
+            Ok(()) => self.change_schema(&SchemaChange::AddIndex { table, index }),
             Err(cancelled) => CommitResult::Ready(Err(cancelled)),
         }
     }
@@ -287,10 +288,10 @@ impl Replica for LocalReplica {
     fn build_index(
         &self,
         table: TableId,
-        attribute: u16,
+        index: IndexId,
         job: &SchemaJob,
     ) -> CommitResult<Result<(), StoreError>> {
-        self.0.result(self.0.build_index_logged(table, attribute, job))
+        self.0.result(self.0.build_index_logged(table, index, job))
     }
 }
 
@@ -340,19 +341,19 @@ impl Store {
     fn build_index_logged(
         &self,
         table: TableId,
-        attribute: u16,
+        index: IndexId,
         job: &SchemaJob,
     ) -> Result<((), Appended), StoreError> {
         let copy = self.copy(table)?;
-        let change = SchemaChange::AddIndex { table, attribute };
+        let change = SchemaChange::AddIndex { table, index };
         let journal = self.journal().filter(|_| !self.is_unlogged(&change));
         // Reserve log space before the build and hold it until the end.
         let pending_entry = journal.map(|journal| journal.begin_schema(&change)).transpose()?;
-        self.build_index(&copy, attribute, job)?;
+        self.build_index(&copy, index, job, Some(self.now_ms()))?;
         match pending_entry.map(|pending_entry| pending_entry.note(self.clock())).transpose() {
             Ok(logged) => Ok(((), logged.flatten())),
             Err(refused) => {
-                self.del_index(&copy, attribute)?;
+                self.del_index(&copy, index)?;
                 Err(refused)
             }
         }
@@ -396,8 +397,8 @@ impl Store {
                 self.create(*table, TableOptions { disc_only: true, ..spec.clone() }).map(drop)
             }
             SchemaChange::Drop { table } => self.drop_copy(*table),
-            SchemaChange::AddIndex { table, attribute } => self.add_index(&*self.copy(*table)?, *attribute),
-            SchemaChange::DelIndex { table, attribute } => self.del_index(&*self.copy(*table)?, *attribute),
+            SchemaChange::AddIndex { table, index } => self.add_index(&*self.copy(*table)?, *index),
+            SchemaChange::DelIndex { table, index } => self.del_index(&*self.copy(*table)?, *index),
             SchemaChange::Version { table, version, sealed } => {
                 self.set_schema_version(&*self.copy(*table)?, *version, *sealed);
                 Ok(())

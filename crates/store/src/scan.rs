@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use crate::copy::{TableReplica, borrowed};
 use crate::disc_only::{DiscLayer, ReadAhead};
 use crate::error::StoreError;
+use crate::index_id::IndexId;
 use crate::row::Row;
 use crate::rows::{PAGE_ROWS, Position, Rows, Span};
 use crate::shard::Shard;
@@ -21,7 +22,7 @@ pub enum Source {
     /// The rows: an `ordered_set` in the order of its keys, others shard by shard in the order of their hashes.
     Rows,
     /// The index of this attribute, in the order of its values, then of the keys.
-    Index(u16),
+    Index(IndexId),
 }
 
 /// A scan over part of a replica. Rows that exist throughout are returned exactly once, regardless of
@@ -113,9 +114,9 @@ impl Scan {
                 };
                 (page.map_err(failed)?, hashed)
             }
-            Source::Index(attribute) => {
-                let no_index = || StoreError::NoIndex { table: copy.id(), attribute };
-                let index = copy.index(attribute).ok_or_else(no_index)?;
+            Source::Index(id) => {
+                let no_index = || StoreError::NoIndex { table: copy.id(), index: id };
+                let index = copy.index(id).ok_or_else(no_index)?;
                 let clock = at.map_or_else(|| store.clock(), Snapshot::clock);
                 if !index.serves(clock) {
                     return Err(no_index());

@@ -14,6 +14,7 @@ mod eventual_partitions;
 mod fencing;
 mod goal;
 mod groups;
+mod indexes;
 mod jobs;
 mod layout_changes;
 mod lifecycle;
@@ -65,7 +66,7 @@ use arc_swap::ArcSwap;
 use imbl::HashMap;
 use mnemon_store::{
     Clock, CommitResult, Durability, Group, LocalReplica, Recovered, Replica, SchemaChange, Sink, Store,
-    StoreConfig, TableId, TableReplica,
+    StoreConfig, TableId,
 };
 
 use parking_lot::Mutex;
@@ -193,7 +194,7 @@ impl Catalog {
         })?;
         let name = schema.name().to_owned();
         let copy = self.store().copy(id)?;
-        self.adjust_indexes(&copy, &schema)?;
+        indexes::align_after_restart(self.store(), &copy, &schema)?;
         // A stored placement other than `Local` means that a replicated table was about to replace this local
         // one. In that case, wait for the replicated table's rows.
         copy.await_rows(*schema.placement() != Placement::Local);
@@ -205,15 +206,6 @@ impl Catalog {
         }
         self.show(|tables| tables.insert(name, table));
         Ok(())
-    }
-
-    /// Aligns the indexes of a RAM table, which is empty after a restart, with its schema. Index changes made
-    /// by a transformation are not logged.
-    fn adjust_indexes(&self, copy: &TableReplica, schema: &Schema) -> Result<(), TableError> {
-        if schema.storage() != Storage::Ram {
-            return Ok(());
-        }
-        Ok(self.store().align_indexes(copy, schema.indexes())?)
     }
 
     /// Creates an empty catalog on the engine returned by `engine`. The configuration passed to `engine`

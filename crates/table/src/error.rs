@@ -136,6 +136,14 @@ pub enum TableError {
         /// The attribute.
         attribute: String,
     },
+    /// Two records would have the same values in a unique index. The write or change had no effect.
+    #[error("two records of table {table:?} would have the same {index:?}, which must be unique")]
+    Duplicate {
+        /// The table.
+        table: String,
+        /// The attributes of the index, joined with `+`.
+        index: String,
+    },
     /// The table does not support the operation.
     #[error("operation not supported on table {table:?}: {cause}")]
     Unsupported {
@@ -320,6 +328,9 @@ impl From<StoreError> for TableError {
             missing @ StoreError::NoQuorum(_) => Self::NoQuorum(missing),
             StoreError::Loading(table) => Self::Loading { table: unnamed(table), percent: 0 },
             StoreError::Damaged { table, cause } => Self::Damaged { table: unnamed(table), cause },
+            StoreError::Duplicate { table, index } => {
+                Self::Duplicate { table: unnamed(table), index: index.to_string() }
+            }
             other => Self::Store(other),
         }
     }

@@ -118,9 +118,12 @@ impl Catalog {
     /// # Errors
     /// The reason that loading stopped early, with the table's name. [`load_failure`](Self::load_failure)
     /// returns it afterwards.
-    pub fn load(&self, loading: Loading, loaded: impl Fn(&Table) + Sync) -> Result<(), String> {
+    pub fn load(&self, mut loading: Loading, loaded: impl Fn(&Table) + Sync) -> Result<(), String> {
         let tables: HashMap<TableId, Arc<Table>> =
             self.tables().into_iter().map(|table| (table.id(), table)).collect();
+        loading.retain_indexes(|id, index| {
+            tables.get(&id).is_none_or(|of| !of.schema().is_stray_constraint(index))
+        });
         let order = |id: TableId| tables.get(&id).map_or(0, |table| table.schema().load_order().into());
         let note = |id: TableId| {
             self.mark_table_loaded();

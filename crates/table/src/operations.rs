@@ -8,8 +8,8 @@ mod dirty;
 mod expiry;
 mod writes;
 
-use mnemon_store::Snapshot;
 use mnemon_store::event::TableId;
+use mnemon_store::{IndexId, Snapshot};
 use mnemon_term::{RecordRef, Term};
 
 use crate::error::TableError;
@@ -153,7 +153,7 @@ impl TableVersion {
         }
         // Indexes are built after loading, so report a loading table before looking for the index.
         self.check_exists()?;
-        let attribute = self.indexed_place(attribute)?;
+        let attribute = self.index_on(attribute)?;
         let snapshot = self.snapshot()?;
         reading::index_read(&mut SnapshotView::new(self.store(), &snapshot), self, attribute, value)
     }
@@ -217,22 +217,26 @@ impl TableVersion {
         reading::fold(&mut SnapshotView::new(self.store(), &snapshot), self, start, step)
     }
 
-    /// Returns the position of an indexed attribute.
+    /// Returns the index on exactly this attribute.
     ///
     /// # Errors
     /// `BadQuery` when there is no such attribute, `NoIndex`.
-    pub(crate) fn indexed_place(&self, attribute: &str) -> Result<u16, TableError> {
+    pub(crate) fn index_on(&self, attribute: &str) -> Result<IndexId, TableError> {
         let schema = self.schema();
+        let index = schema.index_named(attribute);
+        if index.is_some_and(IndexId::is_composite) {
+            let cause =
+                format!("{attribute:?} is a composite index; use a query with conditions on its attributes");
+            return Err(TableError::BadQuery(cause));
+        }
         let place = schema.checked_place_of(attribute)?;
         // Check both: after a crash while adding or dropping an index, the store and the schema may disagree.
-        if !schema.indexes().contains(&place) || !self.copy().indexed().contains(&place) {
-            if self.expects_index(place) {
-                // The router retries the read until the partition has built the index.
-                return Err(TableError::Transforming(self.name()));
-            }
-            return Err(TableError::NoIndex { table: self.name(), attribute: attribute.to_owned() });
+        match index.filter(|index| self.copy().indexed().contains(index)) {
+            Some(index) => Ok(index),
+            // The router retries the read until the partition has built the index.
+            None if self.expects_index(place) => Err(TableError::Transforming(self.name())),
+            None => Err(TableError::NoIndex { table: self.name(), attribute: attribute.to_owned() }),
         }
-        Ok(place)
     }
 
     /// Subscribes to changes of the rows on this node. Returns `None` if the rows have just moved.

@@ -11,7 +11,7 @@ mod merge;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_store::{Commit, Kind, TableOp};
+use mnemon_store::{Commit, IndexId, Kind, Source, TableOp};
 use mnemon_term::Term;
 
 use crate::catalog::{NOT_IN_PARTITIONS, Partitioned};
@@ -114,7 +114,7 @@ impl TableVersion {
                 (None, Order::Keys)
             }
             Read::Index { attribute, .. } => {
-                (None, self.schema().place_of(attribute).map_or(Order::Any, Order::Index))
+                (None, self.schema().place_of(attribute).map(IndexId::on).map_or(Order::Any, Order::Index))
             }
             Read::Match(pattern) => self.narrow(of, &pattern.to_condition()),
             Read::Select(query) => {
@@ -131,15 +131,15 @@ impl TableVersion {
     /// returns the matching records.
     fn narrow(&self, of: &Partitioned, condition: &Condition) -> (Option<Vec<usize>>, Order) {
         let by_key = if self.kind() == Kind::OrderedSet { Order::Keys } else { Order::Any };
-        match Route::choose(condition, self.kind(), self.schema().indexes()) {
+        match Route::choose(condition, self.kind(), self.schema().index_ids()) {
             Route::Keys(keys) => {
                 let mut partitions: Vec<usize> = keys.iter().map(|key| of.of_key_bytes(key)).collect();
                 partitions.sort_unstable();
                 partitions.dedup();
                 (Some(partitions), by_key)
             }
-            Route::Spans(0, _) | Route::Scan => (None, by_key),
-            Route::Spans(attribute, _) => (None, Order::Index(attribute)),
+            Route::Spans(Source::Rows, _) | Route::Scan => (None, by_key),
+            Route::Spans(Source::Index(index), _) => (None, Order::Index(index)),
         }
     }
 }

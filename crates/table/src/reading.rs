@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::HashSet;
 use std::ops::Bound;
 
-use mnemon_store::{Kind, Row, Source, StoreError};
+use mnemon_store::{IndexId, Kind, Row, Source, StoreError};
 use mnemon_term::key::NumberKey;
 use mnemon_term::{Term, TermRef};
 use serde::{Deserialize, Serialize};
@@ -124,13 +124,13 @@ pub(crate) fn range(
 pub(crate) fn index_read(
     view: &mut impl View,
     table: &TableVersion,
-    attribute: u16,
+    index: IndexId,
     value: &Term,
 ) -> Result<Vec<Object>, TableError> {
-    let spans = spans_in(Source::Index(attribute), Spans::equal_to(value), false);
+    let spans = spans_in(Source::Index(index), Spans::equal_to(value), false);
     let numbers = table.kind().keying();
     collect(view, table, &spans, None, |object| {
-        let found = object.record().get(usize::from(attribute));
+        let found = object.record().get(usize::from(index.first()));
         found.is_some_and(|found| equal(found, value.view(), numbers))
     })
 }
@@ -216,8 +216,7 @@ fn find(
             }
             return find_keys(view, table, keys, limit, wanted);
         }
-        Route::Spans(0, spans) => spans_in(Source::Rows, spans, reverse),
-        Route::Spans(attribute, spans) => spans_in(Source::Index(attribute), spans, reverse),
+        Route::Spans(source, spans) => spans_in(source, spans, reverse),
         Route::Scan => smallvec![all.clone()],
     };
     match collect(view, table, &spans, limit, &wanted) {

@@ -31,6 +31,15 @@ pub(crate) enum RowChange {
     Delete(Box<[u8]>),
 }
 
+impl RowChange {
+    pub(crate) fn key(&self) -> &[u8] {
+        match self {
+            Self::Put(row) => row.key(),
+            Self::Delete(key) => key,
+        }
+    }
+}
+
 enum Source {
     Snapshot(Snapshot),
     Live(ChangeTracker),

@@ -9,6 +9,7 @@ mod check;
 mod choice;
 mod defaults;
 mod definition;
+mod indexes;
 mod record_type;
 mod settings;
 mod unknown_fields;
@@ -16,6 +17,7 @@ mod unknown_fields;
 pub use attribute::{Attribute, AttributeType, parse_attributes};
 pub use builder::SchemaBuilder;
 pub use choice::{AccessMode, Consistency, Placement, Storage, durability_text, parse_durability};
+pub use indexes::IndexSpec;
 pub use mnemon_store::Kind;
 pub use record_type::{FieldOrder, FieldSource, FieldType, RecordType, read_as, recode, write_as};
 pub use unknown_fields::keep_unknown_fields;
@@ -111,11 +113,6 @@ impl Schema {
     /// How many attributes a record has.
     pub fn arity(&self) -> usize {
         self.0.attributes.len()
-    }
-
-    /// The positions of the indexed attributes: sorted, unique and never 0.
-    pub fn indexes(&self) -> &[u16] {
-        &self.0.indexes
     }
 
     /// Whether the table may be written.

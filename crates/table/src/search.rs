@@ -14,7 +14,7 @@ use mnemon_term::Term;
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::object::Object;
-use crate::query::{Plan, Query};
+use crate::query::{Plan, Query, Route};
 use crate::reading::{self, KeyRange};
 use crate::table::Table;
 use crate::table_version::TableVersion;
@@ -66,7 +66,7 @@ impl Search {
         match self {
             Self::Range(range) => reading::range(view, table, range),
             Self::Index { attribute, value } => {
-                reading::index_read(view, table, table.indexed_place(attribute)?, value)
+                reading::index_read(view, table, table.index_on(attribute)?, value)
             }
             Self::Select(query) => reading::select(view, table, query),
         }
@@ -231,7 +231,7 @@ pub(crate) fn positioned<'r>(
     for row in rows {
         let positions = match span.source {
             Source::Rows => vec![table.copy().position(row.key())],
-            Source::Index(attribute) => entry_keys(row, attribute).iter().map(|key| key.to_vec()).collect(),
+            Source::Index(index) => entry_keys(row, index).iter().map(|key| key.to_vec()).collect(),
         };
         placed.extend(positions.into_iter().filter(|at| span.contains(at)).map(|at| (at, row.clone())));
     }
@@ -247,7 +247,9 @@ impl TableVersion {
     #[must_use]
     pub fn plan(&self, query: &Query) -> Plan {
         let bound = query.bound_to(&self.schema());
-        bound.map_or(Plan::Scan, |query| query.plan(self.kind(), &self.copy().indexed()))
+        bound.map_or(Plan::Scan, |query| {
+            Plan::of(Route::choose(query.condition(), self.kind(), &self.copy().indexed()))
+        })
     }
 
     /// The first position of a row in a span.

@@ -235,13 +235,13 @@ impl Catalog {
         reshaped: Vec<Reshaped>,
     ) -> Result<u64, TableError> {
         let table = rewriting.table;
-        for attribute in table.copy().indexed() {
-            self.drop_index(table, attribute).await?;
+        for index in table.copy().indexed() {
+            self.drop_index(table, index).await?;
         }
         table.begin_layout_change(schema);
         let count = self.rewrite(rewriting, reshaped).await?;
-        for attribute in schema.indexes().iter().copied() {
-            self.build_index(table, attribute, rewriting.job).await?;
+        for index in schema.index_ids().iter().copied() {
+            self.build_index(table, index, rewriting.job).await?;
         }
         Ok(count)
     }

@@ -3,7 +3,7 @@
 /// All table commands that take arguments.
 const COMMANDS: &[&str] = &[
     "T.ACCESS table rw|ro",
-    "T.ADDINDEX table attribute",
+    "T.ADDINDEX table attribute[+attribute...] [UNIQUE]",
     "T.BACKUP [name [table ...]]",
     "T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]",
     "T.CANCEL table",
@@ -11,7 +11,8 @@ const COMMANDS: &[&str] = &[
     "T.CONFLICTS table",
     "T.COPY ADD|DROP|MOVE table node [node-to-move-to]",
     "T.COUNTER table key attribute increment",
-    "T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [TTL ms] [MAXENTRIES n] \
+    "T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...] \
+     [TTL ms] [MAXENTRIES n] \
      [MAXBYTES n] [ACCESS rw|ro] [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] \
      [LOADORDER n] [COPIES all|N|node,...|local] [PARTITIONS n] [CONSISTENCY strong|eventual]",
     "T.DELETE table key [key ...]",

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::Durability;
-use mnemon_table::schema::{
+use mnemon_table::schema::{IndexSpec, 
     AccessMode, Consistency, Kind, Placement, Schema, SchemaBuilder, Storage, parse_attributes,
 };
 use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::typed_record::DeclaredIndex;
 use super::differences::{OnDifference, Setting};
 use super::migrations::Migration;
 use super::opening::{OpenOptions, create, open};
@@ -66,8 +67,8 @@ pub struct TableBuilder<T> {
     /// Whether to open the table if it already exists.
     opens: bool,
     options: OpenOptions,
-    /// The positions of the fields for which the record type declares an index.
-    indexed_fields: &'static [usize],
+    /// The indexes that the record type declares.
+    declared_indexes: &'static [DeclaredIndex],
     /// Whether settings that the node cannot provide are ignored.
     is_for_development: bool,
     records: PhantomData<fn(T) -> T>,
@@ -82,7 +83,7 @@ impl<T> TableBuilder<T> {
             schema,
             opens: false,
             options: OpenOptions::default(),
-            indexed_fields: &[],
+            declared_indexes: &[],
             is_for_development,
             records: PhantomData,
         }
@@ -92,8 +93,8 @@ impl<T> TableBuilder<T> {
         Self { opens: true, ..self }
     }
 
-    pub(crate) fn index_fields(self, indexed_fields: &'static [usize]) -> Self {
-        Self { indexed_fields, ..self }
+    pub(crate) fn with_declared_indexes(self, declared_indexes: &'static [DeclaredIndex]) -> Self {
+        Self { declared_indexes, ..self }
     }
 
     fn with(mut self, change: impl FnOnce(SchemaBuilder) -> SchemaBuilder) -> Self {
@@ -170,8 +171,18 @@ impl<T> TableBuilder<T> {
 
     /// Adds an index on this attribute for [`Table::index_read`] and queries. Each index uses about as much
     /// memory as its values and keys, and takes an additional lock per write.
+    ///
+    /// For a composite index, join up to six attributes with `+`, as in `"city+age"`. It serves queries with
+    /// equalities on its first attributes, and optionally a range on the next one.
     pub fn index(self, attribute: &str) -> Self {
         self.with(|schema| schema.index(attribute))
+    }
+
+    /// Like [`index`](Self::index), but a write or transaction that would give two records the same values fails
+    /// with [`Error::Duplicate`]. Records with `None` in one of the attributes are exempt. Bags, partitioned tables and
+    /// eventual tables cannot have a unique index.
+    pub fn unique(self, attribute: &str) -> Self {
+        self.with(|schema| schema.unique(attribute))
     }
 
     /// Sets the default time to live of a record, measured from its last write, with millisecond resolution.
@@ -300,9 +311,13 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
         }
         let schema = schema.build()?;
         fits::<T>(&schema)?;
-        self.indexed_fields.iter().try_fold(with_fields::<T>(schema)?, |schema, position| {
-            let attribute = attribute_of::<T>(&schema, *position)?;
-            schema.alter().unindex(attribute).index(attribute).build()
+        self.declared_indexes.iter().try_fold(with_fields::<T>(schema)?, |schema, declared| {
+            let attributes = declared.fields.iter().map(|position| attribute_of::<T>(&schema, *position));
+            let index = IndexSpec::new(attributes.collect::<Result<Vec<_>, _>>()?.join("+"), declared.is_unique);
+            if schema.has_index(&index) {
+                return Ok(schema);
+            }
+            schema.alter().unindex(&index.name).index_spec(index).build()
         })
     }
 }

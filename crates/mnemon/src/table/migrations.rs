@@ -9,9 +9,11 @@ use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::IndexSpec;
 use crate::node::transform::{reshaped, rewrite};
 
-type Convert = dyn Fn(Arc<Catalog>, Schema) -> BoxFuture<'static, Result<(), Error>> + Send + Sync;
+type Convert =
+    dyn Fn(Arc<Catalog>, Schema, &[IndexSpec]) -> BoxFuture<'static, Result<(), Error>> + Send + Sync;
 
 pub(super) struct Migration {
     pub(super) name: String,
@@ -27,8 +29,8 @@ impl Migration {
     {
         // The mutex exists only to make the closure `Sync`.
         let (change, recorded) = (Arc::new(Mutex::new(change)), name.clone());
-        let convert = move |catalog, old: Schema| -> BoxFuture<'static, _> {
-            let (change, schema) = (change.clone(), migrated::<New>(&old, &recorded));
+        let convert = move |catalog, old: Schema, unique: &[IndexSpec]| -> BoxFuture<'static, _> {
+            let (change, schema) = (change.clone(), migrated::<New>(&old, &recorded, unique));
             let change = move |old| (change.lock().unwrap_or_else(PoisonError::into_inner))(old);
             Box::pin(async move { rewrite::<Old, New, _>(&catalog, old, schema?, change).await })
         };
@@ -36,24 +38,32 @@ impl Migration {
     }
 }
 
-/// The schema after a migration. It lacks the indexes of removed attributes.
-fn migrated<New: DeserializeOwned>(old: &Schema, name: &str) -> Result<Schema, Error> {
-    let indexed = || old.indexes().iter().map(|place| old.attributes()[usize::from(*place)].name());
-    let new = reshaped::<New>(&indexed().fold(old.alter(), |schema, index| schema.unindex(index)).build()?)?;
-    let kept = indexed().filter(|index| new.place_of(index).is_some());
-    kept.fold(new.alter(), |schema, index| schema.index(index)).migration(name).build()
+/// The schema after a migration. It has the old indexes and those in `unique`, unless it lacks their attributes.
+fn migrated<New: DeserializeOwned>(old: &Schema, name: &str, unique: &[IndexSpec]) -> Result<Schema, Error> {
+    let new = reshaped::<New>(&old.alter().retain_indexes(|_| false).build()?)?;
+    let kept = old
+        .index_specs()
+        .into_iter()
+        .chain(unique.to_vec())
+        .filter(|of| of.attributes().all(|name| new.place_of(name).is_some()));
+    kept.fold(new.alter(), |schema, index| schema.unindex(&index.name).index_spec(index))
+        .migration(name)
+        .build()
 }
 
 /// Applies the migrations that a table lacks, and returns its schema afterwards.
 pub(super) async fn apply(
     catalog: &Arc<Catalog>,
-    table: &str,
+    definition: &Schema,
     listed: &[Migration],
 ) -> Result<Schema, Error> {
+    let (table, mut unique) = (definition.name(), definition.index_specs());
+    unique.retain(|index| index.is_unique);
     loop {
         let schema = Schema::clone(&catalog.open_anywhere(table).await?.schema());
-        let Some(next) = pending(&schema, listed)?.first() else { return Ok(schema) };
-        (next.convert)(catalog.clone(), schema).await?;
+        let Some((next, later)) = pending(&schema, listed)?.split_first() else { return Ok(schema) };
+        // The last one also builds the unique indexes, so that a renamed field is never without its constraint.
+        (next.convert)(catalog.clone(), schema, if later.is_empty() { &unique } else { &[] }).await?;
         tracing::info!(table, migration = next.name, "migration applied");
     }
 }

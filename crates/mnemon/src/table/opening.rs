@@ -55,7 +55,7 @@ where
         Vec::from_iter(options.explicit.iter().filter_map(|of| of.compare(definition, &schema)));
     options.on_difference.check(&schema, &differences)?;
     if !options.migrations.is_empty() || !schema.migrations().is_empty() && shape_of::<T>() != Shape::Open {
-        schema = migrations::apply(catalog, name, &options.migrations).await?;
+        schema = migrations::apply(catalog, definition, &options.migrations).await?;
     }
     match order_of::<T>(&schema) {
         Err(LayoutMismatch::NewFields(fields)) => {
@@ -65,14 +65,8 @@ where
         Err(misfit) => return Err(misfit.into_error(name)),
         Ok(_) => DecodeSample::of::<T>(&table).check(name)?,
     }
-    for place in definition.indexes() {
-        let Some(attribute) = definition.attributes().get(usize::from(*place)) else { continue };
-        if table.is_remote()
-            && schema.place_of(attribute.name()).is_some_and(|place| schema.indexes().contains(&place))
-        {
-            continue;
-        }
-        match catalog.add_table_index(name, attribute.name()).await {
+    for index in definition.index_specs().into_iter().filter(|index| !schema.has_index(index)) {
+        match catalog.add_index(name, index).await {
             Ok(()) | Err(Error::IndexExists { .. }) => {}
             Err(error) => return Err(error),
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_store::{Commit, Fence, GuardedChange, Op, SchemaChange, StoreError, TableId, TableOp};
+use mnemon_store::{Commit, Fence, GuardedChange, Op, SchemaChange, SchemaJob, StoreError, TableId, TableOp};
 use serde::{Deserialize, Serialize};
 
 use super::{Effects, StateMachine};
@@ -133,6 +133,10 @@ impl StateMachine {
                 }
                 if *copy.definition() != expected {
                     return Err(StoreError::Conflict { table, key: None });
+                }
+                // A change adds at most one index, so a refusal leaves the table unchanged.
+                for new in indexes.iter().filter(|id| id.is_unique() && !copy.indexed().contains(id)) {
+                    to.store.build_index(&copy, *new, &SchemaJob::default(), Some(self.time_ms))?;
                 }
                 to.store.align_indexes(&copy, &indexes)?;
                 self.change_schema(to, index, &SchemaChange::Define { table, definition }, by)?;

@@ -332,7 +332,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("unwatch", 1, CONTROL, NO_KEYS, Transactions, Run::Session(transaction::unwatch), "Stop watching all keys").cost("O(n) in the number of watched keys"),
     entry("t.create", -2, WRITE | DENYOOM | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::create), "Create a table").splits(Splitting::AnyNode).cost("O(log t) in the number of tables"),
     entry("t.drop", 2, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::drop_table), "Drop a table with all its records").splits(Splitting::AnyNode).cost("O(log t) in the number of tables; memory is freed after the reply"),
-    entry("t.addindex", 3, WRITE | DENYOOM | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::add_index), "Add an index on an attribute").splits(Splitting::Alter).cost("O(n log n); the table stays available"),
+    entry("t.addindex", -3, WRITE | DENYOOM | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::add_index), "Add an index on an attribute").splits(Splitting::Alter).cost("O(n log n); the table stays available"),
     entry("t.delindex", 3, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::del_index), "Drop the index on an attribute").splits(Splitting::Alter).cost("O(1)"),
     entry("t.storage", -3, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::set_storage), "Store a table in RAM, in RAM and on disk, or on disk only").splits(Splitting::AnyNode).cost("O(N) disk I/O if the data moves"),
     entry("t.place", -4, WRITE | NO_MULTI, NO_KEYS, Table, Run::Schema(table_schema::place), "Replicate or partition a table or database across cluster nodes").splits(Splitting::AnyNode).cost("O(N)"),

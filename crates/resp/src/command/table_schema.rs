@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use mnemon_store::{Durability, Holders};
-use mnemon_table::schema::{
+use mnemon_table::schema::{IndexSpec, 
     AccessMode, Consistency, Kind, Placement, Schema, SchemaBuilder, Storage, durability_text,
     parse_attributes, parse_durability,
 };
@@ -60,12 +60,13 @@ fn access(word: &[u8]) -> Result<AccessMode, Answer> {
     })
 }
 
-const CREATE_USAGE: &str = "'; usage: T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] \
+const CREATE_USAGE: &str = "'; usage: T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...] \
                             [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro] \
                             [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] [LOADORDER n] \
                             [COPIES all|local|N|node,...] [PARTITIONS n] [CONSISTENCY strong|eventual]";
 
-/// `T.CREATE name [KIND k] [ATTRS name[:type],...] [INDEX name,...] [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro]
+/// `T.CREATE name [KIND k] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...]
+/// [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro]
 /// [STORAGE s] [DURABILITY d] [LOADORDER n] [COPIES c] [PARTITIONS n] [CONSISTENCY c]`
 pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let mut builder = context.catalog.schema(text(args, 1));
@@ -123,6 +124,8 @@ fn apply_create_option(
         attributes.map(|attributes| builder.attributes(attributes))
     } else if is("INDEX", option) {
         Ok(words.split(',').fold(builder, |builder, name| builder.index(name.trim())))
+    } else if is("UNIQUE", option) {
+        Ok(words.split(',').fold(builder, |builder, name| builder.unique(name.trim())))
     } else if is("TTL", option) {
         bound().map(|ttl_ms| builder.ttl_ms(ttl_ms))
     } else if is("MAXENTRIES", option) {
@@ -171,10 +174,14 @@ pub(super) fn drop_table(context: &Context<'_>, args: Args<'_>) -> Result<Schema
     Ok(change(context, |catalog| async move { catalog.drop_table(&name).await }))
 }
 
-/// `T.ADDINDEX table attribute`
+/// `T.ADDINDEX table attribute[+attribute...] [UNIQUE]`
 pub(super) fn add_index(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
-    let (name, attribute) = (text(args, 1), text(args, 2));
-    Ok(change(context, |catalog| async move { catalog.add_table_index(&name, &attribute).await }))
+    if let Some(option) = args.get(3).filter(|option| !is("UNIQUE", option)).or(args.get(4)) {
+        let usage = "'; usage: T.ADDINDEX table attribute[+attribute...] [UNIQUE]";
+        return Err(error_reply::with_quoted_input("ERR unknown option '", option, usage));
+    }
+    let (name, index) = (text(args, 1), IndexSpec::new(text(args, 2), args.len() > 3));
+    Ok(change(context, |catalog| async move { catalog.add_index(&name, index).await }))
 }
 
 /// `T.DELINDEX table attribute`
@@ -388,7 +395,10 @@ fn describe(table: &Table) -> Vec<(Reply, Reply)> {
     let info = table.info();
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let optional = |bound: Option<u64>| bound.map_or(Reply::Null, number);
-    let indexes = schema.indexes().iter().filter_map(|place| schema.attributes().get(usize::from(*place)));
+    let indexes = |only_unique: bool| {
+        let listed = schema.index_specs().into_iter().filter(|index| index.is_unique || !only_unique);
+        Reply::Array(listed.map(|index| Reply::bulk(index.name)).collect())
+    };
     let access = if schema.access() == AccessMode::ReadOnly { "ro" } else { "rw" };
     let facts = [
         ("name", Reply::bulk(schema.name())),
@@ -397,7 +407,7 @@ fn describe(table: &Table) -> Vec<(Reply, Reply)> {
             "attributes",
             Reply::Array(schema.attributes().iter().map(|a| Reply::bulk(a.to_string())).collect()),
         ),
-        ("indexes", Reply::Array(indexes.map(|attribute| Reply::bulk(attribute.name())).collect())),
+        ("indexes", indexes(false)),
         ("access", Reply::StaticBulk(access)),
         ("storage", Reply::bulk(schema.storage().to_string())),
         ("durability", durability(&schema)),
@@ -415,6 +425,7 @@ fn describe(table: &Table) -> Vec<(Reply, Reply)> {
         ("disc_bytes", optional(info.disc_bytes)),
         ("expiring", number(info.expiring as u64)),
         ("subscribers", number(info.subscribers as u64)),
+("unique", indexes(true)),
     ];
     facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()
 }

@@ -1,6 +1,6 @@
 //! `T.TRANSFORM`: converts all records of a table to a new schema.
 
-use mnemon_table::schema::{Schema, SchemaBuilder, parse_attributes};
+use mnemon_table::schema::{IndexSpec, Schema, SchemaBuilder, parse_attributes};
 use mnemon_table::{Column, Reshape, TableError};
 use mnemon_term::{Term, json};
 
@@ -95,14 +95,24 @@ fn schema(old: &Schema, wanted: &TransformOptions<'_>) -> Result<Schema, TableEr
         None => old.attributes().to_vec(),
     };
     let stays = |name: &str| attributes.iter().any(|attribute| attribute.name() == name);
-    let indexed = old.indexes().iter().map(|place| old.attribute_names()[usize::from(*place)]);
-    let (kept, gone): (Vec<&str>, Vec<&str>) =
-        indexed.partition(|name| wanted.indexes.is_none() && stays(name));
-    drop(kept);
-    let builder = gone.into_iter().fold(old.alter(), |builder, name| builder.unindex(name));
-    let builder = builder.attributes(attributes);
-    let added = wanted.indexes.map(names).unwrap_or_default();
-    added.into_iter().filter(|name| !name.is_empty()).fold(builder, SchemaBuilder::index).build()
+    let renames = wanted.renames.map(names).unwrap_or_default();
+    let renamed = |old: &str| {
+        let mut pairs = renames.iter().filter_map(|pair| pair.split_once(':'));
+        pairs.find(|(from, _)| from.trim() == old).map_or(old, |(_, to)| to.trim()).to_owned()
+    };
+    // A unique index is a constraint, so it follows renamed attributes and `INDEX` does not replace it.
+    let (mut unique, plain): (Vec<_>, _) = old.index_specs().into_iter().partition(|index| index.is_unique);
+    for index in &mut unique {
+        index.name = Vec::from_iter(index.attributes().map(renamed)).join("+");
+    }
+    unique.retain(|index| index.attributes().all(stays));
+    let mut plain: Vec<IndexSpec> = match wanted.indexes {
+        Some(list) => names(list).into_iter().map(|name| IndexSpec::new(name, false)).collect(),
+        None => plain.into_iter().filter(|index| index.attributes().all(stays)).collect(),
+    };
+    plain.retain(|index| !index.name.is_empty() && unique.iter().all(|unique| unique.name != index.name));
+    let builder = old.alter().retain_indexes(|_| false).attributes(attributes);
+    plain.into_iter().chain(unique).fold(builder, SchemaBuilder::index_spec).build()
 }
 
 /// Maps each new attribute to its source.

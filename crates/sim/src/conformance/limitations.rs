@@ -87,10 +87,20 @@ pub const ALL: &[Limitation] = &[
             (Redis, "Scripts that read and write"),
             (Tables, "`T.WRITE NX`"),
             (Rust, "`insert_new`"),
+            (Rust, "`compare_and_swap`"),
             (Rust, "Transactions on one key"),
             (Erlang, "`insert_new`"),
             (Erlang, "Transactions on one key"),
         ],
+    },
+    Limitation {
+        title: "No single log",
+        reason: "Each partition, and each replica of an eventual table, accepts writes on its own, so none of them\n\
+                 can enforce uniqueness. Use a strong, unpartitioned table, or make the unique value the key.",
+        placements: &[Partitioned, Eventual, EventualPartitioned],
+        is_on_all_nodes: true,
+        errors: &["BADSCHEMA"],
+        features: &[(Tables, "Unique indexes")],
     },
     Limitation {
         title: "No merge rule",

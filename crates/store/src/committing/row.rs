@@ -1,6 +1,7 @@
 //! The fast path for single-row commits, which takes one shard lock and builds no lock list. It serves plain
 //! writes, and transactions that write the one row they read.
 
+use super::unique;
 use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit};
 use crate::copy::TableReplica;
@@ -105,6 +106,10 @@ impl Store {
         given.check(copy, &shard, at.key)?;
         let indexes = copy.indexes_to_update();
         let mut indexes = lock_indexes(indexes.as_deref());
+        if unique::has_unique(&indexes) {
+            let live = shard.get(at).filter(|row| !row.is_expired(time_ms));
+            unique::check_writes(copy, &indexes, std::iter::once((op, live)), time_ms)?;
+        }
         let subscribed = copy.is_subscribed();
         let sequence = self.sequence(subscribed);
         let mut context = self.context(time_ms);

@@ -8,6 +8,7 @@ use super::LockSet;
 use crate::commit::Seen;
 use crate::copy::borrowed;
 use crate::error::StoreError;
+use crate::index_id::IndexId;
 use crate::row::Row;
 use crate::rows::{Position, Rows, Span};
 use crate::versioned::Versioned;
@@ -39,7 +40,7 @@ impl LockSet<'_, '_> {
     pub(super) fn index_scan(
         &self,
         place: usize,
-        attribute: u16,
+        id: IndexId,
         from: &Bound<Box<[u8]>>,
         to: &Bound<Box<[u8]>>,
         now_ms: u64,
@@ -48,8 +49,8 @@ impl LockSet<'_, '_> {
         let (_, entries) = self
             .indexes
             .get(place)
-            .and_then(|indexes| indexes.iter().find(|(index, _)| index.attribute == attribute))
-            .ok_or(StoreError::NoIndex { table, attribute })?;
+            .and_then(|indexes| indexes.iter().find(|(index, _)| index.id == id))
+            .ok_or(StoreError::NoIndex { table, index: id })?;
         let mut seen = Vec::new();
         walk(entries, from, to, |row| {
             if !row.is_expired(now_ms) {
@@ -63,7 +64,7 @@ impl LockSet<'_, '_> {
 }
 
 /// Visits the current rows in a span until `visit` returns `false`.
-fn walk(
+pub(super) fn walk(
     rows: &Versioned,
     from: &Bound<Box<[u8]>>,
     to: &Bound<Box<[u8]>>,

@@ -303,5 +303,5 @@ impl TableReplica {
 
 fn index_meta(index: &Index, rows: &DiscOnlyRows) -> Option<IndexMeta> {
     let MapKind::Entries(number) = rows.holds() else { return None };
-    Some(IndexMeta { attribute: index.attribute, number, is_complete: index.is_complete() })
+    Some(IndexMeta { id: index.id, number, is_complete: index.is_complete() })
 }

@@ -7,6 +7,7 @@ use mnemon_disc::rows::RowTree;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding;
+use crate::index_id::IndexId;
 
 /// The tree key of the metadata. It sorts before all other keys.
 pub(crate) const META_KEY: &[u8] = &[0];
@@ -30,7 +31,7 @@ pub(crate) struct Meta {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IndexMeta {
-    pub(crate) attribute: u16,
+    pub(crate) id: IndexId,
     pub(crate) number: u32,
     /// Whether the index covers all rows.
     pub(crate) is_complete: bool,

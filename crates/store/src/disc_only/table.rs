@@ -157,7 +157,7 @@ impl TableReplica {
         let indexes = found.into_iter().flat_map(|found| &found.meta.indexes);
         let complete = indexes.filter(|index| index.is_complete).map(|index| {
             let entries = disc_table.rows(MapKind::Entries(index.number), copy.spec().kind, found);
-            let attribute = Arc::new(Index::disc_table(index.attribute, entries));
+            let attribute = Arc::new(Index::disc_table(index.id, entries));
             attribute.set_complete(0);
             attribute
         });
@@ -265,7 +265,7 @@ impl TableReplica {
     /// `KeyTooLong`.
     pub(crate) fn check_entries(&self, row: &Row) -> Result<(), StoreError> {
         let indexes = self.indexes();
-        let keys = indexes.iter().flat_map(|index| entry_keys(row, index.attribute));
+        let keys = indexes.iter().flat_map(|index| entry_keys(row, index.id));
         keys.map(|key| key.len()).try_for_each(|len| self.check_key_len(len))
     }
 

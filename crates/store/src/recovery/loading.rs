@@ -20,6 +20,7 @@ use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::gate::Damage;
+use crate::index_id::IndexId;
 use crate::journal::entry::{self, Entry};
 use crate::op::Op;
 use crate::recovery::{LoggedOp, swap};
@@ -71,7 +72,7 @@ pub(crate) struct TableLoad {
     pub(super) copy: Arc<TableReplica>,
     pub(super) checkpoint: Option<CheckpointRef>,
     pub(super) logged: Vec<LoggedOp>,
-    pub(super) indexes: BTreeSet<u16>,
+    pub(super) indexes: BTreeSet<IndexId>,
     /// The error, if the table's on-disk rows cannot be read.
     pub(super) broken: Option<StoreError>,
     /// The tables that this one was swapped with since the checkpoint. They are recovered together or not at
@@ -84,7 +85,7 @@ impl TableLoad {
     pub(crate) fn of_image(
         copy: Arc<TableReplica>,
         checkpoint: Option<CheckpointRef>,
-        indexes: Vec<u16>,
+        indexes: Vec<IndexId>,
     ) -> Self {
         let indexes = indexes.into_iter().collect();
         Self { copy, checkpoint, logged: Vec::new(), indexes, broken: None, swapped: Vec::new() }
@@ -97,14 +98,14 @@ impl TableLoad {
 
     /// Drops on-disk indexes that the table no longer has.
     pub(super) fn drop_obsolete_indexes(&self, store: &Store) -> Result<(), StoreError> {
-        let gone = self.copy.indexed().into_iter().filter(|attribute| !self.indexes.contains(attribute));
-        gone.into_iter().try_for_each(|attribute| store.del_index(&self.copy, attribute))
+        let gone = self.copy.indexed().into_iter().filter(|index| !self.indexes.contains(index));
+        gone.into_iter().try_for_each(|index| store.del_index(&self.copy, index))
     }
 
     /// Returns the indexes that must be built. For an in-memory table, that is all of them.
-    pub(super) fn missing_indexes(&self) -> impl Iterator<Item = u16> {
+    pub(super) fn missing_indexes(&self) -> impl Iterator<Item = IndexId> {
         let there = self.copy.indexed();
-        self.indexes.iter().copied().filter(move |attribute| !there.contains(attribute))
+        self.indexes.iter().copied().filter(move |index| !there.contains(index))
     }
 
     /// Applies all entries.
@@ -157,6 +158,13 @@ impl Loading {
     /// The tables that are to be loaded.
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
         self.loads.iter().map(|load| load.copy.id())
+    }
+
+    /// Builds only the indexes for which `is_wanted` holds.
+    pub fn retain_indexes(&mut self, is_wanted: impl Fn(TableId, IndexId) -> bool) {
+        for TableLoad { copy, indexes, .. } in &mut self.loads {
+            indexes.retain(|index| is_wanted(copy.id(), *index));
+        }
     }
 
     /// Returns a handle that stops the loading early.
@@ -284,8 +292,8 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
     fn give_up(&self, load: &TableLoad, cause: &StoreError) -> Result<(), StoreError> {
         let copy = &load.copy;
         copy.clear_without_events(self.store.clock());
-        for attribute in &load.indexes {
-            self.store.add_index(copy, *attribute)?;
+        for index in &load.indexes {
+            self.store.add_index(copy, *index)?;
         }
         if load.swapped.is_empty() {
             let carried = load.logged.iter().map(|logged| logged.bytes.clone()).collect();
@@ -373,8 +381,8 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
             load.apply(self.store, entries)?;
             copy.advance_load(entries.len() as u64);
         }
-        for attribute in load.missing_indexes() {
-            self.store.add_index(copy, attribute)?;
+        for index in load.missing_indexes() {
+            self.store.add_index(copy, index)?;
         }
         copy.end_load();
         (self.loaded)(copy.id());

@@ -117,7 +117,7 @@ impl Store {
                 TableLoad { copy, checkpoint: None, logged, indexes, broken: None, swapped: Vec::new() };
             load.drop_obsolete_indexes(self)?;
             load.apply_all(self)?;
-            load.missing_indexes().try_for_each(|attribute| self.add_index(&load.copy, attribute))?;
+            load.missing_indexes().try_for_each(|index| self.add_index(&load.copy, index))?;
             // Force a new checkpoint of the table, regardless of its contents.
             load.copy.last_logged.fetch_max(replay.clock.max(1), Ordering::SeqCst);
             let place = damage.iter().position(|(table, ..)| *table == id);

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mnemon_sim::{Random, Seed, TableState, Triple, scaled};
 use mnemon_store::{
-    Batch, Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Sink, Source,
-    Store, StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
+    Batch, Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Sink,
+    Source, Store, StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
 use parking_lot::Mutex;
 
@@ -130,7 +130,7 @@ fn read(
             );
         }
         let mut through_index =
-            Scan::new(Source::Index(1), Bound::Unbounded, Bound::Unbounded, random.chance(50));
+            Scan::new(Source::Index(IndexId::on(1)), Bound::Unbounded, Bound::Unbounded, random.chance(50));
         match through_index.next_page(store, copy, Some(&snapshot)) {
             Err(StoreError::NoIndex { .. }) => {}
             Ok(first) => {
@@ -138,7 +138,7 @@ fn read(
                 let first = first.expect("a first page").rows;
                 found.extend(first.iter().map(|row| (row.key().to_vec(), ModelRow::of(row))));
                 // Unless the index is dropped concurrently, it must return the same rows.
-                if copy.indexed().contains(&1)
+                if copy.indexed().contains(&IndexId::on(1))
                     && let Some(rest) = rest(store, copy, &mut through_index, &snapshot)
                 {
                     found.extend(rest);
@@ -178,14 +178,14 @@ fn churn_indexes(triple: &Triple, done: &AtomicBool) {
     let (table, attribute) = (TABLE, 1);
     while !done.load(Ordering::SeqCst) {
         let change = |change: &SchemaChange| triple.change_schema(change).ready().expect("local");
-        change(&SchemaChange::AddIndex { table, attribute }).expect("it was dropped");
+        change(&SchemaChange::AddIndex { table, index: IndexId::on(attribute) }).expect("it was dropped");
         for _ in 0..200 {
             triple.store().maintain_snapshots();
             std::thread::yield_now();
         }
-        change(&SchemaChange::DelIndex { table, attribute }).expect("it was added");
+        change(&SchemaChange::DelIndex { table, index: IndexId::on(attribute) }).expect("it was added");
     }
-    let add = SchemaChange::AddIndex { table, attribute };
+    let add = SchemaChange::AddIndex { table, index: IndexId::on(attribute) };
     triple.change_schema(&add).ready().expect("local").expect("it was dropped");
 }
 

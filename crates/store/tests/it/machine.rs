@@ -5,8 +5,8 @@ use std::sync::Arc;
 use mnemon_disc::testing::MemoryTrees;
 use mnemon_sim::{Late, TableState, Triple, block_on};
 use mnemon_store::{
-    Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, SchemaChange, StoreConfig, StoreError,
-    TableId, TableOp, TableOptions, TableReplica, When,
+    Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Replica, SchemaChange, StoreConfig,
+    StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
 
 use crate::model::{Answer, Model, ModelRow, Rows, index, live};
@@ -227,7 +227,8 @@ impl Machine {
     }
 
     fn add_index(&mut self, attribute: u16) {
-        let answer = change(&*self.replica, &SchemaChange::AddIndex { table: TABLE, attribute });
+        let answer =
+            change(&*self.replica, &SchemaChange::AddIndex { table: TABLE, index: IndexId::on(attribute) });
         if self.indexes.contains_key(&attribute) {
             assert!(matches!(answer, Err(StoreError::Exists(_))), "{answer:?}");
         } else {
@@ -237,7 +238,8 @@ impl Machine {
     }
 
     fn del_index(&mut self, attribute: u16) {
-        let answer = change(&*self.replica, &SchemaChange::DelIndex { table: TABLE, attribute });
+        let answer =
+            change(&*self.replica, &SchemaChange::DelIndex { table: TABLE, index: IndexId::on(attribute) });
         assert_eq!(answer.is_ok(), self.indexes.remove(&attribute).is_some(), "{answer:?}");
     }
 
@@ -327,7 +329,7 @@ impl Machine {
     fn compare_indexes(&self, state: &TableState, rows: &Rows) {
         let mut indexed = self.copy.indexed();
         indexed.sort_unstable();
-        assert!(indexed.iter().eq(self.indexes.keys()), "the indexes");
+        assert!(indexed.into_iter().eq(self.indexes.keys().copied().map(IndexId::on)), "the indexes");
         if let Err(difference) = state.check_indexes() {
             panic!("{difference}");
         }

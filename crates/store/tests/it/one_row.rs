@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use mnemon_sim::{Random, Seed, TableState};
 use mnemon_store::{
-    Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Sink, Snapshot, Store, StoreConfig, TableId,
-    TableOp, TableOptions, TableReplica, When,
+    Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, Sink, Snapshot, Store, StoreConfig,
+    TableId, TableOp, TableOptions, TableReplica, When,
 };
 use mnemon_term::{Record, Term};
 
@@ -32,7 +32,7 @@ impl Side {
         let store = Store::new(config);
         let [copy, _] = [TABLE, OTHER].map(|table| store.create(table, TableOptions::new(kind)).unwrap());
         if indexed {
-            store.add_index(&copy, 1).unwrap();
+            store.add_index(&copy, IndexId::on(1)).unwrap();
         }
         Self { store, copy, inbox, time, snapshots: Vec::new() }
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use mnemon_store::{Check, Kind, Seen};
+use mnemon_store::{Check, IndexId, Kind, Seen};
 use mnemon_term::key::{Keying, encode, successor_of_prefix};
 use mnemon_term::{Term, TermRef};
 
@@ -71,7 +71,7 @@ impl Machine {
                 let seen = found.map(|(_, key)| (key.as_slice().into(), rows[&key].version)).collect();
                 let check = Check::Scan {
                     table,
-                    index: Some(*attribute),
+                    index: Some(IndexId::on(*attribute)),
                     from: Bound::Included(prefix.into()),
                     to,
                     seen: falsified(seen, *truth),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use mnemon_store::{Row, Scan, Snapshot, Source, Store, StoreError, TableReplica};
+use mnemon_store::{IndexId, Row, Scan, Snapshot, Source, Store, StoreError, TableReplica};
 
 use crate::model::{ModelRow, Rows, directed, index, live};
 
@@ -50,7 +50,7 @@ impl Walk {
     pub(crate) fn open(route: Route, indexes: &Indexes, present: &Rows, now_ms: u64) -> Self {
         let ordered = route.ordered || route.index.is_some();
         let reverse = route.reverse && ordered;
-        let source = route.index.map_or(Source::Rows, Source::Index);
+        let source = route.index.map(IndexId::on).map_or(Source::Rows, Source::Index);
         Self {
             scan: Scan::new(source, Bound::Unbounded, Bound::Unbounded, reverse),
             index: route.index,

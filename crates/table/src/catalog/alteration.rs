@@ -6,7 +6,7 @@ use super::{Catalog, check_whole};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::{Alteration, Reply, Request};
-use crate::schema::Schema;
+use crate::schema::{IndexSpec, Schema};
 use crate::transform::Reshape;
 
 impl Catalog {
@@ -51,7 +51,10 @@ impl Catalog {
         alteration: &Alteration,
     ) -> Result<Reply, TableError> {
         match alteration {
-            Alteration::AddIndex(attribute) => self.add_index_in_background(name, attribute).await?,
+            Alteration::AddIndex(index) | Alteration::AddUniqueIndex(index) => {
+                let is_unique = matches!(alteration, Alteration::AddUniqueIndex(_));
+                self.add_index_in_background(name, IndexSpec::new(index, is_unique)).await?;
+            }
             Alteration::DropIndex(attribute) => self.remove_index(name, attribute).await?,
             Alteration::TimeToLive { ttl_ms } => {
                 self.change_setting(name, |schema| schema.ttl_ms(*ttl_ms)).await?;

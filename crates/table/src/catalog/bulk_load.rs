@@ -7,12 +7,11 @@
 //! valid. If an in-place load is abandoned halfway, the table keeps rejecting writes because its contents are
 //! inconsistent.
 
+mod row_ops;
+
 use std::sync::Arc;
 
-use mnemon_store::{
-    Check, Collection, Commit, Expiry, Op, Row, SchemaChange, SchemaJob, StoreError, TableId, TableOp, Value,
-    When,
-};
+use mnemon_store::{Check, Commit, Op, Row, SchemaChange, SchemaJob, StoreError, TableOp};
 use tokio::sync::MutexGuard;
 
 use super::fencing::MoveFence;
@@ -24,6 +23,7 @@ use crate::remote::Request;
 use crate::schema::{Consistency, Placement, Schema, partition_of};
 use crate::table::Table;
 use crate::table_version::TableVersion;
+pub(super) use row_ops::put_row;
 
 /// Maximum rows per commit.
 const BATCH_ROWS: usize = 256;
@@ -94,6 +94,7 @@ impl Catalog {
             let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
             let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
             if there.is_none() && *schema.placement() != Placement::Local && self.has_groups() {
+                self.check_schema_supported(&schema).await?;
                 return self.begin_placed(changing, schema).await;
             }
             let schema = schema.alter().placement(Placement::Local).build()?;
@@ -164,9 +165,9 @@ impl Catalog {
         let bulk_load = BulkLoad { catalog: self, _changing: Some(changing), table, way, finished: false };
         if bulk_load.table.copy().is_disc_only() {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
-            // again.
-            for attribute in bulk_load.table.schema().indexes() {
-                self.build_index(&bulk_load.table, *attribute, &Arc::default()).await?;
+            // again. Unique ones come last, because rows that are copied at different times may have the same values.
+            for index in bulk_load.table.schema().index_ids().iter().filter(|index| !index.is_unique()) {
+                self.build_index(&bulk_load.table, *index, &Arc::default()).await?;
             }
         }
         Ok(bulk_load)
@@ -321,6 +322,7 @@ impl<'c> BulkLoad<'c> {
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => {
                 Err(TableError::NoTable(self.table.name()))
             }
+            Err(StoreError::Duplicate { index, .. }) => Err(self.table.schema().duplicate_error(index)),
             Err(cause) if matches!(self.way, LoadMode::Reserved { .. }) => {
                 Err(TableError::from(cause).before_switch())
             }
@@ -342,6 +344,9 @@ impl<'c> BulkLoad<'c> {
         Box::pin(async move {
             // This step of a bulk load cannot be cancelled.
             self.complete(&Arc::default()).await?;
+            if let LoadMode::Aside { moves: true, .. } = self.way {
+                self.table.store().notify_rows_replaced(self.table.copy(), self.table.clock());
+            }
             match self.way {
                 // The catalog creates its own handle for a replicated table, as on every other node.
                 LoadMode::Reserved { .. } => self.catalog.table_anywhere(&self.table.name()),
@@ -390,8 +395,8 @@ impl<'c> BulkLoad<'c> {
 
     async fn index(&self, schema: &Schema, job: &Arc<SchemaJob>) -> Result<(), TableError> {
         let known = self.table.copy().indexed();
-        for attribute in schema.indexes().iter().filter(|attribute| !known.contains(attribute)) {
-            self.catalog.build_index(&self.table, *attribute, job).await?;
+        for index in schema.index_ids().iter().filter(|index| !known.contains(index)) {
+            self.catalog.build_index(&self.table, *index, job).await?;
         }
         Ok(())
     }
@@ -447,7 +452,12 @@ impl Drop for BulkLoad<'_> {
     fn drop(&mut self) {
         match &self.way {
             _ if self.finished => {}
-            LoadMode::Aside { .. } => self.catalog.discard_undefined_table(self.table.id()),
+            LoadMode::Aside { replaces, moves, .. } => {
+                self.catalog.discard_undefined_table(self.table.id());
+                if let Some(old) = replaces.as_ref().filter(|_| *moves) {
+                    drop(self.catalog.set_version(old, old.next_schema_version(), false));
+                }
+            }
             LoadMode::InPlace { begun: true, .. }
             | LoadMode::Reserved { .. }
             | LoadMode::Elsewhere { .. } => {}
@@ -461,26 +471,5 @@ impl Drop for BulkLoad<'_> {
 impl std::fmt::Debug for BulkLoad<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Refill").field("table", &self.table).finish_non_exhaustive()
-    }
-}
-
-/// Appends the operations that recreate `row`.
-pub(super) fn put_row<'a>(table: TableId, row: &'a Row, ops: &mut Vec<TableOp<'a>>) {
-    let expiry = row.expires_at().map_or(Expiry::Never, Expiry::At);
-    let put = |body: &'a [u8]| Op::Put {
-        key: row.key().into(),
-        body: body.into(),
-        expiry,
-        when: When::Always,
-        over_bytes_only: false,
-    };
-    let mut add = |op| ops.push(TableOp { table, op });
-    match (row.value(), row.as_collection()) {
-        (Value::Bytes(body), _) => add(put(body)),
-        (Value::Collection(Collection::Bag(bag)), _) => bag.iter().for_each(|body| add(put(body))),
-        (Value::Collection(_), Some(whole)) => {
-            add(Op::PutCollection { key: row.key().into(), collection: whole.clone(), expiry });
-        }
-        (Value::Collection(_), None) => {}
     }
 }

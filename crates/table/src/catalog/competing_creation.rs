@@ -61,7 +61,7 @@ impl Catalog {
                 placer.await_founders().await?;
             }
         }
-        self.check_migrations_supported(&schema).await?;
+        self.check_schema_supported(&schema).await?;
         let until = Instant::now() + within;
         loop {
             match self.try_create(schema.clone()).await {

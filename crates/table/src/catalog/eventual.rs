@@ -141,7 +141,7 @@ impl Catalog {
         if is_extended && let Some(replica) = self.group_of_store(table.store()) {
             replica.extend_records(table.id(), schema.record_shape(), &|| table.begin_layout_change(&schema));
         }
-        table.store().align_indexes(table.copy(), schema.indexes())?;
+        table.store().align_indexes(table.copy(), schema.index_ids())?;
         table.set_schema(schema);
         if is_extended {
             table.end_layout_change();

@@ -118,7 +118,7 @@ impl Catalog {
         let schema = self.with_table_settings(partition.schema.clone());
         for copy in replica.store().copies() {
             replica.extend_records(copy.id(), schema.record_shape(), &|| ());
-            if let Err(cause) = replica.store().align_indexes(&copy, schema.indexes()) {
+            if let Err(cause) = replica.store().align_indexes(&copy, schema.index_ids()) {
                 tracing::error!(table = schema.name(), %cause, "could not build the indexes of a partition");
             }
         }

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::IndexId;
 use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{GuardedChange, SchemaJob, StoreError, TableId};
 
@@ -33,7 +34,7 @@ impl StoredDefinition {
     }
 
     /// The change that replaces the schema and sets the stored indexes, unless the definition has changed since.
-    pub(super) fn replace(self, schema: Schema, indexes: Vec<u16>) -> Result<GuardedChange, TableError> {
+    pub(super) fn replace(self, schema: Schema, indexes: Vec<IndexId>) -> Result<GuardedChange, TableError> {
         let definition = Located { schema, ..self.located }.to_bytes()?;
         Ok(GuardedChange::Redefine {
             table: self.table,

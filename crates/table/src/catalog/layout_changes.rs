@@ -133,6 +133,7 @@ impl Catalog {
                 self.await_earlier_job(name).await?;
                 let change = change()?;
                 let Some(plan) = self.plan(name, &change).await? else { return Ok(()) };
+                self.check_schema_supported(&plan.after).await?;
                 let (table, description) = (name.to_owned(), change.to_string());
                 let submitted = if plan.is_local() {
                     let run = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{CommitResult, Replica, SchemaChange, SchemaJob, StoreError, TableId};
+use mnemon_store::{CommitResult, IndexId, Replica, SchemaChange, SchemaJob, StoreError, TableId};
 
 use super::{Catalog, Ordering, database_number, definition};
 use crate::boxed::Boxed;
@@ -103,8 +103,8 @@ impl Catalog {
         }
         let mut made = self.make(&schema).await?;
         let table = made.id;
-        for attribute in schema.indexes() {
-            let add = SchemaChange::AddIndex { table, attribute: *attribute };
+        for index in schema.index_ids() {
+            let add = SchemaChange::AddIndex { table, index: *index };
             self.change(&*self.replica, &add, || ()).await?;
         }
         let define = SchemaChange::Define { table, definition: definition(&schema)? };
@@ -211,7 +211,7 @@ impl Catalog {
         }
     }
 
-    /// Persists and activates a new schema. Transactions that read the old schema can no longer commit.
+    /// Persists and activates a local table's schema. Transactions that read the old one can no longer commit.
     ///
     /// # Errors
     /// `DiscFull`, `Store`: the old schema remains active. `OutcomeUnknown`: the new one may be active.
@@ -223,13 +223,8 @@ impl Catalog {
             TableError::Store(refused) => table.explain(refused),
             other => other,
         })?;
-        let finished = async {
-            if let Some(enforced) = enforced {
-                enforced.await.map_err(|refused| table.explain(refused))?;
-            }
-            self.remember_schema(table).await
-        };
-        finished.await.map_err(|cause| cause.after_partial("the new schema was committed"))
+        let Some(enforced) = enforced else { return Ok(()) };
+        enforced.await.map_err(|refused| table.explain(refused).after_partial("the new schema was committed"))
     }
 
     /// Persists a table's schema for the next start, leaving the old one active.
@@ -271,15 +266,15 @@ impl Catalog {
     pub(crate) async fn build_index(
         &self,
         table: &TableVersion,
-        attribute: u16,
+        index: IndexId,
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         job.enter("indexing", table.size() as u64);
         let (replica, id, job) = (table.local_replica()?.clone(), table.id(), job.clone());
-        let built = mnemon_platform::spawn_blocking(move || replica.build_index(id, attribute, &job)).await;
+        let built = mnemon_platform::spawn_blocking(move || replica.build_index(id, index, &job)).await;
         match built {
             Ok(result) => result.await.map_err(|refused| match refused {
-                StoreError::WriteLocked(_) => table.explain(refused),
+                StoreError::WriteLocked(_) | StoreError::Duplicate { .. } => table.explain(refused),
                 other => TableError::reading(table.name(), other),
             }),
             Err(stopped) => Err(TableError::Aborted(format!("the index build was interrupted: {stopped}"))),
@@ -288,11 +283,11 @@ impl Catalog {
 
     /// Drops an index that the schema does not list. If the log is full, the next start rebuilds the index,
     /// but it stays unused.
-    pub(crate) async fn drop_index(&self, table: &TableVersion, attribute: u16) -> Result<(), TableError> {
-        let del = SchemaChange::DelIndex { table: table.id(), attribute };
+    pub(crate) async fn drop_index(&self, table: &TableVersion, index: IndexId) -> Result<(), TableError> {
+        let del = SchemaChange::DelIndex { table: table.id(), index };
         match table.local_replica()?.change_schema(&del).await {
             Err(StoreError::DiscFull(_) | StoreError::Disc(_)) => {
-                Ok(table.store().del_index(table.copy(), attribute)?)
+                Ok(table.store().del_index(table.copy(), index)?)
             }
             answer => Ok(answer?),
         }

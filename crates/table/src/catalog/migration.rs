@@ -16,6 +16,7 @@ mod rewriting;
 mod staging;
 mod target;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{try_join, try_join_all};
@@ -66,6 +67,8 @@ struct Copying<'m> {
     target: Target<'m>,
     mapping: Option<RowMapping>,
     fenced: Option<Fenced<'m>>,
+    /// Rows that are written last, by key; see [`Copying::write`].
+    deferred: BTreeMap<Box<[u8]>, RowChange>,
 }
 
 /// The amount that one round has copied.
@@ -88,6 +91,7 @@ impl<'m> Migration<'m> {
                 Err(TableError::SnapshotExpired(_)) if restarts <= RESTARTS_MAX => restarts += 1,
                 copied => return Ok((copying, copied.map_err(TableError::before_switch)?)),
             }
+            copying.deferred.clear();
             copying.target.clear(self.source).await.map_err(TableError::before_switch)?;
             if restarts > RESTARTS_MAX {
                 self.fence(&mut copying, FencePurpose::Move).await?;
@@ -121,6 +125,9 @@ impl<'m> Migration<'m> {
         loop {
             self.progress.enter("catching up", 0);
             let Round { rows, .. } = self.round(&mut streams, copying).await?;
+            // Most deferred rows fit by now, which keeps the fence short.
+            let deferred = copying.take_deferred();
+            copying.write(self.source, deferred).await?;
             stalled += u32::from(rows >= fewest);
             fewest = fewest.min(rows);
             if rows <= FEW_ROWS || stalled == STALLED_ROUNDS_MAX {
@@ -129,7 +136,8 @@ impl<'m> Migration<'m> {
         }
         self.progress.enter("switching", 0);
         self.fence(copying, FencePurpose::Move).await?;
-        try_join(self.round(&mut streams, copying), self.check_schema()).await.map(|_| records)
+        try_join(self.round(&mut streams, copying), self.check_schema()).await?;
+        copying.write_deferred(self.source).await.map(|()| records)
     }
 
     /// Copies one round of every stream.
@@ -146,8 +154,8 @@ impl<'m> Migration<'m> {
                     round.records += if let RowChange::Put(row) = change { records(row) } else { 0 };
                 }
                 let changes = copying.map(changes).await?;
-                copying.target.write(self.source, &changes).await?;
                 self.progress.advance(changes.len() as u64);
+                copying.write(self.source, changes).await?;
                 self.progress.check()?;
                 // The pages of a large row on this node are ready at once.
                 tokio::task::yield_now().await;
@@ -179,7 +187,30 @@ impl<'m> Migration<'m> {
 
 impl<'m> Copying<'m> {
     fn new(target: Target<'m>, mapping: Option<RowMapping>) -> Self {
-        Self { target, mapping, fenced: None }
+        Self { target, mapping, fenced: None, deferred: BTreeMap::new() }
+    }
+
+    /// Writes changes to the target. Its rows were read at different times, so two may have the same unique values
+    /// although they never did in the source. Such rows are deferred until all others are current.
+    async fn write(&mut self, source: &Table, changes: Vec<RowChange>) -> Result<(), TableError> {
+        changes.iter().for_each(|change| drop(self.deferred.remove(change.key())));
+        match self.target.write(source, &changes).await {
+            Err(TableError::Duplicate { .. }) => {}
+            written => return written,
+        }
+        let deletions = Vec::from_iter(changes.iter().map(|change| RowChange::Delete(change.key().into())));
+        self.deferred.extend(changes.into_iter().map(|change| (change.key().into(), change)));
+        self.target.write(source, &deletions).await
+    }
+
+    /// Writes the deferred rows once all others are final, so a duplicate is an error.
+    async fn write_deferred(&mut self, source: &Table) -> Result<(), TableError> {
+        let deferred = self.take_deferred();
+        self.target.write(source, &deferred).await
+    }
+
+    fn take_deferred(&mut self) -> Vec<RowChange> {
+        std::mem::take(&mut self.deferred).into_values().collect()
     }
 
     /// Applies the mapping, on a blocking thread because it may be slow.

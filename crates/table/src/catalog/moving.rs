@@ -1,4 +1,5 @@
-//! Moves a table's rows to or from disk-only storage, or transforms a disk-only table.
+//! Moves a table's rows to or from disk-only storage, transforms a disk-only table, or restores a
+//! table with a unique index.
 //!
 //! Disk-only rows have a different layout and may not fit in memory. They are therefore copied in batches
 //! into a hidden table, which replaces the old one in a single log entry, so recovery finds one or the other.
@@ -12,6 +13,7 @@ use tokio::sync::MutexGuard;
 
 use super::changes::ChangeGuard;
 use super::{BulkLoad, Catalog};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Schema, Storage};
 use crate::table::Table;
@@ -53,15 +55,35 @@ impl Catalog {
             bulk_load.table().begin_layout_change(&bulk_load.table().schema());
         }
         let job = listed.job();
-        let moved = match copy_rows(&old, &mut bulk_load, mapping, job).await {
-            Ok(rows) => bulk_load.complete(job).await.map(|()| rows),
-            refused => refused,
-        };
-        if moved.is_err() {
-            // Best effort: the original error is the one to return.
-            drop(self.set_version(&old, old.next_schema_version(), false).await);
-        }
-        moved
+        let rows = copy_rows(&old, &mut bulk_load, mapping, job).await?;
+        bulk_load.complete(job).await.map(|()| rows)
+    }
+
+    /// Starts to restore a local table that has a unique index, and returns `None` for any other table. The rows go to
+    /// a hidden successor, so that a duplicate leaves the table unchanged. Writes are rejected until the load ends.
+    ///
+    /// # Errors
+    /// `Loading`, `DiscFull`; `Transforming` if the table's schema is no longer `schema`.
+    pub fn bulk_load_successor<'f>(
+        &'f self,
+        schema: &'f Schema,
+        keeps_rows: bool,
+    ) -> Boxed<'f, Option<BulkLoad<'f>>> {
+        Box::pin(async move {
+            if self.is_replicated(schema.name()) || !schema.index_ids().iter().any(|index| index.is_unique())
+            {
+                return Ok(None);
+            }
+            let changing = self.changing.lock().await;
+            let old = self.table_as_whole(schema.name())?.newest_handle();
+            old.check_schema_is(schema)?;
+            let mut bulk_load = self.begin_move(changing, schema.clone()).await?;
+            self.set_version(&old, old.next_schema_version(), true).await?;
+            if keeps_rows {
+                copy_rows(&old, &mut bulk_load, None, &SchemaJob::default()).await?;
+            }
+            Ok(Some(bulk_load))
+        })
     }
 
     /// Records a pending move, so that requests for the old table ID get a specific error.

@@ -88,7 +88,7 @@ impl TableVersion {
         let goal = catalog.goal_of_partition(stored.schema()).ok_or_else(interfered)?;
         let version = self.next_schema_version().max(stored.schema().version() + 1);
         let schema = stored.schema().with_settings(goal.partition_settings(), version)?;
-        let redefine = stored.replace(schema, goal.indexes().to_vec())?;
+        let redefine = stored.replace(schema, goal.index_ids().to_vec())?;
         self.replica().change_guarded(redefine).await.map_err(|refused| match refused {
             // `explain` would report a fenced table as read-only if it is both, and the router would not retry.
             StoreError::Conflict { .. } | StoreError::WriteLocked(_) => interfered(),
@@ -100,7 +100,7 @@ impl TableVersion {
     fn has_all_indexes(&self) -> bool {
         let mut built = self.copy().indexed();
         built.sort_unstable();
-        built == self.schema().indexes()
+        built == self.schema().index_ids()
     }
 
     /// Whether this is a partition whose table has an index on the attribute at this position.

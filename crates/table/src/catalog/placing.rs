@@ -32,7 +32,7 @@ pub(super) fn new_table(schema: &Schema) -> Result<NewTable, TableError> {
         number: database_number(schema.name()).map(|number| number as u32),
         version: schema.version(),
         spec: schema.copy_spec(),
-        indexes: schema.indexes().to_vec(),
+        indexes: schema.index_ids().to_vec(),
         definition: definition(schema)?,
     })
 }

@@ -8,98 +8,16 @@ use std::sync::Arc;
 use mnemon_store::{SchemaJob, StoreError};
 
 use super::Catalog;
+use super::goal::StoredDefinition;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::Alteration;
 use crate::schema::{AccessMode, Schema, SchemaBuilder};
 use crate::table_version::TableVersion;
 
+type SettingsChange<'c> = &'c (dyn Fn(&Schema) -> Result<Schema, TableError> + Sync);
+
 impl Catalog {
-    /// Adds an index while the table stays in use, and returns when the index is ready. [`Catalog::changes`]
-    /// reports the progress, and the build can be cancelled. It continues if the future is dropped. O(n log
-    /// n), on a blocking thread. Must be called inside a tokio runtime.
-    ///
-    /// # Errors
-    /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
-    /// added in these cases. `OutcomeUnknown` if a partition is unavailable; it builds the index later.
-    pub fn add_table_index<'f>(self: &'f Arc<Self>, name: &'f str, attribute: &'f str) -> Boxed<'f, ()> {
-        Box::pin(async move {
-            let here = Box::pin(self.add_index_in_background(name, attribute));
-            self.alter_anywhere(name, Alteration::AddIndex(attribute.to_owned()), here).await
-        })
-    }
-
-    pub(super) async fn add_index_in_background(
-        self: &Arc<Self>,
-        name: &str,
-        attribute: &str,
-    ) -> Result<(), TableError> {
-        let (catalog, name, attribute) = (self.clone(), name.to_owned(), attribute.to_owned());
-        let adding = tokio::spawn(async move {
-            let listed = catalog.register_change(&name, format!("add index {attribute}"));
-            if catalog.has_goal(&name) {
-                listed.begin()?;
-                let add = |schema: &Schema| with_index(schema, &attribute, schema.version() + 1);
-                return listed.end(catalog.change_goal(&name, listed.job(), add).await);
-            }
-            let _changing = catalog.changing.lock().await;
-            listed.begin()?;
-            listed.end(catalog.add_index(&name, &attribute, listed.job()).await)
-        });
-        adding.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
-    }
-
-    async fn add_index(&self, name: &str, attribute: &str, job: &Arc<SchemaJob>) -> Result<(), TableError> {
-        let table: &TableVersion = &*self.user_table(name)?;
-        let schema = with_index(&table.schema(), attribute, table.next_schema_version())?;
-        let Some(place) = schema.place_of(attribute) else {
-            return Ok(());
-        };
-        match self.build_index(table, place, job).await {
-            // The node crashed after building the index but before recording it in the schema.
-            Err(TableError::Store(StoreError::Exists(_))) => {}
-            other => other?,
-        }
-        let installed = match job.decide() {
-            Ok(()) => self.install(table, schema).await,
-            Err(cancelled) => Err(cancelled.into()),
-        };
-        let is_refused =
-            installed.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_)));
-        if is_refused && !table.schema().indexes().contains(&place) {
-            // Best effort: the original error is the one to return.
-            drop(self.drop_index(table, place).await);
-        }
-        installed
-    }
-
-    /// Drops an index.
-    ///
-    /// # Errors
-    /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
-    pub fn del_table_index<'f>(&'f self, name: &'f str, attribute: &'f str) -> Boxed<'f, ()> {
-        Box::pin(async move {
-            let here = Box::pin(self.remove_index(name, attribute));
-            self.alter_anywhere(name, Alteration::DropIndex(attribute.to_owned()), here).await
-        })
-    }
-
-    pub(super) async fn remove_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
-        if self.has_goal(name) {
-            let remove = |schema: &Schema| without_index(schema, attribute);
-            return self.change_goal(name, &SchemaJob::default(), remove).await;
-        }
-        let _changing = self.changing.lock().await;
-        let table: &TableVersion = &*self.user_table(name)?;
-        let place = table.indexed_place(attribute)?;
-        let schema =
-            table.schema().alter().unindex(attribute).version(table.next_schema_version()).build()?;
-        self.install(table, schema).await?;
-        self.drop_index(table, place)
-            .await
-            .map_err(|cause| cause.after_partial("the index was removed from the schema"))
-    }
-
     /// Changes the time to live for future writes. Existing records keep their expiry.
     ///
     /// # Errors
@@ -144,32 +62,54 @@ impl Catalog {
     pub(super) async fn change_setting(
         &self,
         name: &str,
-        change: impl FnOnce(SchemaBuilder) -> SchemaBuilder + Send,
+        change: impl Fn(SchemaBuilder) -> SchemaBuilder + Send + Sync,
+    ) -> Result<(), TableError> {
+        self.change_settings(name, &Arc::default(), &|schema| change(schema.alter()).build()).await
+    }
+
+    /// Replaces a table's schema by one with other settings, and builds and drops indexes to match.
+    pub(super) async fn change_settings(
+        &self,
+        name: &str,
+        job: &Arc<SchemaJob>,
+        change: SettingsChange<'_>,
     ) -> Result<(), TableError> {
         if self.has_goal(name) {
-            let alter = |schema: &Schema| change(schema.alter()).build();
-            return self.change_goal(name, &SchemaJob::default(), alter).await;
+            return self.change_goal(name, job, change).await;
         }
         let _changing = self.changing.lock().await;
+        job.check()?;
         let table: &TableVersion = &*self.user_table(name)?;
-        let schema = change(table.schema().alter()).version(table.next_schema_version()).build()?;
-        self.install(table, schema).await
+        if table.id().is_shared() {
+            return self.redefine(table, job, change).await;
+        }
+        let schema = change(&table.schema())?.alter().version(table.next_schema_version()).build()?;
+        self.install_with_indexes(table, schema, job).await
     }
-}
 
-fn with_index(schema: &Schema, attribute: &str, version: u64) -> Result<Schema, TableError> {
-    if schema.place_of(attribute).is_some_and(|place| schema.indexes().contains(&place)) {
-        return Err(TableError::IndexExists {
-            table: schema.name().to_owned(),
-            attribute: attribute.to_owned(),
-        });
+    /// Changes the schema and the indexes of a replicated table in one log entry. If another node changes the schema
+    /// first, `change` is applied to that node's result.
+    pub(super) async fn redefine(
+        &self,
+        table: &TableVersion,
+        job: &SchemaJob,
+        change: SettingsChange<'_>,
+    ) -> Result<(), TableError> {
+        loop {
+            table.read_barrier().await?;
+            let stored = StoredDefinition::parse(table.id(), table.copy().definition())?;
+            let version = table.next_schema_version().max(stored.schema().version() + 1);
+            let schema = change(stored.schema())?.alter().version(version).build()?;
+            let indexes = schema.index_ids().to_vec();
+            job.enter("applying the settings", 0);
+            job.decide()?;
+            match table.local_replica()?.change_guarded(stored.replace(schema, indexes)?).await {
+                Ok(()) => break,
+                Err(StoreError::Conflict { .. }) => {}
+                Err(StoreError::WriteLocked(_)) => return Err(TableError::Transforming(table.name())),
+                Err(refused) => return Err(table.explain(refused)),
+            }
+        }
+        self.remember_schema(table).await.map_err(|cause| cause.after_partial("the new schema was committed"))
     }
-    schema.alter().index(attribute).version(version).build()
-}
-
-fn without_index(schema: &Schema, attribute: &str) -> Result<Schema, TableError> {
-    if !schema.indexes().contains(&schema.checked_place_of(attribute)?) {
-        return Err(TableError::NoIndex { table: schema.name().to_owned(), attribute: attribute.to_owned() });
-    }
-    schema.alter().unindex(attribute).build()
 }

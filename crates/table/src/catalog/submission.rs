@@ -31,6 +31,7 @@ impl CommitTables {
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
         | StoreError::Unmergeable(id)
+        | StoreError::Duplicate { table: id, .. }
         | StoreError::KeyTooLong { table: id, .. }
         | StoreError::Damaged { table: id, .. }) = &error
         else {
@@ -160,6 +161,7 @@ impl Catalog {
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
         | StoreError::Unmergeable(id)
+        | StoreError::Duplicate { table: id, .. }
         | StoreError::KeyTooLong { table: id, .. }
         | StoreError::Damaged { table: id, .. }) = &error
         else {

@@ -146,7 +146,7 @@ impl TableVersion {
     /// Same as `index_read`.
     pub fn dirty_index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
-        let attribute = self.indexed_place(attribute)?;
+        let attribute = self.index_on(attribute)?;
         reading::index_read(&mut CurrentView(self.store()), self, attribute, value)
     }
 

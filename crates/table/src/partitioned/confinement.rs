@@ -3,7 +3,7 @@
 
 use std::ops::Bound;
 
-use mnemon_store::Kind;
+use mnemon_store::{Kind, Source};
 use mnemon_term::{Term, TermRef};
 
 use crate::catalog::{Partitioned, TEXT_KEY, slot};
@@ -60,7 +60,7 @@ impl TableVersion {
                 let keys = keys.iter().filter(|key| is_possible(key));
                 keys.map(|key| Some(Partitioned::slot_of_key_bytes(key))).collect()
             }
-            Route::Spans(0, spans) if self.kind() == Kind::OrderedSet => {
+            Route::Spans(Source::Rows, spans) if self.kind() == Kind::OrderedSet => {
                 let spans = spans.into_bounds();
                 let spans = spans.filter(|(from, to)| common_prefix(from, to).is_none_or(is_possible));
                 spans.map(|(from, to)| slot_of_span(&from, &to)).collect()

@@ -1,8 +1,7 @@
 //! Merges the replies of a table's partitions.
 
-use mnemon_store::StoreError;
+use mnemon_store::{IndexId, StoreError};
 use mnemon_term::Record;
-use mnemon_term::key::{self, Keying};
 
 use crate::error::TableError;
 use crate::reading::Step;
@@ -36,8 +35,8 @@ pub(crate) enum Merge {
 pub(crate) enum Order {
     Any,
     Keys,
-    /// The order of the index on the attribute at this position.
-    Index(u16),
+    /// The order of an index.
+    Index(IndexId),
 }
 
 impl TableVersion {
@@ -93,10 +92,8 @@ impl TableVersion {
     /// A record's sort key for `order`, as bytes that compare in that order.
     fn position(&self, order: Order, record: &Record) -> Vec<u8> {
         let mut bytes = Vec::new();
-        if let Order::Index(place) = order
-            && let Some(value) = record.as_ref().get(usize::from(place))
-        {
-            key::encode(value, Keying::Numeric, &mut bytes);
+        if let Order::Index(index) = order {
+            index.encode_values(record.as_ref(), &mut bytes);
         }
         self.schema().key_of(record.as_ref(), &mut bytes);
         bytes

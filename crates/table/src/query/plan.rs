@@ -1,8 +1,9 @@
 //! Access plans: the smallest part of a table that contains all records satisfying a condition.
 
+use std::cmp::Reverse;
 use std::ops::Bound;
 
-use mnemon_store::Kind;
+use mnemon_store::{IndexId, Kind, Source};
 
 use crate::query::key_bounds::KeyBounds;
 use crate::query::span::Spans;
@@ -28,7 +29,7 @@ pub enum Plan {
     /// The entries of an index between two positions. A `bag` row is visited once for each distinct value
     /// that its records have in that range.
     Index {
-        /// The position of the indexed attribute.
+        /// The position of the index's first attribute.
         attribute: u16,
         /// The lower bound.
         from: Bound<Vec<u8>>,
@@ -63,7 +64,11 @@ impl Plan {
     /// ```
     #[must_use]
     pub fn choose(condition: &Condition, kind: Kind, indexed: &[u16]) -> Self {
-        match Route::choose(condition, kind, indexed) {
+        Self::of(Route::choose(condition, kind, &Vec::from_iter(indexed.iter().copied().map(IndexId::on))))
+    }
+
+    pub(crate) fn of(route: Route) -> Self {
+        match route {
             Route::Keys(mut keys) => match keys.pop() {
                 Some(key) if keys.is_empty() => Self::Key(key),
                 last => {
@@ -71,10 +76,12 @@ impl Plan {
                     Self::Keys(keys)
                 }
             },
-            Route::Spans(place, spans) => match spans.hull().into_bounds().next() {
-                Some((from, to)) if place == 0 => Self::KeyRange { from, to },
-                Some((from, to)) => Self::Index { attribute: place, from, to },
-                None => Self::Keys(Vec::new()),
+            Route::Spans(source, spans) => match (source, spans.hull().into_bounds().next()) {
+                (Source::Rows, Some((from, to))) => Self::KeyRange { from, to },
+                (Source::Index(index), Some((from, to))) => {
+                    Self::Index { attribute: index.first(), from, to }
+                }
+                (_, None) => Self::Keys(Vec::new()),
             },
             Route::Scan => Self::Scan,
         }
@@ -87,15 +94,14 @@ impl Plan {
 pub(crate) enum Route {
     /// The rows with these encoded keys, which are sorted and unique.
     Keys(Vec<Vec<u8>>),
-    /// Spans of the attribute at this position: key ranges of an `ordered_set` for position 0, and index
-    /// ranges otherwise.
-    Spans(u16, Spans),
+    /// Ranges of the keys of an `ordered_set`, or of an index.
+    Spans(Source, Spans),
     /// All rows.
     Scan,
 }
 
 impl Route {
-    pub(crate) fn choose(condition: &Condition, kind: Kind, indexed: &[u16]) -> Self {
+    pub(crate) fn choose(condition: &Condition, kind: Kind, indexed: &[IndexId]) -> Self {
         let Some(key_bounds) = (Planner { kind, indexed }).key_bounds(condition, 1) else {
             return Self::Keys(Vec::new());
         };
@@ -106,12 +112,18 @@ impl Route {
             }
             return Self::Keys(keys.into_iter().collect());
         }
-        let ranked = key_bounds
-            .spans
-            .into_iter()
-            .filter_map(|(place, spans)| Some((rank(place, &spans)?, place, spans)));
-        match ranked.min_by_key(|(rank, place, _)| (*rank, *place)) {
-            Some((_, place, spans)) => Self::Spans(place, spans),
+        let spans = &key_bounds.spans;
+        // Index 0 stands for the key. Ties go to the lower ID, so that all partitions return the same order.
+        let ranked = indexed.iter().copied().chain([IndexId::on(0)]).filter_map(|index| {
+            let first = spans.get(&index.first())?;
+            let (class, values) = rank(index.first(), first)?;
+            let (spans, attributes) =
+                first.followed_by(index.positions().skip(1).map_while(|at| spans.get(&at)));
+            Some(((class, Reverse(attributes), values, index), spans))
+        });
+        match ranked.min_by_key(|(rank, _)| *rank) {
+            Some(((.., index), spans)) if index.first() == 0 => Self::Spans(Source::Rows, spans),
+            Some(((.., index), spans)) => Self::Spans(Source::Index(index), spans),
             None => Self::Scan,
         }
     }
@@ -133,7 +145,7 @@ fn rank(place: u16, spans: &Spans) -> Option<(u8, usize)> {
 
 struct Planner<'p> {
     kind: Kind,
-    indexed: &'p [u16],
+    indexed: &'p [IndexId],
 }
 
 impl Planner<'_> {
@@ -144,8 +156,11 @@ impl Planner<'_> {
         }
         match condition {
             Condition::On(place, test) => {
-                let ordered =
-                    if *place == 0 { self.kind == Kind::OrderedSet } else { self.indexed.contains(place) };
+                let ordered = if *place == 0 {
+                    self.kind == Kind::OrderedSet
+                } else {
+                    self.indexed.iter().any(|index| index.positions().any(|at| at == *place))
+                };
                 KeyBounds::of(*place, test, self.kind.keying(), ordered)
             }
             Condition::And(conditions) => {

@@ -130,6 +130,25 @@ impl Spans {
         Self::new(self.0.iter().flat_map(|one| other.0.iter().map(move |other| both(one, other))))
     }
 
+    /// The spans in a composite index whose further attributes have the spans `rest`, and the number of attributes
+    /// that narrow them. An attribute does so only if all before it are limited to single values.
+    pub(crate) fn followed_by<'s>(&'s self, rest: impl Iterator<Item = &'s Self>) -> (Self, usize) {
+        let (mut spans, mut last, mut attributes) = (self.0.clone(), self, 1);
+        for next in rest {
+            if last.points().is_none() || spans.len() * next.0.len() > MAX_SPANS {
+                break;
+            }
+            let within = |prefix: &Span, span: &Span| Span {
+                from: [&*prefix.from, &span.from].concat(),
+                to: span.to.as_ref().map(|to| [&*prefix.from, to].concat()).or_else(|| prefix.to.clone()),
+            };
+            spans =
+                spans.iter().flat_map(|prefix| next.0.iter().map(move |span| within(prefix, span))).collect();
+            (last, attributes) = (next, attributes + 1);
+        }
+        (Self(spans), attributes)
+    }
+
     pub(crate) fn is_empty_range(&self) -> bool {
         self.0.is_empty()
     }

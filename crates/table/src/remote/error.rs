@@ -90,6 +90,7 @@ pub enum RemoteError {
     TableExists,
     Occupied { node: String, keys: Option<u64> },
     Disc(String),
+    Duplicate(String),
 }
 
 impl From<TableError> for RemoteError {
@@ -127,6 +128,7 @@ impl From<TableError> for RemoteError {
             TableError::TableExists(_) => Self::TableExists,
             TableError::Occupied { node, keys, .. } => Self::Occupied { node, keys },
             TableError::Store(StoreError::Disc(cause)) => Self::Disc(cause),
+            TableError::Duplicate { index, .. } => Self::Duplicate(index),
             other => Self::Other(other.to_string()),
         }
     }
@@ -147,6 +149,7 @@ impl RemoteError {
             Self::Cancelled => TableError::Cancelled(table),
             Self::Transforming => TableError::Transforming(table),
             Self::NoIndex(attribute) => TableError::NoIndex { table, attribute },
+            Self::Duplicate(index) => TableError::Duplicate { table, index },
             Self::IndexExists(attribute) => TableError::IndexExists { table, attribute },
             Self::Unsupported(cause) => TableError::Unsupported { table, cause: causes.intern(cause) },
             Self::Refused(cause) => TableError::Refused { table, cause },
@@ -196,6 +199,7 @@ mod tests {
         let (table, causes) = (|| "t".to_owned(), Causes::default());
         for error in [
             TableError::Unsupported { table: table(), cause: "bags cannot hold counters" },
+            TableError::Duplicate { table: table(), index: "a".to_owned() },
             TableError::IndexExists { table: table(), attribute: "a".to_owned() },
             TableError::TableExists(table()),
             TableError::Occupied { table: table(), node: "n2".to_owned(), keys: Some(3) },

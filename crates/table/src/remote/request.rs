@@ -151,6 +151,7 @@ pub(crate) enum Alteration {
         max_entries: Option<u64>,
         max_bytes: Option<u64>,
     },
+    AddUniqueIndex(String),
 }
 
 impl Request {

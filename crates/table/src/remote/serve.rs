@@ -153,7 +153,7 @@ impl Read {
             Self::Lookup(key) => reading::lookup(view, table, key)?,
             Self::Range(range) => reading::range(view, table, range)?,
             Self::Index { attribute, value } => {
-                reading::index_read(view, table, table.indexed_place(attribute)?, value)?
+                reading::index_read(view, table, table.index_on(attribute)?, value)?
             }
             Self::Match(pattern) => reading::match_object(view, table, pattern)?,
             Self::Select(query) => reading::select(view, table, query)?,

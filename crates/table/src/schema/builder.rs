@@ -5,14 +5,16 @@ use mnemon_store::{Durability, Kind};
 use crate::TableError;
 use crate::schema::definition::{Definition, PARTITION, check_new_name};
 use crate::schema::record_type::RecordTypeCell;
-use crate::schema::{AccessMode, Attribute, AttributeType, Consistency, Placement, Schema, Storage};
+use crate::schema::{
+    AccessMode, Attribute, AttributeType, Consistency, IndexSpec, Placement, Schema, Storage,
+};
 
 /// Builds a [`Schema`]; everything is checked by [`build`](Self::build).
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until it is built"]
 pub struct SchemaBuilder {
     definition: Definition,
-    indexes: Vec<String>,
+    indexes: Vec<IndexSpec>,
     /// Whether the storage was set explicitly.
     has_storage: bool,
     /// The placement of a RAM-and-disk table, unless one is set explicitly.
@@ -28,6 +30,7 @@ impl SchemaBuilder {
             kind: Kind::Set,
             attributes: Vec::new(),
             indexes: Vec::new(),
+            indexed_positions: Vec::new(),
             access: AccessMode::default(),
             storage: Storage::default(),
             durability: Durability::default(),
@@ -55,8 +58,7 @@ impl SchemaBuilder {
     }
 
     pub(crate) fn from_definition(definition: &Definition) -> Self {
-        let name = |&place: &u16| definition.attributes.get(usize::from(place)).map(|a| a.name().to_owned());
-        let indexes = definition.indexes.iter().filter_map(name).collect();
+        let indexes = definition.indexes.iter().map(|id| IndexSpec::of(definition, *id)).collect();
         let version = definition.version.saturating_add(1);
         let definition = Definition { version, ..definition.clone() };
         Self { definition, indexes, has_storage: true, default_placement: None, is_existing_table: true }
@@ -102,15 +104,30 @@ impl SchemaBuilder {
         self
     }
 
-    /// Adds an index on the attribute of this name.
-    pub fn index(mut self, name: impl Into<String>) -> Self {
-        self.indexes.push(name.into());
+    /// Adds an index on an attribute, or on several that are joined with `+`.
+    pub fn index(self, name: impl Into<String>) -> Self {
+        self.index_spec(IndexSpec::new(name, false))
+    }
+
+    /// Like [`index`](Self::index), but no two records may have the same values.
+    pub fn unique(self, name: impl Into<String>) -> Self {
+        self.index_spec(IndexSpec::new(name, true))
+    }
+
+    /// Adds an index.
+    pub fn index_spec(mut self, spec: IndexSpec) -> Self {
+        self.indexes.push(spec);
         self
     }
 
-    /// Removes the index on the named attribute, if there is one.
-    pub fn unindex(mut self, name: &str) -> Self {
-        self.indexes.retain(|index| index != name);
+    /// Removes the index of this name, if there is one.
+    pub fn unindex(self, name: &str) -> Self {
+        self.retain_indexes(|index| index.name != name)
+    }
+
+    /// Removes the indexes for which `keep` returns `false`.
+    pub fn retain_indexes(mut self, keep: impl FnMut(&IndexSpec) -> bool) -> Self {
+        self.indexes.retain(keep);
         self
     }
 
@@ -221,7 +238,8 @@ impl SchemaBuilder {
     /// `BadSchema` if a name has characters other than `A-Z a-z 0-9 _ . -` (table names also allow `:`),
     /// begins with `-` or is longer than 255 bytes; if there are more than
     /// [`MAX_ARITY`](mnemon_term::MAX_ARITY) attributes or duplicate names; if an index is on the key, on an
-    /// unknown attribute or duplicated; or if a limit is 0.
+    /// unknown attribute or duplicated; if a bag, or a partitioned or eventual table has a unique index; or if a
+    /// limit is 0.
     pub fn build(self) -> Result<Schema, TableError> {
         let Self { mut definition, indexes, has_storage, default_placement, is_existing_table } = self;
         if !is_existing_table {
@@ -240,18 +258,8 @@ impl SchemaBuilder {
             definition.attributes =
                 ["key", "val"].map(|name| Attribute::new(name, AttributeType::Any)).into();
         }
-        let place = |name: &String| {
-            let place = definition.attributes.iter().position(|attribute| attribute.name() == name);
-            place.and_then(|place| u16::try_from(place).ok()).ok_or_else(|| {
-                let known: Vec<&str> = definition.attributes.iter().map(Attribute::name).collect();
-                TableError::BadSchema(format!(
-                    "table {:?}: cannot index {name:?}, which is not an attribute; the attributes are {}",
-                    definition.name,
-                    known.join(", ")
-                ))
-            })
-        };
-        definition.indexes = indexes.iter().map(place).collect::<Result<_, _>>()?;
+        definition.indexes =
+            indexes.iter().map(|spec| spec.resolve(&definition)).collect::<Result<_, _>>()?;
         Schema::try_from(definition)
     }
 }

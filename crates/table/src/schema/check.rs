@@ -57,7 +57,7 @@ impl Schema {
         let mut key = Vec::new();
         self.key_of(record, &mut key);
         let row = Row::bytes(1, None, &key, record.as_bytes());
-        let entries = self.indexes().iter().flat_map(|place| entry_keys(&row, *place));
+        let entries = self.index_ids().iter().flat_map(|index| entry_keys(&row, *index));
         let longest = entries.map(|entry| entry.len()).chain([key.len()]).max();
         match longest.filter(|bytes| *bytes > MAX_KEY_BYTES) {
             Some(bytes) => Err(TableError::key_too_long(self.name(), bytes, MAX_KEY_BYTES)),

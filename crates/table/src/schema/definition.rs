@@ -1,6 +1,6 @@
 //! The fields of a schema and their validation rules.
 
-use mnemon_store::{Durability, Kind};
+use mnemon_store::{Durability, IndexId, Kind};
 use mnemon_term::MAX_ARITY;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,10 @@ pub(crate) struct Definition {
     pub(crate) name: String,
     pub(crate) kind: Kind,
     pub(crate) attributes: Vec<Attribute>,
-    pub(crate) indexes: Vec<u16>,
+    pub(crate) indexes: Vec<IndexId>,
+    /// Derived from `indexes`.
+    #[serde(skip)]
+    pub(crate) indexed_positions: Vec<u16>,
     pub(crate) access: AccessMode,
     pub(crate) storage: Storage,
     #[serde(default)]
@@ -66,8 +69,7 @@ impl TryFrom<Definition> for Schema {
     fn try_from(mut definition: Definition) -> Result<Self, TableError> {
         check_table_name(&definition.name)?;
         check_attributes(&definition)?;
-        definition.indexes.sort_unstable();
-        check_indexes(&definition)?;
+        super::indexes::normalise(&mut definition)?;
         check_bounds(&definition)?;
         check_placement(&definition)?;
         check_partitions(&definition)?;
@@ -75,7 +77,7 @@ impl TryFrom<Definition> for Schema {
     }
 }
 
-fn bad(definition: &Definition, cause: impl std::fmt::Display) -> TableError {
+pub(super) fn bad(definition: &Definition, cause: impl std::fmt::Display) -> TableError {
     TableError::BadSchema(format!("table {:?}: {cause}", definition.name))
 }
 
@@ -126,27 +128,6 @@ fn check_attributes(definition: &Definition) -> Result<(), TableError> {
         }
         if attributes.iter().take(place).any(|earlier| earlier.name() == name) {
             return Err(bad(definition, format!("attribute {name:?} is given twice; give it once")));
-        }
-    }
-    Ok(())
-}
-
-/// Validates the indexes, which must already be sorted.
-fn check_indexes(definition: &Definition) -> Result<(), TableError> {
-    for (at, &place) in definition.indexes.iter().enumerate() {
-        let Some(attribute) = definition.attributes.get(usize::from(place)) else {
-            return Err(bad(
-                definition,
-                format!("an index refers to position {place}, which has no attribute"),
-            ));
-        };
-        let name = attribute.name();
-        if place == 0 {
-            let cause = format!("{name:?} is the key and needs no index; remove it from the indexes");
-            return Err(bad(definition, cause));
-        }
-        if at > 0 && definition.indexes.get(at - 1) == Some(&place) {
-            return Err(bad(definition, format!("two indexes are defined on {name:?}; remove one")));
         }
     }
     Ok(())
@@ -263,6 +244,20 @@ mod tests {
         assert!(refusal(of(&["id", "age"]).index("age").index("age")).contains("two indexes"));
         let unknown = refusal(of(&["id", "age"]).index("name"));
         assert!(unknown.contains("\"name\"") && unknown.contains("id, age"), "{unknown}");
+    }
+
+    #[test]
+    fn uniqueness_is_refused_where_it_cannot_be_enforced() {
+        let unique = || of(&["id", "a", "b"]).unique("a+b");
+        assert!(unique().index("b+a").index("a").placement(Placement::Count(2)).build().is_ok());
+        assert!(refusal(unique().kind(Kind::Bag)).contains("a bag"));
+        assert!(refusal(unique().consistency(Consistency::Eventual)).contains("eventual"));
+        assert!(refusal(unique().placement(Placement::Count(2)).partitioned(4)).contains("each partition"));
+        for (name, cause) in
+            [("a+b", "two indexes"), ("a+a", "twice"), ("a+id", "is the key"), ("a+", "not an")]
+        {
+            assert!(refusal(unique().index(name)).contains(cause), "{name}");
+        }
     }
 
     #[test]

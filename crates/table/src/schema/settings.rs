@@ -1,5 +1,7 @@
 //! The part of a schema that can change without rewriting or moving records.
 
+use mnemon_store::IndexId;
+
 use super::definition::Definition;
 use super::{AccessMode, Schema};
 use crate::TableError;
@@ -7,7 +9,7 @@ use crate::TableError;
 /// A table's indexes, access mode, time to live and bounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
-    indexes: Vec<u16>,
+    indexes: Vec<IndexId>,
     access: AccessMode,
     ttl_ms: Option<u64>,
     max_entries: Option<u64>,
@@ -17,7 +19,7 @@ pub(crate) struct Settings {
 impl Schema {
     pub(crate) fn settings(&self) -> Settings {
         let Definition { access, ttl_ms, max_entries, max_bytes, .. } = self.0;
-        Settings { indexes: self.indexes().to_vec(), access, ttl_ms, max_entries, max_bytes }
+        Settings { indexes: self.index_ids().to_vec(), access, ttl_ms, max_entries, max_bytes }
     }
 
     /// The settings of each of this table's partitions, which share the bounds.

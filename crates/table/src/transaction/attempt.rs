@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use mnemon_store::IndexId;
 use mnemon_store::collection::{Bag, CollectionType};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, Kind, Op, Overlay, Row, Seen, Snapshot, Store, TableId, TableOp, When,
@@ -34,7 +35,7 @@ pub(crate) type ConflictedOn = Option<ContestedRow>;
 /// A scan in the read set.
 pub(super) struct ScanRead {
     pub(super) table: TableId,
-    pub(super) index: Option<u16>,
+    pub(super) index: Option<IndexId>,
     pub(super) from: Bound<Box<[u8]>>,
     pub(super) to: Bound<Box<[u8]>>,
     pub(super) seen: Vec<Seen>,

@@ -139,7 +139,7 @@ impl AttemptView<'_> {
     ) -> Result<(), TableError> {
         let index = match span.source {
             Source::Rows => None,
-            Source::Index(attribute) => Some(attribute),
+            Source::Index(index) => Some(index),
         };
         let own = |bound: &Bound<Vec<u8>>| bound.as_ref().map(|bytes| Box::from(&**bytes));
         let (from, to) = (own(&span.from), own(&span.to));

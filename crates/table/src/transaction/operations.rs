@@ -262,9 +262,7 @@ impl Transaction {
         {
             return reply.objects();
         }
-        self.reading(table, |view, table| {
-            reading::index_read(view, table, table.indexed_place(attribute)?, value)
-        })
+        self.reading(table, |view, table| reading::index_read(view, table, table.index_on(attribute)?, value))
     }
 
     /// The records that match a pattern.

@@ -63,6 +63,13 @@ pub(super) fn features() -> Vec<Feature> {
             same((table.read(&1).await?, table.read(&4).await?), (None, Some(row(4, "Eve", 42))))
         }),
         feature("`insert_new`", async |_, table| same(table.insert_new(&row(1, "Eve", 0)).await?, false)),
+        feature("`compare_and_swap`", async |_, table| {
+            same(table.compare_and_swap(&row(2, "Bob", 20), &row(2, "Bob", 21)).await?, true)
+        }),
+        feature("`ttl`, `expire` and `persist`", async |_, table| {
+            same((table.expire(&1, DEADLINE).await?, table.ttl(&1).await?.is_some()), (true, true))?;
+            same((table.persist(&1).await?, table.ttl(&1).await?), (true, None))
+        }),
         feature("Queries, `fold`, iteration and `count`", queries),
         feature("`dirty_read`", async |_, table| {
             (1..=3).try_for_each(|id| same(table.dirty_read(&id)?.map(|row| row.id), Some(id)))

@@ -2,7 +2,7 @@
 
 use mnemon_control::{JobChange, JobReply, JobSpec};
 use mnemon_store::{
-    Cause, Commit, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp, TableOptions,
+    Cause, Commit, IndexId, Kind, ManualClock, NewTable, Op, Store, StoreConfig, TableOp, TableOptions,
 };
 
 use super::*;
@@ -219,7 +219,7 @@ fn a_delayed_or_fenced_redefinition_has_no_effect() {
         table,
         expected: expected.to_vec(),
         definition: definition.to_vec(),
-        indexes: indexes.to_vec(),
+        indexes: indexes.iter().copied().map(IndexId::on).collect(),
     };
     group.guarded(MOVER, redefine(b"", b"first", &[1])).unwrap();
     group.guarded(MOVER, redefine(b"first", b"second", &[2])).unwrap();
@@ -230,7 +230,7 @@ fn a_delayed_or_fenced_redefinition_has_no_effect() {
     assert!(matches!(fenced, Err(StoreError::WriteLocked(_))), "{fenced:?}");
     let copy = group.shared.store.copy(table).unwrap();
     assert_eq!(*copy.definition(), b"second".to_vec());
-    assert_eq!(copy.indexed(), [2]);
+    assert_eq!(copy.indexed(), [2].map(IndexId::on));
     assert!(group.is_locked(table));
 }
 

@@ -65,6 +65,22 @@ fn records_are_found_by_range_index_and_condition() {
 }
 
 #[test]
+fn a_unique_index_refuses_a_whole_transaction_and_follows_a_renamed_attribute() {
+    let mut client = Node::new().client();
+    client.set_up(&["T.CREATE t ATTRS id,a,b UNIQUE a+b", "T.WRITE t [1,1,1]", "T.WRITE t [2,1,2]"]);
+    error(&mut client, "T.WRITE t [3,1,1]", "DUPLICATE");
+    error(&mut client, "T.ADDINDEX t a UNIQUE", "DUPLICATE");
+    error(&mut client, "T.ADDINDEX t a UNIQ", "ERR");
+    error(&mut client, "T.INDEXREAD t a+b 1", "BADQUERY");
+    client.set_up(&["MULTI"]);
+    check(&mut client, &[("T.WRITE t [4,4,4]", "+QUEUED\r\n"), ("T.WRITE t [3,1,1]", "+QUEUED\r\n")]);
+    error(&mut client, "EXEC", "DUPLICATE");
+    assert_eq!(client.say("T.TRANSFORM t ATTRS id,c,a RENAME b:c INDEX a"), ":2\r\n");
+    error(&mut client, "T.WRITE t [3,2,1]", "DUPLICATE");
+    client.set_up(&["T.DELINDEX t a+c", "T.WRITE t [3,2,1]"]);
+}
+
+#[test]
 fn refusals_begin_with_a_word_that_programs_can_match() {
     let mut client = users(&Node::new());
     client.set_up(&["T.CREATE plain"]);
@@ -264,7 +280,7 @@ fn tables_are_listed_described_and_dropped() {
     assert_eq!(client.strings("T.LIST"), ["db0", "users"]);
     client.say("HELLO 3");
     let info = client.say("T.INFO users");
-    assert!(info.starts_with("%24\r\n"), "{info}");
+    assert!(info.starts_with("%25\r\n"), "{info}");
     for part in [
         "$11\r\nordered_set\r\n",
         "$6\r\nid:int\r\n",
@@ -324,12 +340,12 @@ fn a_json_key_that_is_not_a_valid_term_is_rejected() {
     let mut client = Node::new().client();
     client.set_up(&["T.CREATE mixed KIND ordered_set", r#"T.WRITE mixed '["9223372036854775808",1]'"#]);
     for command in [
-        "T.READ mixed 9223372036854775808",
+        "T.READ mixed 340282366920938463463374607431768211456",
         "T.READ mixed 1 -9223372036854775809",
-        "T.DELETE mixed 9223372036854775808",
+        "T.DELETE mixed 340282366920938463463374607431768211456",
         "T.DELETE mixed 1e309",
         "T.COUNTER mixed -9223372036854775809 val 5",
-        "T.RANGE mixed TO 9223372036854775808",
+        "T.RANGE mixed TO 340282366920938463463374607431768211456",
         r#"T.RANGE mixed FROM '{"$foo":1}'"#,
     ] {
         assert!(client.say(command).starts_with("-BADRECORD"), "{command}: {}", client.say(command));

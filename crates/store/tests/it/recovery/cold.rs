@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use mnemon_store::{Cause, Scan, Source, Value};
+use mnemon_store::{Cause, IndexId, Scan, Source, Value};
 
 use super::*;
 
@@ -164,7 +164,7 @@ fn entries_of_a_dropped_index_are_deleted_and_not_reused() {
     let (_, trees, mut node) = on_disc(0);
     let index = |node: &mut Node| node.perform(&Step::AddIndex(1)).unwrap();
     let led_to = |node: &Node| {
-        let mut scan = Scan::new(Source::Index(1), Bound::Unbounded, Bound::Unbounded, false);
+        let mut scan = Scan::new(Source::Index(IndexId::on(1)), Bound::Unbounded, Bound::Unbounded, false);
         let mut rows = Vec::new();
         while let Some(page) = scan.next_page(node.store(), &node.copy(), None).unwrap() {
             rows.extend(page.rows.iter().map(|row| matches!(row.value(), Value::Bytes(_))));
@@ -179,7 +179,7 @@ fn entries_of_a_dropped_index_are_deleted_and_not_reused() {
     index(&mut node);
     node.store().flush_rows(&node.copy()).unwrap();
     assert!(node.copy().disc_bytes() > without && led_to(&node) == 40);
-    node.store().del_index(&node.copy(), 1).unwrap();
+    node.store().del_index(&node.copy(), IndexId::on(1)).unwrap();
     (0..20).for_each(|number| {
         let delete = Op::Delete { key: key(number).into(), cause: Cause::Delete, version: 0 };
         node.perform(&Step::One(delete)).unwrap();
@@ -203,7 +203,7 @@ fn an_index_that_was_complete_is_not_built_again_by_a_start() {
     node.sync();
     let (found, log) = (trees.restart(), disc.restart(Fate::Lost));
     let mut again = Node::start_over(&log, &found, 1).unwrap();
-    assert_eq!(again.copy().indexed(), [1]);
+    assert_eq!(again.copy().indexed(), [1].map(IndexId::on));
     again.perform(&Step::Maintain).unwrap();
     assert_eq!(found.ingested(), 0, "nothing had to be written");
 }

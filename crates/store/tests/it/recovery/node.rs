@@ -9,7 +9,7 @@ use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig};
 use mnemon_sim::TableState;
 use mnemon_store::{
-    Commit, Durability, Kind, LocalReplica, ManualClock, Recovered, Replica, SchemaChange, Store,
+    Commit, Durability, IndexId, Kind, LocalReplica, ManualClock, Recovered, Replica, SchemaChange, Store,
     StoreConfig, StoreError, TableOp, TableOptions, TableReplica,
 };
 
@@ -102,7 +102,7 @@ impl Node {
                 Ok(())
             }
             Step::AddIndex(attribute) => {
-                let add = SchemaChange::AddIndex { table: TABLE, attribute: *attribute };
+                let add = SchemaChange::AddIndex { table: TABLE, index: IndexId::on(*attribute) };
                 match self.local.change_schema(&add).ready().unwrap() {
                     Err(StoreError::Exists(_)) => Ok(()),
                     answer => answer,
@@ -145,6 +145,6 @@ pub(super) fn seen(store: &Store) -> String {
     let copy = store.copy(TABLE).unwrap();
     let state = TableState::of(store, &copy);
     state.check_indexes().unwrap();
-    let indexed = copy.indexed().into_iter().map(|at| (at, state.index_rows(at).len()));
+    let indexed = copy.indexed().into_iter().map(|at| (at, state.index_rows(at.first()).len()));
     format!("{:?} {:?}", state.rows(), indexed.collect::<BTreeMap<_, _>>())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use mnemon_store::{Cause, Scan, Source, Value};
+use mnemon_store::{Cause, IndexId, Scan, Source, Value};
 use mnemon_term::key::{self, Keying};
 use mnemon_term::{Record, Term, TermRef};
 
@@ -92,7 +92,10 @@ fn index_lookups_read_old_tombstones_once() {
     };
     let (from, to) = (value(1), value(2));
     let look = |node: &Node| {
-        keys(node, Scan::new(Source::Index(1), Bound::Included(&from), Bound::Excluded(&to), false))
+        keys(
+            node,
+            Scan::new(Source::Index(IndexId::on(1)), Bound::Included(&from), Bound::Excluded(&to), false),
+        )
     };
     assert!(look(&node).is_empty());
     let before = trees.walked();
@@ -192,7 +195,7 @@ proptest! {
                         expected.reverse();
                     }
                     prop_assert_eq!(keys(&node, scan), expected);
-                    let scan = Scan::new(Source::Index(0), Bound::Unbounded, Bound::Unbounded, reverse);
+                    let scan = Scan::new(Source::Index(IndexId::on(0)), Bound::Unbounded, Bound::Unbounded, reverse);
                     prop_assert_eq!(keys(&node, scan).len(), model.len());
                 }
             }

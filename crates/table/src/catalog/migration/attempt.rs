@@ -12,7 +12,7 @@ use crate::catalog::reservation::{Claim, Replaces};
 use crate::catalog::{Catalog, FencePurpose, database_number};
 use crate::error::TableError;
 use crate::remote::{Alteration, Request};
-use crate::schema::Placement;
+use crate::schema::{Placement, Schema};
 use crate::table_version::TableVersion;
 
 impl Catalog {
@@ -28,7 +28,8 @@ impl Catalog {
             let _changing = if self.is_replicated(name) { None } else { Some(self.changing.lock().await) };
             progress.enter("preparing", 0);
             let Some(plan) = self.plan(name, change).await? else { return Ok(Verdict::Done) };
-            self.check_migrations_supported(&plan.after).await?;
+            // The schema may have changed since the job was submitted.
+            self.check_schema_supported(&plan.after).await?;
             if plan.keeps_rows && self.move_whole_group(&plan, attempt, progress).await? {
                 plan.source.ask(Request::Alter(Alteration::Placed(plan.after.placement().clone()))).await?;
                 return Ok(Verdict::Done);
@@ -141,12 +142,7 @@ impl Catalog {
         if !is_current || table.schema().placement() == placement {
             return Ok(());
         }
-        let schema = table
-            .schema()
-            .alter()
-            .placement(placement.clone())
-            .version(table.next_schema_version())
-            .build()?;
-        self.install(table, schema).await
+        let place = |schema: &Schema| schema.alter().placement(placement.clone()).build();
+        self.redefine(table, &SchemaJob::default(), &place).await
     }
 }

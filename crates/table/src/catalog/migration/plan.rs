@@ -33,7 +33,7 @@ pub struct LayoutChange {
 pub(in crate::catalog) struct Plan {
     pub(super) source: Arc<Table>,
     pub(super) before: Schema,
-    pub(super) after: Schema,
+    pub(in crate::catalog) after: Schema,
     pub(super) keeps_rows: bool,
 }
 

@@ -3,11 +3,12 @@
 use mnemon_store::{Kind, Row, SchemaJob};
 use tokio::sync::mpsc;
 
-use super::Target;
+use super::Copying;
 use super::rewriting::{NewRows, Rewrite, RewriteTask, join};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::row_stream::RowChange;
 use crate::schema::{Consistency, Schema};
 use crate::table::Table;
 
@@ -97,7 +98,7 @@ impl Backup {
     pub(super) async fn load(
         mut self,
         table: &Table,
-        target: &mut Target<'_>,
+        copying: &mut Copying<'_>,
         progress: &SchemaJob,
     ) -> Result<(), TableError> {
         progress.enter("loading records", 0);
@@ -107,9 +108,12 @@ impl Backup {
             progress.advance(rows.len() as u64);
             let now_ms = table.now_ms();
             rows.retain(|row| !row.is_expired(now_ms));
-            target.load(table, self.kind, rows).await?;
+            match self.kind {
+                Kind::Bag => copying.target.add_to_bags(table, &rows).await?,
+                _ => copying.write(table, rows.into_iter().map(RowChange::Put).collect()).await?,
+            }
         }
-        Ok(())
+        copying.write_deferred(table).await
     }
 }
 

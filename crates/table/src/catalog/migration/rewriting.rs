@@ -66,7 +66,6 @@ impl Catalog {
         if source.is_eventual() {
             return Err(TableError::fixed_attributes(source.name()));
         }
-        self.check_migrations_supported(&schema).await?;
         join(
             &mut self
                 .start_rewrite(Rewrite { source, schema: Some(schema), rows: NewRows::Mapped(mapping) })
@@ -75,15 +74,18 @@ impl Catalog {
         .await
     }
 
-    /// Refuses a replicated schema with migrations while an older node could discard their names.
-    pub(in crate::catalog) async fn check_migrations_supported(
-        &self,
-        schema: &Schema,
-    ) -> Result<(), TableError> {
-        if schema.migrations().is_empty() || *schema.placement() == Placement::Local {
+    /// Refuses a replicated schema that an older node could not read, or would read only in part.
+    pub(in crate::catalog) async fn check_schema_supported(&self, schema: &Schema) -> Result<(), TableError> {
+        if *schema.placement() == Placement::Local {
             return Ok(());
         }
-        self.router.require_level(FormatLevel::MIGRATIONS).await
+        if schema.index_specs().iter().any(|index| !index.is_plain()) {
+            self.router.require_level(FormatLevel::INDEX_KINDS).await?;
+        }
+        if !schema.migrations().is_empty() {
+            self.router.require_level(FormatLevel::MIGRATIONS).await?;
+        }
+        Ok(())
     }
 
     /// Starts a rewrite in a task.
@@ -92,6 +94,9 @@ impl Catalog {
     /// `NeedsUpgrade`, `NoQuorum`; `Transforming` if another job of the table is stalled.
     pub(super) async fn start_rewrite(&self, rewrite: Rewrite) -> Result<RewriteTask, TableError> {
         let name = rewrite.source.name();
+        if let Some(schema) = &rewrite.schema {
+            self.check_schema_supported(schema).await?;
+        }
         self.await_earlier_job(name).await?;
         let (placer, table) = (self.placer(name)?, self.routed_table(name)?);
         if table.partitions().is_none() && (table.is_remote() || database_number(name).is_some()) {
@@ -186,7 +191,7 @@ impl<'m> Migration<'m> {
             NewRows::Merged(backup) => (self.fill(target, None).await?, backup),
             NewRows::Restored(backup) => ((Copying::new(target, None), 0), backup),
         };
-        backup.load(self.source, &mut copying.target, self.progress).await?;
+        backup.load(self.source, &mut copying, self.progress).await?;
         self.fence(&mut copying, FencePurpose::Discard).await?;
         self.check_schema().await.map(|()| (copying, records))
     }

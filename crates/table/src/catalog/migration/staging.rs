@@ -45,7 +45,7 @@ struct StagedRows {
     /// Declared first, so that dropping lifts the fence before it releases the rows.
     fence: Option<MoveFence>,
     rows: ReservedName,
-    version: u64,
+    schema: Schema,
     group: Arc<dyn Group>,
 }
 
@@ -94,9 +94,10 @@ impl TableVersion {
             group.change_guarded(GuardedChange::Revoke(earlier)).await?;
         }
         let new = NewTable { number: None, ..new_table(stored.schema())? };
-        let (version, claim) = (new.version, Claim { replaces: Replaces::ReplicatedTable, attempt: None });
+        let (schema, claim) =
+            (stored.schema().clone(), Claim { replaces: Replaces::ReplicatedTable, attempt: None });
         let rows = catalog.reserve_name(group.clone(), new, claim).await?;
-        self.open_session(Mutex::new(StagedRows { fence: None, rows, version, group }), IDLE_LIMIT)
+        self.open_session(Mutex::new(StagedRows { fence: None, rows, schema, group }), IDLE_LIMIT)
             .map(Reply::opened)
     }
 
@@ -119,9 +120,10 @@ impl TableVersion {
 impl StagedRows {
     async fn write(&self, table: &TableVersion, mut commit: Commit<'_>) -> Result<(), TableError> {
         commit.ops.iter_mut().for_each(|op| op.table = self.rows.id);
-        commit.checks = vec![Check::Schema { table: self.rows.id, version: self.version }];
+        commit.checks = vec![Check::Schema { table: self.rows.id, version: self.schema.version() }];
         let outcomes = match self.group.commit(&commit).await {
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => return Err(aborted()),
+            Err(StoreError::Duplicate { index, .. }) => return Err(self.schema.duplicate_error(index)),
             applied => applied?.outcomes,
         };
         let refusal = outcomes.into_iter().find_map(Result::err);

@@ -3,7 +3,7 @@
 use futures_util::future::try_join_all;
 use mnemon_store::collection::End;
 use mnemon_store::op::ListStep;
-use mnemon_store::{Cause, Commit, Expiry, Kind, Op, Row, TableOp, When, row_image};
+use mnemon_store::{Cause, Commit, Expiry, Op, Row, TableOp, When, row_image};
 
 use super::staging::{Staging, StagingStep};
 use crate::catalog::bulk_load::{BulkLoad, put_row};
@@ -53,16 +53,8 @@ impl Target<'_> {
         if ops.is_empty() { Ok(()) } else { self.commit(source, ops).await }
     }
 
-    /// Adds the rows of a backup. In a bag, rows with the same key are merged.
-    pub(super) async fn load(
-        &mut self,
-        source: &Table,
-        kind: Kind,
-        rows: Vec<Row>,
-    ) -> Result<(), TableError> {
-        if kind != Kind::Bag {
-            return self.write(source, &Vec::from_iter(rows.into_iter().map(RowChange::Put))).await;
-        }
+    /// Adds the records of bag rows to those that the target has.
+    pub(super) async fn add_to_bags(&mut self, source: &Table, rows: &[Row]) -> Result<(), TableError> {
         let mut ops = Vec::new();
         rows.iter().for_each(|row| put_row(source.id(), row, &mut ops));
         for batch in ops.chunks(BATCH_ROWS) {

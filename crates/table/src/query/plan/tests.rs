@@ -126,20 +126,24 @@ fn an_unsatisfiable_condition_gets_an_empty_plan() {
     assert_eq!(Plan::choose(&or_nothing, Kind::Set, &[]), Plan::Key(exact(&low)));
 }
 
-/// Whether a record is covered by both the plan and its route.
+/// Whether a record is covered by both the plan and its route, also with composite indexes.
 fn holds(condition: &Condition, kind: Kind, indexed: &[u16], record: RecordRef<'_>) -> bool {
     let key = encode(record.key().unwrap(), kind.keying());
-    let on_route = match Route::choose(condition, kind, indexed) {
+    let on_route = |indexes: &[IndexId]| match Route::choose(condition, kind, indexes) {
         Route::Keys(keys) => keys.contains(&key),
-        Route::Spans(0, spans) => spans.contains(&key),
-        Route::Spans(place, spans) => {
-            let mut entry = encode(record.get(usize::from(place)).unwrap(), Keying::Numeric);
+        Route::Spans(Source::Rows, spans) => spans.contains(&key),
+        Route::Spans(Source::Index(index), spans) => {
+            let mut entry = Vec::new();
+            index.encode_values(record, &mut entry).unwrap();
             entry.extend_from_slice(&key);
             spans.contains(&entry)
         }
         Route::Scan => true,
     };
-    on_route && in_plan(&Plan::choose(condition, kind, indexed), kind, record)
+    let composite = [[1, 2], [2, 1]].map(|positions| IndexId::new(&positions, false).unwrap());
+    on_route(&Vec::from_iter(indexed.iter().copied().map(IndexId::on)))
+        && (record.arity() < 3 || on_route(&composite))
+        && in_plan(&Plan::choose(condition, kind, indexed), kind, record)
 }
 
 fn in_plan(plan: &Plan, kind: Kind, record: RecordRef<'_>) -> bool {

@@ -1,0 +1,116 @@
+//! Enforces unique indexes.
+//!
+//! Invariant: a commit that would leave two live rows with the same values is refused before it is logged. Only
+//! its final state counts, so one commit can exchange the values of two rows.
+
+use std::collections::HashSet;
+use std::ops::Bound;
+
+use mnemon_term::{RecordRef, TermRef, key};
+
+use super::scanned::walk;
+use super::{LockSet, RowLocation};
+use crate::commit::Commit;
+use crate::copy::{TableReplica, borrowed};
+use crate::error::StoreError;
+use crate::index_id::IndexId;
+use crate::op::Op;
+use crate::overlay::Overlay;
+use crate::row::{Row, Value};
+use crate::row_guard::LockedIndex;
+use crate::rows::Span;
+
+#[inline]
+pub(super) fn has_unique(indexes: &[LockedIndex<'_>]) -> bool {
+    indexes.iter().any(|(index, _)| index.id.is_unique())
+}
+
+/// The encoded values that a row occupies in a unique index. As in SQL, a row with a `nil` among them occupies none.
+fn occupied_values(row: &Row, index: IndexId) -> Option<Vec<u8>> {
+    let Value::Bytes(body) = row.value() else { return None };
+    let (record, mut values) = (RecordRef::trusted(body), Vec::new());
+    if index.positions().any(|position| matches!(record.get(position.into()), Some(TermRef::Atom("nil")))) {
+        return None;
+    }
+    index.encode_values(record, &mut values).map(|()| values)
+}
+
+/// Checks a commit's operations on one table. Each comes with the live row that its key had before the commit.
+pub(super) fn check_writes<'w>(
+    copy: &TableReplica,
+    indexes: &[LockedIndex<'_>],
+    writes: impl Iterator<Item = (&'w Op<'w>, Option<&'w Row>)>,
+    now_ms: u64,
+) -> Result<(), StoreError> {
+    let (table, mut after) = (copy.id(), Overlay::default());
+    for (op, stored) in writes {
+        if let Some(key) = op.key() {
+            if after.row(table, key).is_none() {
+                after.load(table, key, stored.cloned());
+            }
+            // The commit reports an operation's own error.
+            drop(after.apply(table, copy.spec().kind, op, now_ms));
+        } else if matches!(op, Op::Clear) {
+            after.clear(table);
+        }
+    }
+    for (index, entries) in indexes.iter().filter(|(index, _)| index.id.is_unique()) {
+        let mut written = HashSet::new();
+        for values in after.written_rows(table).filter_map(|row| occupied_values(row, index.id)) {
+            let to =
+                key::successor_of_prefix(&values).map_or(Bound::Unbounded, |to| Bound::Excluded(to.into()));
+            let mut is_free = true;
+            walk(entries, &Bound::Included(values.as_slice().into()), &to, |other| {
+                is_free = other.is_expired(now_ms) || after.row(table, other.key()).is_some();
+                is_free
+            })
+            .map_err(|cause| copy.read_failed(&cause))?;
+            if !is_free || !written.insert(values) {
+                return Err(StoreError::Duplicate { table, index: index.id });
+            }
+        }
+    }
+    Ok(())
+}
+
+impl LockSet<'_, '_> {
+    pub(super) fn check_unique(
+        &self,
+        commit: &Commit<'_>,
+        locations: &[RowLocation],
+    ) -> Result<(), StoreError> {
+        for (place, indexes) in self.indexes.iter().enumerate().filter(|(_, indexes)| has_unique(indexes)) {
+            let ops = commit.ops.iter().map(|op| &op.op).zip(locations);
+            let writes = ops.filter(|(op, location)| location.copy == place && !op.is_read());
+            let writes =
+                writes.map(|(op, at)| (op, op.key().and_then(|key| self.live(*at, key, commit.time_ms))));
+            check_writes(self.copies[place], indexes, writes, commit.time_ms)?;
+        }
+        Ok(())
+    }
+}
+
+impl TableReplica {
+    /// Checks the rows that existed before a unique index was built. Takes one lock per page.
+    pub(crate) fn check_existing_rows(&self, id: IndexId, now_ms: u64) -> Result<(), StoreError> {
+        let Some(index) = self.index(id).filter(|_| id.is_unique()) else { return Ok(()) };
+        let (mut from, mut last) = (Bound::Unbounded, None::<(Vec<u8>, Row)>);
+        loop {
+            let span = Span { from: borrowed(&from), to: Bound::Unbounded, reverse: false };
+            let page = index.entries.read().page(span, usize::MAX, None);
+            let page = page.map_err(|cause| self.read_failed(&cause))?;
+            for row in page.rows.into_iter().filter(|row| !row.is_expired(now_ms)) {
+                let Some(values) = occupied_values(&row, id) else { continue };
+                // The previous row may have given up its values between two pages.
+                if let Some((_, previous)) = last.filter(|(last, _)| *last == values)
+                    && self.get(previous.key())?.0.is_some_and(|now| now.version() == previous.version())
+                {
+                    return Err(StoreError::Duplicate { table: self.id(), index: id });
+                }
+                last = Some((values, row));
+            }
+            let Some(position) = page.stopped_at else { return Ok(()) };
+            from = Bound::Excluded(position);
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Adds and drops indexes while a table is in use.
+
+use std::sync::Arc;
+
+use mnemon_control::FormatLevel;
+use mnemon_store::{SchemaJob, Store, TableReplica};
+
+use super::Catalog;
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::remote::Alteration;
+use crate::schema::{IndexSpec, Schema, Storage};
+use crate::table_version::TableVersion;
+
+impl Catalog {
+    /// Like [`add_index`](Self::add_index), for an index that is not unique.
+    ///
+    /// # Errors
+    /// Same as `add_index`.
+    pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
+        self.add_index(name, IndexSpec::new(attribute, false)).await
+    }
+
+    /// Adds an index while the table stays in use, and returns when the index is ready. A unique index replaces
+    /// a plain one on the same attributes. [`Catalog::changes`] reports the progress, and a build on a local table can
+    /// be cancelled. It continues if the future is dropped. O(n log n). Must be called inside a tokio runtime.
+    ///
+    /// # Errors
+    /// `NoTable`, `BadSchema`, `IndexExists`, `Duplicate`, `NeedsUpgrade`, `Cancelled`, `DiscFull`. No index is
+    /// added in these cases. `OutcomeUnknown` if a partition is unavailable; it builds the index later.
+    pub fn add_index<'f>(self: &'f Arc<Self>, name: &'f str, index: IndexSpec) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            if !index.is_plain() && self.is_replicated(name) {
+                self.router.require_level(FormatLevel::INDEX_KINDS).await?;
+            }
+            let alteration = if index.is_unique { Alteration::AddUniqueIndex } else { Alteration::AddIndex };
+            let alteration = alteration(index.name.clone());
+            self.alter_anywhere(name, alteration, Box::pin(self.add_index_in_background(name, index))).await
+        })
+    }
+
+    pub(super) async fn add_index_in_background(
+        self: &Arc<Self>,
+        name: &str,
+        index: IndexSpec,
+    ) -> Result<(), TableError> {
+        let (catalog, name) = (self.clone(), name.to_owned());
+        let adding = tokio::spawn(async move {
+            let listed = catalog.register_change(&name, format!("add index {}", index.name));
+            let add = |schema: &Schema| {
+                listed.begin()?;
+                if schema.has_index(&index) {
+                    return Err(TableError::IndexExists {
+                        table: name.clone(),
+                        attribute: index.name.clone(),
+                    });
+                }
+                schema.alter().unindex(&index.name).index_spec(index.clone()).build()
+            };
+            let added = catalog.change_settings(&name, listed.job(), &add).await;
+            listed.end(added)
+        });
+        adding.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+    }
+
+    /// Drops an index.
+    ///
+    /// # Errors
+    /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
+    pub fn del_table_index<'f>(&'f self, name: &'f str, index: &'f str) -> Boxed<'f, ()> {
+        let here = Box::pin(self.remove_index(name, index));
+        Box::pin(self.alter_anywhere(name, Alteration::DropIndex(index.to_owned()), here))
+    }
+
+    pub(super) async fn remove_index(&self, name: &str, index: &str) -> Result<(), TableError> {
+        let remove = |schema: &Schema| {
+            let spec = IndexSpec::new(index, false);
+            spec.attributes().try_for_each(|attribute| schema.checked_place_of(attribute).map(drop))?;
+            if !schema.has_index(&spec) {
+                return Err(TableError::NoIndex { table: name.to_owned(), attribute: spec.name });
+            }
+            schema.alter().unindex(index).build()
+        };
+        self.change_settings(name, &Arc::default(), &remove).await
+    }
+
+    /// Installs the schema of a local table. New indexes are built first and old ones are dropped last, so that the
+    /// store has every listed index after a crash.
+    pub(super) async fn install_with_indexes(
+        &self,
+        table: &TableVersion,
+        schema: Schema,
+        job: &Arc<SchemaJob>,
+    ) -> Result<(), TableError> {
+        let (built, listed) = (table.copy().indexed(), table.schema().index_ids().to_vec());
+        for index in
+            schema.index_ids().iter().filter(|index| !built.contains(index) && !listed.contains(index))
+        {
+            self.build_index(table, *index, job).await?;
+        }
+        let installed = match job.decide() {
+            Ok(()) => self.install(table, schema).await,
+            Err(cancelled) => Err(cancelled.into()),
+        };
+        if matches!(installed, Err(TableError::OutcomeUnknown(_))) {
+            return installed;
+        }
+        let listed = table.schema().index_ids().to_vec();
+        for index in table.copy().indexed().into_iter().filter(|index| !listed.contains(index)) {
+            if let Err(cause) = self.drop_index(table, index).await {
+                return installed.and(Err(cause.after_partial("the index was removed from the schema")));
+            }
+        }
+        installed
+    }
+}
+
+/// Corrects the recovered indexes of a local table. A RAM table is empty and gets exactly those of its schema,
+/// because a transformation does not log its index changes.
+pub(super) fn align_after_restart(
+    store: &Store,
+    copy: &TableReplica,
+    schema: &Schema,
+) -> Result<(), TableError> {
+    if schema.storage() == Storage::Ram {
+        return Ok(store.align_indexes(copy, schema.index_ids())?);
+    }
+    let mut stray = copy.indexed().into_iter().filter(|index| schema.is_stray_constraint(*index));
+    Ok(stray.try_for_each(|index| store.del_index(copy, index))?)
+}
