@@ -47,6 +47,7 @@ fn write(term: TermRef<'_>, depth: usize, out: &mut Vec<u8>) -> Result<()> {
             out.push(tag::NEW_FLOAT);
             out.extend_from_slice(&value.to_be_bytes());
         }
+        TermRef::Atom(_) if let Some(value) = term.as_large_int() => put_big(false, value, out),
         TermRef::Atom(name) => match u8::try_from(name.len()) {
             Ok(length) => {
                 out.extend_from_slice(&[tag::SMALL_ATOM_UTF8, length]);
@@ -111,12 +112,15 @@ fn write_integer(value: i64, out: &mut Vec<u8>) {
         out.push(tag::INTEGER);
         out.extend_from_slice(&value.to_be_bytes());
     } else {
-        let magnitude = value.unsigned_abs();
-        // Erlang requires the minimal number of bytes.
-        let length = 8 - magnitude.leading_zeros() as usize / 8;
-        out.extend_from_slice(&[tag::SMALL_BIG, length as u8, u8::from(value < 0)]);
-        out.extend(magnitude.to_le_bytes().into_iter().take(length));
+        put_big(value < 0, value.unsigned_abs().into(), out);
     }
+}
+
+fn put_big(is_negative: bool, magnitude: u128, out: &mut Vec<u8>) {
+    // Erlang requires the minimal number of bytes.
+    let length = 16 - magnitude.leading_zeros() as usize / 8;
+    out.extend_from_slice(&[tag::SMALL_BIG, length as u8, u8::from(is_negative)]);
+    out.extend(magnitude.to_le_bytes().into_iter().take(length));
 }
 
 /// Writes a tag followed by a 4-byte length or count.

@@ -89,7 +89,7 @@ impl fmt::Display for Foreign {
             Self::Reference => "a reference",
             Self::Fun => "a fun",
             Self::BitString => "a bit string",
-            Self::BigInteger => "an integer beyond 64 bits",
+            Self::BigInteger => "an integer out of range",
             Self::ImproperList => "an improper list",
             Self::NotFinite => "a float that is not finite",
         })

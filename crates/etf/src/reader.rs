@@ -163,7 +163,7 @@ impl<'a> Reader<'a> {
     fn big(&mut self, length: usize, start: usize) -> Result<Term> {
         let is_negative = self.byte()? != 0;
         let value = integer(is_negative, self.take(length)?);
-        value.map(Term::Int).map_err(|what| Error::Foreign { what, offset: start })
+        value.map_err(|what| Error::Foreign { what, offset: start })
     }
 
     /// Reads a list that may consist of several segments. A segment's tail is either the empty list or

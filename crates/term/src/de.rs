@@ -109,7 +109,13 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
             TermRef::Atom("nil") => visitor.visit_unit(),
             TermRef::Atom("true") => visitor.visit_bool(true),
             TermRef::Atom("false") => visitor.visit_bool(false),
-            TermRef::Atom(name) => visitor.visit_borrowed_str(name),
+            TermRef::Atom(name) => {
+                match self.0.as_large_int().map(|large| u64::try_from(large).or(Err(large))) {
+                    None => visitor.visit_borrowed_str(name),
+                    Some(Ok(large)) => visitor.visit_u64(large),
+                    Some(Err(large)) => visitor.visit_u128(large),
+                }
+            }
             TermRef::Binary(bytes) => match std::str::from_utf8(bytes) {
                 Ok(text) => visitor.visit_borrowed_str(text),
                 Err(_) => visitor.visit_borrowed_bytes(bytes),

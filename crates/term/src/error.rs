@@ -65,7 +65,7 @@ pub enum Error {
     Json(String),
     /// A JSON integer outside the range of `i64`.
     #[error(
-        "the integer {0} does not fit in a signed 64-bit integer; write it as a float (1.0e30) or as a string"
+        "the integer {0} is outside of the range from -2^63 to 2^128 - 1; write it as a float (1.0e30) or as a string"
     )]
     JsonInteger(String),
     /// A tagged object (one key, starting with `$`) has an unknown tag or an invalid value.
@@ -98,8 +98,8 @@ pub enum Error {
         /// The name of the key attribute.
         name: String,
     },
-    /// An integer of a serde type that does not fit `i64`.
-    #[error("the integer {0} does not fit in a signed 64-bit integer; use a float or a string")]
+    /// An integer of a serde type outside of the supported range.
+    #[error("the integer {0} is outside of the range from -2^63 to 2^128 - 1; use a float or a string")]
     IntegerRange(String),
     /// A serde type that does not fit the conventions, or a term that does not fit the serde type.
     #[error("{0}")]

@@ -35,6 +35,7 @@ pub mod fields;
 mod float;
 pub mod json;
 pub mod key;
+mod large_int;
 mod order;
 mod record;
 mod ser;

@@ -62,7 +62,7 @@ pub(crate) const TERM: &str = "$mnemon::Term";
 ///
 /// # Errors
 /// [`Error::Shape`] if the type is not a struct, tuple or sequence, [`Error::IntegerRange`] for an integer
-/// that does not fit `i64`, [`Error::NotFinite`], or any error of [`Record::new`].
+/// below `i64::MIN`, [`Error::NotFinite`], or any error of [`Record::new`].
 ///
 /// ```
 /// use mnemon_term::{Term, from_record, to_record};

@@ -134,6 +134,7 @@ impl<'a> TermRef<'a> {
         match self {
             Self::Int(_) => "integer",
             Self::Float(_) => "float",
+            Self::Atom(_) if self.is_integer() => "integer",
             Self::Atom(_) => "atom",
             Self::Binary(_) if self.as_str().is_some() => "string",
             Self::Binary(_) => "binary",
@@ -202,6 +203,7 @@ impl fmt::Debug for TermRef<'_> {
             Self::Int(value) => write!(f, "{value}"),
             Self::Float(value) => write!(f, "{value:?}"),
             Self::Atom(name @ ("nil" | "true" | "false")) => f.write_str(name),
+            Self::Atom(_) if let Some(value) = self.as_large_int() => write!(f, "{value}"),
             Self::Atom(name) => write!(f, ":{name}"),
             Self::Binary(bytes) => match std::str::from_utf8(bytes) {
                 Ok(text) => write!(f, "{text:?}"),

@@ -87,6 +87,10 @@ fn put(term: TermRef<'_>, takes: AttributeType, out: &mut Vec<u8>) {
         {
             out.extend_from_slice(text);
         }
+        // In an untyped column, so many digits are text.
+        (AttributeType::Any, TermRef::Atom(name)) if term.is_integer() => {
+            out.extend_from_slice(format!(r#"{{"$atom":"{name}"}}"#).as_bytes());
+        }
         (_, term) => json::write(term, out),
     }
 }
@@ -169,7 +173,7 @@ fn needs_quotes(text: &[u8], takes: AttributeType) -> bool {
 
 /// Parses a field of an untyped column as JSON. The field stays a string if its parsed value would be
 /// exported as different text, as with `007`, `1E5` and `0.10`. Arrays and objects are exempt from this
-/// comparison.
+/// comparison. An integer above `i64::MAX` also stays a string, because exports write such strings without quotes.
 fn any(field: &str) -> Term {
     if field.starts_with('"') {
         return quoted(field, AttributeType::Any).unwrap_or_else(|| field.into());
@@ -177,7 +181,8 @@ fn any(field: &str) -> Term {
     let Ok(term) = json::parse(field.as_bytes()) else { return field.into() };
     let mut text = Vec::new();
     json::write(term.view(), &mut text);
-    let is_same = text == field.as_bytes() || field.starts_with(['{', '[']);
+    let is_same =
+        text == field.as_bytes() && term.view().as_large_int().is_none() || field.starts_with(['{', '[']);
     if is_same { term } else { field.into() }
 }
 
@@ -194,6 +199,14 @@ mod tests {
         put(term.view(), takes, &mut text);
         assert_eq!(String::from_utf8_lossy(&text), field);
         assert_eq!(take(&text, takes, NUMBERS), Ok(term), "{field}");
+    }
+
+    #[test]
+    fn a_large_integer_differs_from_its_digits_in_an_untyped_column() {
+        let (large, digits) = (|| Term::unsigned(u64::MAX.into()), "18446744073709551615");
+        check(large(), AttributeType::Int, digits);
+        check(digits.into(), AttributeType::Any, digits);
+        check(large(), AttributeType::Any, &format!(r#"{{"$atom":"$u128:{digits:0>39}"}}"#));
     }
 
     #[test]

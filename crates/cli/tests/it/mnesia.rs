@@ -119,7 +119,7 @@ fn mnesia_tables_are_imported_completely() {
     let words = import(&file, &[]);
     for message in [
         "sessions: 2 records have a pid in process, the first is record 7",
-        "sessions: record 8 has an integer beyond 64 bits in process",
+        "sessions: record 8 has an integer out of range in process",
         "sessions: snmp",
         "orders: attribute \"paid?\": renamed to \"paid_\"",
         "orders: user_properties",

@@ -119,9 +119,9 @@ async fn a_term_without_a_type_in_mnemon_is_refused_by_name() {
               end
               || {Term, Name} <- [{self(), <<\"pid\">>}, {make_ref(), <<\"reference\">>}, {fun() -> ok end, <<\"fun\">>},
                                   {fun lists:map/2, <<\"fun\">>}, {hd(erlang:ports()), <<\"port\">>}, {<<1:3>>, <<\"bit string\">>},
-                                  {1 bsl 64, <<\"integer\">>}, {[1 | 2], <<\"improper list\">>}, {#{a => [self()]}, <<\"pid\">>}]],
+                                  {1 bsl 128, <<\"integer\">>}, {[1 | 2], <<\"improper list\">>}, {#{a => [self()]}, <<\"pid\">>}]],
              {ok, []} = Call(t, all_keys),
-             Terms = [-1, 1 bsl 62, -(1 bsl 63), 1.5, 'ä', <<0, 255>>, \"text\", [], {}, #{1 => #{}}, [a, {b, [<<>>]}], true, nil,
+             Terms = [-1, 1 bsl 62, 1 bsl 63, 1 bsl 127, -(1 bsl 63), 1.5, 'ä', <<0, 255>>, \"text\", [], {}, #{1 => #{}}, [a, {b, [<<>>]}], true, nil,
                       lists:duplicate(70000, 1), list_to_tuple(lists:seq(1, 300))],
              [begin ok = Call(t, {write, {t, 1, Term}}), {ok, [{t, 1, Term}]} = Call(t, {read, 1}) end || Term <- Terms]",
         )

@@ -117,7 +117,7 @@ fn canonical_terms_encode_as_in_erlang() {
 fn unsupported_terms_are_named_in_the_error_and_can_be_skipped() {
     let big = format!("836f0000010700{}10", "00".repeat(262));
     let cases = [
-        ("836e08000000000000000080", Foreign::BigInteger),
+        ("836e11000000000000000000000000000000000001", Foreign::BigInteger),
         ("836e08010100000000000080", Foreign::BigInteger),
         // 1 bsl 2100
         (big.as_str(), Foreign::BigInteger),

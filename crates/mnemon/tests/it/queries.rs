@@ -59,7 +59,7 @@ async fn a_range_needs_an_order_and_keys_that_encode() {
     let users = node.create_table::<User>("users").await.unwrap();
     assert!(matches!(users.range(1..2).await, Err(Error::Unsupported { .. })));
     let table = squares(&node).await;
-    assert!(matches!(table.range(0..u64::MAX).await, Err(Error::Term(_))));
+    assert!(matches!(table.range(i128::MIN..0).await, Err(Error::Term(_))));
 }
 
 #[tokio::test]

@@ -165,10 +165,10 @@ async fn a_bounded_table_stays_within_its_bounds() {
 #[tokio::test]
 async fn an_unencodable_value_is_rejected_with_the_table_name() {
     let node = node().await;
-    let big: Table<(u64, u64)> = node.create_table("big").await.unwrap();
-    let error = big.write(&(1, u64::MAX)).await.unwrap_err();
+    let big: Table<(i128, i128)> = node.create_table("big").await.unwrap();
+    let error = big.write(&(1, i128::MIN)).await.unwrap_err();
     assert!(matches!(&error, Error::BadRecord { table, .. } if table == "big"), "{error}");
-    assert!(matches!(big.read(&u64::MAX).await, Err(Error::Term(_))));
+    assert!(matches!(big.read(&i128::MIN).await, Err(Error::Term(_))));
     let typed = node.create_table::<(u32, String)>("typed").attributes("id:int, age:int").await.unwrap();
     let error = typed.write(&(1, "old".to_owned())).await.unwrap_err();
     assert!(matches!(&error, Error::BadRecord { table, .. } if table == "typed"), "{error}");
@@ -296,4 +296,19 @@ async fn a_table_takes_the_shape_of_another_type() {
         node.transform_table("users", |old: Person| (old.id, old.email)).await,
         Err(Error::BadSchema(_))
     ));
+}
+
+#[tokio::test]
+async fn unsigned_keys_and_values_work_over_their_whole_range() {
+    let table = node().await.create_table::<(u64, u128)>("hashes").kind(Kind::OrderedSet);
+    let table = table.attributes("id:int, hash:int").index("hash").await.unwrap();
+    let rows = [(7, u128::MAX), (1 << 63, 1 << 64), (u64::MAX, 0)];
+    for row in rows.iter().rev() {
+        table.write(row).await.unwrap();
+    }
+    assert_eq!(table.range(1..=u64::MAX).await.unwrap(), rows);
+    assert_eq!(table.read(&(u64::MAX - 1)).await.unwrap(), None);
+    assert_eq!(table.last::<u64>().await.unwrap(), Some(u64::MAX));
+    assert_eq!(table.index_read("hash", &u128::MAX).await.unwrap(), [rows[0]]);
+    assert!(matches!(table.update_counter(&7, "hash", 1).await, Err(Error::Refused { .. })));
 }

@@ -83,7 +83,7 @@ fn raw(table: &Table, record: &Record, place: usize) -> Result<Vec<u8>, TableErr
     let term = record.as_ref().get(place);
     match term {
         Some(TermRef::Binary(bytes)) => Ok(bytes.to_vec()),
-        Some(number @ (TermRef::Int(_) | TermRef::Float(_))) => {
+        Some(number) if number.is_integer() || matches!(number, TermRef::Float(_)) => {
             let mut text = Vec::new();
             json::write(number, &mut text);
             Ok(text)

@@ -64,12 +64,12 @@ impl AttributeType {
     pub fn admits(self, term: TermRef<'_>) -> bool {
         match self {
             Self::Any => true,
-            Self::Int => matches!(term, TermRef::Int(_)),
+            Self::Int => term.is_integer(),
             Self::Float => matches!(term, TermRef::Float(_)),
-            Self::Number => matches!(term, TermRef::Int(_) | TermRef::Float(_)),
+            Self::Number => term.is_integer() || matches!(term, TermRef::Float(_)),
             Self::Binary => matches!(term, TermRef::Binary(_)),
             Self::String => term.as_str().is_some(),
-            Self::Atom => matches!(term, TermRef::Atom(_)),
+            Self::Atom => matches!(term, TermRef::Atom(_)) && !term.is_integer(),
             Self::Bool => term.as_bool().is_some(),
             Self::List => matches!(term, TermRef::List(_)),
             Self::Map => matches!(term, TermRef::Map(_)),

@@ -120,7 +120,7 @@ impl FieldType {
     pub(crate) fn admits(&self, term: TermRef<'_>) -> bool {
         term.is_nil()
             || match self {
-                Self::Int(_) => matches!(term, TermRef::Int(_)),
+                Self::Int(_) => term.is_integer(),
                 Self::Float => matches!(term, TermRef::Float(_)),
                 Self::Enum(_) => !matches!(term, TermRef::Int(_) | TermRef::Float(_) | TermRef::Binary(_)),
                 Self::Text => matches!(term, TermRef::Binary(_) | TermRef::Atom(_)),
@@ -193,6 +193,9 @@ impl Schema {
             #[allow(clippy::cast_precision_loss, reason = "exact in this range")]
             (Some(FieldType::Float), TermRef::Int(number)) if number.unsigned_abs() <= 1 << 53 => {
                 Term::float(number as f64).unwrap_or(value)
+            }
+            (Some(FieldType::Float), term) if let Some(large) = term.as_large_int() => {
+                Term::float(large as f64).unwrap_or(value)
             }
             _ => value,
         }

@@ -33,7 +33,7 @@ const MAX_NESTING: usize = 3 * MAX_DEPTH;
 ///     (Term::from("tags"), Term::list([Term::from("a"), Term::atom("b")])),
 ///     (Term::from("n"), Term::float(1.0)?),
 /// ]));
-/// assert!(json::parse(b"9223372036854775808").is_err());
+/// assert!(json::parse(b"-9223372036854775809").is_err());
 /// # Ok::<(), mnemon_term::Error>(())
 /// ```
 pub fn parse(input: &[u8]) -> Result<Term> {
@@ -53,7 +53,7 @@ pub fn parse(input: &[u8]) -> Result<Term> {
 /// assert_eq!(json::parse_key(b"42")?, Term::from(42));
 /// assert_eq!(json::parse_key(b"\"42\"")?, Term::from("42"));
 /// assert_eq!(json::parse_key(b"alice")?, Term::from("alice"));
-/// assert!(json::parse_key(b"9223372036854775808").is_err());
+/// assert!(json::parse_key(b"-9223372036854775809").is_err());
 /// # Ok::<(), mnemon_term::Error>(())
 /// ```
 pub fn parse_key(input: &[u8]) -> Result<Term> {
@@ -99,15 +99,9 @@ impl Source<'_> {
         text
     }
 
-    fn int<E: serde::de::Error>(
-        &self,
-        value: impl TryInto<i64> + fmt::Display + Copy,
-    ) -> Result<TermWithDepth, E> {
+    fn int(&self, value: Term) -> TermWithDepth {
         self.passed.set(self.passed.get() + 1);
-        match value.try_into() {
-            Ok(value) => Ok(TermWithDepth::flat(Term::Int(value))),
-            Err(_) => Err(self.fail(Error::JsonInteger(value.to_string()))),
-        }
+        TermWithDepth::flat(value)
     }
 
     /// Converts a number that the tokenizer reports as a float, unless its source text is an integer.
@@ -121,6 +115,7 @@ impl Source<'_> {
                 let text = String::from_utf8_lossy(text).into_owned();
                 return match text.as_str() {
                     "-0" => Ok(TermWithDepth::flat(Term::Int(0))),
+                    _ if let Ok(large) = text.parse() => Ok(TermWithDepth::flat(Term::unsigned(large))),
                     _ => Err(self.fail(Error::JsonInteger(text))),
                 };
             }
@@ -186,11 +181,11 @@ impl<'de> Visitor<'de> for Value<'_, '_> {
     }
 
     fn visit_i64<E: serde::de::Error>(self, value: i64) -> Result<TermWithDepth, E> {
-        self.source.int(value)
+        Ok(self.source.int(Term::Int(value)))
     }
 
     fn visit_u64<E: serde::de::Error>(self, value: u64) -> Result<TermWithDepth, E> {
-        self.source.int(value)
+        Ok(self.source.int(Term::unsigned(value.into())))
     }
 
     fn visit_f64<E: serde::de::Error>(self, value: f64) -> Result<TermWithDepth, E> {
@@ -243,8 +238,8 @@ mod tests {
     }
 
     #[test]
-    fn integers_beyond_i64_are_refused_however_long() {
-        for text in ["9223372036854775808", "-9223372036854775809", "18446744073709551616", &"9".repeat(50)] {
+    fn integers_out_of_range_are_refused_however_long() {
+        for text in ["340282366920938463463374607431768211456", "-9223372036854775809", &"9".repeat(50)] {
             let wrapped = format!("[0, 1.0, \"2\", {text}]");
             assert_eq!(parse(wrapped.as_bytes()), Err(Error::JsonInteger(text.to_owned())));
         }
@@ -298,7 +293,7 @@ mod tests {
     #[test]
     fn a_json_key_that_is_not_a_valid_term_is_rejected() {
         for key in [
-            "9223372036854775808",
+            "340282366920938463463374607431768211456",
             "-9223372036854775809",
             "1e309",
             r#"{"$foo":1}"#,
@@ -308,7 +303,7 @@ mod tests {
             assert!(parse_key(key.as_bytes()).is_err(), "{key}");
         }
         // This is not valid JSON, although it starts like an out-of-range integer, so it is read as a string.
-        let word = "9223372036854775808-b";
+        let word = "-9223372036854775809-b";
         assert_eq!(parse_key(word.as_bytes()).unwrap(), Term::from(word));
     }
 

@@ -157,7 +157,10 @@ mod tests {
         for input in ["1", "\"a\"", "null", "", "{", "[1,2,3]x"] {
             assert!(matches!(refused(input), Error::Json(_)), "{input}");
         }
-        assert_eq!(refused("[1,2,99999999999999999999]"), Error::JsonInteger("99999999999999999999".into()));
+        assert_eq!(
+            refused("[1,2,-99999999999999999999]"),
+            Error::JsonInteger("-99999999999999999999".into())
+        );
         assert_eq!(refused(&format!("{{\"id\":{}", "[".repeat(200_000))), Error::TooDeep);
     }
 

@@ -32,6 +32,9 @@ pub(crate) fn put(term: TermRef<'_>, out: &mut Vec<u8>) {
         }
         TermRef::Float(_) | TermRef::Atom("nil") => out.extend_from_slice(b"null"),
         TermRef::Atom(name @ ("true" | "false")) => out.extend_from_slice(name.as_bytes()),
+        TermRef::Atom(_) if let Some(value) = term.as_large_int() => {
+            out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+        }
         TermRef::Atom(name) => tagged(TAG_ATOM, out, |out| put_text(name, out)),
         TermRef::Binary(bytes) => match std::str::from_utf8(bytes) {
             Ok(text) => put_text(text, out),

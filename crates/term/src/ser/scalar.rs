@@ -60,8 +60,11 @@ macro_rules! scalars {
         fn $method(self, value: $type) -> Result<Self::Ok, Self::Error> {
             // The same conversion serves every width. It cannot fail for the narrow types.
             #[allow(clippy::unnecessary_fallible_conversions, reason = "wide and narrow integers share this form")]
-            let int = i64::try_from(value).map_err(|_| Error::IntegerRange(value.to_string()))?;
-            self.put(TermRef::Int(int))
+            match (i64::try_from(value), u128::try_from(value)) {
+                (Ok(int), _) => self.put(TermRef::Int(int)),
+                (_, Ok(large)) => self.put($crate::Term::unsigned(large).view()),
+                _ => Err(Error::IntegerRange(value.to_string()).into()),
+            }
         }
     )*};
 }

@@ -42,7 +42,8 @@ proptest! {
         digits in "[1-9][0-9]{19,40}",
     ) {
         let text = |number: &str| format!("[{},{number}]", Term::list(before.clone()));
-        prop_assert!(json::parse(text(&digits).as_bytes()).is_err());
+        let expected = digits.parse().ok().map(|large| Term::list([Term::list(before.clone()), Term::unsigned(large)]));
+        prop_assert_eq!(json::parse(text(&digits).as_bytes()).ok(), expected);
         let negative = text(&format!("-{digits}"));
         prop_assert!(json::parse(negative.as_bytes()).is_err());
         let float = json::parse(text(&format!("1e{exponent}")).as_bytes()).unwrap();

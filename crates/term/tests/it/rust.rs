@@ -136,14 +136,14 @@ fn what_does_not_fit_is_refused() {
 
 #[test]
 fn numbers_that_fit_no_term_are_refused() {
-    let too_large = Error::IntegerRange("9223372036854775808".into());
-    assert_eq!(to_term(&(1_u64 << 63)), Err(too_large.clone()));
-    assert_eq!(to_record(&("k", 1_u64 << 63)), Err(too_large.clone()));
+    let too_small = Error::IntegerRange("-18446744073709551616".into());
+    assert_eq!(to_term(&(-1_i128 << 64)), Err(too_small.clone()));
+    assert_eq!(to_record(&("k", -1_i128 << 64)), Err(too_small.clone()));
     assert_eq!(to_term(&i128::MIN), Err(Error::IntegerRange(i128::MIN.to_string())));
     assert_eq!(to_term(&f64::NAN), Err(Error::NotFinite));
     assert_eq!(to_term(&f32::INFINITY), Err(Error::NotFinite));
-    assert_eq!(to_key(&(1_u64 << 63), Keying::Exact).err(), Some(too_large));
-    assert_eq!(to_int(&(1_u64 << 63)), None);
+    assert_eq!(to_key(&(-1_i128 << 64), Keying::Exact).err(), Some(too_small));
+    assert_eq!(to_int(&(-1_i128 << 64)), None);
     assert_eq!(to_key(&f64::NAN, Keying::Exact).err(), Some(Error::NotFinite));
     assert_eq!(to_key(&(1, f64::NAN), Keying::Exact).err(), Some(Error::NotFinite));
 }

@@ -111,7 +111,7 @@ fn operands_that_do_not_fit_are_refused() {
         ("", "invalid JSON"),
         ("{", "invalid JSON"),
         ("{} {}", "invalid JSON"),
-        (r#"{"age":99999999999999999999}"#, "99999999999999999999"),
+        (r#"{"age":-99999999999999999999}"#, "-99999999999999999999"),
     ];
     for (text, cause) in refused {
         let refusal = refusal(text);
