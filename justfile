@@ -13,7 +13,7 @@ all: _verify-long (sim "600") sim-scale
 # The long differential, crash and nemesis runs are part of these steps, so they need no further builds.
 _verify-long:
     MNEMON_COMMANDS=20000 MNEMON_CRASH_ROUNDS=200 MNEMON_NEMESIS_ROUNDS=200 MNEMON_SEED="$(date +%s)" \
-        bash .ci/run tools format clients lint features examples docs package long
+        bash .ci/run tools format clients lint features replication examples docs package long
 
 # Format, and apply the lints' own suggestions.
 fix:

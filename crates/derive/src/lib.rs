@@ -34,7 +34,8 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
             }
         }
         for attribute in input.attrs.iter().filter(|attribute| attribute.path().is_ident(marker)) {
-            let names = attribute.parse_args_with(Punctuated::<Ident, Token![,]>::parse_separated_nonempty)?;
+            let names =
+                attribute.parse_args_with(Punctuated::<Ident, Token![,]>::parse_separated_nonempty)?;
             indexes.push(index(names.iter(), &stored, marker)?);
         }
     }

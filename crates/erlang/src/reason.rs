@@ -42,9 +42,10 @@ impl Reason {
         match error {
             TableError::NoTable(_) => Self::NoTable,
             TableError::NoCopy { .. } => Self::NoCopy,
-            TableError::Duplicate { .. } | TableError::TableExists(_) | TableError::IndexExists { .. } | TableError::Occupied { .. } => {
-                Self::AlreadyExists
-            }
+            TableError::Duplicate { .. }
+            | TableError::TableExists(_)
+            | TableError::IndexExists { .. }
+            | TableError::Occupied { .. } => Self::AlreadyExists,
             TableError::BadSchema(_) => Self::BadSchema,
             TableError::BadRecord { .. } | TableError::Term(_) => Self::BadRecord,
             TableError::BadQuery(_) => Self::BadQuery,

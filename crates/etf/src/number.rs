@@ -43,8 +43,11 @@ mod tests {
         let lowest = [0, 0, 0, 0, 0, 0, 0, 0x80];
         assert_eq!(integer(true, &lowest), Ok(Term::Int(i64::MIN)));
         assert_eq!(integer(false, &[0xFF; 16]), Ok(Term::unsigned(u128::MAX)));
-assert_eq!(integer(false, &[1; 17]), Err(Foreign::BigInteger));
-        assert_eq!(integer(false, &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F, 0, 0]), Ok(Term::Int(i64::MAX)));
+        assert_eq!(integer(false, &[1; 17]), Err(Foreign::BigInteger));
+        assert_eq!(
+            integer(false, &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F, 0, 0]),
+            Ok(Term::Int(i64::MAX))
+        );
         assert_eq!(integer(true, &[1, 0, 0, 0, 0, 0, 0, 0x80]), Err(Foreign::BigInteger));
         assert_eq!(integer(true, &[0, 0, 0, 0, 0, 0, 0, 0, 1]), Err(Foreign::BigInteger));
         assert_eq!(integer(true, &[]), Ok(Term::Int(0)));

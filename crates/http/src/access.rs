@@ -11,12 +11,12 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use crate::Role;
 use crate::api::{AuditEntry, BODY_BYTES_MAX, Failure};
 use crate::audit::{AuditedAction, Pending};
 use crate::console::{self, ConnectionOrigin};
 use crate::guard::{self, Refused};
 use crate::monitored_node::MonitoredNode;
-use crate::role::Role;
 use crate::route::Shared;
 use crate::show::decoded;
 use crate::throttle::WAIT_MAX;

@@ -14,12 +14,12 @@ use axum::http::header::{
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 
+use crate::Role;
 use crate::access::{Caller, DEFAULT, check_password, forbidden};
 use crate::api;
 use crate::audit::AuditedAction;
 use crate::backups::{bad_body, parsed};
 use crate::guard::{self, Refused};
-use crate::role::Role;
 use crate::route::{Shared, json, unknown_path};
 
 pub(crate) use plain::plain;

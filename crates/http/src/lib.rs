@@ -35,7 +35,6 @@ mod acceptor;
 mod access;
 mod activity;
 mod alarms;
-pub mod api;
 mod audit;
 mod backups;
 mod changes;
@@ -61,7 +60,6 @@ mod paths;
 pub mod peers;
 mod process;
 mod processes;
-mod role;
 mod rolling_restart;
 mod route;
 mod server;
@@ -80,12 +78,13 @@ pub use fetch::{Fetched, Fetcher, Fetching, NotFetched};
 pub use history::{HISTORY_BYTES_MAX, History};
 pub use logs::LogBuffer;
 pub use metrics::TABLE_LABELS_MAX;
+pub use mnemon_api as api;
+pub use mnemon_api::{Role, RoleSpec};
 pub use mnemon_tls::{TlsError, TlsSettings};
 pub use monitored_node::{
     Bucket, Check, CheckpointStatistics, ClusterFuture, Counts, DiscStatistics, Latency, Load, MemberRemoval,
     MonitoredNode, Weight, no_cluster,
 };
 pub use paths::{Route, routes};
-pub use role::{Role, RoleSpec};
 pub use server::{HttpConfig, HttpServer};
 pub use show::decoded;

@@ -11,6 +11,7 @@ use mnemon_backup::Backups;
 use mnemon_otp::{ProcessTree, System};
 use mnemon_table::Catalog;
 
+use crate::Role;
 use crate::access::{Caller, DEFAULT};
 use crate::alarms::AlarmLog;
 use crate::api::{Alarm, Client, CutOff, Failure, GlobalName, Group, Node, ProcessGroup, Recovery, Split};
@@ -18,7 +19,6 @@ use crate::audit::AuditLog;
 use crate::fetch::Fetcher;
 use crate::history::History;
 use crate::logs::LogBuffer;
-use crate::role::Role;
 
 pub use disc_statistics::{CheckpointStatistics, DiscStatistics};
 

@@ -13,10 +13,10 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
+use crate::Role;
 use crate::access::{self, AccessRule};
 use crate::api::BODY_BYTES_MAX;
 use crate::guard;
-use crate::role::Role;
 use crate::route::{self, Shared};
 
 pub(crate) use list::entries;

@@ -12,6 +12,7 @@ use axum::response::Response;
 use mnemon_otp::{ExitReason, Pid, ProcessInfo, ProcessKind, ProcessTree, System, sys};
 use tokio::time::{Instant, sleep};
 
+use crate::Role;
 use crate::access::Caller;
 use crate::api::{
     self, EndProcess, EndedProcess, ErrorCode, Failure, ProcessDetails, ProcessName, Processes,
@@ -20,7 +21,6 @@ use crate::audit::AuditedAction;
 use crate::backups::{bad_body, parsed};
 use crate::monitored_node::MonitoredNode;
 use crate::peers;
-use crate::role::Role;
 use crate::route::Shared;
 use crate::show::parse_limit;
 

@@ -8,11 +8,11 @@ use mnemon_backup::Backups;
 use mnemon_table::schema::{AccessMode, Consistency};
 use mnemon_table::{Catalog, Partitioned, Table, TableInfo, database_number};
 
+use crate::Role;
 use crate::access::Caller;
 use crate::api;
 use crate::guard::Refused;
 use crate::monitored_node::{DiscStatistics, MonitoredNode, Weight};
-use crate::role::Role;
 
 /// The default page size.
 pub(crate) const PAGE: usize = 1_000;

@@ -131,7 +131,8 @@
 //!
 //! # Cargo features
 //!
-//! All features are enabled by default. A program that only uses its tables in-process can disable them,
+//! All features except `tower-sessions` are enabled by default. A program
+//! that only uses its tables in-process can disable them,
 //! which removes almost half of the dependencies, including TLS and the web server: `mnemon = { version =
 //! "…", default-features = false }`.
 //!
@@ -139,9 +140,11 @@
 //! |---|---|---|
 //! | `resp` | Redis clients: [`NodeBuilder::resp`]; users and passwords | |
 //! | `http` | health checks, metrics, the admin API and the console: [`NodeBuilder::http`] | `resp` |
-//! | `cluster` | clustering: [`NodeBuilder::cluster`] | `http` |
+//! | `replication` | clustering without RESP, Lua and the console: [`NodeBuilder::cluster`] | |
+//! | `cluster` | clustering with them | `replication`, `http` |
 //! | `erlang` | Erlang and Elixir nodes: [`NodeBuilder::erlang`] | `resp` |
 //! | `line` | the line protocol: [`NodeBuilder::line`] | |
+//! | `tower-sessions` | `Sessions`, a store for version 0.15 of that crate | |
 //!
 //! # Guarantees
 //!
@@ -179,9 +182,12 @@ mod layout;
 mod locks;
 mod node;
 mod range;
+#[cfg(feature = "tower-sessions")]
+mod sessions;
 mod shape;
+mod spans;
 mod table;
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 pub mod testing;
 mod transaction;
 mod typed_record;
@@ -199,10 +205,12 @@ pub use locks::{Lock, Locks};
 /// rewrite, export and import backups.
 #[doc(inline)]
 pub use mnemon_backup as backup;
+#[doc(inline)]
+pub use mnemon_channels::{Lagged, Message, Subscriber};
 /// See [`TypedRecord`].
 ///
 pub use mnemon_derive::Record;
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 #[doc(inline)]
 pub use mnemon_node::MembershipError;
 #[doc(inline)]
@@ -220,7 +228,8 @@ pub use mnemon_otp as otp;
 pub use mnemon_store::{Cause, Clock, Durability, ManualClock, OpError, SystemClock};
 #[doc(inline)]
 pub use mnemon_table::schema::{
-    AccessMode, Attribute, AttributeType, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder, Storage,
+    AccessMode, Attribute, AttributeType, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder,
+    Storage,
 };
 #[doc(inline)]
 pub use mnemon_table::{Object, TableChange, TableError as Error, TableInfo, TransactionOptions, query};
@@ -228,6 +237,8 @@ pub use mnemon_table::{Object, TableChange, TableError as Error, TableInfo, Tran
 pub use mnemon_term::{Atom, Record, Term};
 pub use node::{Node, NodeBuilder, NotReady};
 pub use range::{IntoKeyRange, KeyRange};
+#[cfg(feature = "tower-sessions")]
+pub use sessions::{SessionRecord, Sessions};
 pub use table::{
     Difference, Event, Load, OnDifference, Setting, Snapshot, Subscription, Table, TableBuilder,
 };

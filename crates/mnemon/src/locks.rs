@@ -3,6 +3,7 @@
 //! A held lock is a record with a time to live. Tokens come from a fixed number of counters in the same table, so a
 //! released lock leaves nothing behind.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -77,7 +78,7 @@ impl Node {
         if self.catalog().has_place_for(Storage::Disc) {
             table = table.disc(Durability::Commit);
         }
-        #[cfg(feature = "cluster")]
+        #[cfg(feature = "replication")]
         if self.cluster_addr().is_some() {
             table = table.copies(crate::Placement::All);
         }
@@ -111,12 +112,15 @@ impl Locks {
     /// # Errors
     /// Same as [`try_acquire`](Self::try_acquire).
     pub async fn acquire(&self, name: &str, lease: Duration) -> Result<Lock, Error> {
-        loop {
-            match self.try_acquire(name, lease).await? {
-                Some(lock) => return Ok(lock),
-                None => sleep(POLL_INTERVAL).await,
+        let work = pin!(async {
+            loop {
+                match self.try_acquire(name, lease).await? {
+                    Some(lock) => return Ok(lock),
+                    None => sleep(POLL_INTERVAL).await,
+                }
             }
-        }
+        });
+        self.table.traced("acquire", work).await
     }
 
     /// Elects one leader among all callers, and runs its `work` with the lock's token. The lease is renewed in the

@@ -2,9 +2,10 @@
 
 mod backup;
 mod builder;
+mod channels;
 mod indexes;
 mod lifecycle;
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 mod membership;
 mod servers;
 pub(crate) mod transform;
@@ -12,6 +13,7 @@ pub(crate) mod transform;
 pub use builder::NodeBuilder;
 pub use lifecycle::NotReady;
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -26,11 +28,11 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 
-use crate::budget;
 use crate::decode_sample::DecodeSample;
 use crate::layout::{fits, with_fields};
 use crate::table::{Table, TableBuilder, create};
 use crate::transaction::Transaction;
+use crate::{budget, spans};
 use servers::Addresses;
 
 /// A Mnemon instance running inside this program. Cheap to clone; all clones refer to the same node.
@@ -60,6 +62,7 @@ struct Running {
     name: String,
     addresses: Addresses,
     cluster: Cluster,
+    channels: Arc<mnemon_channels::Channels>,
     system: System,
     catalog: Arc<Catalog>,
     backups: Arc<mnemon_backup::Backups>,
@@ -79,6 +82,7 @@ impl Running {
             name: node.name().to_owned(),
             addresses: Addresses::of(node),
             cluster: node.cluster().clone(),
+            channels: node.channels().clone(),
             system: node.system().clone(),
             catalog: node.catalog().clone(),
             backups: node.backups().clone(),
@@ -424,7 +428,8 @@ impl Node {
         E: From<Error>,
     {
         budget::consume().await;
-        self.0.catalog.transaction_with(options, |run| body(Transaction::new(run))).await
+        let work = pin!(self.0.catalog.transaction_with(options, |run| body(Transaction::new(run))));
+        spans::traced("transaction", None, work).await
     }
 
     /// Like Mnesia's `sync_transaction`: returns once every reachable node has synced the writes to fully

@@ -28,6 +28,7 @@ pub use subscription::{Event, Subscription};
 pub(crate) use walk::key;
 
 use std::marker::PhantomData;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -37,10 +38,10 @@ use mnemon_term::{RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::budget;
 use crate::codec::{self, Codec};
 use crate::encoded::Encoded;
 use crate::shape::{Shape, shape_of};
+use crate::{budget, spans};
 use retry::Retry;
 
 /// A table whose records are values of `T`.
@@ -99,6 +100,15 @@ impl<T> Table<T> {
     pub fn untyped(&self) -> &Arc<mnemon_table::Table> {
         &self.table
     }
+
+    #[inline]
+    pub(crate) fn traced<F: Future>(
+        &self,
+        operation: &'static str,
+        work: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
+        spans::traced(operation, Some(&self.table), work)
+    }
 }
 
 impl<T: DeserializeOwned> Table<T> {
@@ -143,19 +153,22 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "find")]
     pub async fn read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
         budget::consume().await;
-        loop {
-            let asked = self.table.id();
-            self.table.caught_up().await?;
-            match self.dirty_read(key) {
-                Err(_) if self.table.is_remote() => {
-                    return Ok(self.lookup_remote(key).await?.into_iter().next());
+        let work = pin!(async move {
+            loop {
+                let asked = self.table.id();
+                self.table.caught_up().await?;
+                match self.dirty_read(key) {
+                    Err(_) if self.table.is_remote() => {
+                        return Ok(self.lookup_remote(key).await?.into_iter().next());
+                    }
+                    // The table moved to another replication group during the read. Retry, so that the read sees
+                    // that group's latest commits.
+                    _ if self.table.id() != asked => {}
+                    found => return found,
                 }
-                // The table moved to another replication group during the read. Retry, so that the read sees
-                // that group's latest commits.
-                _ if self.table.id() != asked => {}
-                found => return found,
             }
-        }
+        });
+        self.traced("read", work).await
     }
 
     /// Returns whether a record exists for `key`.
@@ -167,17 +180,22 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "member")]
     pub async fn contains_key<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         budget::consume().await;
-        loop {
-            let asked = self.table.id();
-            self.table.caught_up().await?;
-            match codec::row(&self.table, key) {
-                Err(_) if self.table.is_remote() => return Ok(!self.lookup_remote(key).await?.is_empty()),
-                // The table moved during the read, so retry.
-                _ if self.table.id() != asked => {}
-                Ok(None) => return self.check_key(&codec::term(key)?).map(|()| false),
-                found => return found.map(|row| row.is_some()),
+        let work = pin!(async move {
+            loop {
+                let asked = self.table.id();
+                self.table.caught_up().await?;
+                match codec::row(&self.table, key) {
+                    Err(_) if self.table.is_remote() => {
+                        return Ok(!self.lookup_remote(key).await?.is_empty());
+                    }
+                    // The table moved during the read, so retry.
+                    _ if self.table.id() != asked => {}
+                    Ok(None) => return self.check_key(&codec::term(key)?).map(|()| false),
+                    found => return found.map(|row| row.is_some()),
+                }
             }
-        }
+        });
+        self.traced("contains_key", work).await
     }
 
     /// Returns all records stored under `key`. A bag returns them in insertion order.
@@ -188,16 +206,19 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "get_many")]
     pub async fn lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
         budget::consume().await;
-        loop {
-            let asked = self.table.id();
-            self.table.caught_up().await?;
-            match self.dirty_lookup(key) {
-                Err(_) if self.table.is_remote() => return self.lookup_remote(key).await,
-                // The table moved during the read, so retry.
-                _ if self.table.id() != asked => {}
-                found => return found,
+        let work = pin!(async move {
+            loop {
+                let asked = self.table.id();
+                self.table.caught_up().await?;
+                match self.dirty_lookup(key) {
+                    Err(_) if self.table.is_remote() => return self.lookup_remote(key).await,
+                    // The table moved during the read, so retry.
+                    _ if self.table.id() != asked => {}
+                    found => return found,
+                }
             }
-        }
+        });
+        self.traced("lookup", work).await
     }
 
     /// Reads the records under `key` from a node that has a replica.

@@ -1,6 +1,6 @@
 //! Converts command replies to JSON for the operator API.
 
-use mnemon_http::api::Failure;
+use mnemon_api::Failure;
 use mnemon_resp::protocol::Reply;
 use serde_json::{Map, Number, Value};
 

@@ -5,8 +5,10 @@
 //! the claim of a single node.
 
 mod addresses;
+#[cfg(feature = "http")]
 mod alarms;
 mod balancing;
+#[cfg(feature = "resp")]
 mod client_ports;
 mod conditions;
 mod copies;
@@ -34,6 +36,7 @@ mod peers;
 mod placer;
 mod probe;
 mod processes;
+#[cfg(feature = "http")]
 mod questions;
 mod ram_groups;
 mod read_hints;
@@ -58,12 +61,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use mnemon_channels::Channels;
 use mnemon_disc::volume;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_links::{Links, LinksConfig, NodeId};
 use mnemon_otp::{ChildSpec, System};
 use mnemon_replica::{GroupDirectory, Timing};
-use mnemon_resp::{Host, Relay};
+#[cfg(feature = "resp")]
+use mnemon_resp::Host;
 use mnemon_table::router::Transport;
 use mnemon_table::{Catalog, Placer};
 use tokio::sync::watch;
@@ -317,17 +322,23 @@ impl Cluster {
         }
     }
 
-    /// Relays pub/sub messages between the clients of all nodes. `port` is the Redis Cluster client port.
+    /// Lets other nodes forward commands to `host`. `port` is the Redis Cluster client port.
+    #[cfg(feature = "resp")]
     pub(crate) fn connect_clients(&mut self, host: &Arc<Host>, port: Option<u16>) {
         if let Some(port) = port {
             // Cannot fail: this is the only place that sets it.
             let _ = self.status.peers.client_ports.own.set(port);
             self.tasks.add("client-ports", &Arc::downgrade(&self.status.peers), client_ports::follow);
         }
-        self.status.peers.connect_clients(host);
+        self.status.peers.clients.get_or_init(|| Arc::downgrade(host));
+        host.set_topology(Arc::downgrade(&self.tables) as _);
+    }
+
+    /// Relays published messages between this node and the others.
+    pub(crate) fn connect_channels(&mut self, channels: &Arc<Channels>) {
+        self.status.peers.channels.get_or_init(|| channels.clone());
         self.tasks.add("subscribers", &Arc::downgrade(&self.status.peers), subscribers::exchange);
-        let relay: Weak<dyn Relay> = Arc::downgrade(&self.tables) as Weak<dyn Relay>;
-        host.set_relay(relay);
+        channels.set_relay(&self.status.peers);
     }
 
     /// Enables calls between the processes of this node, called `name`, and those of other nodes.

@@ -3,11 +3,11 @@
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 use mnemon_links::Secret;
 use mnemon_table::schema::Placement;
 
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 use crate::error::NodeError;
 
 /// The part of the data directory that belongs to the cluster.
@@ -44,7 +44,7 @@ pub(crate) fn multicast_group(word: &str) -> Option<Result<SocketAddrV4, String>
 ///
 /// # Errors
 /// Fails if the operating system cannot provide random bytes.
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 pub fn new_secret() -> Result<String, NodeError> {
     Secret::random_text()
         .map_err(|_| NodeError::Cluster("cannot get random bytes from the operating system".to_owned()))

@@ -1,7 +1,7 @@
 //! Node configuration.
 
 mod checking;
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 mod cluster;
 #[cfg(feature = "erlang")]
 mod erlang;

@@ -43,7 +43,7 @@ pub enum NodeError {
     #[error("{0}")]
     Cluster(String),
     /// The listener for other nodes could not be opened.
-    #[cfg(feature = "cluster")]
+    #[cfg(feature = "replication")]
     #[error(transparent)]
     Links(#[from] mnemon_links::ClusterError),
     /// A process of the node did not start.

@@ -30,12 +30,12 @@ mod backups;
 #[cfg(feature = "resp")]
 mod clients;
 #[cfg(all(
-    feature = "cluster",
+    feature = "replication",
     any(feature = "cluster-on-apple-silicon", not(all(target_os = "macos", target_arch = "aarch64")))
 ))]
 mod cluster;
 #[cfg(not(all(
-    feature = "cluster",
+    feature = "replication",
     any(feature = "cluster-on-apple-silicon", not(all(target_os = "macos", target_arch = "aarch64")))
 )))]
 #[path = "no_cluster.rs"]
@@ -64,18 +64,18 @@ mod tree;
 #[cfg(feature = "resp")]
 mod users;
 
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 pub use cluster_settings::new_secret;
 pub use config::NodeBuilder;
 pub use error::NodeError;
 pub use lifecycle::Lifecycle;
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 pub use lifecycle::membership::MembershipError;
+#[cfg(feature = "http")]
+pub use mnemon_api::Failure;
 pub use mnemon_backup::{BackupError, BackupReport, Backups, Mode, RestorePlan, Restored};
 #[cfg(feature = "erlang")]
 pub use mnemon_erlang::{Cookie, ErlangConfig, ErlangError, Functions, NodeName as ErlangName};
-#[cfg(feature = "http")]
-pub use mnemon_http::api::Failure;
 #[cfg(feature = "http")]
 pub use mnemon_http::{
     AlarmLimit, AlarmLog, AlarmRecord, CheckpointStatistics, DiscStatistics, Fetched, Fetcher, Fetching,

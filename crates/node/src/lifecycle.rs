@@ -1,6 +1,6 @@
 //! The readiness and membership of a running node, for the program that embeds it.
 
-#[cfg(feature = "cluster")]
+#[cfg(feature = "replication")]
 pub(crate) mod membership;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,7 @@ impl Lifecycle {
         let cause = self.is_stopping.load(Ordering::SeqCst).then(|| "the node is stopping".to_owned());
         let cause =
             cause.or_else(|| self.tree_failure.borrow().clone()).or_else(|| self.disc.upgrade()?.failure());
-        #[cfg(feature = "cluster")]
+        #[cfg(feature = "replication")]
         let cause =
             cause.or_else(|| self.cluster.as_ref().and_then(|of| of.failure().or_else(|| of.disc_failure())));
         let cause = cause.or_else(|| self.catalog.load_failure().map(|cause| cause.to_string()));

@@ -10,9 +10,10 @@ use std::sync::Arc;
 #[cfg(feature = "http")]
 use std::sync::Weak;
 
+#[cfg(any(feature = "http", feature = "replication"))]
+use mnemon_api::{Alarm, CutOff, Failure, Group, Node, Recovery, Split};
+use mnemon_channels::Channels;
 use mnemon_distribution::Cluster as Processes;
-#[cfg(feature = "http")]
-use mnemon_http::api::{Alarm, CutOff, Failure, Group, Node, Recovery, Split};
 #[cfg(feature = "http")]
 use mnemon_http::{AlarmLog, MonitoredNode};
 use mnemon_otp::{ChildSpec, System};
@@ -78,6 +79,10 @@ impl Cluster {
         match *self {}
     }
 
+    pub(crate) fn connect_channels(&mut self, _channels: &Arc<Channels>) {
+        match *self {}
+    }
+
     pub(crate) fn connect_processes(&mut self, _name: &str, _system: &System) -> Processes {
         match *self {}
     }
@@ -107,7 +112,7 @@ impl Cluster {
     }
 }
 
-#[cfg(feature = "http")]
+#[cfg(any(feature = "http", feature = "replication"))]
 impl ClusterStatus {
     pub(crate) fn failure(&self) -> Option<String> {
         match *self {}
@@ -141,10 +146,12 @@ impl ClusterStatus {
         match *self {}
     }
 
+    #[cfg(feature = "http")]
     pub(crate) fn enable_remote_queries(&self, _node: Weak<dyn MonitoredNode>) {
         match *self {}
     }
 
+    #[cfg(feature = "http")]
     pub(crate) async fn share_alarms(
         &self,
         _log: &AlarmLog,

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_backup::Backups;
+use mnemon_channels::Channels;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
 use mnemon_store::{Durability, StoreConfig};
@@ -32,6 +33,7 @@ type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub struct Node {
     pub(crate) base: Base,
     pub(crate) servers: Servers,
+    channels: Arc<Channels>,
     tree: Tree,
     backups: NodeBackups,
     cluster: Option<Cluster>,
@@ -108,6 +110,8 @@ impl Node {
             };
             let (tables, heartbeats) = maintenance::child(&base.catalog, settings.maintenance_interval);
             let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await?;
+            let channels = servers.channels().unwrap_or_default();
+            cluster.iter_mut().for_each(|cluster| cluster.connect_channels(&channels));
             let (operators, others) = servers.children();
             // The supervisor stops its children in reverse order.
             let parts = operators.into_iter().chain(cluster.as_ref().map(Cluster::child));
@@ -122,7 +126,7 @@ impl Node {
                 tree_failure: tree.failure(),
                 is_stopping: false.into(),
             });
-            Ok::<_, NodeError>(Self { base, servers, tree, backups, cluster, lifecycle })
+            Ok::<_, NodeError>(Self { base, servers, channels, tree, backups, cluster, lifecycle })
         };
         let node = match assemble.await {
             Ok(node) => node,
@@ -255,6 +259,12 @@ impl Node {
         self.servers.drain();
     }
 
+    /// The node's channels for publish and subscribe.
+    #[must_use]
+    pub fn channels(&self) -> &Arc<Channels> {
+        &self.channels
+    }
+
     /// Stops the node: fails `/readyz`, stops accepting clients, closes connections, stops background work,
     /// and stops HTTP last. Tables remain readable through existing handles.
     pub fn shutdown(self) -> Boxed<()> {
@@ -301,6 +311,7 @@ impl Node {
         self.tree.stop().await;
         self.servers.shutdown().await;
         self.base.catalog.close_feed();
+        self.channels.close();
         tracing::info!(name = self.name(), "node stopped");
     }
 }

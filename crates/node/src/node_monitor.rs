@@ -6,9 +6,9 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+use mnemon_api::{Alarm, Client, CutOff, Failure, GlobalName, Group, ProcessGroup, Recovery, Split};
 use mnemon_backup::Backups;
 use mnemon_distribution::Cluster as Processes;
-use mnemon_http::api::{Alarm, Client, CutOff, Failure, GlobalName, Group, ProcessGroup, Recovery, Split};
 use mnemon_http::{
     AlarmLog, AuditLog, Bucket, Caller, Check, ClusterFuture, Counts, DiscStatistics, Fetcher, History,
     HttpConfig, HttpServer, Latency, Load, LogBuffer, MemberRemoval, MonitoredNode, Role, RoleSpec, Weight,
@@ -326,7 +326,7 @@ impl MonitoredNode for NodeMonitor {
         groups.map(|of| ProcessGroup { group: of.group, node: of.node, members: of.members as u64 }).collect()
     }
 
-    fn nodes(&self) -> Vec<mnemon_http::api::Node> {
+    fn nodes(&self) -> Vec<mnemon_api::Node> {
         self.cluster.as_ref().map(ClusterStatus::nodes).unwrap_or_default()
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 #[cfg(feature = "http")]
 use std::sync::atomic::Ordering;
 
+use mnemon_channels::Channels;
 #[cfg(feature = "erlang")]
 use mnemon_erlang::ErlangServer;
 #[cfg(feature = "http")]
@@ -96,6 +97,15 @@ impl Servers {
             #[cfg(feature = "erlang")]
             erlang,
         })
+    }
+
+    /// The channels of the RESP server, if there is one.
+    pub(crate) fn channels(&self) -> Option<Arc<Channels>> {
+        #[cfg(feature = "resp")]
+        if let Some(host) = self.clients.host() {
+            return Some(host.channels().clone());
+        }
+        None
     }
 
     /// The servers' child specs for the root supervisor: the HTTP server, which must stop last, and the other

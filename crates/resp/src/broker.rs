@@ -9,28 +9,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use mnemon_channels::{Kind, glob};
 use parking_lot::Mutex;
 
 use crate::bounds::OutputLimit;
 use crate::client_handle::{ClientHandle, Message};
-use crate::glob;
 use crate::protocol::writer;
-
-/// The kind of a subscription.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
-    /// A named channel.
-    Channel,
-    /// All channels that match a pattern.
-    Pattern,
-    /// A shard channel, which Redis Cluster would keep on one shard.
-    Shard,
-}
-
-impl Kind {
-    /// All kinds, in the order of their discriminants.
-    pub const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::Shard];
-}
 
 /// The subscribers of one channel or pattern, by client ID.
 type Subscribers = BTreeMap<u64, Arc<ClientHandle>>;

@@ -1,14 +1,14 @@
 //! State shared by the sessions of one server: the catalog, settings, clients, channels and counters.
 
+mod audience;
 mod clients;
-mod subscribers;
 
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
+use mnemon_channels::Channels;
 use mnemon_store::memory::ProcessMemory;
 use mnemon_table::Catalog;
 use mnemon_table::schema::Storage;
@@ -17,13 +17,12 @@ use tokio::time::Instant;
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
-use crate::broker::{Broker, Kind};
+use crate::broker::Broker;
 use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, CloseReason};
 use crate::keyspace::{Keyspace, KeyspaceEvents};
 use crate::memory::MemoryWatch;
 use crate::pause::Pause;
 use crate::random_source::RandomSource;
-use crate::remote_subscribers::RemoteSubscribers;
 use crate::routing::Outbox;
 use crate::script::Scripts;
 use crate::slowlog::SlowLog;
@@ -63,17 +62,8 @@ impl Default for Settings {
     }
 }
 
-/// Sends published messages, subscriber counts and forwarded commands to other nodes.
-pub trait Relay: Send + Sync + 'static {
-    /// Sends a message to the subscribers on the other nodes. Must not block.
-    fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]);
-
-    /// Reports to the other nodes that the number of local subscribers to `name` has changed. Must not block.
-    fn subscribers_changed(&self, kind: Kind, name: &[u8]);
-
-    /// Waits, for a short time at most, until the reachable nodes have received all earlier changes.
-    fn subscribers_reported(&self) -> Pin<Box<dyn Future<Output = ()> + Send>>;
-
+/// Describes the cluster to Redis Cluster clients.
+pub trait Topology: Send + Sync + 'static {
     /// The nodes that Redis Cluster clients can be redirected to, and which of them hold each of these
     /// tables.
     fn map(&self, tables: &[String]) -> ClusterMap;
@@ -113,9 +103,9 @@ pub struct Host {
     pub(crate) client_memory: ClientMemory,
     pub(crate) broker: Broker,
     pub(crate) outbox: Outbox,
-    remote_subscribers: RemoteSubscribers,
+    channels: Arc<Channels>,
     pub(crate) keyspace: Keyspace,
-    relay: OnceLock<Weak<dyn Relay>>,
+    topology: OnceLock<Weak<dyn Topology>>,
     pub(crate) slowlog: SlowLog,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
@@ -158,9 +148,9 @@ impl Host {
             client_memory: ClientMemory::default(),
             broker: Broker::default(),
             outbox: Outbox::default(),
-            remote_subscribers: RemoteSubscribers::default(),
+            channels: Arc::default(),
             keyspace: Keyspace::new(settings.keyspace_events),
-            relay: OnceLock::new(),
+            topology: OnceLock::new(),
             slowlog: SlowLog::default(),
             pause: Pause::default(),
             scripts: Scripts::default(),
@@ -346,50 +336,14 @@ impl Host {
         }
     }
 
-    /// Starts relaying published messages to the other nodes of a cluster. Only the first call has an effect.
-    pub fn set_relay(&self, relay: Weak<dyn Relay>) {
-        let _ = self.relay.set(relay);
+    /// Makes this host part of a cluster. Only the first call has an effect.
+    pub fn set_topology(&self, topology: Weak<dyn Topology>) {
+        let _ = self.topology.set(topology);
     }
 
-    /// The relay to the other nodes of a cluster.
-    pub(crate) fn relay(&self) -> Option<Arc<dyn Relay>> {
-        self.relay.get().and_then(Weak::upgrade)
-    }
-
-    /// Publishes a message to a channel's subscribers on all nodes. Returns the number of deliveries, using
-    /// the counts that the other nodes last reported.
-    pub(crate) fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) -> usize {
-        let Some(relay) = self.relay() else { return self.publish_here(kind, channel, text) };
-        // Count first, because a subscriber may unsubscribe as soon as it receives the message.
-        let remote = self.remote_subscribers.receivers(kind, channel);
-        relay.publish(kind == Kind::Shard, channel, text);
-        remote + self.publish_here(kind, channel, text)
-    }
-
-    /// Delivers a message that was published on another node to local subscribers.
-    pub fn deliver_remote_message(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
-        self.publish_here(if is_shard { Kind::Shard } else { Kind::Channel }, channel, text);
-    }
-
-    /// Delivers a message to a channel's subscribers on this node. Returns the number of deliveries.
-    pub(crate) fn publish_here(&self, kind: Kind, channel: &[u8], text: &[u8]) -> usize {
-        let limit = self.bounds().output_pubsub;
-        let (receivers, asleep) = self.broker.publish(kind, channel, text, limit, self.heartbeat_ms());
-        self.wake(asleep);
-        receivers
-    }
-
-    /// Wakes clients that have queued messages.
-    fn wake(&self, mut clients: Vec<Arc<ClientHandle>>) {
-        clients.sort_by_key(|client| client.thread);
-        while let Some(thread) = clients.last().map(|client| client.thread) {
-            let first = clients.partition_point(|client| client.thread < thread);
-            let group = clients.drain(first..);
-            match thread {
-                Some(number) => self.stats.thread(number).wakeup_queue.put(group),
-                None => group.for_each(|client| client.wake()),
-            }
-        }
+    /// The cluster's topology, if the node is in one.
+    pub(crate) fn topology(&self) -> Option<Arc<dyn Topology>> {
+        self.topology.get().and_then(Weak::upgrade)
     }
 }
 

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_channels::{Audience as _, Kind};
 use mnemon_table::{Detail, Event, Subscription};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -21,7 +22,6 @@ use tokio::task::JoinSet;
 pub(crate) use classes::Class;
 pub use classes::KeyspaceEvents;
 
-use crate::broker::Kind;
 use crate::host::Host;
 
 /// Maximum number of commits queued for notification per database. Beyond this, events are dropped.
@@ -102,7 +102,7 @@ impl Host {
     /// Publishes the keyspace notifications for one database event.
     fn publish_keyspace_event(&self, events: KeyspaceEvents, database: usize, event: &Event) {
         if matches!(event, Event::Lagged) {
-            self.publish_here(Kind::Channel, format!("__keyevent@{database}__:lagged").as_bytes(), b"");
+            self.channels().deliver(Kind::Channel, format!("__keyevent@{database}__:lagged").as_bytes(), b"");
         }
         naming::each(event, |class, name, key| {
             if !events.has(class) {
@@ -110,7 +110,7 @@ impl Host {
             }
             let publish = |kind: &str, of: &[u8], text: &[u8]| {
                 let channel = [format!("__{kind}@{database}__:").as_bytes(), of].concat();
-                self.publish_here(Kind::Channel, &channel, text);
+                self.channels().deliver(Kind::Channel, &channel, text);
             };
             if events.has(Class::KeyspaceChannel) {
                 publish("keyspace", key, name.as_bytes());

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &[&str])] = &[
     ("allocator", &[]),
     ("derive", &[]),
+    ("channels", &[]),
     ("term", &[]),
     ("platform", &[]),
     ("disc", &["platform"]),
@@ -27,14 +28,17 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("replica", &["control", "disc", "platform", "store"]),
     ("eventual", &["store", "term"]),
     ("backup", &["disc", "platform", "table", "store", "term"]),
-    ("resp", &["otp", "platform", "rdb", "script", "table", "store", "term", "tls"]),
-    ("http", &["backup", "otp", "platform", "table", "store", "term", "tls"]),
+    ("api", &["backup"]),
+    ("resp", &["channels", "otp", "platform", "rdb", "script", "table", "store", "term", "tls"]),
+    ("http", &["api", "backup", "otp", "platform", "table", "store", "term", "tls"]),
     ("line", &["otp", "table", "store", "term"]),
     ("erlang", &["etf", "otp", "table", "store", "term"]),
     (
         "node",
         &[
+            "api",
             "backup",
+            "channels",
             "links",
             "control",
             "disc",
@@ -53,7 +57,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "tls",
         ],
     ),
-    ("mnemon", &["backup", "derive", "distribution", "node", "otp", "table", "store", "term"]),
+    ("mnemon", &["backup", "channels", "derive", "distribution", "node", "otp", "table", "store", "term"]),
     ("http-cache", &["mnemon"]),
     (
         "cli",
@@ -83,6 +87,8 @@ const FOR_TESTS: &[&str] = &["sim", "bench"];
 
 /// Allowed dev-dependencies on crates that are not in a lower layer, each with its reason.
 const SIDEWAYS_IN_TESTS: &[(&str, &str)] = &[
+    // Enables its own optional features.
+    ("mnemon", "mnemon"),
     // The checkers are tested on real commits of the command layer.
     ("sim", "resp"),
     // Groups are tested through a catalog, as their users access them.

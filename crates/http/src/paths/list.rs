@@ -3,9 +3,9 @@
 use mnemon_backup::Job;
 
 use super::{Entry, act, open, show};
+use crate::Role::{Admin, Operator, Viewer};
 use crate::api::{self, LetGo};
 use crate::health::Probe;
-use crate::role::Role::{Admin, Operator, Viewer};
 use crate::{
     alarms, audit, backups, changes, cluster, cluster_tables, console, fetch, history, live, logs, moves,
     openapi, processes, rolling_restart, route,

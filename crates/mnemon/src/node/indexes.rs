@@ -32,5 +32,4 @@ impl Node {
         self.0.catalog.catch_up_if_unknown(table).await?;
         self.0.catalog.del_table_index(table, attribute).await
     }
-
 }

@@ -188,7 +188,7 @@ pub(super) struct Addresses {
     line: Option<SocketAddr>,
     #[cfg(feature = "erlang")]
     erlang: Option<SocketAddr>,
-    #[cfg(feature = "cluster")]
+    #[cfg(feature = "replication")]
     pub(super) cluster: Option<SocketAddr>,
 }
 
@@ -211,7 +211,7 @@ impl Addresses {
             line: node.line_addr(),
             #[cfg(feature = "erlang")]
             erlang: node.erlang_addr(),
-            #[cfg(feature = "cluster")]
+            #[cfg(feature = "replication")]
             cluster: node.cluster_addr(),
         }
     }

@@ -7,14 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::Durability;
-use mnemon_table::schema::{IndexSpec, 
-    AccessMode, Consistency, Kind, Placement, Schema, SchemaBuilder, Storage, parse_attributes,
+use mnemon_table::schema::{
+    AccessMode, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder, Storage, parse_attributes,
 };
 use mnemon_table::{Catalog, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::typed_record::DeclaredIndex;
 use super::differences::{OnDifference, Setting};
 use super::migrations::Migration;
 use super::opening::{OpenOptions, create, open};
@@ -22,6 +21,7 @@ use super::{Table, to_ms};
 use crate::layout::{attribute_of, fits, unknown_attributes, with_fields};
 use crate::node::transform::attributes_of;
 use crate::shape::{Shape, field_indexes, shape_of};
+use crate::typed_record::DeclaredIndex;
 
 /// Pause between attempts to open a table that is being created or transformed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -313,7 +313,8 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
         fits::<T>(&schema)?;
         self.declared_indexes.iter().try_fold(with_fields::<T>(schema)?, |schema, declared| {
             let attributes = declared.fields.iter().map(|position| attribute_of::<T>(&schema, *position));
-            let index = IndexSpec::new(attributes.collect::<Result<Vec<_>, _>>()?.join("+"), declared.is_unique);
+            let index =
+                IndexSpec::new(attributes.collect::<Result<Vec<_>, _>>()?.join("+"), declared.is_unique);
             if schema.has_index(&index) {
                 return Ok(schema);
             }

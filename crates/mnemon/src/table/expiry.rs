@@ -1,5 +1,6 @@
 //! Reads and changes the time to live of one key.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use mnemon_table::TableError as Error;
@@ -18,7 +19,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`Table`] for the errors common to all methods.
     pub async fn ttl<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<Duration>, Error> {
         budget::consume().await;
-        Ok(self.table.time_to_live_ms(self.checked_key(key)?).await?.map(Duration::from_millis))
+        let work = pin!(async move {
+            Ok(self.table.time_to_live_ms(self.checked_key(key)?).await?.map(Duration::from_millis))
+        });
+        self.traced("ttl", work).await
     }
 
     /// Makes a key expire after `ttl`, and returns whether it exists. Zero deletes it.
@@ -46,12 +50,15 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 
     async fn set_expiry(&self, key: Term, ttl_ms: Option<u64>) -> Result<bool, Error> {
         budget::consume().await;
-        let mut retry = Retry::new(&self.table);
-        loop {
-            match self.table.expire_key(key.clone(), ttl_ms).await {
-                Err(error) => retry.after(error).await?,
-                changed => return changed,
+        let work = pin!(async move {
+            let mut retry = Retry::new(&self.table);
+            loop {
+                match self.table.expire_key(key.clone(), ttl_ms).await {
+                    Err(error) => retry.after(error).await?,
+                    changed => return changed,
+                }
             }
-        }
+        });
+        self.traced("expire", work).await
     }
 }

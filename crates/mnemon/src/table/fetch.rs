@@ -1,6 +1,7 @@
 //! `fetch`: using a table as a read-through cache.
 
 use std::fmt::Display;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,7 +83,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
                 Err(error) => Err(error.to_string()),
             }
         };
-        let fetched = self.table.fetch(&key, move |_| encoded).await?;
+        let fetched = self.traced("fetch", pin!(self.table.fetch(&key, move |_| encoded))).await?;
         match fetched {
             mnemon_table::Fetched::Found(object) => self.value(object.version(), object.record()),
             mnemon_table::Fetched::Loaded(record) => self.value(u64::MAX, record.as_ref()),

@@ -1,5 +1,6 @@
 //! Table metadata and size.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use mnemon_table::schema::Schema;
@@ -47,7 +48,8 @@ impl<T> Table<T> {
     /// [`Error::NoTable`], [`Error::NoQuorum`].
     pub async fn count(&self) -> Result<u64, Error> {
         budget::consume().await;
-        self.untyped().count_rows().await
+        let work = pin!(async move { self.untyped().count_rows().await });
+        self.traced("count", work).await
     }
 
     /// Sizes and counts: records, bytes, records with a time to live, subscribers. O(shards).
@@ -75,6 +77,7 @@ impl<T> Table<T> {
     /// [`Error::NoTable`], [`Error::NoQuorum`], [`Error::Loading`].
     pub async fn current_info(&self) -> Result<TableInfo, Error> {
         budget::consume().await;
-        self.untyped().current_info().await
+        let work = pin!(async move { self.untyped().current_info().await });
+        self.traced("current_info", work).await
     }
 }

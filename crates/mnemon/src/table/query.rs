@@ -1,5 +1,7 @@
 //! Multi-record reads: ranges, indexes, patterns, queries and folds.
 
+use std::pin::pin;
+
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use mnemon_table::query::{Condition, Pattern, Query, Test};
 use mnemon_table::{RecordScan, TableError as Error};
@@ -51,7 +53,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// ```
     pub async fn range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
         budget::consume().await;
-        self.values(&self.table.range(&keys.into_key_range().bounds()?).await?)
+        let work =
+            pin!(async move { self.values(&self.table.range(&keys.into_key_range().bounds()?).await?) });
+        self.traced("range", work).await
     }
 
     /// Returns the records whose indexed attribute equals `value`. As with keys, 1 equals 1.0 only in an
@@ -68,8 +72,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         value: &V,
     ) -> Result<Vec<T>, Error> {
         budget::consume().await;
-        let value = codec::term(value)?;
-        self.values(&self.table.index_read(attribute, &value).await?)
+        let work = pin!(async move {
+            let value = codec::term(value)?;
+            self.values(&self.table.index_read(attribute, &value).await?)
+        });
+        self.traced("index_read", work).await
     }
 
     /// Returns the records that match a pattern. Uses the key or an index if the pattern binds one; otherwise
@@ -93,7 +100,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// ```
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
         budget::consume().await;
-        self.values(&self.table.match_object(pattern).await?)
+        let work = pin!(async move { self.values(&self.table.match_object(pattern).await?) });
+        self.traced("match_object", work).await
     }
 
     /// Returns the records that match a query. Uses the key or an index if the condition allows it; otherwise
@@ -135,7 +143,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "where")]
     pub async fn select(&self, query: &Query) -> Result<Vec<T>, Error> {
         budget::consume().await;
-        self.values(&self.table.select(query).await?)
+        let work = pin!(async move { self.values(&self.table.select(query).await?) });
+        self.traced("select", work).await
     }
 
     /// Parses a query in the match language described in `docs/match.md`.
@@ -179,16 +188,19 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "all")]
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
         budget::consume().await;
-        let mut readable = DecodeErrors::default();
-        let fold = self.table.fold_objects(start, |sum, object| {
-            match readable.take(self.value(object.version(), object.record())) {
-                Some(value) => step(sum, value),
-                None => sum,
-            }
+        let work = pin!(async move {
+            let mut readable = DecodeErrors::default();
+            let fold = self.table.fold_objects(start, |sum, object| {
+                match readable.take(self.value(object.version(), object.record())) {
+                    Some(value) => step(sum, value),
+                    None => sum,
+                }
+            });
+            let sum = fold.await?;
+            readable.end(&self.table)?;
+            Ok(sum)
         });
-        let sum = fold.await?;
-        readable.end(&self.table)?;
-        Ok(sum)
+        self.traced("fold", work).await
     }
 
     /// Returns all records as a stream, which holds only one page of them in memory. It reads a snapshot of each
@@ -214,15 +226,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// [`Error::Unsupported`] if the table has several partitions; the errors common to all multi-record reads.
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
         budget::consume().await;
-        let (mut records, mut readable) = (Vec::new(), DecodeErrors::default());
-        let visited = self.table.visit_snapshot(|page| {
-            for row in page {
-                let value = |body| self.value(row.version(), RecordRef::trusted(body));
-                records.extend(codec::bodies(row).filter_map(|body| readable.take(value(body))));
-            }
+        let work = pin!(async move {
+            let (mut records, mut readable) = (Vec::new(), DecodeErrors::default());
+            let visited = self.table.visit_snapshot(|page| {
+                for row in page {
+                    let value = |body| self.value(row.version(), RecordRef::trusted(body));
+                    records.extend(codec::bodies(row).filter_map(|body| readable.take(value(body))));
+                }
+            });
+            let clock = visited.await?;
+            readable.end(&self.table)?;
+            Ok(Snapshot { clock, records })
         });
-        let clock = visited.await?;
-        readable.end(&self.table)?;
-        Ok(Snapshot { clock, records })
+        self.traced("snapshot", work).await
     }
 }

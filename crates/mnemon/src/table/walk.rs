@@ -1,5 +1,7 @@
 //! Step-by-step key traversal.
 
+use std::pin::pin;
+
 use mnemon_table::TableError as Error;
 use mnemon_term::{Term, from_term};
 use serde::Serialize;
@@ -17,7 +19,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// [`Error::Term`] when the key is not a `K`.
     pub async fn first<K: DeserializeOwned>(&self) -> Result<Option<K>, Error> {
         budget::consume().await;
-        key(self.table.first().await?)
+        let work = pin!(async move { key(self.table.first().await?) });
+        self.traced("first", work).await
     }
 
     /// The last key; in a `set` or `bag` the same as the first, as in ETS.
@@ -26,7 +29,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as [`first`](Self::first).
     pub async fn last<K: DeserializeOwned>(&self) -> Result<Option<K>, Error> {
         budget::consume().await;
-        key(self.table.last().await?)
+        let work = pin!(async move { key(self.table.last().await?) });
+        self.traced("last", work).await
     }
 
     /// Returns the key that follows `after`, which need not exist. In a `set` or `bag` the order is
@@ -40,7 +44,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
         budget::consume().await;
-        key(self.table.next(&codec::term(after)?).await?)
+        let work = pin!(async move { key(self.table.next(&codec::term(after)?).await?) });
+        self.traced("next", work).await
     }
 
     /// The key before this one; in a `set` or `bag` the same as `next`, as in ETS.
@@ -52,7 +57,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
         budget::consume().await;
-        key(self.table.prev(&codec::term(before)?).await?)
+        let work = pin!(async move { key(self.table.prev(&codec::term(before)?).await?) });
+        self.traced("prev", work).await
     }
 }
 

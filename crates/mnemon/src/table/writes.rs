@@ -3,6 +3,7 @@
 //! A write keeps the stored fields that its type does not know. If the type lacks attributes, that takes a
 //! transaction. Otherwise the replica checks that no nested field can be lost, and only a failed check takes one.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -76,24 +77,27 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         T: PartialEq,
     {
         budget::consume().await;
-        if self.table.kind() == Kind::Bag {
-            let cause = "a key of a bag has no single record to compare; use a transaction";
-            return Err(Error::Unsupported { table: self.name(), cause });
-        }
-        let key = &self.encode(current)?.key()?;
-        if *key != self.encode(new)?.key()? {
-            let cause = "`compare_and_swap` needs two records with the same key".to_owned();
-            return Err(Error::BadRecord { table: self.name(), cause });
-        }
-        let swap = |transaction| async move {
-            let transaction = Transaction::new(transaction);
-            let is_current = transaction.read(self, key).await?.as_ref() == Some(current);
-            if is_current {
-                transaction.write(self, new).await?;
+        let work = pin!(async move {
+            if self.table.kind() == Kind::Bag {
+                let cause = "a key of a bag has no single record to compare; use a transaction";
+                return Err(Error::Unsupported { table: self.name(), cause });
             }
-            Ok(is_current)
-        };
-        self.catalog.upgrade().ok_or(StoreError::Closed)?.transaction(swap).await
+            let key = &self.encode(current)?.key()?;
+            if *key != self.encode(new)?.key()? {
+                let cause = "`compare_and_swap` needs two records with the same key".to_owned();
+                return Err(Error::BadRecord { table: self.name(), cause });
+            }
+            let swap = |transaction| async move {
+                let transaction = Transaction::new(transaction);
+                let is_current = transaction.read(self, key).await?.as_ref() == Some(current);
+                if is_current {
+                    transaction.write(self, new).await?;
+                }
+                Ok(is_current)
+            };
+            self.catalog.upgrade().ok_or(StoreError::Closed)?.transaction(swap).await
+        });
+        self.traced("compare_and_swap", work).await
     }
 
     /// Deletes all records under `key`. Returns whether there were any.
@@ -104,24 +108,27 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "del")]
     pub async fn delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         budget::consume().await;
-        let bytes = codec::key_bytes(&self.table, key)?;
-        let mut retry = Retry::new(&self.table);
-        loop {
-            let version = self.version();
-            // Await in a separate statement, so that the temporary operation is not borrowed across the await.
-            let verdict = version.submit(&delete_op(&bytes));
-            let deleted = match verdict.await {
-                Ok(outcome) => Ok(removed(&self.accepted(outcome)?)),
-                Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
-                    version.delete(&codec::term(key)?).await
+        let work = pin!(async move {
+            let bytes = codec::key_bytes(&self.table, key)?;
+            let mut retry = Retry::new(&self.table);
+            loop {
+                let version = self.version();
+                // Await in a separate statement, so that the temporary operation is not borrowed across the await.
+                let verdict = version.submit(&delete_op(&bytes));
+                let deleted = match verdict.await {
+                    Ok(outcome) => Ok(removed(&self.accepted(outcome)?)),
+                    Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
+                        version.delete(&codec::term(key)?).await
+                    }
+                    Err(error) => Err(error),
+                };
+                match deleted {
+                    Ok(any) => return self.deleted(key, any),
+                    Err(error) => retry.after(error).await?,
                 }
-                Err(error) => Err(error),
-            };
-            match deleted {
-                Ok(any) => return self.deleted(key, any),
-                Err(error) => retry.after(error).await?,
             }
-        }
+        });
+        self.traced("delete", work).await
     }
 
     /// Deletes the record equal to `record`, and returns whether it existed. In a bag, other records with the
@@ -131,13 +138,16 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as [`write`](Self::write).
     pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
         budget::consume().await;
-        let mut retry = Retry::new(&self.table);
-        loop {
-            match delete_matching(self.version(), &self.encode(record)?).await {
-                Err(error) => retry.after(error).await?,
-                deleted => return deleted,
+        let work = pin!(async move {
+            let mut retry = Retry::new(&self.table);
+            loop {
+                match delete_matching(self.version(), &self.encode(record)?).await {
+                    Err(error) => retry.after(error).await?,
+                    deleted => return deleted,
+                }
             }
-        }
+        });
+        self.traced("delete_object", work).await
     }
 
     /// Atomically adds `by` to an integer attribute and returns the new value, without a transaction. The
@@ -156,15 +166,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         by: i64,
     ) -> Result<i64, Error> {
         budget::consume().await;
-        let mut retry = Retry::new(&self.table);
-        loop {
-            let (version, place, key) = (self.version(), self.place_of(attribute)?, codec::term(key)?);
-            self.check_key(&key)?;
-            match version.update_counter(&key, place, by).await {
-                Err(error) => retry.after(error).await?,
-                sum => return sum,
+        let work = pin!(async move {
+            let mut retry = Retry::new(&self.table);
+            loop {
+                let (version, place, key) = (self.version(), self.place_of(attribute)?, codec::term(key)?);
+                self.check_key(&key)?;
+                match version.update_counter(&key, place, by).await {
+                    Err(error) => retry.after(error).await?,
+                    sum => return sum,
+                }
             }
-        }
+        });
+        self.traced("update_counter", work).await
     }
 
     /// Deletes all records and returns their number. Their memory is freed without blocking writers.
@@ -175,35 +188,39 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "delete_all")]
     pub async fn clear(&self) -> Result<u64, Error> {
         budget::consume().await;
-        self.table.clear().await
+        let work = pin!(async move { self.table.clear().await });
+        self.traced("clear", work).await
     }
 
     async fn put(&self, value: &T, ttl_ms: Option<u64>, when: When) -> Result<bool, Error> {
         budget::consume().await;
-        let mut retry = Retry::new(&self.table);
-        loop {
-            let (version, encoded) = (self.version(), self.encode(value)?);
-            let written = match &encoded.merger {
-                Some(merger) if when == When::Always && version.kind() != Kind::Bag => {
-                    let checked = if merger.has_unknown_attributes() || !version.can_check_fields() {
-                        Ok(false)
-                    } else {
-                        version.write_if(encoded.prepared(), ttl_ms, When::KeepsFields).await
-                    };
-                    match checked {
-                        Ok(false) => {
-                            merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms).await.map(|()| true)
+        let work = pin!(async move {
+            let mut retry = Retry::new(&self.table);
+            loop {
+                let (version, encoded) = (self.version(), self.encode(value)?);
+                let written = match &encoded.merger {
+                    Some(merger) if when == When::Always && version.kind() != Kind::Bag => {
+                        let checked = if merger.has_unknown_attributes() || !version.can_check_fields() {
+                            Ok(false)
+                        } else {
+                            version.write_if(encoded.prepared(), ttl_ms, When::KeepsFields).await
+                        };
+                        match checked {
+                            Ok(false) => merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms)
+                                .await
+                                .map(|()| true),
+                            checked => checked,
                         }
-                        checked => checked,
                     }
+                    _ => version.write_if(encoded.prepared(), ttl_ms, when).await,
+                };
+                match written {
+                    Err(error) => retry.after(error).await?,
+                    Ok(is_written) => return Ok(is_written),
                 }
-                _ => version.write_if(encoded.prepared(), ttl_ms, when).await,
-            };
-            match written {
-                Err(error) => retry.after(error).await?,
-                Ok(is_written) => return Ok(is_written),
             }
-        }
+        });
+        self.traced("write", work).await
     }
 }
 

@@ -3,11 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod budget;
+mod channels;
 mod cluster;
 mod definitions;
 mod derived;
 mod fetching;
 mod global;
+mod indexes;
 mod late;
 mod layout;
 mod lifecycle;
@@ -29,6 +31,8 @@ mod remote;
 mod remote_commands;
 mod restores;
 mod service;
+mod sessions;
+mod spans;
 mod stored_queries;
 mod subscriptions;
 mod transactions;

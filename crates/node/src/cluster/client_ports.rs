@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mnemon_links::NodeId;
 use mnemon_replica::Member;
-use mnemon_resp::{ClusterMap, ClusterNode};
+use mnemon_resp::{ClusterMap, ClusterNode, Topology};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -45,9 +45,8 @@ pub(super) async fn follow(peers: Weak<Peers>) {
     }
 }
 
-impl ClusterTables {
-    /// The topology reported to Redis Cluster clients, including the nodes that hold each of `tables`.
-    pub(super) fn map_for_clients(&self, tables: &[String]) -> ClusterMap {
+impl Topology for ClusterTables {
+    fn map(&self, tables: &[String]) -> ClusterMap {
         let peers: &Arc<Peers> = &self.controller.peers;
         let (own, others) = (peers.own(), peers.client_ports.others.lock().clone());
         let port = |node: NodeId| {

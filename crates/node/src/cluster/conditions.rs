@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_http::api::{Alarm, Severity};
+use mnemon_api::{Alarm, Severity};
 use mnemon_links::NodeId;
 use mnemon_replica::Member;
 

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use mnemon_api::ErrorCode;
 use mnemon_control::JobLog as _;
-use mnemon_http::api::ErrorCode;
 use mnemon_links::NodeId;
 use tokio::time::{Instant, sleep};
 

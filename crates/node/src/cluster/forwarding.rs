@@ -1,10 +1,8 @@
-//! The cluster as the router and the RESP server see it.
+//! The cluster as the router sees it.
 
-use std::pin::Pin;
 use std::time::Duration;
 
 use mnemon_links::{MAX_BODY_BYTES, NodeId};
-use mnemon_resp::{ClusterMap, Relay, SubscriptionKind};
 use mnemon_store::StoreError;
 use mnemon_table::router::{Protocol, Transport};
 use mnemon_table::{Catalog, Placing};
@@ -16,24 +14,6 @@ use super::service::{Reply, Request, decode, encode};
 
 /// Maximum size of a forwarded request's reply, leaving space for the envelope.
 const MAX_REPLY_BYTES: usize = MAX_BODY_BYTES - 64;
-
-impl Relay for ClusterTables {
-    fn map(&self, tables: &[String]) -> ClusterMap {
-        self.map_for_clients(tables)
-    }
-
-    fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
-        self.controller.peers.publish(is_shard, channel, text);
-    }
-
-    fn subscribers_changed(&self, kind: SubscriptionKind, name: &[u8]) {
-        self.controller.peers.subscribers.changed(kind, name);
-    }
-
-    fn subscribers_reported(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        self.controller.peers.subscribers.reported()
-    }
-}
 
 impl ClusterTables {
     /// The nodes that are assigned a replica of a group. The main group is on all nodes.
@@ -104,10 +84,13 @@ impl Transport for ClusterTables {
 pub(super) async fn serve(peers: &Peers, catalog: &Catalog, protocol: Protocol, request: &[u8]) -> Reply {
     // There are no permits once this node is stopping.
     let Ok(_running) = peers.forwarded.try_acquire() else { return Reply::NoCopy };
-    let reply = match (protocol, peers.clients()) {
-        (Protocol::Operation, _) => catalog.serve(request, MAX_REPLY_BYTES).await,
-        (Protocol::Commands, Some(host)) => host.serve_commands(request, MAX_REPLY_BYTES).await,
-        (Protocol::Commands, None) => None,
+    let reply = match protocol {
+        Protocol::Operation => catalog.serve(request, MAX_REPLY_BYTES).await,
+        #[cfg(feature = "resp")]
+        Protocol::Commands if let Some(host) = peers.clients.get().and_then(std::sync::Weak::upgrade) => {
+            host.serve_commands(request, MAX_REPLY_BYTES).await
+        }
+        Protocol::Commands => None,
     };
     reply.map_or(Reply::NoCopy, Reply::Ran)
 }

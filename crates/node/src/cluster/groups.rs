@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use mnemon_api::Alarm;
 use mnemon_disc::volume;
-use mnemon_http::api::Alarm;
 use mnemon_links::NodeId;
 use mnemon_replica::{
     GroupClock, GroupDirectory, Member, Membership, Placed, RaftReplica, Setup, Status, Timing,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_http::api::{ErrorCode, Failure};
+use mnemon_api::{ErrorCode, Failure};
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica, Status};
 use tokio::sync::watch;

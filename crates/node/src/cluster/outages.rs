@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_http::api::{Alarm, Severity};
+use mnemon_api::{Alarm, Severity};
 use mnemon_replica::{Placed, RaftReplica};
 use tokio::task::JoinSet;
 use tokio::time::sleep;

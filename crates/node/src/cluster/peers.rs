@@ -5,11 +5,14 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use mnemon_channels::{Audience as _, Channels, Kind};
 use mnemon_control::FormatLevel;
 use mnemon_distribution::{Cluster as Processes, DownReason};
+#[cfg(feature = "http")]
 use mnemon_http::MonitoredNode;
 use mnemon_links::{Class, Links, NodeId, Peer, Reachability};
 use mnemon_replica::Member;
+#[cfg(feature = "resp")]
 use mnemon_resp::Host;
 use mnemon_table::Catalog;
 use parking_lot::{Mutex, RwLock};
@@ -19,6 +22,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 use super::addresses::lacks_ip;
+#[cfg(feature = "resp")]
 use super::client_ports::ClientPorts;
 use super::copies::Copies;
 use super::departures::Departures;
@@ -96,8 +100,10 @@ pub(crate) struct Peers {
     pub(super) has_joined: AtomicBool,
     /// Whether this node is a cluster member, even if its main replica is not open yet.
     pub(super) has_cluster: AtomicBool,
-    /// The RESP host, which delivers messages published on other nodes.
-    clients: OnceLock<Weak<Host>>,
+    pub(super) channels: OnceLock<Arc<Channels>>,
+    /// The RESP host, which runs forwarded commands.
+    #[cfg(feature = "resp")]
+    pub(super) clients: OnceLock<Weak<Host>>,
     /// The local processes that other nodes can call.
     processes: OnceLock<Processes>,
     /// Nodes that have announced that they are leaving.
@@ -108,6 +114,7 @@ pub(crate) struct Peers {
     /// Each request forwarded by another node holds one permit while it runs.
     pub(super) forwarded: Semaphore,
     pub(super) stopping: Departures,
+    #[cfg(feature = "resp")]
     pub(super) client_ports: ClientPorts,
     pub(super) subscribers: Subscribers,
     /// Gossiped states of the nodes to which this node has no connection.
@@ -115,6 +122,7 @@ pub(crate) struct Peers {
     /// Set when this node is a member.
     pub(super) eventual: OnceLock<EventualReplicas>,
     /// Serves other nodes' metrics requests and receives their alarms.
+    #[cfg(feature = "http")]
     pub(super) monitored: OnceLock<Weak<dyn MonitoredNode>>,
     /// The start commands reported by the other nodes.
     pub(super) starts: Mutex<HashMap<NodeId, String>>,
@@ -138,16 +146,20 @@ impl Peers {
             runtime: Handle::current(),
             has_joined: AtomicBool::new(false),
             has_cluster: AtomicBool::new(false),
+            channels: OnceLock::new(),
+            #[cfg(feature = "resp")]
             clients: OnceLock::new(),
             processes: OnceLock::new(),
             leaving: Departures::default(),
             own_removal: watch::channel(()).0,
             forwarded: Semaphore::new(FORWARDED_MAX as usize),
             stopping: Departures::default(),
+            #[cfg(feature = "resp")]
             client_ports: ClientPorts::default(),
             subscribers: Subscribers::default(),
             sightings: FailureDetector::default(),
             eventual: OnceLock::new(),
+            #[cfg(feature = "http")]
             monitored: OnceLock::new(),
             starts: Mutex::default(),
             user_digests: Mutex::default(),
@@ -187,16 +199,6 @@ impl Peers {
             }
     }
 
-    /// Delivers messages published on other nodes to this node's subscribers.
-    pub(super) fn connect_clients(&self, host: &Arc<Host>) {
-        let _ = self.clients.set(Arc::downgrade(host));
-    }
-
-    /// The RESP host, if any.
-    pub(super) fn clients(&self) -> Option<Arc<Host>> {
-        self.clients.get().and_then(Weak::upgrade)
-    }
-
     /// Lets the processes of this node and of the others call each other.
     pub(super) fn connect_processes(&self, processes: Processes) {
         let _ = self.processes.set(processes);
@@ -231,10 +233,10 @@ impl Peers {
                 }
             }
             Some(PUBLISHED) => {
-                if let Some((host, Published { is_shard, channel, text })) =
-                    self.clients().zip(decode(&message))
+                if let Some((channels, Published { is_shard, channel, text })) =
+                    self.channels.get().zip(decode(&message))
                 {
-                    host.deliver_remote_message(is_shard, channel, text);
+                    channels.deliver(if is_shard { Kind::Shard } else { Kind::Channel }, channel, text);
                 }
             }
             Some(PROCESSES) => {
@@ -336,7 +338,7 @@ impl Peers {
 
 impl Peers {
     /// Sends what a client has published to the subscribers of the other nodes.
-    pub(super) fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
+    pub(super) fn send_published(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
         let nodes = self.members.all();
         if nodes.is_empty() {
             return;

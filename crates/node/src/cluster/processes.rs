@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use mnemon_channels::{Audience as _, Kind};
 use mnemon_distribution::{BoxFuture, DownReason, Error, Network, NodeEvent};
 use mnemon_links::{Class, ClusterError, NodeId};
 use mnemon_replica::Member;
@@ -117,8 +118,8 @@ impl Peers {
             NodeEvent::Down { node, reason } => tracing::warn!(node, %reason, "node down"),
             _ => {}
         }
-        if let Some((host, text)) = self.clients().zip(serde_json::to_vec(event).ok()) {
-            host.deliver_remote_message(false, NODE_EVENTS, &text);
+        if let Some((channels, text)) = self.channels.get().zip(serde_json::to_vec(event).ok()) {
+            channels.deliver(Kind::Channel, NODE_EVENTS, &text);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_http::api::{ErrorCode, Failure};
+use mnemon_api::{ErrorCode, Failure};
 use mnemon_http::{MonitoredNode, peers};
 use mnemon_links::{Class, NodeId};
 
@@ -60,7 +60,9 @@ impl ClusterStatus {
             }
             _ => Err(failure(
                 "UNSUPPORTED",
-                format!("{name} runs a version that does not support remote queries; upgrade it"),
+                format!(
+                    "{name} does not support remote queries; upgrade it, or build it with the `http` feature"
+                ),
             )),
         }
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mnemon_http::api::{Failure, Recovery, Survivor};
+use mnemon_api::{Failure, Recovery, Survivor};
 use mnemon_links::{NodeId, Reachability};
 use mnemon_replica::{LogSummary, Member, RaftReplica, Status, Survivors};
 use mnemon_store::Replica as _;

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_api::{Alarm, Severity};
 use mnemon_disc::volume;
-use mnemon_http::api::{Alarm, Severity};
 use mnemon_links::FormerPeer;
 use mnemon_replica::{GroupError, RaftReplica};
 use mnemon_table::Catalog;

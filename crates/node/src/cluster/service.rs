@@ -13,6 +13,7 @@ use mnemon_table::{Catalog, RemoteError, TableError};
 use serde::{Deserialize, Serialize};
 
 use super::addresses::receive_address;
+#[cfg(feature = "http")]
 use super::alarms::receive_alarms;
 use super::copies::Copies;
 use super::eventual::{self, PartitionRequest};
@@ -21,6 +22,7 @@ use super::group_links::{GroupCopy, MAIN};
 use super::membership::{admit, admit_to_group, remove, remove_node};
 use super::peers::Peers;
 use super::probe::ReplicaState;
+#[cfg(feature = "http")]
 use super::questions::answer_question;
 use super::standing::{self, Standing};
 use super::subscribers::{self, Report};
@@ -220,11 +222,14 @@ impl Handler for Service {
                     Reply::Taken
                 }
                 Some(Request::Survey { group }) => Reply::Holding(Holding::here(&copies, group).await),
+                #[cfg(feature = "resp")]
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
                 Some(Request::Subscribers(report)) => subscribers::receive(&peers, from.node, &report),
                 Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
                 Some(Request::Partition(request)) => request.answer(&peers).await,
+                #[cfg(feature = "http")]
                 Some(Request::Question(question)) => answer_question(&peers, question).await,
+                #[cfg(feature = "http")]
                 Some(Request::Alarms(news)) => receive_alarms(&peers, from.node, news).await,
                 Some(Request::Recover(survivors)) => {
                     main.member.recover(survivors);
@@ -239,6 +244,10 @@ impl Handler for Service {
                     Some(None) => Reply::NoCopy,
                     None => unknown(),
                 },
+                #[cfg(not(feature = "resp"))]
+                Some(Request::ClientPort) => Reply::ClientPort(None),
+                #[cfg(not(feature = "http"))]
+                Some(Request::Question(_) | Request::Alarms(_)) => unknown(),
                 None => unknown(),
             })
         })

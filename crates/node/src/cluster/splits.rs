@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use mnemon_http::api;
+use mnemon_api as api;
 use mnemon_replica::RaftReplica;
 use parking_lot::Mutex;
 

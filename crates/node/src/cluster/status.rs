@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_http::api;
+use mnemon_api as api;
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica, VOTERS_MAX};
 use mnemon_table::Catalog;

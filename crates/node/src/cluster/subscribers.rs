@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use mnemon_channels::{Audience as _, Channels, Kind, Relay};
 use mnemon_links::{BoxFuture, NodeId, Reachability};
-use mnemon_resp::{Host, SubscriptionKind};
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -38,13 +38,13 @@ const MAX_NAME_BYTES: usize = 64 << 10;
 const REPORT_NAMES: usize = 512;
 
 /// A channel or pattern.
-type Topic = (SubscriptionKind, Arc<[u8]>);
+type Topic = (Kind, Arc<[u8]>);
 
 /// Subscriber counts of the sending node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Report {
     number: u64,
-    /// The index in [`SubscriptionKind::ALL`], the name, and the number of subscribers.
+    /// The index in [`Kind::ALL`], the name, and the number of subscribers.
     counts: Vec<(u8, ByteBuf, usize)>,
 }
 
@@ -59,13 +59,13 @@ enum Job {
 #[derive(Default)]
 pub(super) struct Subscribers {
     reporters: RwLock<BTreeMap<NodeId, mpsc::UnboundedSender<Job>>>,
-    /// The number and arrival time of each node's last report. Locked while the host's remote counts change.
+    /// The number and arrival time of each node's last report. Locked while the remote counts change.
     received: Mutex<BTreeMap<NodeId, (u64, Instant)>>,
 }
 
 impl Subscribers {
     /// Schedules a report of the current number of subscribers to `name`.
-    pub(super) fn changed(&self, kind: SubscriptionKind, name: &[u8]) {
+    pub(super) fn changed(&self, kind: Kind, name: &[u8]) {
         let name: Arc<[u8]> = name.into();
         for reporter in self.reporters.read().values() {
             // Fails only while the reporter restarts, or the node is stopping.
@@ -92,35 +92,49 @@ impl Subscribers {
     }
 
     /// Applies a report. Returns `false` if an earlier report is missing.
-    fn accept(&self, host: &Host, from: NodeId, report: &Report) -> bool {
+    fn accept(&self, channels: &Channels, from: NodeId, report: &Report) -> bool {
         let mut received = self.received.lock();
         if report.number.checked_sub(1).is_some_and(|n| received.get(&from).is_none_or(|last| last.0 != n)) {
             return false;
         }
         received.insert(from, (report.number, Instant::now()));
         let counts = report.counts.iter().filter_map(|(kind, name, count)| {
-            Some((*SubscriptionKind::ALL.get(usize::from(*kind))?, name.as_slice(), *count))
+            Some((*Kind::ALL.get(usize::from(*kind))?, name.as_slice(), *count))
         });
-        host.remote_subscribers().update(from.0, report.number == 0, counts);
+        channels.remote().update(from.0, report.number == 0, counts);
         true
     }
 
     /// Removes the counts of nodes that have stopped or no longer report.
-    fn expire(&self, host: &Host, is_stopped: impl Fn(NodeId) -> bool) {
+    fn expire(&self, channels: &Channels, is_stopped: impl Fn(NodeId) -> bool) {
         self.received.lock().retain(|node, (_, arrived)| {
             let is_current = arrived.elapsed() < EXPIRE_AFTER && !is_stopped(*node);
             if !is_current {
-                host.remote_subscribers().forget(node.0);
+                channels.remote().forget(node.0);
             }
             is_current
         });
     }
 }
 
+impl Relay for Peers {
+    fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
+        self.send_published(is_shard, channel, text);
+    }
+
+    fn subscribers_changed(&self, kind: Kind, name: &[u8]) {
+        self.subscribers.changed(kind, name);
+    }
+
+    fn subscribers_reported(&self) -> BoxFuture<'static, ()> {
+        self.subscribers.reported()
+    }
+}
+
 /// Handles a report from another node.
 pub(super) fn receive(peers: &Peers, from: NodeId, report: &Report) -> Reply {
-    match peers.clients().filter(|_| peers.members.number_of(from).is_some()) {
-        Some(host) if peers.subscribers.accept(&host, from, report) => Reply::Taken,
+    match peers.channels.get().cloned().filter(|_| peers.members.number_of(from).is_some()) {
+        Some(channels) if peers.subscribers.accept(&channels, from, report) => Reply::Taken,
         Some(_) => Reply::Refused("an earlier report of subscriber counts is missing".to_owned()),
         None => Reply::Later("the node is still starting, or the sender is not a member".to_owned()),
     }
@@ -146,9 +160,9 @@ pub(super) async fn exchange(weak: Weak<Peers>) {
         while let Some(ended) = tasks.try_join_next() {
             propagate_panic(ended);
         }
-        if let Some(host) = peers.clients() {
+        if let Some(channels) = peers.channels.get().cloned() {
             let is_stopped = |node| peers.links().reachability_of(node) == Some(Reachability::Stopped);
-            peers.subscribers.expire(&host, is_stopped);
+            peers.subscribers.expire(&channels, is_stopped);
         }
         drop(peers);
         sleep(CHECK_INTERVAL).await;
@@ -160,7 +174,7 @@ async fn report_to(weak: Weak<Peers>, node: NodeId, mut jobs: mpsc::UnboundedRec
     let (mut number, mut batch) = (0, Vec::new());
     loop {
         let Some(peers) = weak.upgrade() else { return };
-        let Some(host) = peers.clients() else { return };
+        let Some(channels) = peers.channels.get().cloned() else { return };
         let (mut changed, mut confirmations) = (BTreeSet::new(), Vec::new());
         for job in std::mem::take(&mut batch) {
             match job {
@@ -170,12 +184,12 @@ async fn report_to(weak: Weak<Peers>, node: NodeId, mut jobs: mpsc::UnboundedRec
                 Job::Confirm(sender) => confirmations.push(sender),
             }
         }
-        let has_subscribers = host.has_local_subscribers();
+        let has_subscribers = !channels.is_empty();
         if has_subscribers || !changed.is_empty() {
-            let receiver = Receiver { peers: &peers, host: &host, node };
+            let receiver = Receiver { peers: &peers, channels: &channels, node };
             number = receiver.update(number, changed).await;
         }
-        drop((confirmations, host, peers));
+        drop((confirmations, channels, peers));
         let next = jobs.recv_many(&mut batch, usize::MAX);
         let count =
             if has_subscribers { timeout(REFRESH_INTERVAL, next).await.ok() } else { Some(next.await) };
@@ -188,7 +202,7 @@ async fn report_to(weak: Weak<Peers>, node: NodeId, mut jobs: mpsc::UnboundedRec
 /// A node that receives this node's counts.
 struct Receiver<'p> {
     peers: &'p Peers,
-    host: &'p Host,
+    channels: &'p Channels,
     node: NodeId,
 }
 
@@ -204,8 +218,8 @@ impl Receiver<'_> {
             return next;
         }
         let mut all: Vec<Topic> = Vec::new();
-        for kind in SubscriptionKind::ALL {
-            all.extend(self.host.local_subscriptions(kind).into_iter().map(|name| (kind, Arc::from(name))));
+        for kind in Kind::ALL {
+            all.extend(self.channels.names(kind, None).into_iter().map(|name| (kind, Arc::from(name))));
         }
         self.send(0, all).await.unwrap_or(0)
     }
@@ -217,7 +231,7 @@ impl Receiver<'_> {
         loop {
             let mut counts = Vec::new();
             for (kind, name) in topics.split_off(topics.len().saturating_sub(REPORT_NAMES)) {
-                let count = self.host.local_subscribers(kind, &name);
+                let count = self.channels.listeners(kind, &name);
                 counts.push((kind as u8, ByteBuf::from(name.to_vec()), count));
             }
             let request = encode(&Request::Subscribers(Report { number, counts }));
@@ -235,37 +249,32 @@ impl Receiver<'_> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_resp::Settings;
-    use mnemon_store::ManualClock;
-
     use super::*;
 
     const NODE: NodeId = NodeId(2);
 
     #[tokio::test(start_paused = true)]
     async fn counts_follow_consecutive_reports_and_expire() {
-        let host =
-            Host::new(mnemon_sim::catalog(Box::new(Arc::new(ManualClock::at(0)))), Settings::default());
+        let channels = Channels::default();
         let subscribers = Subscribers::default();
         let accept = |number, name: &str| {
-            let counts = vec![(SubscriptionKind::Channel as u8, ByteBuf::from(name.as_bytes().to_vec()), 1)];
-            subscribers.accept(&host, NODE, &Report { number, counts })
+            let counts = vec![(Kind::Channel as u8, ByteBuf::from(name.as_bytes().to_vec()), 1)];
+            subscribers.accept(&channels, NODE, &Report { number, counts })
         };
-        let count =
-            |name: &str| host.remote_subscribers().listeners(SubscriptionKind::Channel, name.as_bytes());
+        let count = |name: &str| channels.remote().listeners(Kind::Channel, name.as_bytes());
 
         assert!(!accept(1, "a"), "this node has restarted");
         assert!(accept(0, "a") && accept(1, "b") && !accept(3, "c"));
         assert_eq!(["a", "b", "c"].map(count), [1, 1, 0]);
         assert!(accept(0, "c"), "the sender has restarted");
-        subscribers.expire(&host, |_| false);
+        subscribers.expire(&channels, |_| false);
         assert_eq!(["a", "b", "c"].map(count), [0, 0, 1]);
 
         tokio::time::advance(EXPIRE_AFTER).await;
-        subscribers.expire(&host, |_| false);
+        subscribers.expire(&channels, |_| false);
         assert_eq!(count("c"), 0);
         assert!(!accept(1, "c") && accept(0, "c"));
-        subscribers.expire(&host, |node| node == NODE);
+        subscribers.expire(&channels, |node| node == NODE);
         assert_eq!(count("c"), 0);
     }
 

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mnemon_http::api::{CutOff, ErrorCode, Failure};
+use mnemon_api::{CutOff, ErrorCode, Failure};
 
 use super::Lifecycle;
 use crate::cluster::ClusterStatus;

@@ -1,8 +1,9 @@
 //! Publish/subscribe commands: `SUBSCRIBE`, `PUBLISH`, `PUBSUB` and related ones. The broker handles
 //! delivery.
 
+use mnemon_channels::{Audience as _, Kind};
+
 use crate::answer::Answer;
-use crate::broker::Kind;
 use crate::command::argument::{arg, is};
 use crate::command::entry::Subcommand;
 use crate::error_reply;
@@ -130,21 +131,21 @@ pub(super) fn sunsubscribe(session: &mut Session, args: Args<'_>) -> Answer {
 
 /// `PUBLISH channel message`
 pub(super) fn publish(host: &Host, args: Args<'_>) -> Answer {
-    Answer::Int(count(host.publish(Kind::Channel, arg(args, 1), arg(args, 2))))
+    Answer::Int(count(host.channels().publish(Kind::Channel, arg(args, 1), arg(args, 2))))
 }
 
 /// `SPUBLISH shardchannel message`
 pub(super) fn spublish(host: &Host, args: Args<'_>) -> Answer {
-    Answer::Int(count(host.publish(Kind::Shard, arg(args, 1), arg(args, 2))))
+    Answer::Int(count(host.channels().publish(Kind::Shard, arg(args, 1), arg(args, 2))))
 }
 
 /// `PUBSUB CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB|HELP`
 pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
     let host = session.host();
     // Redis Cluster clients ask every node and add up the replies.
-    let remote = (!session.speaks_cluster()).then_some(host.remote_subscribers());
+    let remote = (!session.speaks_cluster()).then_some(host.channels().remote());
     let names = |kind: Kind, pattern: Option<&[u8]>| {
-        let mut names = host.broker.channels(kind, pattern);
+        let mut names = host.channels().names(kind, pattern);
         names.extend(remote.into_iter().flat_map(|remote| remote.names(kind, pattern)));
         names.sort_unstable();
         names.dedup();
@@ -170,7 +171,7 @@ pub(super) fn pubsub(session: &mut Session, args: Args<'_>) -> Answer {
     let kind = if is("NUMSUB", subcommand) { Kind::Channel } else { Kind::Shard };
     let number = |channel: &[u8]| {
         let elsewhere = remote.map_or(0, |remote| remote.listeners(kind, channel));
-        Reply::Int(count(host.broker.listeners(kind, channel) + elsewhere))
+        Reply::Int(count(host.channels().listeners(kind, channel) + elsewhere))
     };
     let pairs = args.skip(2).iter().flat_map(|channel| [Reply::bulk(channel), number(channel)]);
     Reply::Array(pairs.collect()).into()

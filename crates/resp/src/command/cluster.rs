@@ -99,7 +99,7 @@ pub(super) fn cluster(session: &mut Session, args: Args<'_>) -> Answer {
     let host = session.host();
     let of: Option<Arc<Partitioned>> = host.catalog.partitioned(0);
     let names = of.as_ref().map(|of| of.names().to_vec()).unwrap_or_default();
-    let map = host.relay().map(|relay| relay.map(&names)).unwrap_or_default();
+    let map = host.topology().map(|topology| topology.map(&names)).unwrap_or_default();
     let ranges = of.as_ref().map(|of| ranges(of, &map)).unwrap_or_default();
     if is("MYID", arg(args, 1)) {
         let own = map.nodes.iter().find(|node| node.is_this);

@@ -9,10 +9,10 @@ use crate::command::argument::{arg, is};
 use crate::command::channel;
 use crate::command::entry::Subcommand;
 use crate::error_reply;
-use crate::glob;
 use crate::host::Host;
 use crate::keyspace::KeyspaceEvents;
 use crate::protocol::{Args, Reply};
+use mnemon_channels::glob;
 use parameter::{PARAMETERS, Parameter, Setter};
 
 /// The subcommands.

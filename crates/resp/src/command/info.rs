@@ -3,11 +3,11 @@
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
 
+use mnemon_channels::Kind;
 use mnemon_store::memory::kilobytes_in;
 use mnemon_table::schema::Storage;
 
 use crate::answer::Answer;
-use crate::broker::Kind;
 use crate::command::argument::is;
 use crate::command::connection::REDIS_VERSION;
 use crate::host::Host;

@@ -1,12 +1,13 @@
 //! `COMMAND`: describes the supported commands to clients.
 
+use mnemon_channels::glob;
+
 use crate::answer::Answer;
 use crate::command::argument::{arg, is};
 use crate::command::entry::{Command, Family, MovableKeys, Subcommand, fits as fits_arity, flag};
 use crate::command::lookup::find;
 use crate::command::table::COMMANDS;
 use crate::error_reply;
-use crate::glob;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 

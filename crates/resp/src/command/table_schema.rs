@@ -6,8 +6,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use mnemon_store::{Durability, Holders};
-use mnemon_table::schema::{IndexSpec, 
-    AccessMode, Consistency, Kind, Placement, Schema, SchemaBuilder, Storage, durability_text,
+use mnemon_table::schema::{
+    AccessMode, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder, Storage, durability_text,
     parse_attributes, parse_durability,
 };
 use mnemon_table::{Catalog, CopyChange, LayoutChange, Table, TableError};
@@ -425,7 +425,7 @@ fn describe(table: &Table) -> Vec<(Reply, Reply)> {
         ("disc_bytes", optional(info.disc_bytes)),
         ("expiring", number(info.expiring as u64)),
         ("subscribers", number(info.subscribers as u64)),
-("unique", indexes(true)),
+        ("unique", indexes(true)),
     ];
     facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()
 }

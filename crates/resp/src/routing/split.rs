@@ -148,8 +148,10 @@ impl Splitter<'_> {
     /// combines the replies, so for such a client this node covers only the partitions that it is the
     /// preferred node for.
     fn covered_partitions(&self, of: &Partitioned) -> Vec<Destination> {
-        let relay = self.caller.host.relay().filter(|_| self.caller.speaks_cluster);
-        let Some(map) = relay.map(|relay| relay.map(of.names())) else { return of.destinations().collect() };
+        let topology = self.caller.host.topology().filter(|_| self.caller.speaks_cluster);
+        let Some(map) = topology.map(|topology| topology.map(of.names())) else {
+            return of.destinations().collect();
+        };
         let is_own = |holders: &Vec<usize>| {
             holders.first().and_then(|first| map.nodes.get(*first)).is_some_and(|first| first.is_this)
         };

@@ -6,13 +6,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use mnemon_channels::Kind;
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
 use mnemon_table::{Contender, Table, TableError};
 
 use super::pending_commit::{Executor, PendingCommit};
 use super::{reach, reply};
 use crate::answer::Answer;
-use crate::broker::Kind;
 use crate::command::argument::arg;
 use crate::command::entry::fits;
 use crate::command::{Command, Family, Run, find, flag};
@@ -156,7 +156,10 @@ impl<'h> Workspace<'h> {
             Run::Host(_) if matches!(command.name, "publish" | "spublish") => {
                 let kind = if command.name == "publish" { Kind::Channel } else { Kind::Shard };
                 self.messages.push((kind, arg(args, 1).to_vec(), arg(args, 2).to_vec()));
-                Answer::Int(i64::try_from(self.host.receivers(kind, arg(args, 1))).unwrap_or(i64::MAX))
+                Answer::Int(
+                    i64::try_from(self.host.channels().receivers_on_all_nodes(kind, arg(args, 1)))
+                        .unwrap_or(i64::MAX),
+                )
             }
             Run::Host(run) if !self.is_script || matches!(command.name, "time" | "lolwut") => {
                 run(self.host, args)
@@ -232,7 +235,7 @@ pub(crate) struct Messages(Vec<(Kind, Vec<u8>, Vec<u8>)>);
 impl Messages {
     pub(crate) fn publish(self, host: &Host) {
         for (kind, channel, text) in self.0 {
-            host.publish(kind, &channel, &text);
+            host.channels().publish(kind, &channel, &text);
         }
     }
 }

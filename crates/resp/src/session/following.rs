@@ -5,10 +5,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use mnemon_channels::Kind;
 use mnemon_table::{Detail, Event, Subscription, SubscriptionStart, Table, TableError};
 
 use crate::answer::Answer;
-use crate::broker::Kind;
 use crate::command::{Command, channel_closed_message, event_answer, event_message, table_dropped_message};
 use crate::protocol::{Args, Version};
 use crate::session::{Execution, Session};

@@ -5,8 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use mnemon_channels::Kind;
+
 use crate::answer::Answer;
-use crate::broker::Kind;
 use crate::protocol::Args;
 use crate::session::Session;
 
@@ -66,6 +67,7 @@ impl Session {
     /// Subscribes, and returns the subscription count for the confirmation.
     pub(crate) fn listen(&mut self, kind: Kind, name: &[u8]) -> usize {
         if self.listening.of(kind).insert(name.into()) {
+            self.host.channels().set_clients(&self.host);
             self.host.broker.subscribe(kind, name, &self.client_handle);
             self.report_change(kind, name);
             self.refresh_state();
@@ -87,7 +89,7 @@ impl Session {
     }
 
     fn report_change(&mut self, kind: Kind, name: &[u8]) {
-        if let Some(relay) = self.host.relay() {
+        if let Some(relay) = self.host.channels().relay() {
             relay.subscribers_changed(kind, name);
             self.listening.has_unreported_changes = true;
         }
@@ -100,7 +102,7 @@ impl Session {
         if !std::mem::take(&mut self.listening.has_unreported_changes) {
             return None;
         }
-        Some(self.host.relay()?.subscribers_reported())
+        Some(self.host.channels().relay()?.subscribers_reported())
     }
 
     /// The client's subscriptions of one kind, sorted by name.

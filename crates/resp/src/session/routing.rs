@@ -153,7 +153,7 @@ impl Session {
     /// The `MOVED` reply for a Redis Cluster client.
     pub(super) fn redirection(&self, on: &OnPartition<'_>) -> Option<Answer> {
         let slot = on.slots.first().filter(|_| self.speaks_cluster && on.command.has_keys())?;
-        let map = self.host.relay()?.map(&[on.name().to_owned()]);
+        let map = self.host.topology()?.map(&[on.name().to_owned()]);
         let node = map.nodes.get(*map.holders.first()?.first()?)?;
         Some(Answer::failure(format!("MOVED {slot} {}:{}", node.host, node.port)))
     }

@@ -1,8 +1,8 @@
 //! Table permissions and their configuration syntax.
 
-use std::str::FromStr;
+use mnemon_channels::glob;
 
-use crate::glob;
+use std::str::FromStr;
 
 /// The longest name of a user, in bytes.
 const NAME_MAX: usize = 64;

@@ -3,6 +3,7 @@
 //! A cursor is a position in hash order and needs no server-side state. Every key that exists throughout the
 //! scan is returned at least once, however the database grows or shrinks.
 
+use mnemon_channels::glob;
 use mnemon_store::{Overlay, Row};
 use mnemon_table::{State, Table, TableError};
 
@@ -11,7 +12,6 @@ use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Plan};
 use crate::command::request::Request;
 use crate::error_reply;
-use crate::glob;
 use crate::protocol::{Args, Reply};
 use crate::random_source;
 

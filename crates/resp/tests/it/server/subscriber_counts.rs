@@ -1,11 +1,11 @@
 //! Subscriber counts that include other nodes.
 
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use mnemon_resp::SubscriptionKind::{Channel, Pattern, Shard};
+use mnemon_channels::Kind::{Channel, Pattern, Shard};
+use mnemon_channels::{Kind, Relay};
 use mnemon_resp::protocol::Reply;
-use mnemon_resp::{ClusterMap, Relay, SubscriptionKind};
 use parking_lot::Mutex;
 
 use crate::client::{Client, serve};
@@ -20,7 +20,7 @@ struct Recorder {
 impl Relay for Recorder {
     fn publish(&self, _: bool, _: &[u8], _: &[u8]) {}
 
-    fn subscribers_changed(&self, _: SubscriptionKind, name: &[u8]) {
+    fn subscribers_changed(&self, _: Kind, name: &[u8]) {
         self.changed.lock().push(name.to_vec());
     }
 
@@ -31,23 +31,19 @@ impl Relay for Recorder {
             reported.lock().extend(changed);
         })
     }
-
-    fn map(&self, _: &[String]) -> ClusterMap {
-        ClusterMap::default()
-    }
 }
 
 #[test]
 fn subscribers_of_other_nodes_are_counted_except_by_pubsub_on_the_cluster_port() {
     let server = serve(|config| config.cluster_addr = Some(([127, 0, 0, 1], 0).into()));
     let relay = Arc::new(Recorder::default());
-    server.host().set_relay(Arc::downgrade(&relay) as Weak<dyn Relay>);
+    server.host().channels().set_relay(&relay);
     let (mut listener, mut client) =
         (Client::connect(server.local_addr()), Client::connect(server.local_addr()));
     listener.say("PSUBSCRIBE n*");
     assert_eq!(*relay.reported.lock(), [b"n*".to_vec()], "the confirmation follows the report");
 
-    let remote = server.host().remote_subscribers();
+    let remote = server.host().channels().remote();
     remote.update(2, true, [(Channel, &b"news"[..], 2), (Pattern, &b"n*"[..], 4), (Shard, &b"news"[..], 8)]);
     remote.update(3, true, [(Channel, &b"news"[..], 16), (Pattern, &b"x*"[..], 32)]);
     let news = |count| Reply::Array(vec![Reply::Bulk(b"news".to_vec()), Reply::Int(count)]);

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use parking_lot::RwLock;
 
-use crate::broker::Kind;
-use crate::glob;
+use crate::{Kind, glob};
 
 /// Subscriber counts by name, indexed by [`Kind`]. No count is zero.
 type NodeCounts = [HashMap<Box<[u8]>, usize>; Kind::ALL.len()];
@@ -50,7 +49,7 @@ impl RemoteSubscribers {
     }
 
     /// Number of deliveries that a message on the channel causes. O(nodes + patterns).
-    pub(crate) fn receivers(&self, kind: Kind, channel: &[u8]) -> usize {
+    pub fn receivers(&self, kind: Kind, channel: &[u8]) -> usize {
         let on_node = |counts: &NodeCounts| {
             let mut receivers = counts[kind as usize].get(channel).copied().unwrap_or(0);
             if kind == Kind::Channel {
@@ -66,7 +65,7 @@ impl RemoteSubscribers {
     }
 
     /// The names that match a pattern, unsorted and once for each node that has subscribers.
-    pub(crate) fn names(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
+    pub fn names(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
         let nodes = self.0.read();
         let names = nodes.values().flat_map(|counts| counts[kind as usize].keys());
         let wanted = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches_case_sensitive(pattern, name));

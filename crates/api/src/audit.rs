@@ -50,13 +50,13 @@ pub struct AuditEntry {
 
 impl AuditEntry {
     /// Whether both entries have the same user, address, action and result, regardless of time.
-    pub(crate) fn is_same_action(&self, other: &Self) -> bool {
+    pub fn is_same_action(&self, other: &Self) -> bool {
         let of = |entry: &Self| [&entry.user, &entry.address, &entry.what, &entry.result].map(String::clone);
         of(self) == of(other)
     }
 
     /// Whether `next` repeats this entry within a minute.
-    pub(crate) fn is_repeated_by(&self, next: &Self) -> bool {
+    pub fn is_repeated_by(&self, next: &Self) -> bool {
         next.time_ms.saturating_sub(self.time_ms.max(self.last_ms)) < 60_000 && self.is_same_action(next)
     }
 }

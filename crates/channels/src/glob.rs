@@ -3,13 +3,13 @@
 
 /// Whether `text` matches `pattern`, ignoring case. Used for setting and command names. O(pattern × text), no
 /// recursion.
-pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     search(pattern, text, true)
 }
 
 /// Whether `text` matches `pattern`, case-sensitively. Used for keys and channels. O(pattern × text), no
 /// recursion.
-pub(crate) fn matches_case_sensitive(pattern: &[u8], text: &[u8]) -> bool {
+pub fn matches_case_sensitive(pattern: &[u8], text: &[u8]) -> bool {
     search(pattern, text, false)
 }
 

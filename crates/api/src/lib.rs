@@ -12,6 +12,7 @@ mod error_code;
 mod history;
 mod logs;
 mod process;
+mod role;
 mod rolling_restart;
 
 pub use alarm::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms, Severity};
@@ -28,6 +29,7 @@ pub use logs::{LogLine, Logs, MissingNode};
 pub use process::{
     EndProcess, EndedProcess, GlobalName, Process, ProcessDetails, ProcessGroup, ProcessName, Processes, Tree,
 };
+pub use role::{Role, RoleSpec};
 pub use rolling_restart::{NodeToRestart, RestartNode, RollingRestart};
 
 use schemars::JsonSchema;

@@ -42,7 +42,7 @@ impl fmt::Display for Role {
 /// The role of one user, in settings `NAME=viewer`, `NAME=operator` or `NAME=admin`.
 ///
 /// ```
-/// use mnemon_http::{Role, RoleSpec};
+/// use mnemon_api::{Role, RoleSpec};
 ///
 /// let ada: RoleSpec = "ada=operator".parse()?;
 /// assert_eq!((ada.user.as_str(), ada.role), ("ada", Role::Operator));

@@ -1,0 +1,30 @@
+//! The store for `tower-sessions`.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use mnemon::Sessions;
+use tower_sessions_core::SessionStore as _;
+use tower_sessions_core::session::{Id, Record};
+
+#[tokio::test]
+async fn sessions_get_distinct_ids_and_expire() {
+    let (node, clock) = crate::node_at(1_000).await;
+    let store = Sessions::new(node.open_or_create("sessions").await.unwrap());
+    let at = |second| (UNIX_EPOCH + Duration::from_secs(second)).into();
+    let mut first = Record { id: Id(-1), data: [("user".into(), "Ada".into())].into(), expiry_date: at(2) };
+    let mut second = first.clone();
+    store.create(&mut first).await.unwrap();
+    store.create(&mut second).await.unwrap();
+    assert_ne!(first.id, second.id);
+    assert_eq!(store.load(&Id(-1)).await.unwrap(), Some(first));
+
+    second.expiry_date = at(3);
+    store.save(&second).await.unwrap();
+    clock.advance(1_000);
+    assert_eq!(store.load(&Id(-1)).await.unwrap(), None);
+    assert_eq!(store.load(&second.id).await.unwrap().as_ref(), Some(&second));
+
+    second.expiry_date = at(1);
+    store.save(&second).await.unwrap();
+    assert_eq!(store.load(&second.id).await.unwrap(), None);
+}
