@@ -1,11 +1,12 @@
-//! Embedded operations, compared with ETS and Mnesia. Each run measures both sides in turn.
+//! Embedded operations, compared with ETS, Mnesia and `moka`. Each run measures both sides in turn.
 
+mod cache;
 mod contention;
 mod load;
 
 use std::io::Write;
 
-use crate::embedded::load::{EmbeddedCatalog, RecordsPhase, TransactionsPhase};
+use crate::embedded::load::{EmbeddedNode, RecordsPhase, TransactionsPhase};
 use crate::error::Error;
 use crate::options::Options;
 use crate::peer::Presence;
@@ -28,6 +29,9 @@ pub(crate) fn run(
     if let Err(error) = transactions(options, report, erlang) {
         report.failed("embedded", "transactions", &error)?;
     }
+    if let Err(error) = cache::run(options, report) {
+        report.failed("embedded", "cache", &error)?;
+    }
     if let Err(error) = contention::run(report) {
         report.failed("embedded", "contention", &error)?;
     }
@@ -40,7 +44,7 @@ fn records(
     report: &mut Report<impl Write>,
     erlang: &Presence<Erlang>,
 ) -> Result<(), Error> {
-    let ours = EmbeddedCatalog::start()?;
+    let ours = EmbeddedNode::start()?;
     let phase = RecordsPhase::fill(&ours, i64::from(options.records()))?;
     let (mut reads, mut writes) = (Vec::new(), Vec::new());
     let mut peer: Vec<EtsResults> = Vec::new();
@@ -65,7 +69,7 @@ fn transactions(
     report: &mut Report<impl Write>,
     erlang: &Presence<Erlang>,
 ) -> Result<(), Error> {
-    let ours = EmbeddedCatalog::start()?;
+    let ours = EmbeddedNode::start()?;
     let phase = TransactionsPhase::fill(&ours)?;
     let (mut transactions, mut dirty) = (Vec::new(), Vec::new());
     let mut peer: Vec<MnesiaResults> = Vec::new();

@@ -7,7 +7,7 @@ use mnemon_table::Transaction;
 use mnemon_term::{Record as TableRecord, Term, TermRef};
 
 use crate::clock;
-use crate::embedded::load::EmbeddedCatalog;
+use crate::embedded::load::EmbeddedNode;
 use crate::error::Error;
 use crate::report::{Record, Report};
 
@@ -19,14 +19,14 @@ const INCREMENTS: u64 = 10_000;
 /// # Errors
 /// Fails if a transaction aborts, the sum is wrong, or the results cannot be written.
 pub(crate) fn run(report: &mut Report<impl Write>) -> Result<(), Error> {
-    let ours = EmbeddedCatalog::start()?;
-    let table = ours.table(&["key", "value"])?;
+    let ours = EmbeddedNode::start()?;
+    let table = ours.counters()?.untyped().clone();
     let zero = TableRecord::new([TermRef::from(1i64), TermRef::from(0i64)])
         .map_err(mnemon_table::TableError::from)?;
     table.dirty_write(zero.as_ref())?;
     let started = clock::now();
     let done = ours.tasks(|_| {
-        let (catalog, table) = (ours.catalog.clone(), table.clone());
+        let (catalog, table) = (ours.node.catalog().clone(), table.clone());
         async move {
             let table = &*table;
             for _ in 0..INCREMENTS {

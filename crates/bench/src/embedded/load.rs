@@ -1,14 +1,11 @@
 //! The Mnemon side of the embedded benchmarks. It uses the same records and random keys as the Erlang programs.
 
 use std::future::Future;
-use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use mnemon_store::SystemClock;
-use mnemon_table::schema::{AttributeType, Schema};
-use mnemon_table::{Catalog, Table, TableError, Transaction};
-use mnemon_term::{Record, Term, TermRef};
+use mnemon::{Error as TableError, Node, Table, Transaction};
+use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
 use crate::clock;
@@ -21,29 +18,27 @@ const TASKS: i64 = 8;
 /// The number of rows per task.
 const ROWS: i64 = 1_000;
 /// The number of operations between clock reads.
-const BATCH: u64 = 1_000;
+pub(super) const BATCH: u64 = 1_000;
 
-/// A catalog with the runtime its transactions run on.
-pub(crate) struct EmbeddedCatalog {
+/// A node with the runtime its transactions run on.
+pub(crate) struct EmbeddedNode {
     pub(crate) runtime: Runtime,
-    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) node: Node,
 }
 
-impl EmbeddedCatalog {
+impl EmbeddedNode {
     pub(crate) fn start() -> Result<Self, Error> {
         let threads = usize::try_from(THREADS).unwrap_or(2);
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build();
         let runtime = runtime.map_err(|cause| Error::Embedded(cause.to_string()))?;
-        Ok(Self { runtime, catalog: Arc::new(Catalog::local(Box::new(SystemClock))) })
+        let node =
+            runtime.block_on(Node::builder().start()).map_err(|cause| Error::Embedded(cause.to_string()))?;
+        Ok(Self { runtime, node })
     }
 
-    pub(crate) fn table(&self, attributes: &[&str]) -> Result<Arc<Table>, Error> {
-        let schema = attributes
-            .iter()
-            .fold(Schema::builder("rows"), |schema, name| schema.attribute(*name, AttributeType::Any));
-        let table = schema.build().map(|schema| self.runtime.block_on(self.catalog.create(schema)));
-        Ok(table.and_then(|table| table)?)
+    pub(crate) fn counters(&self) -> Result<Table<Counter>, Error> {
+        Ok(self.runtime.block_on(self.node.create_table("counters").into_future())?)
     }
 
     /// Runs a task for each number below `TASKS` and sums their results.
@@ -81,19 +76,26 @@ impl KeyGenerator {
 /// The table for the read and write benchmark: a million records, each with an integer key, an integer and 40
 /// bytes.
 pub(crate) struct RecordsPhase {
-    table: Arc<Table>,
+    table: Table<Item>,
     records: i64,
 }
 
-fn record(key: i64, value: i64) -> Result<Record, TableError> {
-    Ok(Record::new([TermRef::from(key), TermRef::from(value), TermRef::from(&[b'v'; 40][..])])?)
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Item {
+    key: i64,
+    value: i64,
+    bytes: String,
+}
+
+pub(crate) fn item(key: i64) -> Item {
+    Item { key, value: key, bytes: "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv".to_owned() }
 }
 
 impl RecordsPhase {
-    pub(crate) fn fill(ours: &EmbeddedCatalog, records: i64) -> Result<Self, Error> {
-        let table = ours.table(&["key", "value", "bytes"])?;
+    pub(crate) fn fill(ours: &EmbeddedNode, records: i64) -> Result<Self, Error> {
+        let table = ours.runtime.block_on(ours.node.create_table("items").into_future())?;
         for key in 0..records {
-            table.dirty_write(record(key, 0)?.as_ref())?;
+            table.dirty_write(&item(key))?;
         }
         Ok(Self { table, records })
     }
@@ -101,7 +103,7 @@ impl RecordsPhase {
     /// Random reads per second.
     pub(crate) fn reads(&self, phase: Duration) -> Result<f64, Error> {
         self.rate(phase, |table, key| {
-            let found = table.dirty_read(&Term::Int(key))?;
+            let found = table.dirty_read(&key)?;
             std::hint::black_box(found);
             Ok(())
         })
@@ -109,13 +111,13 @@ impl RecordsPhase {
 
     /// Overwrites of existing records per second.
     pub(crate) fn writes(&self, phase: Duration) -> Result<f64, Error> {
-        self.rate(phase, |table, key| table.dirty_write(record(key, key)?.as_ref()))
+        self.rate(phase, |table, key| table.dirty_write(&item(key)))
     }
 
     fn rate(
         &self,
         phase: Duration,
-        operation: impl Fn(&Table, i64) -> Result<(), TableError> + Sync,
+        operation: impl Fn(&Table<Item>, i64) -> Result<(), TableError> + Sync,
     ) -> Result<f64, Error> {
         let started = clock::now();
         let work = |seed: u64| {
@@ -140,23 +142,22 @@ impl RecordsPhase {
 
 /// Counter rows. Each task uses a separate range of a thousand.
 pub(crate) struct TransactionsPhase<'o> {
-    ours: &'o EmbeddedCatalog,
-    table: Arc<Table>,
+    ours: &'o EmbeddedNode,
+    table: Table<Counter>,
 }
 
-fn row(key: i64, value: i64) -> Result<Record, TableError> {
-    Ok(Record::new([TermRef::from(key), TermRef::from(value)])?)
-}
+/// A key and a count.
+type Counter = (i64, i64);
 
 fn missing() -> TableError {
     TableError::Aborted("a benchmark row is missing".to_owned())
 }
 
 impl<'o> TransactionsPhase<'o> {
-    pub(crate) fn fill(ours: &'o EmbeddedCatalog) -> Result<Self, Error> {
-        let table = ours.table(&["key", "value"])?;
+    pub(crate) fn fill(ours: &'o EmbeddedNode) -> Result<Self, Error> {
+        let table = ours.counters()?;
         for key in 0..TASKS * ROWS {
-            table.dirty_write(row(key, 0)?.as_ref())?;
+            table.dirty_write(&(key, 0))?;
         }
         Ok(Self { ours, table })
     }
@@ -174,17 +175,17 @@ impl<'o> TransactionsPhase<'o> {
     fn rate(&self, phase: Duration, transactional: bool) -> Result<f64, Error> {
         let started = clock::now();
         let count = self.ours.tasks(|number| {
-            let (catalog, table) = (self.ours.catalog.clone(), self.table.clone());
+            let (node, table) = (self.ours.node.clone(), self.table.clone());
             async move {
                 let mut walk = KeyGenerator::new(number.unsigned_abs() + 1);
                 let mut count = 0u64;
                 while started.elapsed() < phase {
                     for _ in 0..BATCH {
-                        let key = Term::Int(number * ROWS + walk.next(ROWS));
+                        let key = number * ROWS + walk.next(ROWS);
                         if transactional {
-                            transact(&catalog, &table, &key).await?;
+                            transact(&node, &table, key).await?;
                         } else {
-                            dirty(&table, &key)?;
+                            dirty(&table, key)?;
                         }
                     }
                     count += BATCH;
@@ -197,18 +198,15 @@ impl<'o> TransactionsPhase<'o> {
     }
 }
 
-async fn transact(catalog: &Catalog, table: &Table, key: &Term) -> Result<(), TableError> {
-    catalog
-        .transaction(|tx: Transaction| async move {
-            let found = tx.read(table, key).await?.ok_or_else(missing)?;
-            let value = found.record().get(1).and_then(TermRef::as_int).ok_or_else(missing)?;
-            tx.write(table, found.record().with(1, value + 1)?.as_ref()).await
-        })
-        .await
+async fn transact(node: &Node, table: &Table<Counter>, key: i64) -> Result<(), TableError> {
+    node.transaction(|tx: Transaction| async move {
+        let (_, count) = tx.read(table, &key).await?.ok_or_else(missing)?;
+        tx.write(table, &(key, count + 1)).await
+    })
+    .await
 }
 
-fn dirty(table: &Table, key: &Term) -> Result<(), TableError> {
-    let found = table.dirty_read(key)?.ok_or_else(missing)?;
-    let value = found.record().get(1).and_then(TermRef::as_int).ok_or_else(missing)?;
-    table.dirty_write(found.record().with(1, value + 1)?.as_ref())
+fn dirty(table: &Table<Counter>, key: i64) -> Result<(), TableError> {
+    let (_, count) = table.dirty_read(&key)?.ok_or_else(missing)?;
+    table.dirty_write(&(key, count + 1))
 }

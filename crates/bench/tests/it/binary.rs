@@ -139,7 +139,7 @@ fn embedded_results_include_peers_if_erlang_is_installed() {
         let found = records.iter().find(|record| record["command"] == command);
         found.unwrap_or_else(|| panic!("no {command} in {records:?}"))
     };
-    for command in ["read", "write", "transaction", "dirty"] {
+    for command in ["read", "write", "transaction", "dirty", "cache"] {
         assert!(figure(of(command), "mnemon_ops") > 0.0);
     }
     assert_eq!(of("one row, 8 tasks")["increments"], 80_000);
