@@ -24,6 +24,7 @@ pub(crate) fn key_bytes<K: Serialize + ?Sized>(table: &Table, key: &K) -> Result
 }
 
 /// Returns the row stored under a key.
+#[inline]
 pub(crate) fn row<K: Serialize + ?Sized>(table: &Table, key: &K) -> Result<Option<Row>, TableError> {
     match to_int(key) {
         // Encoding an integer key in place avoids a copy, which saves a third of the time of a read from a
@@ -34,6 +35,7 @@ pub(crate) fn row<K: Serialize + ?Sized>(table: &Table, key: &K) -> Result<Optio
 }
 
 /// Converts a key or value for APIs that take terms.
+#[inline]
 pub(crate) fn term<V: Serialize + ?Sized>(value: &V) -> Result<Term, TableError> {
     Ok(to_term(value)?)
 }

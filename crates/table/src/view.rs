@@ -80,6 +80,7 @@ impl<'a> SnapshotView<'a> {
 }
 
 impl View for CurrentView<'_> {
+    #[inline]
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.0.read(table.copy(), key).map_err(|refused| table.explain(refused))
     }

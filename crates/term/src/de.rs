@@ -102,6 +102,7 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 unit unit_struct map ignored_any
     }
 
+    #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.0 {
             TermRef::Int(value) => visitor.visit_i64(value),
@@ -143,6 +144,7 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
         self.deserialize_str(visitor)
     }
 
+    #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         // Reject atoms. The string would be written back as a binary, which is a different term and a
         // different key.

@@ -99,6 +99,7 @@ impl RecordBuilder {
     }
 
     /// Creates a builder with capacity for a record of about `bytes` bytes.
+    #[inline]
     pub fn with_capacity(bytes: usize) -> Self {
         let mut encoder = Encoder::with_capacity(bytes);
         // The arity is set at the end.
@@ -116,6 +117,7 @@ impl RecordBuilder {
     }
 
     /// Appends the attribute that `write` encodes as exactly one term.
+    #[inline]
     pub(crate) fn attribute(&mut self, write: impl FnOnce(&mut Encoder) -> Result<()>) -> Result<()> {
         if self.arity == MAX_ARITY {
             return Err(Error::TooManyAttributes);
@@ -138,6 +140,7 @@ impl RecordBuilder {
     ///
     /// # Errors
     /// [`Error::EmptyRecord`] when nothing was pushed.
+    #[inline]
     pub fn finish(mut self) -> Result<Record> {
         match u8::try_from(self.arity) {
             Ok(0) => return Err(Error::EmptyRecord),

@@ -102,6 +102,9 @@ pub fn to_record<T: Serialize + ?Sized>(value: &T) -> Result<Record> {
 /// # Ok::<(), mnemon_term::Error>(())
 /// ```
 pub fn to_term<T: Serialize + ?Sized>(value: &T) -> Result<Term> {
+    if let Some(int) = to_int(value) {
+        return Ok(Term::Int(int));
+    }
     let bytes = encoded(value)?;
     let (term, _) = wire::read(&bytes, 0).ok_or_else(malformed_view_error)?;
     term.to_term()
@@ -155,10 +158,12 @@ impl<'e> TermSerializer<'e> {
         Self { encoder, atom: false }
     }
 
+    #[inline]
     fn put(self, term: TermRef<'_>) -> Result<()> {
         self.encoder.term(term)
     }
 
+    #[inline]
     fn put_text(self, text: &str) -> Result<()> {
         if self.atom { self.encoder.atom(text) } else { self.encoder.binary(text.as_bytes()) }
     }

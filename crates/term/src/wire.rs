@@ -123,19 +123,31 @@ pub(crate) fn body(term: &[u8]) -> Option<Body<'_>> {
 
 /// Reads the term at the start of `bytes` and returns it with its length. `depth` is the number of enclosing
 /// containers; a container at [`MAX_DEPTH`] is malformed. O(1), except for the UTF-8 check of an atom.
-#[inline]
+#[inline(always)]
 pub(crate) fn read(bytes: &[u8], depth: u8) -> Option<(TermRef<'_>, usize)> {
     let &tag = bytes.first()?;
-    if tag < BINARY_SHORT {
-        return Some((TermRef::Int(i64::from(tag)), 1));
+    // The common cases are inlined, so that the caller receives the term in registers.
+    match tag {
+        ..BINARY_SHORT => Some((TermRef::Int(i64::from(tag)), 1)),
+        BINARY_SHORT..ATOM_SHORT => {
+            let end = 1 + usize::from(tag & 0x3F);
+            Some((TermRef::Binary(bytes.get(1..end)?), end))
+        }
+        INT..FLOAT => {
+            let end = 2 + usize::from(tag - INT);
+            Some((TermRef::Int(int(bytes.get(1..end)?)?), end))
+        }
+        _ => read_other(tag, bytes, depth),
     }
+}
+
+fn read_other(tag: u8, bytes: &[u8], depth: u8) -> Option<(TermRef<'_>, usize)> {
     let Head { skip, len } = head(bytes)?;
     let end = skip.checked_add(len)?;
     let content = bytes.get(skip..end)?;
     let term = match tag {
-        BINARY_SHORT..ATOM_SHORT | BINARY_8 | BINARY_32 => TermRef::Binary(content),
+        BINARY_8 | BINARY_32 => TermRef::Binary(content),
         ATOM_SHORT..INT | ATOM => TermRef::Atom(std::str::from_utf8(content).ok()?),
-        INT..FLOAT => TermRef::Int(int(content)?),
         FLOAT => {
             let value = f64::from_le_bytes(*content.first_chunk()?);
             TermRef::Float(value.is_finite().then_some(value)?)

@@ -71,6 +71,7 @@ impl TableVersion {
     ///
     /// # Errors
     /// `NoTable`, `Loading`, `Damaged`, `Transforming`; `Disc` for rows on disk.
+    #[inline]
     pub fn row(&self, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.check_exists()?;
         CurrentView(self.store()).row(self, key)

@@ -27,6 +27,7 @@ impl Schema {
     ///
     /// # Errors
     /// Same as `check`.
+    #[inline]
     pub(crate) fn checked_key<'r>(&self, record: RecordRef<'r>) -> Result<TermRef<'r>, TableError> {
         let (expected, found) = (self.arity(), record.arity());
         if expected != found {

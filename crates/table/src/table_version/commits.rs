@@ -54,6 +54,7 @@ impl TableVersion {
         self.submit_prepared_now(self.schema_epoch(), op)
     }
 
+    #[inline]
     fn submit_prepared_now(&self, schema_epoch: u64, op: &Op<'_>) -> Answer {
         if !self.replica.answers_at_once() {
             let cause = "`dirty_` writes cannot wait for a quorum, which a replicated table requires; use the async method without the `dirty_` prefix";
@@ -129,6 +130,7 @@ impl TableVersion {
         })))
     }
 
+    #[inline]
     fn submit_with_precondition(
         &self,
         given: Precondition<'_>,
@@ -216,6 +218,7 @@ impl TableVersion {
     ///
     /// # Errors
     /// Same as `submit_now`.
+    #[inline]
     pub(crate) fn perform_now(&self, schema_epoch: u64, op: &Op<'_>) -> Result<Outcome, TableError> {
         self.refusal(self.submit_prepared_now(schema_epoch, op))
     }

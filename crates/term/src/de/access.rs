@@ -31,10 +31,12 @@ impl<'de> Elements<'de> {
         Self { terms, len, read: 0, attributes: false, fields: None }
     }
 
+    #[inline]
     pub(crate) fn of_record(elements: SeqRef<'de>, fields: Option<usize>) -> Self {
         Self { attributes: true, fields, ..Self::new(elements) }
     }
 
+    #[inline]
     pub(crate) fn visit<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
         let value = visitor.visit_seq(&mut self)?;
         if self.read == self.len {
@@ -48,6 +50,7 @@ impl<'de> Elements<'de> {
 impl<'de> SeqAccess<'de> for Elements<'de> {
     type Error = Error;
 
+    #[inline]
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         if self.read == self.len {
             return match self.fields {

@@ -26,6 +26,7 @@ macro_rules! scalars {
             self.put_text(value.encode_utf8(&mut [0; 4]))
         }
 
+        #[inline]
         fn serialize_str(self, value: &str) -> Result<Self::Ok, Self::Error> {
             self.put_text(value)
         }
@@ -57,6 +58,7 @@ macro_rules! scalars {
         }
     };
     (@int $($method:ident $type:ty),*) => {$(
+        #[inline]
         fn $method(self, value: $type) -> Result<Self::Ok, Self::Error> {
             // The same conversion serves every width. It cannot fail for the narrow types.
             #[allow(clippy::unnecessary_fallible_conversions, reason = "wide and narrow integers share this form")]

@@ -110,7 +110,7 @@ enum Iter<'a> {
 impl<'a> Iterator for SeqIter<'a> {
     type Item = TermRef<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<TermRef<'a>> {
         match &mut self.0 {
             Iter::Encoded { rest, left, depth } => {

@@ -36,6 +36,7 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
+    #[inline]
     pub(crate) fn with_capacity(capacity: usize) -> Self {
         Self { out: Vec::with_capacity(capacity), depth: 0 }
     }
@@ -49,6 +50,7 @@ impl Encoder {
         self.out.len()
     }
 
+    #[inline]
     pub(crate) fn byte(&mut self, byte: u8) {
         self.out.push(byte);
     }
@@ -71,7 +73,17 @@ impl Encoder {
     }
 
     /// Writes any term. The recursion ends at [`MAX_DEPTH`].
+    #[inline(always)]
     pub(crate) fn term(&mut self, term: TermRef<'_>) -> Result<()> {
+        match term {
+            TermRef::Int(value) => self.int(value),
+            TermRef::Binary(bytes) => self.binary(bytes)?,
+            _ => self.any_term(term)?,
+        }
+        Ok(())
+    }
+
+    fn any_term(&mut self, term: TermRef<'_>) -> Result<()> {
         match term {
             TermRef::Int(value) => self.int(value),
             TermRef::Float(value) => return self.float(value),
@@ -116,6 +128,7 @@ impl Encoder {
         self.close(open, count)
     }
 
+    #[inline]
     pub(crate) fn int(&mut self, value: i64) {
         if let Ok(small @ 0x00..BINARY_SHORT) = u8::try_from(value) {
             return self.out.push(small);
@@ -124,7 +137,8 @@ impl Encoder {
         // One bit more than the magnitude, for the sign: 1 to 64 bits, 1 to 8 bytes.
         let size = ((72 - magnitude.leading_zeros()) / 8).clamp(1, 8) as u8;
         self.out.push(INT + size - 1);
-        self.out.extend(value.to_le_bytes().into_iter().take(usize::from(size)));
+        self.out.extend_from_slice(&value.to_le_bytes());
+        self.out.truncate(self.out.len() - usize::from(8 - size));
     }
 
     pub(crate) fn float(&mut self, value: f64) -> Result<()> {
@@ -152,6 +166,7 @@ impl Encoder {
         Ok(())
     }
 
+    #[inline]
     pub(crate) fn binary(&mut self, bytes: &[u8]) -> Result<()> {
         match u32::try_from(bytes.len()) {
             Ok(len @ 0..=63) => self.out.push(BINARY_SHORT | len as u8),
