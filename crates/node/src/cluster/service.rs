@@ -244,10 +244,6 @@ impl Handler for Service {
                     Some(None) => Reply::NoCopy,
                     None => unknown(),
                 },
-                #[cfg(not(feature = "resp"))]
-                Some(Request::ClientPort) => Reply::ClientPort(None),
-                #[cfg(not(feature = "http"))]
-                Some(Request::Question(_) | Request::Alarms(_)) => unknown(),
                 None => unknown(),
             })
         })
