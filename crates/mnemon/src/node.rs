@@ -120,7 +120,7 @@ impl Node {
         &self.0.name
     }
 
-    #[cfg(any(feature = "resp", feature = "line"))]
+    #[cfg(any(feature = "resp", feature = "line", feature = "replication"))]
     fn addresses(&self) -> &Addresses {
         &self.0.addresses
     }

@@ -126,6 +126,7 @@ impl NodeBuilder {
 
     /// The address for Redis Cluster clients, which can access `db0` if it is partitioned. Requires
     /// [`cluster`](Self::cluster) and [`resp`](Self::resp). Default: none.
+    #[cfg(feature = "cluster")]
     pub fn resp_cluster(self, address: SocketAddr) -> Self {
         Self(self.0.resp_cluster(address))
     }

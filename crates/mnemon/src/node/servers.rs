@@ -1,7 +1,7 @@
 //! Optional network listeners: Redis, HTTP, the line protocol and Erlang distribution. Each is a cargo
 //! feature.
 
-#[cfg(any(feature = "resp", feature = "line"))]
+#[cfg(any(feature = "resp", feature = "line", feature = "replication"))]
 use std::net::SocketAddr;
 
 #[cfg(feature = "erlang")]
