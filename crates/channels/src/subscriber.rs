@@ -168,7 +168,7 @@ impl Subscriber {
     /// Waits for the next message. Returns `None` once the node has stopped. Cancel safe.
     ///
     /// # Errors
-    /// [`Lagged`] as soon as messages were dropped, ahead of those that are still queued.
+    /// [`Lagged`] as soon as messages were dropped, ahead of the queued messages.
     pub async fn recv(&mut self) -> Option<Result<Message, Lagged>> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }

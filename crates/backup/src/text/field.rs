@@ -87,7 +87,7 @@ fn put(term: TermRef<'_>, takes: AttributeType, out: &mut Vec<u8>) {
         {
             out.extend_from_slice(text);
         }
-        // In an untyped column, so many digits are text.
+        // An untyped column would read the plain digits as a string.
         (AttributeType::Any, TermRef::Atom(name)) if term.is_integer() => {
             out.extend_from_slice(format!(r#"{{"$atom":"{name}"}}"#).as_bytes());
         }

@@ -22,7 +22,7 @@ impl Catalog {
     }
 
     /// Adds an index while the table stays in use, and returns when the index is ready. A unique index replaces
-    /// a plain one on the same attributes. [`Catalog::changes`] reports the progress, and a build on a local table can
+    /// a plain one on the same attributes. [`Catalog::changes`] reports the progress, and the build can
     /// be cancelled. It continues if the future is dropped. O(n log n). Must be called inside a tokio runtime.
     ///
     /// # Errors
@@ -57,7 +57,14 @@ impl Catalog {
                 }
                 schema.alter().unindex(&index.name).index_spec(index.clone()).build()
             };
-            let added = catalog.change_settings(&name, listed.job(), &add).await;
+            let mut added = catalog.change_settings(&name, listed.job(), &add).await;
+            // Replicas cannot interrupt the build of an index, so a cancellation drops it afterwards.
+            if let (Ok(()), Err(cancelled)) = (&added, listed.job().decide()) {
+                let dropped = catalog.remove_index(&name, &index.name).await;
+                added = dropped
+                    .map_err(|cause| cause.after_partial("the index was added"))
+                    .and(Err(cancelled.into()));
+            }
             listed.end(added)
         });
         adding.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
@@ -115,7 +122,7 @@ impl Catalog {
     }
 }
 
-/// Corrects the recovered indexes of a local table. A RAM table is empty and gets exactly those of its schema,
+/// Corrects the recovered indexes of a local table. A RAM table is empty and gets exactly the indexes of its schema,
 /// because a transformation does not log its index changes.
 pub(super) fn align_after_restart(
     store: &Store,

@@ -101,8 +101,10 @@ impl Catalog {
             let version = table.next_schema_version().max(stored.schema().version() + 1);
             let schema = change(stored.schema())?.alter().version(version).build()?;
             let indexes = schema.index_ids().to_vec();
-            job.enter("applying the settings", 0);
-            job.decide()?;
+            job.enter("indexing", table.size() as u64);
+            // Only a change that drops no index can be undone later.
+            let drops_index = stored.schema().index_ids().iter().any(|old| !indexes.contains(old));
+            if drops_index { job.decide() } else { job.check() }?;
             match table.local_replica()?.change_guarded(stored.replace(schema, indexes)?).await {
                 Ok(()) => break,
                 Err(StoreError::Conflict { .. }) => {}

@@ -53,7 +53,7 @@ impl Target<'_> {
         if ops.is_empty() { Ok(()) } else { self.commit(source, ops).await }
     }
 
-    /// Adds the records of bag rows to those that the target has.
+    /// Merges bag rows with the target's rows of the same keys.
     pub(super) async fn add_to_bags(&mut self, source: &Table, rows: &[Row]) -> Result<(), TableError> {
         let mut ops = Vec::new();
         rows.iter().for_each(|row| put_row(source.id(), row, &mut ops));
