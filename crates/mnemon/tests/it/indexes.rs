@@ -8,6 +8,7 @@ use mnemon::backup::{Mode, RestorePlan};
 use mnemon::query::Plan;
 use mnemon::testing::TestCluster;
 use mnemon::{Durability, Error, IndexSpec, Node, Placement, Record, Storage, Table};
+use mnemon_store::{IndexId, SchemaChange};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Record, Serialize, Deserialize)]
@@ -209,4 +210,24 @@ async fn a_migration_that_violates_a_declared_index_is_not_applied() {
     let migrated = node.define::<Seat>("seats").migration("reset", |old: Seat| seat(old.id, 0));
     assert_duplicate(migrated.await, "ticket");
     assert_eq!(old.read(&2).await.unwrap(), Some(seat(2, 20)));
+}
+
+#[tokio::test]
+async fn a_unique_index_that_a_crash_kept_out_of_the_schema_is_not_enforced() {
+    for rows in [0, 1] {
+        let data = crate::directory(&format!("stray-unique-{rows}"));
+        let node = Node::builder().data(&data).start().await.unwrap();
+        let seats = node.create_table::<Seat>("seats").disc(Durability::Commit).await.unwrap();
+        // The first step of `add_unique_index`.
+        let (table, index) = (seats.untyped().id(), IndexId::new(&[1], true).unwrap());
+        node.catalog().local_store().change_schema(&SchemaChange::AddIndex { table, index }).unwrap();
+        write_all(&node, &seats, &[seat(1, 10)][..rows]).await.unwrap();
+        let both = [seat(1, 10), seat(2, 10)];
+        assert_duplicate(write_all(&node, &seats, &both).await, "ticket");
+        node.shutdown().await;
+
+        let node = Node::builder().data(&data).start().await.unwrap();
+        write_all(&node, &node.table("seats").unwrap(), &both).await.unwrap();
+        node.shutdown().await;
+    }
 }
