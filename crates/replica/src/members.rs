@@ -52,6 +52,11 @@ pub(crate) fn node_name<'m>(members: impl IntoIterator<Item = &'m Member>, numbe
 }
 
 impl MemberChange {
+    /// Whether the voters stay the same.
+    pub(crate) fn keeps_voters(&self) -> bool {
+        matches!(self, Self::Add { replaces: None, .. })
+    }
+
     /// Describes the change for the log. `members` are the members before the change.
     pub(crate) fn describe(&self, members: &BTreeMap<u64, Member>) -> String {
         let node = |number: u64| format!("node {} (member {number})", node_name(members.values(), number));

@@ -11,6 +11,7 @@ mod node;
 mod outdated;
 mod quiescence;
 mod resending;
+mod two_voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -46,7 +46,7 @@ pub(crate) struct StateMachine {
     pub(crate) last_member: u64,
     /// The index of the last membership change.
     pub(crate) changed_at: u64,
-    /// The highest log index that the voters are guaranteed to know is committed.
+    /// The log index up to which the voters know all changes of the voters.
     confirmed: u64,
     /// This group's number. The main group is 0.
     pub(crate) group: u32,
@@ -213,7 +213,15 @@ impl StateMachine {
         member <= self.last_member && !self.members.contains_key(&member)
     }
 
-    /// Whether the voters know the current membership.
+    /// Records a membership change. It needs no confirmation of its own if the voters stay the same.
+    pub(crate) fn note_member_change(&mut self, index: u64, keeps_voters: bool) {
+        if keeps_voters && self.has_confirmed_members() {
+            self.confirmed = index;
+        }
+        self.changed_at = index;
+    }
+
+    /// Whether the voters know the current set of voters.
     pub(crate) fn has_confirmed_members(&self) -> bool {
         self.confirmed >= self.changed_at
     }

@@ -85,7 +85,7 @@ impl Engine {
             return Ok(());
         }
         let change = MemberChange::from_entry(&entry.context)?;
-        self.machine.changed_at = entry.index;
+        self.machine.note_member_change(entry.index, change.as_ref().is_some_and(MemberChange::keeps_voters));
         if self.member.is_leader() {
             self.confirm_members(entry.index)?;
         }

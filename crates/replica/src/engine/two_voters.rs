@@ -28,11 +28,13 @@ impl Engine {
             _ => return None,
         };
         // As leader, this member may have appended the other's removal just before losing contact. That entry
-        // leads to the same configuration, so it is no reason to wait.
-        let removal = Some(MemberChange::Remove(other));
+        // leads to the same configuration, so it is no reason to wait. Nor is the addition of a learner.
+        let is_harmless =
+            |change: MemberChange| change == MemberChange::Remove(other) || change.keeps_voters();
         let is_other_change = |entry: &raft::eraftpb::Entry| {
             entry.get_entry_type() != EntryType::EntryNormal
-                && !MemberChange::from_entry(&entry.context).is_ok_and(|change| change == removal)
+                && !MemberChange::from_entry(&entry.context)
+                    .is_ok_and(|change| change.is_some_and(is_harmless))
         };
         let is_certain = !voters.is_joint()
             && self.machine.has_confirmed_members()
