@@ -31,7 +31,7 @@ use super::supervision::Workers;
 use crate::disc::random_uuid;
 
 /// How often a group's membership is compared with its placement.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The check interval for a settled group when no change is signalled.
 const SETTLED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before warning. Every new group briefly waits for its nodes.

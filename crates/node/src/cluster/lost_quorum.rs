@@ -16,7 +16,7 @@ use mnemon_replica::{LogSummary, Member, Placed, RaftReplica, RegistryChange, St
 use mnemon_store::Replica as _;
 
 use super::group_links::GroupCopy;
-use super::groups::GroupController;
+use super::groups::{CHECK_INTERVAL, GroupController};
 use super::survey::Holding;
 
 /// How long a replica must be leaderless before it asks the other nodes for their replicas.
@@ -53,6 +53,9 @@ impl GroupController {
         if started.map_err(|cause| cause.to_string())? {
             let last_member = holdings.iter().map(Holding::last_member).max().unwrap_or(own);
             copy.member.recover(Survivors { voter, learners: [].into(), last_member });
+            // After a pause of the process, the replica may refuse for another election timeout. Each attempt changes
+            // the placement, which would start the next one at once and flood the main group's log.
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
         Ok(())
     }
