@@ -150,11 +150,20 @@ async fn eventual_tables_get_new_fields_on_all_nodes() {
         let open = async |node: &Node| node.open_or_create::<Taxed>(old.name()).index("rate").await.unwrap();
         let tables: [_; 3] = tokio::join!(open(&nodes[0]), open(&nodes[1]), open(&nodes[2])).into();
         tables[2].write(&taxed(rows, 7)).await.unwrap();
-        for node in &nodes {
-            node.catalog().wait_for_all_copies().await;
-        }
+        // `wait_for_all_copies` would skip a replica that has just refused a record with the new attributes.
         for table in tables {
-            let mut found = table.index_read("rate", &standard_rate()).await.unwrap();
+            let converged = async {
+                loop {
+                    let found = table.index_read("rate", &standard_rate()).await.unwrap();
+                    if found.len() > rows as usize {
+                        return found;
+                    }
+                    tokio::task::yield_now().await;
+                }
+            };
+            let mut found = tokio::time::timeout(std::time::Duration::from_secs(30), converged)
+                .await
+                .expect("the replicas converge");
             found.sort_by_key(|record| record.id);
             assert_eq!(found, Vec::from_iter((0..=rows).map(|id| taxed(id, 7))), "{}", old.name());
         }
