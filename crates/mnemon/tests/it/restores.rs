@@ -1,7 +1,7 @@
 //! Restoring a replicated table or database changes all its rows or none.
 
 use mnemon::backup::{BackupError, BackupReader, Mode, Progress, RestorePlan, Source, restore, write_backup};
-use mnemon::{Event, Node, NodeBuilder, Placement};
+use mnemon::{AccessMode, Consistency, Event, Node, NodeBuilder, Placement};
 
 use crate::cluster::{cluster, cluster_with, start_member, stop};
 use crate::remote::on;
@@ -100,5 +100,22 @@ async fn a_database_is_restored_atomically_and_a_new_replica_agrees_on_later_wat
     nodes.push(start_member(with_resp(Node::builder()), "atomic_database", 2, nodes.first()).await);
     client.check(&[("WATCH k", "OK"), set[0], set[1], ("EXEC", "OK")]).await;
     Client::connect(&nodes[1], 0).await.check(&[("GET k", "watched")]).await;
+    stop(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_only_eventual_tables_are_restored() {
+    let nodes = cluster("read_only_restore", 1).await;
+    let (node, plan) = (&nodes[0], RestorePlan::all(Mode::Clear));
+    let create = |name| node.create_table::<(u8, u8)>(name).consistency(Consistency::Eventual);
+    for table in [create("whole"), create("partitioned").partitioned(2).copies(Placement::Count(1))] {
+        let table = table.await.unwrap();
+        table.write(&(1, 0)).await.unwrap();
+        let file = back_up(node, &table.name()).await;
+        table.write(&(2, 0)).await.unwrap();
+        node.catalog().change_table_access_mode(&table.name(), AccessMode::ReadOnly).await.unwrap();
+        restore_from(node, &file, &plan, false).await;
+        assert_eq!([table.read(&1).await, table.read(&2).await], [Ok(Some((1, 0))), Ok(None)]);
+    }
     stop(nodes).await;
 }

@@ -268,18 +268,16 @@ impl<'c> BulkLoad<'c> {
     /// Same as [`BulkLoad::put`].
     pub fn clear(&mut self) -> Boxed<'_, ()> {
         Box::pin(async move {
-            if let Some((of, selected)) = self.selection() {
-                for index in selected {
-                    self.table.ask_at(of.destination(*index), Request::Clear).await?;
+            // Unlike `Request::Clear`, a commit also works on a read-only table.
+            let ops = vec![TableOp { table: self.table.id(), op: Op::Clear }];
+            let Some(of) = self.table.first_version().partitions() else { return self.submit(ops).await };
+            let clear = Commit { ops, ..Commit::default() }.encode()?;
+            for index in 0..of.names().len() {
+                if self.selection().is_none_or(|(_, selected)| selected.contains(&index)) {
+                    self.table.ask_at(of.destination(index), Request::Commit(clear.clone())).await?;
                 }
-                return Ok(());
             }
-            // An unpartitioned remote table is cleared by the commit below, which also works if it is read-only.
-            if self.is_elsewhere() && (self.table.partitions().is_some() || !self.table.is_remote()) {
-                return self.table.clear().await.map(drop);
-            }
-            let op = TableOp { table: self.table.id(), op: Op::Clear };
-            self.submit(vec![op]).await
+            Ok(())
         })
     }
 
