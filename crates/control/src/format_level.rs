@@ -22,8 +22,10 @@ impl FormatLevel {
     pub const MIGRATIONS: Self = Self(6);
     /// Adds unique and composite indexes.
     pub const INDEX_KINDS: Self = Self(7);
+    /// Adds cuts, and requests between the backup services of nodes.
+    pub const CLUSTER_BACKUPS: Self = Self(8);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(7);
+    pub const NEWEST: Self = Self(8);
 }
 
 impl Default for FormatLevel {

@@ -17,7 +17,4 @@ pub trait JobLog: Group {
     /// Like [`Group::reserve_table`], but opening the table completes the attempt's job, and the reservation ends
     /// with the attempt. Refused with `Cancelled` if the attempt has ended.
     fn reserve_for(&self, attempt: AttemptId, table: NewTable) -> CommitResult<Result<TableId, StoreError>>;
-
-    /// Whether this replica considers itself the leader.
-    fn is_leader(&self) -> bool;
 }

@@ -360,6 +360,13 @@ impl Group for EventualReplica {
         Box::pin(self.peers.clone().wait_for_confirmations(self.peers.end(), wanted, within))
     }
 
+    fn awaits_first_rows(&self) -> bool {
+        let incomplete = self.incomplete();
+        !incomplete.is_empty()
+            && incomplete.len() == self.peers.names().len()
+            && !incomplete.iter().any(|peer| self.has_loaded_from(*peer))
+    }
+
     fn conflicts(&self, table: TableId) -> Option<Conflicts> {
         Some(self.table(table).ok()?.lost.lock().listed())
     }

@@ -348,6 +348,7 @@ fn create_processes(name: &str, system: &System, cluster: Option<&mut Cluster>) 
 impl Drop for Node {
     fn drop(&mut self) {
         self.backups.abort();
+        self.base.catalog.close_sessions();
         if let Some(disc) = &self.base.disc {
             disc.abort_loading();
         }

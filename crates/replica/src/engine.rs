@@ -7,6 +7,7 @@ mod busy_poll;
 mod driver;
 mod fencing;
 mod full_disc;
+mod holding;
 mod installing;
 mod large_appends;
 mod leader_time;
@@ -50,6 +51,7 @@ use crate::state_machine::StateMachine;
 use crate::survivors::{LogSummary, Survivors};
 use crate::timing::Timing;
 use crate::wire::{Frame, encode_message};
+use crate::write_hold::SnapshotRequest;
 use announcing::Announcement;
 pub(crate) use driver::Driver;
 use driver::{Runner, fits_in_task};
@@ -129,6 +131,8 @@ pub(crate) struct Engine {
     sent: Sent,
     /// Proposals queued for the next entry while this member is the leader.
     waiting: Vec<Proposal>,
+    /// The snapshots of write holds, each with the index of its last entry.
+    snapshot_requests: Vec<(u64, SnapshotRequest)>,
     accepted: Accepted,
     large_appends: LargeAppends,
     reads: Reads,
@@ -196,6 +200,7 @@ impl Engine {
             base,
             sent: Sent::default(),
             waiting: Vec::new(),
+            snapshot_requests: Vec::new(),
             accepted: Accepted::default(),
             large_appends: LargeAppends::default(),
             reads: Reads::new(proposer),

@@ -34,8 +34,4 @@ impl JobLog for RaftReplica {
             }
         }))
     }
-
-    fn is_leader(&self) -> bool {
-        self.leader() == Some(self.membership.member)
-    }
 }

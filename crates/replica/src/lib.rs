@@ -44,6 +44,7 @@ mod survivors;
 mod timing;
 mod voting;
 mod wire;
+mod write_hold;
 
 pub use clock::GroupClock;
 pub use directory::{GroupDirectory, Membership};

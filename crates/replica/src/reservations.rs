@@ -3,9 +3,11 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_platform::channel::Sender;
+use mnemon_store::group::WriteHold;
 use mnemon_store::{
     CommitResult, Fence, Group, GuardedChange, Holders, NewTable, Occupied, Replica, StoreError, TableId,
 };
@@ -17,6 +19,7 @@ use crate::members::Member;
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 use crate::shared::Shared;
+use crate::write_hold;
 
 /// How long a reservation waits for the other members to confirm that they have no local table with its name.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -56,6 +59,14 @@ impl Group for RaftReplica {
         let leader = status.members.iter().find(|member| Some(member.number) == status.leader);
         let leader = leader.map(|leader| leader.name.clone());
         Holders { leader, voters: names(voters), followers: names(followers) }
+    }
+
+    fn is_leader(&self) -> bool {
+        self.leader() == Some(self.membership.member)
+    }
+
+    fn hold_writes(self: Arc<Self>, ttl_ms: u64) -> Option<Box<dyn WriteHold>> {
+        if self.is_leader() { write_hold::begin(self, ttl_ms) } else { None }
     }
 
     fn reserve_table(&self, table: NewTable) -> CommitResult<Result<TableId, StoreError>> {

@@ -17,12 +17,14 @@ use crate::placement::Placed;
 use crate::proposals::Proposals;
 use crate::reads::Reader;
 use crate::state_machine::{Effects, Reservation, StateMachine, WriteLock};
+use crate::write_hold::HoldState;
 
 /// State shared between the engine and its callers.
 pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) proposals: Mutex<Proposals>,
     pub(crate) readers: Mutex<Vec<Reader>>,
+    pub(crate) hold: Mutex<HoldState>,
     /// The store's applied index.
     applied: AtomicU64,
     /// Whether `refusal` is set. Checking this first avoids its lock.
@@ -69,6 +71,7 @@ impl Shared {
             store,
             proposals: Mutex::new(Proposals::new(Proposer { member, start: 0 })),
             readers: Mutex::default(),
+            hold: Mutex::default(),
             applied: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
             refusal: Mutex::default(),

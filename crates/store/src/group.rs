@@ -5,6 +5,7 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,7 @@ use crate::guarded_change::Fence;
 use crate::index_id::IndexId;
 use crate::record_shape::RecordShape;
 use crate::replica::{CommitResult, Replica};
+use crate::snapshot::Snapshot;
 use crate::store::Store;
 
 /// The first ID of replicated tables. Lower IDs belong to local tables.
@@ -133,6 +135,13 @@ pub struct Conflicts {
     pub latest: Vec<Conflict>,
 }
 
+/// A short pause in a group's writes. It lapses by itself, and ends when it is dropped.
+pub trait WriteHold: Send {
+    /// Ends the pause at once. The resulting snapshot has every write that was acknowledged before this call, and
+    /// none that began after the hold. It is `None` if the hold has let a write through, or the leader has changed.
+    fn release(self: Box<Self>) -> Pin<Box<dyn Future<Output = Option<Snapshot>> + Send>>;
+}
+
 /// A group that is replicated across nodes.
 pub trait Group: Replica {
     /// Returns the current members, as known to this replica.
@@ -180,6 +189,22 @@ pub trait Group: Replica {
     /// Gives the records of an eventual table more attributes, on this replica only. Blocks the table's writers for
     /// O(n) time, and calls `begin` after the last write in the old shape. Does nothing if the shape is not new.
     fn extend_records(&self, _table: TableId, _shape: RecordShape, _begin: &dyn Fn()) {}
+
+    /// Whether this is an eventual replica that has not received the rows of any other replica yet.
+    fn awaits_first_rows(&self) -> bool {
+        false
+    }
+
+    /// Whether this replica considers itself the group's leader.
+    fn is_leader(&self) -> bool {
+        false
+    }
+
+    /// Pauses the group's writes, for a snapshot that stays valid for `ttl_ms`. Returns `None` if this replica is not
+    /// the leader, or already has a hold.
+    fn hold_writes(self: Arc<Self>, _ttl_ms: u64) -> Option<Box<dyn WriteHold>> {
+        None
+    }
 
     /// The index of the last log entry that this replica has applied.
     fn position(&self) -> u64 {

@@ -4,7 +4,11 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
+
 use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::router::Peer;
 
 /// A completed backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,10 +35,18 @@ pub struct BackupRefused {
 /// A backup in progress.
 pub type TakingBackup = Pin<Box<dyn Future<Output = Result<BackupTaken, BackupRefused>> + Send>>;
 
+/// The encoded reply to another node, or `None` if its request was not run.
+pub type ServingPeer = Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send>>;
+
 /// Takes backups of a catalog's tables.
 pub trait BackupHandler: Send + Sync {
     /// Starts a backup of the given tables, or of all tables. A name is generated if none is given.
     fn take(&self, name: Option<String>, tables: Option<Vec<String>>) -> TakingBackup;
+
+    /// Runs a request from the handler of another node.
+    fn serve(&self, _request: &[u8]) -> ServingPeer {
+        Box::pin(std::future::ready(None))
+    }
 }
 
 /// Holds the catalog's backup handler. It is set once, by a node that can take backups.
@@ -46,6 +58,15 @@ impl Catalog {
     pub fn set_backup_handler(&self, handler: Arc<dyn BackupHandler>) {
         // A second call would be a bug in the node, but is harmless.
         drop(self.backup_handler.0.set(handler));
+    }
+
+    /// The other members of the cluster by name, each with its peer if it is reachable.
+    ///
+    /// # Errors
+    /// `NeedsUpgrade` if a member does not support cluster backups.
+    pub async fn backup_peers(&self) -> Result<Vec<(String, Option<Peer>)>, TableError> {
+        self.router().require_level(FormatLevel::CLUSTER_BACKUPS).await?;
+        Ok(self.router().other_members())
     }
 
     /// Returns the backup handler, if one is installed.

@@ -35,14 +35,14 @@ mod transaction;
 mod transform;
 mod view;
 
-pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, TakingBackup};
+pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};
 pub use batch::epoch_checks;
 pub use catalog::TableChange;
 pub use catalog::{
-    BulkLoad, Catalog, CatalogSnapshot, CopyChange, DATABASES, DefaultStorage, EventualPartition, GroupPlace,
-    LayoutChange, PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica, Partitioned, Placer, Placing,
-    RestoreInto, RowReplacement, SLOTS, StorageController, TableSnapshot, check_whole, database_number,
-    partition_number, slot, table_of_partition,
+    BulkLoad, Catalog, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DATABASES, DefaultStorage,
+    EventualPartition, GroupPlace, LayoutChange, PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica,
+    Partitioned, Placer, Placing, RestoreInto, RowReplacement, SLOTS, StorageController, TableSnapshot,
+    check_whole, database_number, partition_number, slot, table_of_partition,
 };
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};

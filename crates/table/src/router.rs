@@ -31,7 +31,7 @@ pub use destination::{Address, Destination, Location};
 pub use partial::{Applied, describe_partial_write};
 pub use transport::{Peer, Protocol, Transport};
 
-use crate::catalog::{Catalog, Placer};
+use crate::catalog::{Catalog, MAIN, Placer};
 use crate::error::TableError;
 use crate::moves::Moves;
 use crate::remote::{Causes, Sessions};
@@ -160,6 +160,15 @@ impl Router {
         let transport = self.transport()?;
         let node = *transport.replicas(group).first().filter(|node| **node != transport.own_node())?;
         Some(Peer::new(transport, node))
+    }
+
+    /// The other members of the cluster by name, each with its peer if it is reachable.
+    pub(crate) fn other_members(&self) -> Vec<(String, Option<Peer>)> {
+        let Some((placer, transport)) = self.placer().zip(self.transport()) else { return Vec::new() };
+        let reachable = transport.replicas(MAIN);
+        let others = placer.node_ids().into_iter().filter(|(_, node)| *node != transport.own_node());
+        let peer = |node| reachable.contains(&node).then(|| Peer::new(transport.clone(), node));
+        others.map(|(name, node)| (name, peer(node))).collect()
     }
 
     /// Runs a request, and returns each of its calls with its last reply.

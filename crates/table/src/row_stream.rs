@@ -6,6 +6,7 @@
 //! Invariant: a lost page can be requested again, so no row is skipped or duplicated.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::{ChangeTracker, Keys, Row, Scan, Snapshot, StoreError, row_image};
@@ -18,9 +19,9 @@ use crate::table_version::TableVersion;
 
 const PAGE_BYTES: usize = 128 << 10;
 /// How long a snapshot is kept for a reader on another node.
-const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
+pub(crate) const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
 /// How long a stream is kept after its reader has stopped or lost its connection.
-const IDLE_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const IDLE_LIMIT: Duration = Duration::from_secs(60);
 /// The size of an entry's header. It holds twice the entry's length, plus 1 for a deletion.
 const HEADER_BYTES: usize = size_of::<u64>();
 
@@ -32,6 +33,10 @@ pub(crate) enum RowChange {
 }
 
 impl RowChange {
+    pub(crate) fn into_row(self) -> Option<Row> {
+        if let Self::Put(row) = self { Some(row) } else { None }
+    }
+
     pub(crate) fn key(&self) -> &[u8] {
         match self {
             Self::Put(row) => row.key(),
@@ -41,12 +46,12 @@ impl RowChange {
 }
 
 enum Source {
-    Snapshot(Snapshot),
+    Snapshot(Arc<Snapshot>),
     Live(ChangeTracker),
 }
 
 /// The session of a stream, on the replica.
-struct Sender {
+pub(crate) struct Sender {
     source: Source,
     scan: Scan,
     /// Rows that the scan has returned and that are not encoded yet.
@@ -69,20 +74,9 @@ impl TableVersion {
             (self.store().clock(), Source::Live(self.shared_copy().track_changes()))
         } else {
             let snapshot = self.store().snapshot(SNAPSHOT_TTL_MS);
-            (snapshot.clock(), Source::Snapshot(snapshot))
+            (snapshot.clock(), Source::Snapshot(Arc::new(snapshot)))
         };
-        let (scanned, changed, unsent, last_page) = Default::default();
-        let sender = Sender {
-            source,
-            scan: Scan::all(),
-            scanned,
-            changed,
-            unsent,
-            pages: 0,
-            last_page,
-            has_ended_round: false,
-        };
-        let id = self.open_session(Mutex::new(sender), IDLE_LIMIT)?;
+        let id = self.open_session(Mutex::new(Sender::new(source)), IDLE_LIMIT)?;
         Ok(Reply::Session { id, reply: Box::new(Reply::of_count(clock)) })
     }
 
@@ -108,6 +102,30 @@ impl TableVersion {
 }
 
 impl Sender {
+    fn new(source: Source) -> Self {
+        let (scanned, changed, unsent, last_page) = Default::default();
+        Self {
+            source,
+            scan: Scan::all(),
+            scanned,
+            changed,
+            unsent,
+            pages: 0,
+            last_page,
+            has_ended_round: false,
+        }
+    }
+
+    pub(crate) fn of_snapshot(snapshot: Arc<Snapshot>) -> Self {
+        Self::new(Source::Snapshot(snapshot))
+    }
+
+    /// Returns the next page, and whether it is the last. The page cannot be requested again.
+    pub(crate) fn take_page(&mut self, table: &TableVersion) -> Result<(Vec<u8>, bool), StoreError> {
+        self.next_page(table)?;
+        Ok((std::mem::take(&mut self.last_page), self.has_ended_round))
+    }
+
     fn next_page(&mut self, table: &TableVersion) -> Result<(), StoreError> {
         if let (true, Source::Live(tracker)) = (self.has_ended_round, &self.source) {
             self.changed = tracker.take();
@@ -127,7 +145,7 @@ impl Sender {
     }
 
     fn next_change(&mut self, table: &TableVersion) -> Result<Option<RowChange>, StoreError> {
-        let snapshot = if let Source::Snapshot(snapshot) = &self.source { Some(snapshot) } else { None };
+        let snapshot = if let Source::Snapshot(snapshot) = &self.source { Some(&**snapshot) } else { None };
         loop {
             if let Some(row) = self.scanned.next() {
                 return Ok(Some(RowChange::Put(row)));
@@ -148,8 +166,7 @@ pub(crate) struct RowStream {
     /// The replica's commit clock when the stream was opened.
     pub(crate) clock: u64,
     pages: u32,
-    /// The start of an entry that continues in the next page.
-    incomplete: Vec<u8>,
+    decoder: PageDecoder,
     /// Whether the last page has ended a round.
     pub(crate) has_ended_round: bool,
 }
@@ -168,7 +185,7 @@ impl RowStream {
     async fn open(table: &TableVersion, to: Destination, is_live: bool) -> Result<Self, TableError> {
         let (session, clock) = RemoteSession::open(table, to, Request::OpenStream { is_live }).await?;
         let (session, clock) = (session.kept_alive(IDLE_LIMIT), clock.size()?);
-        Ok(Self { session, clock, pages: 0, incomplete: Vec::new(), has_ended_round: false })
+        Ok(Self { session, clock, pages: 0, decoder: PageDecoder::default(), has_ended_round: false })
     }
 
     /// Returns the entries that the next page completes. After the end of a round, this starts the next one.
@@ -179,6 +196,32 @@ impl RowStream {
         let reply = self.session.ask(Request::Page { session: self.session.id, page: self.pages }).await?;
         let Reply::Rows { bytes, ends_round } = reply else { return Err(reply.unexpected()) };
         (self.pages, self.has_ended_round) = (self.pages + 1, ends_round);
+        Ok(self.decoder.decode(bytes)?)
+    }
+
+    /// The next rows of the first round, or `None` at its end.
+    pub(crate) async fn next_rows(&mut self) -> Result<Option<Vec<Row>>, TableError> {
+        while !self.has_ended_round {
+            let rows: Vec<Row> =
+                self.next_page().await?.into_iter().filter_map(RowChange::into_row).collect();
+            if !rows.is_empty() {
+                return Ok(Some(rows));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Splits consecutive pages into entries.
+#[derive(Default)]
+pub(crate) struct PageDecoder {
+    /// The start of an entry that continues in the next page.
+    incomplete: Vec<u8>,
+}
+
+impl PageDecoder {
+    /// Returns the entries that this page completes.
+    pub(crate) fn decode(&mut self, bytes: Vec<u8>) -> Result<Vec<RowChange>, StoreError> {
         self.incomplete.extend(bytes);
         let (mut rest, mut changes) = (&self.incomplete[..], Vec::new());
         while let Some(change) = decode(&mut rest)? {
@@ -186,18 +229,6 @@ impl RowStream {
         }
         self.incomplete.drain(..self.incomplete.len() - rest.len());
         Ok(changes)
-    }
-
-    /// The next rows of the first round, or `None` at its end.
-    pub(crate) async fn next_rows(&mut self) -> Result<Option<Vec<Row>>, TableError> {
-        while !self.has_ended_round {
-            let row = |change| if let RowChange::Put(row) = change { Some(row) } else { None };
-            let rows: Vec<Row> = self.next_page().await?.into_iter().filter_map(row).collect();
-            if !rows.is_empty() {
-                return Ok(Some(rows));
-            }
-        }
-        Ok(None)
     }
 }
 

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use mnemon_api::ErrorCode;
-use mnemon_control::JobLog as _;
 use mnemon_links::NodeId;
+use mnemon_store::Group as _;
 use tokio::time::{Instant, sleep};
 
 use super::ClusterStatus;

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::{FormatLevel, JobLog as _};
+use mnemon_control::FormatLevel;
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica};
-use mnemon_store::{Replica as _, StoreError};
+use mnemon_store::{Group as _, Replica as _, StoreError};
 use mnemon_table::TableError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -353,6 +353,14 @@ impl Placer for ClusterTables {
         self.members().into_iter().map(|member| member.name).collect()
     }
 
+    fn node_ids(&self) -> Vec<(String, u128)> {
+        self.members().into_iter().map(|member| (member.name, member.node)).collect()
+    }
+
+    fn cluster_id(&self) -> Option<u128> {
+        Some(self.controller.copies.get(MAIN)?.member.membership().cluster)
+    }
+
     fn own_name(&self) -> String {
         let own = self.controller.peers.own().0;
         let member = self.members().into_iter().find(|member| member.node == own);

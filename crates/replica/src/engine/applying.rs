@@ -26,6 +26,7 @@ impl Engine {
                 entry.index,
                 if entry.context.is_empty() { &entry.data } else { &entry.context }.to_vec(),
             ));
+            self.open_requested_snapshots(entry.index);
             last = Some(entry.index);
         }
         let Some(last) = last else { return Ok(()) };

@@ -176,7 +176,8 @@ impl Driver {
             engine.work()?;
             self.start_jobs(engine)?;
             next_tick_ms = next_tick_ms.filter(|_| !engine.is_asleep());
-            let until_ms = next_tick_ms.into_iter().chain(engine.next_send_ms()).min();
+            let until_ms =
+                next_tick_ms.into_iter().chain(engine.next_send_ms()).chain(engine.hold_deadline_ms()).min();
             let wait_ms = until_ms.map_or(MAX_SLEEP_MS, |until_ms| until_ms.saturating_sub(engine.now_ms()));
             first = match MutexGuard::unlocked(state, || inbox.recv_timeout(Duration::from_millis(wait_ms))) {
                 Ok(input) => Some(input),

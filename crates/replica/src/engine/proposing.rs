@@ -47,7 +47,7 @@ impl Engine {
         // A new leader first applies every entry that the proposers had applied. When a proposal is applied,
         // a quorum has therefore recorded the membership that its proposer saw.
         let applied = self.context.shared.applied();
-        if self.waiting.is_empty() {
+        if self.is_held() || self.waiting.is_empty() {
             return false;
         }
         // Proposals that arrive during a sync share the next entry. In a RAM group, replication plays the
@@ -84,6 +84,7 @@ impl Engine {
                 self.accepted.clear();
             }
         }
+        self.finish_hold();
         if do_others_wait {
             self.announcement.awaited = self.member.last_index();
         }

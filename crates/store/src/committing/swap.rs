@@ -192,7 +192,9 @@ impl Store {
                 Some(moved) => {
                     moment = moved.at;
                     let replaced = StoreError::SnapshotExpired("its rows were replaced after it was opened");
-                    home = Some(self.copy(moved.to).map_err(|_| replaced)?);
+                    // A database that has left the group and returned has its old ID, but not these rows.
+                    let next = self.copy(moved.to).ok().filter(|next| next.created_at_clock() < moved.at.0);
+                    home = Some(next.ok_or(replaced)?);
                 }
                 None if last <= moment.0 => return Ok(home.map(|home| (home, moment.0))),
                 None => {

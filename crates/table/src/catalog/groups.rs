@@ -121,6 +121,11 @@ impl Catalog {
         self.groups.store(Arc::default());
     }
 
+    /// Ends the sessions of other nodes, which would keep the tables of a stopped node in memory.
+    pub fn close_sessions(&self) {
+        self.router.sessions.close_all();
+    }
+
     /// Ends all subscriptions, because the node has stopped.
     pub fn close_feed(&self) {
         self.feed.close_all();

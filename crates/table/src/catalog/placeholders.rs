@@ -27,7 +27,7 @@ use crate::table::Table;
 use crate::table_version::TableVersion;
 
 /// The main group, which includes all nodes.
-pub(super) const MAIN: u32 = 0;
+pub(crate) const MAIN: u32 = 0;
 
 /// The pseudo-group of a partitioned table or database. Its partitions have their own groups.
 pub(crate) const PARTITIONS: u32 = u32::MAX;

@@ -54,6 +54,12 @@ pub trait Placer: Send + Sync {
     /// The names of all nodes of the cluster.
     fn all_nodes(&self) -> Vec<String>;
 
+    /// The names and IDs of all nodes of the cluster.
+    fn node_ids(&self) -> Vec<(String, u128)>;
+
+    /// The ID of the cluster, once this node has joined it.
+    fn cluster_id(&self) -> Option<u128>;
+
     /// The name of this node.
     fn own_name(&self) -> String;
 
@@ -80,6 +86,18 @@ pub struct GroupPlace {
 }
 
 impl Catalog {
+    /// The ID of this node's cluster, if it has joined one.
+    #[must_use]
+    pub fn cluster_id(&self) -> Option<u128> {
+        self.router.placer()?.cluster_id()
+    }
+
+    /// This node's name in its cluster, if it has one.
+    #[must_use]
+    pub fn member_name(&self) -> Option<String> {
+        Some(self.router.placer()?.own_name())
+    }
+
     /// The format level of this node's cluster, if it has one.
     #[must_use]
     pub fn format_level(&self) -> Option<u16> {

@@ -45,6 +45,26 @@ struct Session {
 }
 
 impl Sessions {
+    /// Opens a session, and returns its ID. If `replica` is empty, the session survives moves and drops.
+    pub(crate) fn open(
+        &self,
+        state: Arc<dyn Any + Send + Sync>,
+        replica: Weak<TableReplica>,
+        idle_limit: Duration,
+    ) -> Result<u64, TableError> {
+        let id = random_number();
+        let session = Session { state, replica, idle_limit, last_used: Instant::now() };
+        let mut sessions = self.0.lock();
+        if sessions.len() >= SESSIONS_MAX {
+            drop(sessions);
+            return Err(TableError::Aborted(format!(
+                "the node that has the table already serves {SESSIONS_MAX} transactions, scans and waiting clients"
+            )));
+        }
+        sessions.insert(id, session);
+        Ok(id)
+    }
+
     /// Returns a session's state, and resets its idle time.
     pub(crate) fn get<T: Any + Send + Sync>(&self, id: u64) -> Option<Arc<T>> {
         let mut sessions = self.0.lock();
@@ -77,6 +97,10 @@ impl Sessions {
         self.close_where(|session| session.replica.as_ptr() == Arc::as_ptr(replica));
     }
 
+    pub(crate) fn close_all(&self) {
+        self.close_where(|_| true);
+    }
+
     fn close_where(&self, is_closed: impl Fn(&Session) -> bool) {
         // The states are dropped after the lock is released, because that takes locks of the store.
         let closed: Vec<_> = self.0.lock().extract_if(.., |_, session| is_closed(session)).collect();
@@ -94,17 +118,7 @@ impl TableVersion {
         state: T,
         idle_limit: Duration,
     ) -> Result<u64, TableError> {
-        let (id, replica) = (random_number(), Arc::downgrade(self.shared_copy()));
-        let session = Session { state: Arc::new(state), replica, idle_limit, last_used: Instant::now() };
-        let mut sessions = self.router.sessions.0.lock();
-        if sessions.len() >= SESSIONS_MAX {
-            drop(sessions);
-            return Err(TableError::Aborted(format!(
-                "the node that has the table already serves {SESSIONS_MAX} transactions, scans and waiting clients"
-            )));
-        }
-        sessions.insert(id, session);
-        Ok(id)
+        self.router.sessions.open(Arc::new(state), Arc::downgrade(self.shared_copy()), idle_limit)
     }
 
     /// Returns the state of a session that was opened on this replica.

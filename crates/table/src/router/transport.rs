@@ -14,6 +14,10 @@ pub enum Protocol {
     Commands,
     /// An operation on a table handle. See [`Catalog::serve`](crate::Catalog::serve).
     Operation,
+    /// A step of a cut. See [`Catalog::serve_cut`](crate::Catalog::serve_cut).
+    Cut,
+    /// A request to the node's [`BackupHandler`](crate::BackupHandler).
+    Backup,
 }
 
 /// Finds the nodes of a replication group and sends requests to them.

@@ -209,6 +209,12 @@ impl SchemaBuilder {
         self
     }
 
+    /// Sets the table's name.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.definition.name = name.into();
+        self
+    }
+
     /// Removes the partitioning.
     pub(crate) fn unpartitioned(mut self) -> Self {
         self.definition.partitions = 0;

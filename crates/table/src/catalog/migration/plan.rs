@@ -138,7 +138,10 @@ impl Catalog {
 
     /// A table's schema, and the lowest version that its next schema may have. For a partitioned table, this is as
     /// current as this node's replica of the main group.
-    pub(super) async fn current_schema(&self, table: &Table) -> Result<(Schema, u64), TableError> {
+    pub(in crate::catalog) async fn current_schema(
+        &self,
+        table: &Table,
+    ) -> Result<(Schema, u64), TableError> {
         let (table, name): (&TableVersion, _) = (table, table.name());
         if let Some(of) = table.partitions() {
             let copy = self.main_group(&name)?.store().copy(of.epoch);
@@ -173,7 +176,7 @@ impl Catalog {
 
 impl TableVersion {
     /// Whether a bulk load has locked this replica.
-    pub(super) fn is_locked_without_fence(&self) -> bool {
+    pub(in crate::catalog) fn is_locked_without_fence(&self) -> bool {
         let group = self.router.catalog().and_then(|catalog| catalog.group_of_store(self.store()));
         self.is_write_locked()
             && group.is_some_and(|group| group.fences().iter().all(|(id, _)| *id != self.id()))

@@ -1,0 +1,80 @@
+//! Gives restored tables and databases the layout that they had in their backup, as far as the cluster allows.
+
+use super::{Catalog, LayoutChange, database_number};
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::schema::{Consistency, Placement, Schema};
+use crate::table::Table;
+
+impl Table {
+    /// Returns `schema` with this handle's layout. The schema of a partitioned database does not describe its layout.
+    ///
+    /// # Errors
+    /// `BadSchema`, which does not occur for an existing layout.
+    pub fn with_layout(&self, schema: &Schema) -> Result<Schema, TableError> {
+        let partitions = database_number(schema.name()).and(self.first_version().partitions());
+        let Some(layout) = partitions.map(|of| of.partition_layout) else { return Ok(schema.clone()) };
+        layout.schema(schema.name(), Placement::Count(layout.copies)).partitioned(layout.count).build()
+    }
+}
+
+impl Catalog {
+    /// Adapts a schema to the nodes that exist. The number of copies is kept if there are enough nodes. Outside a
+    /// cluster, the table becomes local.
+    ///
+    /// # Errors
+    /// `BadSchema`.
+    pub fn fit_layout(&self, schema: &Schema) -> Result<Schema, TableError> {
+        let fitted = schema.alter().version(schema.version());
+        let Some(nodes) = self.router.placer().map(|placer| placer.all_nodes()) else {
+            return fitted
+                .consistency(Consistency::Strong)
+                .unpartitioned()
+                .placement(Placement::Local)
+                .build();
+        };
+        let copies = match schema.placement() {
+            Placement::Count(copies) => usize::from(*copies),
+            Placement::Nodes(names) if !names.iter().all(|name| nodes.contains(name)) => names.len(),
+            _ => return Ok(schema.clone()),
+        };
+        let copies = u16::try_from(copies.min(nodes.len()).max(1)).unwrap_or(u16::MAX);
+        fitted.placement(Placement::Count(copies)).build()
+    }
+
+    /// Whether a restore should give a database the layout of `schema`. A database always exists, so it counts as
+    /// missing if it is empty and still has the layout that it started with.
+    pub async fn should_place_database(&self, schema: &Schema) -> bool {
+        let Ok(table) = self.table_as_whole(schema.name()) else { return false };
+        let Ok(present) = table.with_layout(&table.schema()) else { return false };
+        let layout = |of: &Schema| (of.placement().clone(), of.partitions(), of.storage());
+        let has_default_copies = self.default_placement.get() == Some(present.placement())
+            && present.partitions().is_none()
+            && !present.is_eventual();
+        // Only a local database can become eventual.
+        let is_unplaced =
+            *present.placement() == Placement::Local || has_default_copies && !schema.is_eventual();
+        is_unplaced
+            && *schema.placement() != Placement::Local
+            && layout(schema) != layout(&present)
+            && table.count_rows().await == Ok(0)
+    }
+
+    /// Gives a database the layout of `schema`.
+    ///
+    /// # Errors
+    /// Same as [`change_layout`](Self::change_layout).
+    pub fn place_database<'f>(&'f self, schema: &'f Schema) -> Boxed<'f, ()> {
+        if schema.is_eventual() && schema.partitions().is_none() {
+            return self.share_database(schema.name());
+        }
+        let change = LayoutChange {
+            placement: Some(schema.placement().clone()),
+            partitions: schema.partitions(),
+            storage: Some(schema.storage()),
+            is_eventual: schema.is_eventual(),
+            resets_lost: false,
+        };
+        Box::pin(self.change_layout(schema.name(), change))
+    }
+}
