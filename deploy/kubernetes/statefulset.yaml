@@ -92,6 +92,13 @@ spec:
             # The service sends clients to any node, so all have the same databases.
             - name: MNEMON_DEFAULT_COPIES
               value: all
+            # One backup of the whole cluster per day, on the volume of one pod. Set MNEMON_BACKUP_URL to copy it to S3.
+            - name: MNEMON_BACKUP_SCOPE
+              value: cluster
+            - name: MNEMON_BACKUP_EVERY
+              value: "86400"
+            - name: MNEMON_BACKUP_KEEP
+              value: "3"
             - name: MNEMON_MAX_MEMORY
               value: 1gb
             # Until every machine knows that a pod takes no more clients.

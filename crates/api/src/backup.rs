@@ -1,6 +1,7 @@
 //! The types of the JSON API about backups, exports and imports.
 
-use mnemon_backup::{BackupReport, RestorePlan};
+pub use mnemon_backup::BackupInfo as Backup;
+use mnemon_backup::{BackupReport, RestorePlan, Scope};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,29 +27,12 @@ pub struct BackupStatus {
 /// `GET /api/v1/backups`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupList {
-    /// The backups in the directory, by name.
+    /// The backups, by name.
     pub backups: Vec<Backup>,
+    /// The error, if the object store could not be listed.
+    pub offsite_failure: Option<String>,
     /// The operation in progress.
     pub running: Option<String>,
-}
-
-/// A backup in the directory, as described by its header.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Backup {
-    /// Its name.
-    pub name: String,
-    /// The size of its file.
-    pub bytes: u64,
-    /// When it was taken, in milliseconds since the epoch.
-    pub created_ms: u64,
-    /// The value of the store's commit clock when the backup's snapshot was taken.
-    pub clock: u64,
-    /// The node that the tables came from.
-    pub node: String,
-    /// The tables in it.
-    pub tables: Vec<String>,
-    /// The error, if the backup's header cannot be read.
-    pub failure: Option<String>,
 }
 
 /// `POST /api/v1/backups`. The response is a job.
@@ -59,6 +43,9 @@ pub struct NewBackup {
     pub name: Option<String>,
     /// The tables to include. The default is all tables.
     pub tables: Option<Vec<String>>,
+    /// The scope. The default is `node`.
+    #[serde(skip_serializing_if = "Scope::is_node")]
+    pub scope: Scope,
 }
 
 /// `POST /api/v1/backups/NAME/restore`. The response is a job.
@@ -69,6 +56,13 @@ pub struct Restore {
     pub plan: RestorePlan,
     /// Defers the restore until the node's next start.
     pub at_next_start: bool,
+}
+
+/// `POST /api/v1/backups/NAME/upload`
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Uploaded {
+    /// The number of bytes received so far, which is the offset of the next chunk.
+    pub bytes: u64,
 }
 
 /// `POST /api/v1/tables/NAME/import`

@@ -17,7 +17,7 @@ mod rolling_restart;
 
 pub use alarm::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms, Severity};
 pub use audit::{Audit, AuditEntry, Session};
-pub use backup::{Backup, BackupList, BackupStatus, Imported, NewBackup, Restore};
+pub use backup::{Backup, BackupList, BackupStatus, Imported, NewBackup, Restore, Uploaded};
 pub use change::{Cancelled, Change, Changes};
 pub use cluster::{
     ActionState, ClusterReport, ClusterTable, ClusterTableSummary, ClusterTables, NewCopy, NodeReport,

@@ -10,9 +10,12 @@ use std::sync::Arc;
 
 use mnemon_disc::{Disc, DiscFile, volume};
 
+use crate::encryption::Decrypting;
 use crate::error::BackupError;
 use crate::format::BackupHeader;
-use crate::reader::BackupReader;
+use crate::key::BackupKey;
+use crate::names;
+use crate::reader::{BackupReader, Summary};
 
 /// The file extension of backups.
 pub const SUFFIX: &str = ".backup";
@@ -28,6 +31,7 @@ const READ_BYTES: usize = 256 << 10;
 pub struct BackupDirectory {
     disc: Arc<dyn Disc>,
     place: String,
+    key: Option<BackupKey>,
 }
 
 /// A backup in the directory.
@@ -51,13 +55,19 @@ impl BackupDirectory {
         let disc = volume::current()
             .open_shared(path)
             .map_err(|cause| BackupError::io("open", &place)(io::Error::other(cause.to_string())))?;
-        Ok(Self { disc, place })
+        Ok(Self { disc, place, key: None })
     }
 
     /// Uses `disc` as the directory.
     #[must_use]
     pub fn on(disc: Arc<dyn Disc>) -> Self {
-        Self { disc, place: "the backup directory".to_owned() }
+        Self { disc, place: "the backup directory".to_owned(), key: None }
+    }
+
+    /// Sets the key with which encrypted backups are read.
+    #[must_use]
+    pub fn with_key(self, key: Option<BackupKey>) -> Self {
+        Self { key, ..self }
     }
 
     /// The location, for use in messages.
@@ -71,9 +81,9 @@ impl BackupDirectory {
     /// # Errors
     /// `BadName`, `Exists`, `Io`.
     pub fn create(&self, name: &str) -> Result<Draft, BackupError> {
-        let file = file_name(name)?;
-        self.check_free(name, &file)?;
-        let draft = format!("{file}{DRAFT}");
+        self.check_free(name, &file_name(name)?)?;
+        // Two writers of the same name must not share a file.
+        let draft = format!("{name}-{}{SUFFIX}{DRAFT}", names::random_text());
         let open = self.disc.create(&draft, 0).map_err(BackupError::io("create", &draft))?;
         Ok(Draft {
             backup_directory: self.clone(),
@@ -100,12 +110,18 @@ impl BackupDirectory {
     /// # Errors
     /// `BadName`, `Missing`, `Io`, and the errors of [`BackupReader::open`].
     pub fn read(&self, name: &str) -> Result<BackupReader<impl Read + Send + use<>>, BackupError> {
+        decrypted(&file_name(name)?, self.read_raw(name, 0)?.0, self.key.as_ref())
+    }
+
+    /// Opens a backup's file at `offset`, without decrypting or verifying it. Also returns the file's size.
+    pub(crate) fn read_raw(&self, name: &str, offset: u64) -> Result<(Source, u64), BackupError> {
         let file_name = file_name(name)?;
         let file = self.disc.open(&file_name).map_err(|cause| match cause.kind() {
             io::ErrorKind::NotFound => BackupError::Missing(name.to_owned()),
             _ => BackupError::io("open", &file_name)(cause),
         })?;
-        BackupReader::open(&file_name, BufReader::with_capacity(READ_BYTES, Source::new(file)))
+        let bytes = file.len().map_err(BackupError::io("read", &file_name))?;
+        Ok((Source { file, offset }, bytes))
     }
 
     /// Lists the backups, sorted by name.
@@ -161,8 +177,17 @@ impl BackupDirectory {
     }
 }
 
+/// Opens a backup that may be encrypted.
+pub(crate) fn decrypted<R: Read>(
+    name: &str,
+    file: R,
+    key: Option<&BackupKey>,
+) -> Result<BackupReader<Decrypting<BufReader<R>>>, BackupError> {
+    BackupReader::open(name, Decrypting::new(name, BufReader::with_capacity(READ_BYTES, file), key)?)
+}
+
 /// The file name for a backup name, which may already include the extension.
-fn file_name(name: &str) -> Result<String, BackupError> {
+pub(crate) fn file_name(name: &str) -> Result<String, BackupError> {
     let stem = name.strip_suffix(SUFFIX).unwrap_or(name);
     if is_name(stem) { Ok(format!("{stem}{SUFFIX}")) } else { Err(BackupError::BadName(name.to_owned())) }
 }
@@ -190,6 +215,14 @@ impl Draft {
     /// Changes the name that [`Draft::keep`] gives to the backup.
     pub(crate) fn rename(&mut self, name: &str) {
         name.clone_into(&mut self.name);
+    }
+
+    /// Like [`keep`](Self::keep), for a file from elsewhere: verifies it first.
+    pub(crate) fn keep_if_valid(self) -> Result<Summary, BackupError> {
+        let reader =
+            decrypted(&self.name, Source::new(self.file.clone()), self.backup_directory.key.as_ref());
+        let summary = reader?.verify(|_| ())?;
+        self.keep().map(|()| summary)
     }
 
     /// Syncs the file and renames it to its final name.

@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, Weak};
 
-use mnemon_table::{BackupHandler, BackupRefused, BackupTaken, TakingBackup};
+use mnemon_table::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};
 
 use crate::error::BackupError;
+use crate::peers;
 use crate::service::Backups;
 
 /// The catalog's backup handler. The reference is weak, because the catalog must not keep the node's services alive.
@@ -18,6 +19,11 @@ impl Backups {
 }
 
 impl BackupHandler for CatalogBackups {
+    fn serve(&self, request: &[u8]) -> ServingPeer {
+        let (backups, request) = (self.0.upgrade(), request.to_vec());
+        Box::pin(async move { peers::serve(backups?, request).await })
+    }
+
     fn take(&self, name: Option<String>, tables: Option<Vec<String>>) -> TakingBackup {
         let backups = self.0.upgrade();
         Box::pin(async move {

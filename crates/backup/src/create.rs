@@ -1,11 +1,15 @@
 //! Takes a backup: a consistent snapshot of the tables, written without blocking writers.
 
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use mnemon_table::{Catalog, CatalogSnapshot, TableSnapshot};
+use mnemon_store::Row;
+use mnemon_table::{Catalog, CatalogSnapshot, Cut, TableSnapshot, database_number};
+use tokio::sync::watch;
 
+use crate::coverage::{ALL_TABLES, Coverage, Scope, label};
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader, BackupMeta};
 use crate::writer::{BackupWriter, Written};
@@ -20,7 +24,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Progress {
     rows: AtomicU64,
     bytes: AtomicU64,
-    stop: AtomicBool,
+    stop: AssertUnwindSafe<watch::Sender<bool>>,
 }
 
 impl Progress {
@@ -39,7 +43,7 @@ impl Progress {
     /// Makes the operation fail with `Unsupported` at the next page or block. A restore that has started to
     /// change tables continues.
     pub fn stop(&self) {
-        self.stop.store(true, Relaxed);
+        self.stop.send_replace(true);
     }
 
     pub(crate) fn note(&self, rows: u64, bytes: u64) {
@@ -50,12 +54,19 @@ impl Progress {
     /// # Errors
     /// `Unsupported` once a stop has been requested.
     pub(crate) fn check(&self) -> Result<(), BackupError> {
-        if self.stop.load(Relaxed) {
-            let cause = "the operation was cancelled because the node is stopping; retry after it restarts";
-            return Err(BackupError::Unsupported(cause.to_owned()));
-        }
-        Ok(())
+        if *self.stop.borrow() { Err(cancelled()) } else { Ok(()) }
     }
+
+    /// Waits until a stop is requested, and returns the error for it.
+    pub(crate) async fn stopped(&self) -> BackupError {
+        drop(self.stop.subscribe().wait_for(|stop| *stop).await);
+        cancelled()
+    }
+}
+
+fn cancelled() -> BackupError {
+    let cause = "the operation was cancelled because the node is stopping; retry after it restarts";
+    BackupError::Unsupported(cause.to_owned())
 }
 
 /// Writes a backup of the given tables, or of all tables, to `out`. This blocks until the backup is complete,
@@ -87,31 +98,87 @@ pub fn write_backup<W: Write>(
     out: W,
     progress: &Progress,
 ) -> Result<(W, Written), BackupError> {
+    write_snapshot(source, (tables, Vec::new()), name, out, progress)
+}
+
+/// Like [`write_backup`], and records in the header that the tables in `missing` were left out.
+pub(crate) fn write_snapshot<W: Write>(
+    source: &Source<'_>,
+    (tables, missing): (Option<&[String]>, Vec<String>),
+    name: &str,
+    out: W,
+    progress: &Progress,
+) -> Result<(W, Written), BackupError> {
     let chosen = choose(source, tables)?;
-    let meta = BackupMeta {
-        node: source.node.to_owned(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        tables: chosen.iter().map(|table_snapshot| table_snapshot.schema.name().to_owned()).collect(),
-    };
+    let meta = new_meta(source.node, chosen.iter().map(|table| table.schema.name().to_owned()).collect());
     let moment = source.moment;
     let header = BackupHeader { clock: moment.clock(), created_ms: moment.time_ms(), id: source.id, meta };
-    let mut writer = BackupWriter::new(name, out, &header)?;
+    let mut writer = BackupWriter::covering(name, out, &header, Coverage { scope: Scope::Node, missing })?;
     for table_snapshot in chosen {
         let database = table_snapshot.table.is_database();
-        writer.begin_table(&BackedTable { schema: table_snapshot.schema.as_ref().clone(), database })?;
+        writer.begin_table(&BackedTable {
+            schema: table_snapshot.table.with_layout(&table_snapshot.schema)?,
+            database,
+        })?;
         for page in moment.pages(table_snapshot) {
-            for row in page? {
-                writer.push(&row)?;
-            }
-            let written = writer.written();
-            progress.note(written.rows, written.bytes);
-            progress.check()?;
+            write_page(&mut writer, &page?, progress)?;
         }
     }
     let written = writer.finish()?;
     // A backup must never contain commits that a crash could still undo.
     source.catalog.sync(SYNC_TIMEOUT)?;
     Ok(written)
+}
+
+/// The labels of the tables that a cut lacks.
+pub(crate) fn missing_from(cut: &Cut) -> Vec<String> {
+    cut.missing
+        .iter()
+        .map(|(node, table)| label(Some(node), table.as_deref().unwrap_or(ALL_TABLES)))
+        .collect()
+}
+
+/// Writes a cluster backup, as taken by `node`. Blocks on `out`.
+pub(crate) async fn write_cut<W: Write>(
+    cut: Cut,
+    node: &str,
+    name: &str,
+    out: W,
+    progress: &Progress,
+) -> Result<(W, Written), BackupError> {
+    let labels = cut.tables.iter().map(|table| label(table.node.as_deref(), table.schema.name()));
+    let header = BackupHeader {
+        clock: 0,
+        created_ms: cut.time_ms,
+        id: random_id(),
+        meta: new_meta(node, labels.collect()),
+    };
+    let coverage = Coverage { scope: Scope::Cluster, missing: missing_from(&cut) };
+    let mut writer = BackupWriter::covering(name, out, &header, coverage)?;
+    for table in cut.tables {
+        let database = database_number(table.schema.name()).is_some();
+        writer.begin_table(&BackedTable { schema: table.schema.clone(), database })?;
+        let mut rows = table.rows();
+        while let Some(page) = rows.next_page().await? {
+            write_page(&mut writer, &page, progress)?;
+        }
+    }
+    writer.finish()
+}
+
+fn write_page(
+    writer: &mut BackupWriter<impl Write>,
+    rows: &[Row],
+    progress: &Progress,
+) -> Result<(), BackupError> {
+    rows.iter().try_for_each(|row| writer.push(row))?;
+    let written = writer.written();
+    progress.note(written.rows, written.bytes);
+    progress.check()
+}
+
+fn new_meta(node: &str, tables: Vec<String>) -> BackupMeta {
+    BackupMeta { node: node.to_owned(), version: env!("CARGO_PKG_VERSION").to_owned(), tables }
 }
 
 /// The source of a backup.

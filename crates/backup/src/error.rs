@@ -104,6 +104,19 @@ pub enum BackupError {
         /// The reason.
         cause: String,
     },
+    /// A file is encrypted, and no given key opens it.
+    #[error(
+        "{0} is encrypted, and its key is missing or the file is damaged; add the key to the backup key file"
+    )]
+    Encrypted(String),
+    /// A request to another node or to the object store failed. It may have had an effect.
+    #[error("{place}: {cause}")]
+    Remote {
+        /// The node or the URL.
+        place: String,
+        /// The reason.
+        cause: String,
+    },
     /// A table operation failed.
     #[error(transparent)]
     Table(#[from] TableError),
@@ -126,17 +139,20 @@ fn list(names: &[String]) -> String {
 }
 
 impl BackupError {
-    /// Wraps an I/O error.
+    /// Wraps an I/O error, or unwraps the backup error that it carries.
     pub(crate) fn io(operation: &'static str, file: &str) -> impl FnOnce(io::Error) -> Self {
         let file = file.to_owned();
-        move |cause| Self::Io { operation, file, cause: Arc::new(cause) }
+        move |cause| {
+            cause.downcast().unwrap_or_else(|cause| Self::Io { operation, file, cause: Arc::new(cause) })
+        }
     }
 
     /// The upper-case error code that front ends put before the message.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
-            Self::Io { .. } => "IOERROR",
+            Self::Io { .. } | Self::Remote { .. } => "IOERROR",
+            Self::Encrypted(_) => "ENCRYPTED",
             Self::Corrupt { .. } => "CORRUPT",
             Self::UnknownFormat { .. } => "BADFORMAT",
             Self::BadName(_) => "BADNAME",

@@ -8,8 +8,12 @@ use mnemon_disc::fields::Fields;
 use mnemon_table::schema::Schema;
 use serde::{Deserialize, Serialize};
 
-/// The newest format of backup files.
-pub const BACKUP_FORMAT: u16 = 1;
+use crate::coverage::Coverage;
+
+/// The newest format of backup files. Only cluster backups need it.
+pub const BACKUP_FORMAT: u16 = 2;
+/// The format of node backups, which all earlier versions can read.
+const NODE_FORMAT: u16 = 1;
 
 pub(crate) const MAGIC: [u8; 8] = *b"MNEMNBAK";
 pub(crate) const HEADER: usize = 64;
@@ -69,8 +73,17 @@ pub struct BackupMeta {
     pub node: String,
     /// The version of the program.
     pub version: String,
-    /// The tables in the order of the file.
+    /// The tables in the order of the file. In a cluster backup, local tables come first, as `node/name`.
     pub tables: Vec<String>,
+}
+
+/// The JSON object in a header.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StoredMeta {
+    #[serde(flatten)]
+    pub(crate) meta: BackupMeta,
+    #[serde(flatten)]
+    pub(crate) coverage: Coverage,
 }
 
 /// The description of a table in a backup.
@@ -116,11 +129,13 @@ impl Totals {
 }
 
 /// Encodes a header. Also returns its checksum, which seeds the checksums of all blocks.
-pub(crate) fn encode_header(header: &BackupHeader) -> (Vec<u8>, u32) {
-    let meta = serde_json::to_vec(&header.meta).expect("a struct of strings always serializes");
+pub(crate) fn encode_header(header: &BackupHeader, coverage: Coverage) -> (Vec<u8>, u32) {
+    let format = if coverage.scope.is_node() { NODE_FORMAT } else { BACKUP_FORMAT };
+    let meta = serde_json::to_vec(&StoredMeta { meta: header.meta.clone(), coverage })
+        .expect("a struct of strings always serializes");
     let mut bytes = Vec::with_capacity(HEADER + meta.len());
     bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&BACKUP_FORMAT.to_le_bytes());
+    bytes.extend_from_slice(&format.to_le_bytes());
     bytes.extend_from_slice(&[0; 2]);
     bytes.extend_from_slice(&u32::try_from(meta.len()).unwrap_or(u32::MAX).to_le_bytes());
     bytes.extend_from_slice(&header.clock.to_le_bytes());

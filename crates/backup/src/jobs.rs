@@ -11,18 +11,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
+use crate::coverage::Scope;
 use crate::error::BackupError;
 use crate::restore::RestorePlan;
 use crate::service::Backups;
 
 /// The maximum number of jobs in the list.
 const JOBS_MAX: usize = 64;
-/// The maximum number of concurrent jobs. Only verifications can run concurrently; all other jobs run one at
-/// a time.
+/// The maximum number of concurrent jobs. Backups and restores run one at a time.
 const RUNNING_MAX: usize = 4;
 
 /// The work that a job performs.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Task {
     /// Takes a backup with [`Backups::create`].
@@ -38,6 +38,17 @@ pub enum Task {
     Restore(String, RestorePlan),
     /// Schedules a restore of the named backup with [`Backups::restore_at_next_start`].
     RestoreAtNextStart(String, RestorePlan),
+    /// Takes a cluster backup with [`Backups::create_in`].
+    CreateCluster {
+        /// The backup's name; `None` derives it from the cluster's ID and the time.
+        name: Option<String>,
+        /// The tables to back up, or `None` for all tables.
+        tables: Option<Vec<String>>,
+    },
+    /// Describes a restore of the named backup with [`Backups::preview`].
+    Preview(String, RestorePlan),
+    /// Completes the upload of the named backup with [`Backups::finish_upload`].
+    FinishUpload(String),
 }
 
 /// The state of a job.
@@ -171,6 +182,11 @@ impl Backups {
     async fn perform(self: &Arc<Self>, task: Task) -> Result<Value, BackupError> {
         match task {
             Task::Create { name, tables } => self.create(name, tables).await.map(as_json),
+            Task::CreateCluster { name, tables } => {
+                self.create_in(Scope::Cluster, name, tables).await.map(as_json)
+            }
+            Task::Preview(name, plan) => self.preview(&name, plan).await.map(as_json),
+            Task::FinishUpload(name) => self.finish_upload(&name).await.map(as_json),
             Task::Verify(name) => self.verify(&name).await.map(as_json),
             Task::Restore(name, plan) => self.restore(&name, plan).await.map(as_json),
             Task::RestoreAtNextStart(name, plan) => {
@@ -183,8 +199,11 @@ impl Backups {
 impl Task {
     fn what(&self) -> String {
         match self {
-            Self::Create { name: Some(name), .. } => format!("backup {name}"),
-            Self::Create { name: None, .. } => "backup".to_owned(),
+            Self::Create { name, .. } | Self::CreateCluster { name, .. } => {
+                name.as_ref().map_or_else(|| "backup".to_owned(), |name| format!("backup {name}"))
+            }
+            Self::Preview(name, _) => format!("plan the restore of {name}"),
+            Self::FinishUpload(name) => format!("upload {name}"),
             Self::Verify(name) => format!("verify {name}"),
             Self::Restore(name, _) => format!("restore {name}"),
             Self::RestoreAtNextStart(name, _) => format!("check {name}"),
@@ -194,6 +213,6 @@ impl Task {
 
 /// Converts a job's result to JSON. This cannot fail, because results contain only numbers, strings and
 /// lists.
-fn as_json(value: impl Serialize) -> Value {
+pub(crate) fn as_json(value: impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or(Value::Null)
 }

@@ -1,4 +1,4 @@
-//! Backups of a node's tables, and text export and import.
+//! Backups of a node or a cluster, and text export and import.
 //!
 //! A backup is one file with all or some tables as of one commit, whatever their storage. It is taken without
 //! blocking writers. It is compressed, and every byte is covered by a checksum. A backup can be verified,
@@ -12,24 +12,34 @@
 //! | records one by one | `traverse.rs` |
 //! | the directory, names, retention | `backup_directory.rs`, `names.rs`, `retention.rs`, `schedule.rs` |
 //! | a node's backup service | `service.rs` |
+//! | cluster backups | `coverage.rs`, `cluster_schedule.rs`, `peers.rs`, `restore/homes.rs` |
+//! | encryption; uploads; S3 | `encryption.rs`, `key.rs`; `uploads.rs`; `offsite.rs` |
 //! | restores at the next start | `pending.rs` |
 //! | JSON lines and CSV | `text.rs` |
 //!
 //! Invariants: a file under its final name is complete and durable. Damage is detected before anything is
 //! changed. No data is used before its checksum is verified, and no memory is allocated on the basis of an
-//! unverified length. This crate implements no protocol and starts no schedule by itself; the node does.
+//! unverified length. This crate implements no client protocol and starts no schedule by itself; the node does.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
 
 mod backup_directory;
 mod catalog_backups;
+mod cluster_schedule;
+mod coverage;
 mod create;
+mod encryption;
 mod entry;
 mod error;
 mod format;
 mod jobs;
+mod key;
+mod listing;
 mod names;
+#[cfg_attr(not(feature = "s3"), path = "no_offsite.rs")]
+mod offsite;
 mod old_names;
+mod peers;
 mod pending;
 mod reader;
 mod restore;
@@ -39,21 +49,26 @@ mod service;
 mod statistics;
 pub mod text;
 mod traverse;
+mod uploads;
 mod writer;
 
 pub use backup_directory::{BackupDirectory, Draft, Listed, SUFFIX};
+pub use coverage::{Coverage, Scope, table_of_label};
 pub use create::{Progress, Source, write_backup};
 pub use entry::Entry;
 pub use error::BackupError;
 pub use format::{BACKUP_FORMAT, BackedTable, BackupHeader, BackupMeta};
 pub use jobs::{Job, JobState, Task};
+pub use key::BackupKey;
+pub use listing::BackupInfo;
 pub use names::{SCHEDULED, moment_text};
+pub use offsite::Offsite;
 pub use old_names::*;
 pub use pending::{PENDING_FILE, PendingRestore};
 pub use reader::{BackupReader, Part, RowBlock, Summary};
-pub use restore::{Mode, RestorePlan, Restored, RestoredTable, restore};
+pub use restore::{Mode, PlannedTable, RestorePlan, Restored, RestoredTable, restore};
 pub use schedule::Schedule;
-pub use service::{BackupPaths, Backups, open_file};
+pub use service::{BackupOptions, BackupPaths, Backups, open_file, open_file_with_key};
 pub use statistics::{BackupReport, BackupStatistics};
 pub use traverse::{Rewritten, rewrite, traverse};
 pub use writer::{BackupWriter, Written};

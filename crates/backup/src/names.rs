@@ -1,5 +1,7 @@
 //! Default backup names, made of the node name and the time.
 
+use crate::create::random_id;
+
 /// The name prefix of scheduled backups. Retention removes only these.
 pub const SCHEDULED: &str = "scheduled-";
 
@@ -30,12 +32,23 @@ pub(crate) fn is_partial(name: &str) -> bool {
     name.starts_with(SCHEDULED) && name.ends_with(PARTIAL)
 }
 
+/// Takes the place of the node name in cluster backups. It differs between clusters, so that a new cluster never
+/// prunes the backups of the one that it replaces.
+pub(crate) fn of_cluster(id: u128) -> String {
+    format!("cluster-{:08x}", id as u32)
+}
+
+/// Makes the name of a temporary file unique.
+pub(crate) fn random_text() -> String {
+    format!("{:016x}", u128::from_le_bytes(random_id()) as u64)
+}
+
 fn scheduled_prefix(node: &str) -> String {
     format!("{SCHEDULED}{}-", plain(node))
 }
 
 /// A node name, reduced to the characters allowed in backup names.
-fn plain(node: &str) -> String {
+pub(crate) fn plain(node: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() || "_.-".contains(c) { c } else { '_' };
     let text: String = node.chars().take(64).map(letter).collect();
     if text.starts_with(|first: char| first.is_ascii_alphanumeric()) { text } else { format!("n{text}") }

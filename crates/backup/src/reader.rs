@@ -7,10 +7,12 @@ use mnemon_disc::fields::take_length;
 use mnemon_store::{Row, row_image};
 use serde::{Deserialize, Serialize};
 
+use crate::coverage::{Coverage, table_of_label};
+use crate::encryption;
 use crate::error::BackupError;
 use crate::format::{
     BACKUP_FORMAT, BLOCK_HEADER, BackedTable, BackupHeader, BlockHeader, BlockKind, FixedHeader, HEADER,
-    MAX_RATIO, META_MAX, Totals,
+    MAX_RATIO, META_MAX, StoredMeta, Totals,
 };
 
 /// One part of a backup.
@@ -39,6 +41,9 @@ pub struct Summary {
     pub raw_bytes: u64,
     /// Bytes of the file.
     pub bytes: u64,
+    /// The tables that a partial backup lacks.
+    #[serde(default)]
+    pub missing: Vec<String>,
 }
 
 /// Reads a backup part by part. Every part is verified before it is returned. The backup is known to be
@@ -48,6 +53,7 @@ pub struct BackupReader<R> {
     name: String,
     input: R,
     header: BackupHeader,
+    coverage: Coverage,
     salt: u32,
     offset: u64,
     number: u32,
@@ -61,11 +67,14 @@ impl<R: Read> BackupReader<R> {
     /// Reads and verifies the header. `name` identifies the file in errors.
     ///
     /// # Errors
-    /// `Corrupt`, `UnknownFormat`, `Io`.
+    /// `Corrupt`, `UnknownFormat`, `Encrypted`, `Io`.
     pub fn open(name: &str, mut input: R) -> Result<Self, BackupError> {
         let bad = |what: &str| corrupt(name, None, 0, what);
         let mut fixed = [0; HEADER];
         read_exact(&mut input, name, 0, None, &mut fixed)?;
+        if fixed.starts_with(encryption::MAGIC) {
+            return Err(BackupError::Encrypted(name.to_owned()));
+        }
         let known =
             FixedHeader::decode(&fixed).ok_or_else(|| bad("the file does not start with a backup header"))?;
         if known.format > BACKUP_FORMAT {
@@ -87,13 +96,15 @@ impl<R: Read> BackupReader<R> {
         if salt != known.checksum {
             return Err(bad("the header's checksum does not match"));
         }
-        let parsed = serde_json::from_slice(&meta).map_err(|_| bad("the header cannot be decoded"))?;
+        let StoredMeta { meta: parsed, coverage } =
+            serde_json::from_slice(&meta).map_err(|_| bad("the header cannot be decoded"))?;
         let header =
             BackupHeader { clock: known.clock, created_ms: known.created_ms, id: known.id, meta: parsed };
         Ok(Self {
             name: name.to_owned(),
             input,
             header,
+            coverage,
             salt,
             offset: (HEADER + meta.len()) as u64,
             number: 0,
@@ -108,6 +119,19 @@ impl<R: Read> BackupReader<R> {
     #[must_use]
     pub fn header(&self) -> &BackupHeader {
         &self.header
+    }
+
+    /// The scope of the backup, and the tables that it lacks.
+    #[must_use]
+    pub fn coverage(&self) -> &Coverage {
+        &self.coverage
+    }
+
+    /// The current table's entry in the header, or the next table's once it has ended. Empty after the last table.
+    #[must_use]
+    pub fn label(&self) -> &str {
+        let place = usize::try_from(self.totals.tables).unwrap_or(usize::MAX);
+        self.header.meta.tables.get(place).map_or("", String::as_str)
     }
 
     /// How many bytes were read.
@@ -143,11 +167,10 @@ impl<R: Read> BackupReader<R> {
                 let Ok(table) = serde_json::from_slice::<BackedTable>(&raw) else {
                     return bad(self, "the description of a table cannot be decoded");
                 };
-                let place = usize::try_from(self.totals.tables).unwrap_or(usize::MAX);
-                if self.header.meta.tables.get(place).map(String::as_str) != Some(table.name()) {
+                if table_of_label(self.label()) != table.name() {
                     return bad(self, "the table does not match the list in the header");
                 }
-                self.table = Some((table.name().to_owned(), Totals { tables: 1, ..Totals::default() }));
+                self.table = Some((self.label().to_owned(), Totals { tables: 1, ..Totals::default() }));
                 Ok(Some(Part::Table(Box::new(table))))
             }
             (BlockKind::Rows, Some((name, mut totals))) => {
@@ -226,10 +249,10 @@ impl<R: Read> BackupReader<R> {
     /// # Errors
     /// As [`BackupReader::next_part`].
     pub fn verify(mut self, mut visit: impl FnMut(&Summary)) -> Result<Summary, BackupError> {
-        let mut summary = Summary::default();
+        let mut summary = Summary { missing: self.coverage.missing.clone(), ..Summary::default() };
         while let Some(part) = self.next_part()? {
             match part {
-                Part::Table(table) => summary.tables.push((table.name().to_owned(), 0)),
+                Part::Table(_) => summary.tables.push((self.label().to_owned(), 0)),
                 Part::Rows(block) => {
                     for row in block.rows() {
                         row?;

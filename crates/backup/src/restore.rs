@@ -2,24 +2,33 @@
 //!
 //! Invariant: nothing is changed until every byte of the file is verified and every record is known to fit
 //! its destination table. Strong replicated tables, and created or recreated local ones, are filled separately
-//! and switched atomically. Other tables are filled in place (see `mnemon_table::BulkLoad`).
+//! and switched atomically. Other tables are filled in place (see `mnemon_table::BulkLoad`). The local tables of other
+//! nodes are restored last, and only then checked against those nodes' tables.
 
+mod checking;
+mod forwarding;
+mod homes;
 mod plan;
+mod preview;
 
 use std::io::Read;
 
 use mnemon_store::Row;
-use mnemon_table::schema::{Schema, Storage};
+use mnemon_table::schema::Schema;
 use mnemon_table::{BulkLoad, Catalog, RestoreInto, RowReplacement};
 use serde::{Deserialize, Serialize};
 
 use crate::create::Progress;
-use crate::entry::check_row;
 use crate::error::BackupError;
 use crate::format::BackedTable;
-use crate::reader::{BackupReader, Part, RowBlock};
+use crate::reader::{BackupReader, Part};
+pub(crate) use checking::check_for_next_start;
+use checking::{Action, check, check_against, decide};
+use homes::Homes;
 use plan::Partitions;
 pub use plan::{Mode, RestorePlan};
+pub use preview::PlannedTable;
+pub(crate) use preview::preview;
 
 /// The result of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +44,7 @@ pub struct Restored {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RestoredTable {
-    /// Its name.
+    /// Its name in the backup.
     pub name: String,
     /// The mode that was used.
     pub mode: Mode,
@@ -45,20 +54,7 @@ pub struct RestoredTable {
     pub rows: u64,
 }
 
-/// How to restore a table, given the tables that exist now.
-enum Action {
-    Skip,
-    Aside {
-        replaces: bool,
-    },
-    /// Fill the existing table. Records must fit `schema`.
-    InPlace {
-        clear: bool,
-        schema: Box<Schema>,
-    },
-}
-
-/// Restores a backup. `open` must open it at its beginning, and is called twice: to verify and to restore.
+/// Restores a backup. `open` must open it at its beginning, and is called once for each pass over the file.
 /// The file is read with blocking I/O on the calling task, so call this where blocking is acceptable.
 ///
 /// # Errors
@@ -69,7 +65,8 @@ pub async fn restore<R: Read + Send>(
     plan: &RestorePlan,
     progress: &Progress,
 ) -> Result<Restored, BackupError> {
-    restore_noting(catalog, open, plan, progress, &NoJournal).await
+    restore_noting((catalog, &catalog.member_name().unwrap_or_default()), open, plan, progress, &NoJournal)
+        .await
 }
 
 /// Records the progress of an in-place restore for crash recovery. `begin` is called before a table is
@@ -94,15 +91,22 @@ impl RestoreJournal for NoJournal {
     }
 }
 
-/// Like [`restore`], but reports each in-place restore to `notes` for crash recovery.
+/// Like [`restore`], but reports each in-place restore to `notes` for crash recovery. `node` is this node's name.
 pub(crate) async fn restore_noting<R: Read + Send>(
-    catalog: &Catalog,
+    (catalog, node): (&Catalog, &str),
     mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
     plan: &RestorePlan,
     progress: &Progress,
     notes: &dyn RestoreJournal,
 ) -> Result<Restored, BackupError> {
     let reader = open()?;
+    let id = reader.header().id;
+    let mut reopen = || {
+        let cause = "the backup was replaced while it was being verified; retry the restore";
+        Some(open()?)
+            .filter(|reader| reader.header().id == id)
+            .ok_or_else(|| BackupError::Unsupported(cause.to_owned()))
+    };
     let names = reader.header().meta.tables.clone();
     let (plan, partitions) = &plan.resolve_partitions(catalog, &names)?;
     for name in names {
@@ -113,161 +117,31 @@ pub(crate) async fn restore_noting<R: Read + Send>(
             catalog.open_anywhere(&name).await?;
         }
     }
+    let homes = &Homes::find((catalog, node), reader.coverage().scope, &mut reopen, plan).await?;
     let epoch = catalog.schema_epoch();
-    let id = check(catalog, reader, plan, progress)?;
-    let reader = open()?;
-    if reader.header().id != id {
-        let cause = "the backup was replaced while it was being verified; retry the restore";
-        return Err(BackupError::Unsupported(cause.to_owned()));
-    }
+    check(catalog, reader, (plan, homes), progress)?;
+    let reader = reopen()?;
     let restored = Restored::default();
     let mut run = Run {
         catalog,
         epoch,
         reader,
         plan,
+        homes,
         partitions,
         progress,
         notes,
         restored,
         filling: Filling::Separately,
     };
-    loop {
-        match run.next_table().await {
-            Ok(true) => {}
-            Ok(false) => return Ok(run.restored),
-            Err(Stop { table, cause, sealed }) if !run.restored.tables.is_empty() || sealed => {
-                let done = run.restored.tables.into_iter().map(|table| table.name).collect();
-                return Err(BackupError::Incomplete { table, cause: cause.to_string(), done, sealed });
-            }
-            Err(Stop { cause, .. }) => return Err(cause),
+    match run.all_tables(reopen).await {
+        Ok(()) => Ok(run.restored),
+        Err(Stop { table, cause, sealed }) if !run.restored.tables.is_empty() || sealed => {
+            let done = run.restored.tables.into_iter().map(|table| table.name).collect();
+            Err(BackupError::Incomplete { table, cause: cause.to_string(), done, sealed })
         }
+        Err(Stop { cause, .. }) => Err(cause),
     }
-}
-
-fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<Action, BackupError> {
-    let mode = plan.mode_of(table.name());
-    if mode == Mode::Skip {
-        return Ok(Action::Skip);
-    }
-    let misfit =
-        |cause: &str| Err(BackupError::Misfit { table: table.name().to_owned(), cause: cause.to_owned() });
-    let present = catalog.table_as_whole(table.name()).ok();
-    match present {
-        Some(present) if present.is_database() != table.database => {
-            misfit("a numbered database (db0…db15) and a user table cannot replace each other")
-        }
-        Some(present)
-            if mode != Mode::Recreate
-                || table.database
-                || present.partitions().is_some()
-                || present.schema().is_eventual() =>
-        {
-            if mode == Mode::Keep && !present.is_remote() {
-                // Keeping existing rows requires a readable table, so fail if the table is damaged.
-                present.check_open()?;
-            }
-            let schema = present.schema().as_ref().clone();
-            if schema.kind() != table.schema.kind() {
-                return misfit(&format!(
-                    "the existing table is of kind {:?}, but the one in the backup is of kind {:?}",
-                    schema.kind(),
-                    table.schema.kind()
-                ));
-            }
-            if schema.migrations() != table.schema.migrations() {
-                return misfit(
-                    "the existing table and the backup have different migrations; drop the table and restore it \
-                     again, and the program will apply the missing ones",
-                );
-            }
-            Ok(Action::InPlace { clear: mode != Mode::Keep, schema: Box::new(schema) })
-        }
-        _ if table.database => misfit("this node has no numbered database of that name"),
-        present => {
-            if !catalog.has_place_for(table.schema.storage()) {
-                return misfit("the table needs disk storage, but this node has no data directory");
-            }
-            Ok(Action::Aside { replaces: present.is_some() })
-        }
-    }
-}
-
-/// Rejects a plan that restores replicated tables, because a restore at startup runs before the node rejoins
-/// the cluster.
-pub(crate) fn check_local_tables(
-    catalog: &Catalog,
-    tables: &[String],
-    plan: &RestorePlan,
-) -> Result<(), BackupError> {
-    let is_shared = |name: &&String| {
-        let table = catalog.table_as_whole(name);
-        plan.mode_of(name) != Mode::Skip && table.is_ok_and(|table| table.is_remote() || table.is_shared())
-    };
-    tables.iter().find(is_shared).map_or(Ok(()), |name| {
-        let cause = format!(
-            "table {name:?} is replicated and cannot be restored at the next start; restore it \
-             while the nodes are running, or select other tables"
-        );
-        Err(BackupError::Unsupported(cause))
-    })
-}
-
-/// Verifies the whole file without changing anything. Returns the backup's ID.
-pub(crate) fn check<R: Read>(
-    catalog: &Catalog,
-    mut reader: BackupReader<R>,
-    plan: &RestorePlan,
-    progress: &Progress,
-) -> Result<[u8; 16], BackupError> {
-    let mut current: Option<(Box<BackedTable>, Action)> = None;
-    while let Some(part) = reader.next_part()? {
-        match part {
-            Part::Table(table) => {
-                let action = decide(catalog, &table, plan)?;
-                current = Some((table, action));
-            }
-            Part::Rows(block) => {
-                let Some((table, action)) = &current else { continue };
-                for row in block.rows() {
-                    check_against(table, action, &block, &row?)?;
-                }
-                progress.note(0, reader.offset());
-                progress.check()?;
-            }
-            Part::TableEnd { .. } => {}
-        }
-    }
-    let header = reader.header();
-    if let Some(absent) = plan.tables.keys().find(|name| !header.meta.tables.contains(name)) {
-        let file = reader.name().to_owned();
-        return Err(BackupError::NotInBackup { file, table: absent.clone() });
-    }
-    Ok(header.id)
-}
-
-/// Checks that a row is valid for its table in the backup and for the existing table.
-fn check_against(
-    table: &BackedTable,
-    action: &Action,
-    block: &RowBlock,
-    row: &Row,
-) -> Result<(), BackupError> {
-    check_row(&table.schema, table.database, row).map_err(|what| block.corrupt(&what))?;
-    match action {
-        Action::InPlace { schema, .. } => fits(table, schema, row),
-        Action::Aside { .. } | Action::Skip => Ok(()),
-    }
-}
-
-/// Checks that a row of the backup is valid for the existing table.
-fn fits(table: &BackedTable, present: &Schema, row: &Row) -> Result<(), BackupError> {
-    // A `disc_only` table has additional limits.
-    if present.attributes() == table.schema.attributes() && present.storage() != Storage::DiscOnly {
-        return Ok(());
-    }
-    check_row(present, table.database, row)
-        .map_err(|cause| BackupError::Misfit { table: table.name().to_owned(), cause })
 }
 
 /// Why a table could not be filled.
@@ -285,6 +159,7 @@ struct Run<'r, R> {
     epoch: u64,
     reader: BackupReader<R>,
     plan: &'r RestorePlan,
+    homes: &'r Homes,
     partitions: &'r Partitions,
     progress: &'r Progress,
     notes: &'r dyn RestoreJournal,
@@ -302,6 +177,15 @@ enum Filling {
 }
 
 impl<R: Read> Run<'_, R> {
+    /// Restores the local tables of other nodes last, so that a failure there does not affect the replicated ones.
+    async fn all_tables(
+        &mut self,
+        reopen: impl FnOnce() -> Result<BackupReader<R>, BackupError>,
+    ) -> Result<(), Stop> {
+        while self.next_table().await? {}
+        forwarding::restore_on_other_nodes(reopen, (self.plan, self.homes), &mut self.restored).await
+    }
+
     /// Restores the next table of the file. Returns `false` at the end of the file.
     async fn next_table(&mut self) -> Result<bool, Stop> {
         let stop = |table: &str, cause, sealed| Stop { table: table.to_owned(), cause, sealed };
@@ -312,20 +196,29 @@ impl<R: Read> Run<'_, R> {
             Ok(None) => return Ok(false),
             Err(cause) => return Err(stop("", cause, false)),
         };
-        let name = table.name().to_owned();
-        let action = decide(self.catalog, &table, self.plan).map_err(|cause| stop(&name, cause, false))?;
+        let name = self.reader.label().to_owned();
+        let (table, mode, action) = self.prepare(*table).await.map_err(|cause| stop(&name, cause, false))?;
         let (filled, made) = match &action {
             Action::Skip => {
-                self.restored.skipped.push(name);
+                self.restored.skipped.extend(self.homes.other_node(&name).is_none().then_some(name));
                 return Ok(true);
             }
             Action::Aside { replaces } => (self.fill_aside(&table, &action).await, !replaces),
             Action::InPlace { clear, .. } => (self.fill_in_place(&table, &action, *clear).await, false),
         };
-        let rows = filled.map_err(|cause| stop(&name, cause, self.is_half_filled(&name)))?;
+        let rows = filled.map_err(|cause| stop(&name, cause, self.is_half_filled(table.name())))?;
         self.filling = Filling::Separately;
-        self.restored.tables.push(RestoredTable { mode: self.plan.mode_of(&name), name, made, rows });
+        self.restored.tables.push(RestoredTable { mode, name, made, rows });
         Ok(true)
+    }
+
+    /// Decides how the current table is restored. An unused database first gets the layout that it had.
+    async fn prepare(&mut self, table: BackedTable) -> Result<(BackedTable, Mode, Action), BackupError> {
+        let (table, mode) = self.homes.adapt(self.catalog, self.reader.label(), table, self.plan)?;
+        if mode != Mode::Skip && table.database && self.catalog.should_place_database(&table.schema).await {
+            self.catalog.place_database(&table.schema).await?;
+        }
+        decide(self.catalog, &table, mode).map(|action| (table, mode, action))
     }
 
     /// Whether a failed restore has left the current table with only some of its rows.
@@ -412,7 +305,7 @@ impl<R: Read> Run<'_, R> {
         // start, and other nodes may have written to it by then.
         let is_own = !bulk_load.is_elsewhere() && !bulk_load.table().is_shared();
         let notes: &dyn RestoreJournal = if is_own { self.notes } else { &NoJournal };
-        notes.begin(self.reader.header().id, table.name(), self.plan.mode_of(table.name()))?;
+        notes.begin(self.reader.header().id, self.reader.label(), self.plan.mode_of(self.reader.label()))?;
         self.filling = if bulk_load.is_elsewhere() { Filling::ByCommits } else { Filling::UnderLock };
         bulk_load.select_partitions(self.partitions.get(table.name()).map_or(&[], Vec::as_slice)).await?;
         if clear {

@@ -3,10 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_table::TableError;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::backup_directory::Listed;
+use crate::coverage::{Scope, node_of_label};
 use crate::error::BackupError;
-use crate::service::Backups;
+use crate::names;
+use crate::retention::{self, Contents};
+use crate::service::{Backups, offload};
+use crate::statistics::BackupReport;
 
 /// How long the first backup waits for a starting node to get the cluster's tables.
 const CLUSTER_WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,10 +32,7 @@ impl Backups {
     /// is older than the interval, so restarts neither skip nor add backups. A failed backup is not retried
     /// before the next scheduled time.
     pub async fn run_schedule(self: Arc<Self>, schedule: Schedule) {
-        let until = Instant::now() + CLUSTER_WAIT_TIMEOUT.min(schedule.every);
-        while self.catalog().awaits_groups() && Instant::now() < until {
-            tokio::time::sleep(CLUSTER_POLL).await;
-        }
+        self.wait_for_cluster(schedule).await;
         let first = match self.newest_ms().await {
             Ok(newest_ms) => newest_ms.map_or(Duration::ZERO, |newest_ms| {
                 let age_ms = self.catalog().now_ms().saturating_sub(newest_ms);
@@ -44,18 +47,129 @@ impl Backups {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            if let Err(cause) = self.run_scheduled_backup(schedule.keep).await {
+            if let Err(cause) = self.run_scheduled_backup(Scope::Node, schedule.keep).await {
                 tracing::error!(%cause, "a scheduled backup failed; the next one will run on schedule");
             }
         }
     }
 
-    async fn run_scheduled_backup(self: &Arc<Self>, keep: usize) -> Result<(), BackupError> {
-        self.create_scheduled().await?;
-        let gone = self.prune(keep).await?;
-        if !gone.is_empty() {
+    pub(crate) async fn wait_for_cluster(&self, schedule: Schedule) {
+        let until = Instant::now() + CLUSTER_WAIT_TIMEOUT.min(schedule.every);
+        while self.catalog().awaits_groups() && Instant::now() < until {
+            tokio::time::sleep(CLUSTER_POLL).await;
+        }
+    }
+
+    pub(crate) async fn run_scheduled_backup(
+        self: &Arc<Self>,
+        scope: Scope,
+        keep: usize,
+    ) -> Result<(), BackupError> {
+        let series = self.series(scope);
+        self.create_in(scope, Some(names::scheduled(&series, self.catalog().now_ms())), None).await?;
+        let pruned = self.prune_series(series, keep).await;
+        if let Ok(gone @ [_, ..]) = pruned.as_deref() {
             tracing::info!(count = gone.len(), "old scheduled backups were removed");
         }
-        Ok(())
+        self.update_offsite(scope, keep).await.and(pruned.map(drop))
+    }
+
+    /// Copies this node's newest scheduled backup to the object store, unless that has it or a newer one. Then removes
+    /// the oldest copies.
+    pub(crate) async fn update_offsite(
+        self: &Arc<Self>,
+        scope: Scope,
+        keep: usize,
+    ) -> Result<(), BackupError> {
+        let Some(offsite) = &self.options.offsite else { return Ok(()) };
+        let (series, here, now_ms) = (self.series(scope), self.describe().await?, self.catalog().now_ms());
+        let limit = names::scheduled(&series, now_ms) + names::PARTIAL;
+        let counts = |name: &&String| names::is_scheduled(&series, name) && **name <= limit;
+        let Some(newest) = here.iter().map(|backup| &backup.name).filter(counts).max() else { return Ok(()) };
+        let updated = async {
+            let mut copies: Vec<Contents> =
+                offsite.list().await?.into_iter().map(|copy| (copy.name, Vec::new())).collect();
+            if copies.iter().any(|(name, _)| counts(&name) && name >= newest) {
+                return Ok(());
+            }
+            offsite.put(newest, |offset| self.read_chunk(newest, offset)).await?;
+            copies.push((newest.clone(), Vec::new()));
+            for name in retention::backups_to_remove(&series, &copies, keep, self.catalog().now_ms()) {
+                // A partial backup that this node still keeps may be the only one with some table.
+                if !here.iter().any(|backup| backup.partial && backup.name == name) {
+                    offsite.remove(&name).await?;
+                }
+            }
+            Ok(())
+        };
+        let failure = |cause: &BackupError| {
+            format!("backup {newest} is stored on this node, but the object store failed: {cause}")
+        };
+        let updated = updated.await;
+        self.recorder.copied(updated.as_ref().err().map(failure));
+        updated
+    }
+
+    /// Removes the oldest scheduled backups of this node beyond `keep`, and returns their names. Partial backups never displace complete ones.
+    ///
+    /// # Errors
+    /// `NoDirectory`, `Io`.
+    pub async fn prune(self: &Arc<Self>, keep: usize) -> Result<Vec<String>, BackupError> {
+        self.prune_series(self.node.clone(), keep).await
+    }
+
+    async fn prune_series(self: &Arc<Self>, series: String, keep: usize) -> Result<Vec<String>, BackupError> {
+        let own = self.clone();
+        let obsolete = offload(self.runtime(), async move || {
+            let backup_directory = own.backup_directory()?;
+            let now_ms = own.catalog().now_ms();
+            let contents = |listed: Listed| {
+                let mut tables = listed.header.map(|header| header.meta.tables).unwrap_or_default();
+                tables.retain(|name| {
+                    node_of_label(name).is_some()
+                        || !matches!(own.catalog().table_anywhere(name), Err(TableError::NoTable(_)))
+                });
+                (listed.name, tables)
+            };
+            let backups: Vec<Contents> = backup_directory.list()?.into_iter().map(contents).collect();
+            Ok(retention::backups_to_remove(&series, &backups, keep, now_ms))
+        });
+        let mut gone = Vec::new();
+        for name in obsolete.await? {
+            match self.remove_unused(&name).await {
+                Ok(()) => gone.push(name),
+                // A restore may need it. The next backup removes it.
+                Err(BackupError::Busy(_)) => {}
+                Err(cause) => return Err(cause),
+            }
+        }
+        Ok(gone)
+    }
+
+    /// Takes a scheduled backup of all tables. An incomplete one is named `…-partial` and counts as failed.
+    ///
+    /// # Errors
+    /// As [`Backups::create`].
+    pub async fn create_scheduled(self: &Arc<Self>) -> Result<BackupReport, BackupError> {
+        let name = names::scheduled(&self.node, self.catalog().now_ms());
+        self.create(Some(name), None).await
+    }
+
+    /// The time of this node's newest readable backup, which may predate the node's start. Backups dated in the future were taken
+    /// with a wrong clock and are ignored. Partial backups count here, but not for [`Backups::newest_age_ms`].
+    ///
+    /// # Errors
+    /// `NoDirectory`, `Io`.
+    pub async fn newest_ms(self: &Arc<Self>) -> Result<Option<u64>, BackupError> {
+        let listed = self.list().await?;
+        let (now_ms, monotonic_ms) = (self.catalog().now_ms(), self.catalog().monotonic_ms());
+        let time_ms = |listed: &Listed| {
+            let header = listed.header.as_ref().ok()?;
+            (header.meta.node == self.node && header.created_ms <= now_ms).then_some(header.created_ms)
+        };
+        let complete =
+            listed.iter().filter(|listed| !names::is_partial(&listed.name)).filter_map(time_ms).max();
+        self.recorder.known(complete.map(|at_ms| (at_ms, monotonic_ms.saturating_sub(now_ms - at_ms))));
+        Ok(listed.iter().filter_map(time_ms).max())
     }
 }

@@ -18,7 +18,7 @@ pub struct BackupReport {
     pub raw_bytes: u64,
     /// Bytes of the file.
     pub bytes: u64,
-    /// The commit clock of the snapshot.
+    /// The commit clock of the snapshot, or 0 for a cluster backup.
     pub clock: u64,
     /// The time of the snapshot, in milliseconds since the epoch.
     pub created_ms: u64,
@@ -29,7 +29,7 @@ pub struct BackupReport {
     pub left_out: Vec<String>,
 }
 
-/// The failure message for a scheduled backup that is missing tables. Its file is kept, but it counts as
+/// The failure message for a scheduled or cluster backup that is missing tables. Its file is kept, but it counts as
 /// failed.
 pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) -> String {
     if left_out.is_empty() {
@@ -57,6 +57,10 @@ pub struct BackupStatistics {
     pub failed: u64,
     /// The error of the last backup, unless one has succeeded since.
     pub failure: Option<String>,
+    /// The time of the last failure on the monotonic clock.
+    failed_ms: u64,
+    /// The error of the last attempt to update the object store.
+    offsite_failure: Option<String>,
     /// Restores that completed.
     pub restored: u64,
     /// The running operation, as a verb and a name.
@@ -68,7 +72,18 @@ pub(crate) struct StatisticsRecorder(Mutex<BackupStatistics>);
 
 impl StatisticsRecorder {
     pub(crate) fn statistics(&self) -> BackupStatistics {
-        self.0.lock().clone()
+        let statistics = self.0.lock().clone();
+        BackupStatistics {
+            failure: statistics.failure.or_else(|| statistics.offsite_failure.clone()),
+            ..statistics
+        }
+    }
+
+    /// Records an attempt to update the object store.
+    pub(crate) fn copied(&self, failure: Option<String>) {
+        let mut statistics = self.0.lock();
+        statistics.failed += u64::from(failure.is_some());
+        statistics.offsite_failure = failure;
     }
 
     /// Records a successful backup. `began_ms` is its start time on the monotonic clock.
@@ -82,9 +97,10 @@ impl StatisticsRecorder {
         statistics.failure = None;
     }
 
-    pub(crate) fn failed(&self, cause: &str) {
+    pub(crate) fn failed(&self, cause: &str, now_ms: u64) {
         let mut statistics = self.0.lock();
         statistics.failed += 1;
+        statistics.failed_ms = now_ms;
         statistics.failure = Some(cause.to_owned());
     }
 
@@ -97,6 +113,17 @@ impl StatisticsRecorder {
         let mut statistics = self.0.lock();
         if statistics.last.is_none() {
             (statistics.newest_ms, statistics.newest_since_ms) = newest.unzip();
+        }
+    }
+
+    /// Records a complete cluster backup that any node has taken. It makes up for an earlier failure on this node.
+    pub(crate) fn observed(&self, created_ms: u64, since_ms: u64) {
+        let mut statistics = self.0.lock();
+        if statistics.newest_since_ms < Some(since_ms) {
+            (statistics.newest_ms, statistics.newest_since_ms) = (Some(created_ms), Some(since_ms));
+        }
+        if statistics.failed_ms < since_ms {
+            statistics.failure = None;
         }
     }
 

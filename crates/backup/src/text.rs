@@ -7,6 +7,7 @@
 mod database;
 mod encoding;
 mod field;
+mod formula;
 mod heading;
 mod lifetime;
 mod number;
@@ -49,7 +50,7 @@ pub enum TextFormat {
     #[default]
     Jsonl,
     /// RFC 4180, with a header of attribute names. A field is parsed according to its attribute's type: see
-    /// `docs/backup.md`.
+    /// `docs/export.md`.
     Csv,
 }
 
@@ -170,17 +171,47 @@ pub fn export(
     moment: &CatalogSnapshot,
     of: &TableSnapshot,
     options: impl Into<TextOptions>,
+    out: impl Write,
+    progress: &Progress,
+) -> Result<u64, BackupError> {
+    write_records((moment, of), options.into(), false, out, progress)
+}
+
+/// Like [`export`], but writes CSV that is safe to open in a spreadsheet. Text that looks like a formula gets a
+/// leading apostrophe, which an import removes again.
+///
+/// # Errors
+/// Same as [`export`].
+pub fn export_for_spreadsheet(
+    moment: &CatalogSnapshot,
+    of: &TableSnapshot,
+    expiry: bool,
     mut out: impl Write,
     progress: &Progress,
 ) -> Result<u64, BackupError> {
-    let TextOptions { format, expiry } = options.into();
+    // Without a byte order mark, Excel assumes a legacy encoding.
+    out.write_all("\u{feff}".as_bytes()).map_err(BackupError::io("write", "the export"))?;
+    write_records((moment, of), TextOptions { format: TextFormat::Csv, expiry }, true, out, progress)
+}
+
+fn write_records(
+    (moment, of): (&CatalogSnapshot, &TableSnapshot),
+    TextOptions { format, expiry }: TextOptions,
+    escapes_formulas: bool,
+    mut out: impl Write,
+    progress: &Progress,
+) -> Result<u64, BackupError> {
     let is_database = of.table.is_database();
     let schema = if is_database { database::schema(of.schema.name()) } else { of.schema.as_ref().clone() };
     let names = schema.attribute_names();
     let failed = || BackupError::io("write", "the export");
     let mut line = Vec::new();
     if format == TextFormat::Csv {
-        let columns = names.iter().copied().chain(expiry.then_some(EXPIRES_AT));
+        let columns = names
+            .iter()
+            .copied()
+            .chain(expiry.then_some(EXPIRES_AT))
+            .chain(escapes_formulas.then_some(formula::ESCAPED));
         let header: Vec<Vec<u8>> = columns.map(|name| name.as_bytes().to_vec()).collect();
         field::put_line(&header, &mut line);
         out.write_all(&line).map_err(failed())?;
@@ -201,7 +232,14 @@ pub fn export(
                     }
                     TextFormat::Csv => {
                         let expiry_field = expiry.then_some(row.expires_at());
-                        field::put_record(record, &schema, is_database, expiry_field, &mut line);
+                        field::put_record(
+                            record,
+                            &schema,
+                            is_database,
+                            expiry_field,
+                            escapes_formulas,
+                            &mut line,
+                        );
                     }
                 }
                 out.write_all(&line).map_err(failed())?;

@@ -8,6 +8,7 @@ use mnemon_store::collection::Bag;
 use mnemon_store::{Collection, Kind, Row};
 use mnemon_term::Record;
 
+use crate::coverage::{label, node_of_label};
 use crate::entry::{Entry, bodies, check_row, each};
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader};
@@ -56,12 +57,12 @@ pub fn traverse<R: Read>(
     mut reader: BackupReader<R>,
     mut visit: impl FnMut(&BackedTable, Entry<'_>) -> Result<(), BackupError>,
 ) -> Result<Summary, BackupError> {
-    let mut summary = Summary::default();
+    let mut summary = Summary { missing: reader.coverage().missing.clone(), ..Summary::default() };
     let mut current: Option<Box<BackedTable>> = None;
     while let Some(part) = reader.next_part()? {
         match (part, &current) {
             (Part::Table(table), _) => {
-                summary.tables.push((table.name().to_owned(), 0));
+                summary.tables.push((reader.label().to_owned(), 0));
                 current = Some(table);
             }
             (Part::Rows(block), Some(table)) => {
@@ -103,19 +104,19 @@ pub fn rewrite<R: Read, W: Write>(
     while let Some(part) = reader.next_part()? {
         if let Part::Table(table) = part {
             let shape = tables(&table)?;
-            names.extend(shape.iter().map(|shape| shape.name().to_owned()));
-            shapes.insert(table.name().to_owned(), shape);
+            names.extend(shape.iter().map(|shape| label(node_of_label(reader.label()), shape.name())));
+            shapes.insert(reader.label().to_owned(), shape);
         }
     }
     let mut header = BackupHeader { id, ..reader.header().clone() };
     header.meta.tables = names;
-    let mut writer = BackupWriter::new(name, out, &header)?;
+    let mut writer = BackupWriter::covering(name, out, &header, reader.coverage().clone())?;
     let mut reader = open()?;
     let mut current: Option<(Box<BackedTable>, BackedTable)> = None;
     while let Some(part) = reader.next_part()? {
         match part {
             Part::Table(table) => {
-                let shape = shapes.get(table.name()).cloned().flatten();
+                let shape = shapes.get(reader.label()).cloned().flatten();
                 if let Some(shape) = &shape {
                     writer.begin_table(shape)?;
                 }

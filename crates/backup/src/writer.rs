@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use mnemon_disc::fields::put_length;
 use mnemon_store::{Row, row_image};
 
+use crate::coverage::Coverage;
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader, BlockHeader, BlockKind, ENTRY_MAX, Totals, encode_header};
 
@@ -65,7 +66,17 @@ impl<W: Write> BackupWriter<W> {
     /// # Errors
     /// `Io`.
     pub fn new(name: &str, out: W, header: &BackupHeader) -> Result<Self, BackupError> {
-        let (bytes, salt) = encode_header(header);
+        Self::covering(name, out, header, Coverage::default())
+    }
+
+    /// Like [`new`](Self::new), for a cluster backup or a partial one.
+    pub(crate) fn covering(
+        name: &str,
+        out: W,
+        header: &BackupHeader,
+        coverage: Coverage,
+    ) -> Result<Self, BackupError> {
+        let (bytes, salt) = encode_header(header, coverage);
         let mut writer = Self {
             name: name.to_owned(),
             out,
@@ -125,6 +136,10 @@ impl<W: Write> BackupWriter<W> {
             raw_bytes: self.totals.bytes + table.bytes,
             bytes: self.bytes,
         }
+    }
+
+    pub(crate) fn output(&mut self) -> &mut W {
+        &mut self.out
     }
 
     /// Completes the backup, and flushes and returns the writer.

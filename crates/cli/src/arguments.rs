@@ -12,6 +12,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use mnemon_node::{AlarmLimit, Durability, Storage};
 use mnemon_table::schema::Placement;
 
+use crate::backups::BackupFlags;
 use crate::bench::Bench;
 use crate::check::Check;
 use crate::clients::ClientSettings;
@@ -58,7 +59,7 @@ enum Command {
     Fetch(Fetch),
     /// Starts a local test cluster in which you can kill nodes and simulate network splits.
     Lab(Lab),
-    /// Generates a cluster secret.
+    /// Generates a cluster secret or a backup key.
     Secret,
     /// Prints a shell completion script.
     Completions {
@@ -144,17 +145,8 @@ pub(crate) struct Settings {
     #[arg(long, env = "MNEMON_DISC_CACHE_BYTES", value_name = "BYTES", default_value = "64mb", value_parser = bytes)]
     pub(crate) disc_cache_bytes: u64,
 
-    /// Backup directory [default: backups in the data directory].
-    #[arg(long, env = "MNEMON_BACKUP_DIR", value_name = "DIR")]
-    pub(crate) backup_dir: Option<PathBuf>,
-
-    /// Interval between scheduled backups of all tables, in seconds; 0 disables them.
-    #[arg(long, env = "MNEMON_BACKUP_EVERY", value_name = "SECONDS", default_value = "0")]
-    pub(crate) backup_every: u64,
-
-    /// Number of scheduled backups to keep.
-    #[arg(long, env = "MNEMON_BACKUP_KEEP", value_name = "N", default_value = "7")]
-    pub(crate) backup_keep: usize,
+    #[command(flatten)]
+    pub(crate) backups: BackupFlags,
 
     /// Warning and critical thresholds of an alarm, such as queue=5000:20000, or queue=off; may be repeated.
     #[arg(long, env = "MNEMON_ALARM", value_name = "NAME=WARNING:CRITICAL", value_delimiter = ',', action = clap::ArgAction::Append)]

@@ -3,6 +3,7 @@
 mod alarms;
 mod audit;
 mod backup;
+mod backup_files;
 mod changes;
 mod cluster;
 mod forgetting;
@@ -14,6 +15,7 @@ mod mnesia;
 mod pod_restart;
 mod recovery;
 mod redis;
+mod restore;
 mod stateful_set;
 mod transfer;
 
@@ -26,9 +28,10 @@ use mnemon_http::api::{
 };
 use serde::Serialize;
 
-use self::backup::{BackupCommand, RestoreArgs};
+use self::backup::BackupCommand;
 use self::import::Import;
 use self::recovery::RecoverArgs;
+use self::restore::RestoreArgs;
 use self::transfer::ExportArgs;
 use crate::error::CliError;
 use crate::operator::Target;
@@ -116,7 +119,7 @@ enum CtlCommand {
     },
     /// Lists the connected Redis clients.
     Clients(Options),
-    /// Creates, verifies and lists backups.
+    /// Creates, verifies, lists and transfers backups.
     Backup {
         #[command(subcommand)]
         question: BackupCommand,
@@ -204,7 +207,7 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             show(*output, &clients, |clients| list_clients(clients));
         }
         CtlCommand::Backup { question } => backup::run(question)?,
-        CtlCommand::Restore(wanted) => backup::restore(wanted)?,
+        CtlCommand::Restore(wanted) => restore::run(wanted)?,
         CtlCommand::Export(wanted) => transfer::export(wanted)?,
         CtlCommand::Import(wanted) => import::import(wanted)?,
         CtlCommand::Tree { limit, options: Options { output, target } } => {

@@ -7,6 +7,7 @@
 //! stderr.
 
 mod arguments;
+mod backups;
 mod bench;
 mod check;
 mod client;

@@ -94,7 +94,12 @@ impl Target {
     /// # Errors
     /// `Unreachable`; the outcome of the request is then unknown.
     pub(crate) fn post(&self, path: &str, body: &[u8]) -> Result<HttpReply, CliError> {
-        self.said(self.request(path, Some(body))?)
+        self.said(self.request(path, Some(("application/json", body)))?)
+    }
+
+    /// Like [`post`](Self::post), for a part of a file.
+    pub(crate) fn post_binary(&self, path: &str, body: &[u8]) -> Result<HttpReply, CliError> {
+        self.said(self.request(path, Some(("application/octet-stream", body)))?)
     }
 
     /// Streams the response for a path to `out`, without a size limit. Returns the number of bytes.
@@ -123,7 +128,7 @@ impl Target {
     }
 
     /// Sends a request and waits for the response headers.
-    fn request(&self, path: &str, body: Option<&[u8]>) -> Result<Response<Body>, CliError> {
+    fn request(&self, path: &str, body: Option<(&str, &[u8])>) -> Result<Response<Body>, CliError> {
         let url = self.url();
         let deadline = Some(Duration::from_secs(self.timeout));
         let mut config = Agent::config_builder()
@@ -145,8 +150,8 @@ impl Target {
                 let request = agent.get(url);
                 authorization.into_iter().fold(request, |to, word| to.header("authorization", word)).call()
             }
-            Some(body) => {
-                let request = agent.post(url).header("content-type", "application/json");
+            Some((content_type, body)) => {
+                let request = agent.post(url).header("content-type", content_type);
                 authorization
                     .into_iter()
                     .fold(request, |to, word| to.header("authorization", word))

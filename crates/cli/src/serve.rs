@@ -160,12 +160,8 @@ pub(crate) fn builder(settings: &Settings) -> Result<NodeBuilder, CliError> {
             .checkpoint_bytes(settings.checkpoint_bytes)
             .disc_cache_bytes(settings.disc_cache_bytes);
     }
-    if let Some(directory) = &settings.backup_dir {
-        node = node.backup_dir(directory);
-    }
     node = settings.alarm.iter().copied().fold(node, NodeBuilder::alarm);
-    let every = Duration::from_secs(settings.backup_every);
-    node = node.backup_every(every).backup_keep(settings.backup_keep);
+    node = settings.backups.apply(node);
     settings.cluster.apply(settings.erlang.apply(settings.clients.apply(node))?)
 }
 

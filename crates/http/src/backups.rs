@@ -8,46 +8,51 @@
 //! - A mutating request must have a content type that a web page cannot send cross-site without a CORS
 //!   preflight.
 
-use std::io::{self, Write};
+use std::io;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use mnemon_backup::text::{TextFormat, TextOptions, export, import_reporting};
-use mnemon_backup::{BackupError, Listed, Progress, Task};
+use mnemon_backup::text::{TextFormat, TextOptions, export, export_for_spreadsheet, import_reporting};
+use mnemon_backup::{BackupError, Progress, Task};
 use mnemon_table::{TableError, check_whole};
 use serde::de::DeserializeOwned;
-use tokio::sync::mpsc;
 
 use crate::access::Caller;
 use crate::api::{self, Failure};
 use crate::audit::AuditedAction;
 use crate::route::{Shared, json};
-use crate::stream::{BodyChunk, Stream};
+use crate::stream;
 
-/// The size of one chunk of a streamed export, in bytes.
-const CHUNK: usize = 64 << 10;
-/// The maximum number of chunks buffered for a slow reader.
-const CHUNKS: usize = 16;
 /// How long an export may hold its snapshot. A long limit is safe, because a stalled reader is disconnected
 /// much earlier and the store limits the memory that snapshots retain.
 const SNAPSHOT_TTL_MS: u64 = 24 * 3_600_000;
 
-/// `GET /api/v1/backups`
-pub(crate) async fn list(State(shared): State<Shared>) -> Response {
+/// `GET /api/v1/backups`. With `?everywhere`, also lists the other nodes' cluster backups and the object store.
+pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
     let Some(backups) = shared.node.backups() else { return refusal(&BackupError::NoDirectory) };
-    match backups.list().await {
-        Ok(listed) => {
-            let running = backups.statistics().running;
-            let list = listed.into_iter().map(shown).collect();
-            json(StatusCode::OK, &api::BackupList { backups: list, running })
+    let mut list = match backups.describe().await {
+        Ok(here) => {
+            api::BackupList { backups: here, offsite_failure: None, running: backups.statistics().running }
         }
-        Err(cause) => refusal(&cause),
+        Err(cause) => return refusal(&cause),
+    };
+    if query.as_deref() == Some("everywhere") {
+        let offsite = tokio::time::timeout(shared.answer_within / 2, backups.describe_offsite());
+        let (on_nodes, offsite) = tokio::join!(backups.describe_on_other_nodes(), offsite);
+        list.backups.extend(on_nodes);
+        match offsite {
+            Ok(Ok(offsite)) => list.backups.extend(offsite),
+            Ok(Err(cause)) => list.offsite_failure = Some(cause.to_string()),
+            Err(_) => list.offsite_failure = Some("the object store did not reply in time".to_owned()),
+        }
+        list.backups.sort_by(|one, other| one.name.cmp(&other.name));
     }
+    json(StatusCode::OK, &list)
 }
 
 /// `POST /api/v1/backups`
@@ -60,7 +65,10 @@ pub(crate) async fn create(
         Ok(wanted) => wanted,
         Err(cause) => return bad_body(&cause),
     };
-    start(&shared, &audited, Task::Create { name: wanted.name, tables: wanted.tables })
+    let api::NewBackup { name, tables, scope } = wanted;
+    let task =
+        if scope.is_node() { Task::Create { name, tables } } else { Task::CreateCluster { name, tables } };
+    start(&shared, &audited, task)
 }
 
 /// `POST /api/v1/backups/NAME/verify`
@@ -91,6 +99,15 @@ pub(crate) async fn restore(
             false => Task::Restore(name, wanted.plan),
         },
     )
+}
+
+/// `POST /api/v1/backups/NAME/plan`
+pub(crate) async fn plan(State(shared): State<Shared>, Path(name): Path<String>, body: Bytes) -> Response {
+    match parsed::<api::Restore>(&body) {
+        // A plan changes nothing, so it is not audited.
+        Ok(wanted) => start(&shared, &AuditedAction::default(), Task::Preview(name, wanted.plan)),
+        Err(cause) => bad_body(&cause),
+    }
 }
 
 /// `POST /api/v1/cancel-restore`
@@ -134,7 +151,7 @@ pub(crate) async fn export_table(
     if let Err(refused) = caller.check_read(&*shared.node, &name) {
         return refused.into_response();
     }
-    let options = match options_of(&query.unwrap_or_default()) {
+    let (options, is_for_spreadsheet) = match options_of(&query.unwrap_or_default()) {
         Ok(options) => options,
         Err(cause) => return refusal(&cause),
     };
@@ -147,24 +164,21 @@ pub(crate) async fn export_table(
         Ok(table) => table.clone(),
         Err(cause) => return refusal(&cause.into()),
     };
-    let (send, receive) = mpsc::channel(CHUNKS);
-    mnemon_platform::spawn_blocking(move || {
-        let mut out = Chunks { send, chunk: Vec::with_capacity(CHUNK) };
-        let end = match export(&moment, &table, options, &mut out, &Progress::default()) {
-            Ok(_) => Ok(None),
-            Err(cause) => {
-                tracing::warn!(table = name, %cause, "a table export failed before it was complete");
-                Err(io::Error::other(cause.to_string()))
-            }
+    let body = stream::written_by(move |out| {
+        let exported = match is_for_spreadsheet {
+            true => export_for_spreadsheet(&moment, &table, options.expiry, out, &Progress::default()),
+            false => export(&moment, &table, options, out, &Progress::default()),
         };
-        // The send fails only if the client has disconnected.
-        drop(out.send.blocking_send(end));
+        exported.map_err(|cause| {
+            tracing::warn!(table = name, %cause, "a table export failed before it was complete");
+            io::Error::other(cause.to_string())
+        })
     });
     let kind = match options.format {
         TextFormat::Jsonl => "application/jsonl",
         TextFormat::Csv => "text/csv; charset=utf-8",
     };
-    ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "no-store")], Body::new(Stream::of(receive))).into_response()
+    ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "no-store")], body).into_response()
 }
 
 /// `POST /api/v1/tables/NAME/import`: JSON lines.
@@ -201,22 +215,27 @@ pub(crate) async fn import_table(
     }
 }
 
-fn options_of(query: &str) -> Result<TextOptions, BackupError> {
-    let mut options = TextOptions::default();
+/// The options of an export, and whether it is meant for a spreadsheet.
+fn options_of(query: &str) -> Result<(TextOptions, bool), BackupError> {
+    let (mut options, mut is_for_spreadsheet) = (TextOptions::default(), false);
     for word in query.split('&').filter(|word| !word.is_empty()) {
         match word.split_once('=') {
             Some(("format", format)) => options.format = format.parse()?,
             None if word == "expiry" => options.expiry = true,
+            None if word == "spreadsheet" => is_for_spreadsheet = true,
             _ => {
-                let cause = "unknown query parameter; an export accepts format=jsonl, format=csv and expiry";
+                let cause = "unknown query parameter; an export accepts format=jsonl, format=csv, spreadsheet and expiry";
                 return Err(BackupError::Unsupported(cause.to_owned()));
             }
         }
     }
-    Ok(options)
+    if is_for_spreadsheet {
+        options.format = TextFormat::Csv;
+    }
+    Ok((options, is_for_spreadsheet))
 }
 
-fn start(shared: &Shared, audited: &AuditedAction, task: Task) -> Response {
+pub(crate) fn start(shared: &Shared, audited: &AuditedAction, task: Task) -> Response {
     let Some(backups) = shared.node.backups() else { return refusal(&BackupError::NoDirectory) };
     match backups.start(task) {
         Ok(job) => {
@@ -235,20 +254,6 @@ pub(crate) fn bad_body(cause: &serde_json::Error) -> Response {
     fail(StatusCode::BAD_REQUEST, "BADREQUEST", format!("invalid request body: {cause}"))
 }
 
-fn shown(listed: Listed) -> api::Backup {
-    let mut shown = api::Backup { name: listed.name, bytes: listed.bytes, ..api::Backup::default() };
-    match listed.header {
-        Ok(header) => {
-            shown.created_ms = header.created_ms;
-            shown.clock = header.clock;
-            shown.node = header.meta.node;
-            shown.tables = header.meta.tables;
-        }
-        Err(cause) => shown.failure = Some(cause.to_string()),
-    }
-    shown
-}
-
 /// Converts a backup error to a response.
 pub(crate) fn refusal(cause: &BackupError) -> Response {
     let status = match cause {
@@ -263,29 +268,4 @@ pub(crate) fn refusal(cause: &BackupError) -> Response {
 
 fn fail(status: StatusCode, error: &str, message: String) -> Response {
     json(status, &Failure { error: error.to_owned(), message })
-}
-
-/// Buffers bytes and sends them in chunks. Blocks while the reader is slow.
-struct Chunks {
-    send: mpsc::Sender<BodyChunk>,
-    chunk: Vec<u8>,
-}
-
-impl Write for Chunks {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.chunk.extend_from_slice(bytes);
-        if self.chunk.len() >= CHUNK {
-            self.flush()?;
-        }
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        if self.chunk.is_empty() {
-            return Ok(());
-        }
-        let chunk = std::mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK));
-        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected");
-        self.send.blocking_send(Ok(Some(chunk.into()))).map_err(gone)
-    }
 }

@@ -54,14 +54,17 @@ pub(crate) fn check_shape(request: &axum::extract::Request) -> Result<(), Refuse
     if request.body().size_hint().lower() > most_allowed { Err(TOO_LONG) } else { Ok(()) }
 }
 
-/// CSRF protection: checks that a mutating request has the JSON content type. A web page can send that type
-/// cross-site only with CORS approval, which this server never gives.
+/// The media type of backup files.
+pub(crate) const BINARY: &str = "application/octet-stream";
+
+/// CSRF protection: checks that a mutating request has the JSON content type, or [`BINARY`] for an upload. A web
+/// page can send these cross-site only with CORS approval, which this server never gives.
 ///
 /// # Errors
 /// 415.
 pub(crate) fn check_content(request: &axum::extract::Request) -> Result<(), Refused> {
-    let is_json = request.headers().get(CONTENT_TYPE).is_some_and(is_json);
-    if *request.method() != Method::POST || is_json {
+    let is_allowed = |kind| is_json(kind) || kind == BINARY && request.uri().path().ends_with("/upload");
+    if *request.method() != Method::POST || request.headers().get(CONTENT_TYPE).is_some_and(is_allowed) {
         return Ok(());
     }
     let message = "requests that make changes require the header content-type: application/json";

@@ -36,6 +36,7 @@ mod access;
 mod activity;
 mod alarms;
 mod audit;
+mod backup_files;
 mod backups;
 mod changes;
 mod cluster;

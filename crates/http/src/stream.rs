@@ -1,11 +1,16 @@
 //! A streaming response body.
 
-use std::io;
+use std::io::{self, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use tokio::sync::mpsc;
+
+/// The size of one written chunk, in bytes.
+const CHUNK: usize = 64 << 10;
+/// The maximum number of chunks buffered for a slow reader.
+const CHUNKS: usize = 16;
 
 /// A chunk of the body. `Ok(None)` marks the end of the body.
 pub(crate) type BodyChunk = io::Result<Option<Bytes>>;
@@ -40,6 +45,43 @@ impl http_body::Body for Stream {
         });
         self.ended = !matches!(piece, Ok(Some(_)));
         Poll::Ready(piece.transpose().map(|chunk| chunk.map(http_body::Frame::data)))
+    }
+}
+
+/// A body that `write` produces on a blocking thread.
+pub(crate) fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<u64> + Send + 'static) -> Body {
+    let (send, receive) = mpsc::channel(CHUNKS);
+    mnemon_platform::spawn_blocking(move || {
+        let mut out = Chunks { send, chunk: Vec::with_capacity(CHUNK) };
+        let end = write(&mut out).and_then(|_| out.flush());
+        // The send fails only if the client has disconnected.
+        drop(out.send.blocking_send(end.map(|()| None)));
+    });
+    Body::new(Stream::of(receive))
+}
+
+/// Buffers bytes and sends them in chunks. Blocks while the reader is slow.
+struct Chunks {
+    send: mpsc::Sender<BodyChunk>,
+    chunk: Vec<u8>,
+}
+
+impl Write for Chunks {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.chunk.extend_from_slice(bytes);
+        if self.chunk.len() >= CHUNK {
+            self.flush()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if self.chunk.is_empty() {
+            return Ok(());
+        }
+        let chunk = std::mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK));
+        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected");
+        self.send.blocking_send(Ok(Some(chunk.into()))).map_err(gone)
     }
 }
 

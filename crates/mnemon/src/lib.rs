@@ -131,7 +131,7 @@
 //!
 //! # Cargo features
 //!
-//! All features except `tower-sessions` are enabled by default. A program
+//! All features except `s3` and `tower-sessions` are enabled by default. A program
 //! that only uses its tables in-process can disable them,
 //! which removes almost half of the dependencies, including TLS and the web server: `mnemon = { version =
 //! "…", default-features = false }`.
@@ -144,6 +144,7 @@
 //! | `cluster` | clustering with them | `replication`, `http` |
 //! | `erlang` | Erlang and Elixir nodes: [`NodeBuilder::erlang`] | `resp` |
 //! | `line` | the line protocol: [`NodeBuilder::line`] | |
+//! | `s3` | copies of scheduled backups in S3: [`NodeBuilder::backup_url`] | |
 //! | `tower-sessions` | `Sessions`, a store for version 0.15 of that crate | |
 //!
 //! # Guarantees

@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_backup::{BackupError, BackupPaths, BackupReport, Backups, RestorePlan, Restored, Schedule};
+use mnemon_backup::{
+    BackupError, BackupKey, BackupOptions, BackupPaths, BackupReport, Backups, Offsite, RestorePlan,
+    Restored, Schedule, Scope,
+};
 use mnemon_table::Catalog;
 use tokio::task::JoinHandle;
 
@@ -24,11 +27,14 @@ pub(crate) struct BackupSettings {
     directory: Option<PathBuf>,
     every: Option<Duration>,
     keep: usize,
+    scope: Scope,
+    key_file: Option<PathBuf>,
+    url: Option<String>,
 }
 
 impl Default for BackupSettings {
     fn default() -> Self {
-        Self { directory: None, every: None, keep: KEEP }
+        Self { directory: None, every: None, keep: KEEP, scope: Scope::Node, key_file: None, url: None }
     }
 }
 
@@ -51,7 +57,17 @@ impl BackupSettings {
         if self.keep == 0 {
             return bad("backup_keep", "must be at least 1");
         }
-        Ok(())
+        self.options().map(drop)
+    }
+
+    fn options(&self) -> Result<BackupOptions, NodeError> {
+        let bad =
+            |setting| move |cause: BackupError| NodeError::BadSetting { setting, cause: cause.to_string() };
+        let mut options = BackupOptions::default();
+        options.key =
+            self.key_file.as_deref().map(BackupKey::read).transpose().map_err(bad("backup_key_file"))?;
+        options.offsite = self.url.as_deref().map(Offsite::open).transpose().map_err(bad("backup_url"))?;
+        Ok(options)
     }
 }
 
@@ -80,6 +96,30 @@ impl NodeBuilder {
         self.backups.keep = count;
         self
     }
+
+    /// The scope of scheduled backups. With [`Scope::Cluster`], the nodes take one backup per interval between them.
+    /// Default: [`Scope::Node`].
+    #[must_use]
+    pub fn backup_scope(mut self, scope: Scope) -> Self {
+        self.backups.scope = scope;
+        self
+    }
+
+    /// Encrypts backups with the first key in this file, which has one key of 64 hexadecimal digits per line. All its
+    /// keys decrypt.
+    #[must_use]
+    pub fn backup_key_file(mut self, file: impl Into<PathBuf>) -> Self {
+        self.backups.key_file = Some(file.into());
+        self
+    }
+
+    /// Copies scheduled backups to `s3://bucket/prefix`, with the endpoint and credentials in the `AWS_` environment
+    /// variables. Needs the feature `s3`.
+    #[must_use]
+    pub fn backup_url(mut self, url: impl Into<String>) -> Self {
+        self.backups.url = Some(url.into());
+        self
+    }
 }
 
 /// The backups of a running node.
@@ -102,7 +142,7 @@ impl NodeBackups {
     ) -> Result<Self, NodeError> {
         let directory = settings.directory.clone().or_else(|| data.map(|data| data.join(DIRECTORY)));
         let places = BackupPaths { backups: directory, data: data.map(Path::to_owned) };
-        let backups = Backups::new(catalog, name, places);
+        let backups = Backups::with_options(catalog, name, places, settings.options()?);
         backups.serve_clients();
         if let Some(disc) = &disc
             && backups.pending_restore().await?.is_some()
@@ -126,7 +166,7 @@ impl NodeBackups {
     /// Starts the backup schedule. Must be called after the cluster has been started: until then the catalog
     /// does not expect the cluster's tables, and a backup without them would count as complete.
     pub(crate) fn start_schedule(&mut self, settings: &BackupSettings, disc: Option<Arc<Disc>>) {
-        let backups = self.backups.clone();
+        let (backups, scope) = (self.backups.clone(), settings.scope);
         self.schedule = settings.every.map(|every| {
             let schedule = Schedule { every, keep: settings.keep };
             tokio::spawn(async move {
@@ -134,7 +174,10 @@ impl NodeBackups {
                     // The loader reports its own errors.
                     let _ = disc.loaded().await;
                 }
-                backups.run_schedule(schedule).await;
+                match scope {
+                    Scope::Node => backups.run_schedule(schedule).await,
+                    Scope::Cluster => backups.run_cluster_schedule(schedule).await,
+                }
             })
         });
     }

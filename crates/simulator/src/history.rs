@@ -3,6 +3,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::fmt;
 
+use crate::invariants::backups::Backup;
 use crate::machine;
 use crate::tables::Table;
 use crate::timeline::{self, Moment};
@@ -95,6 +96,7 @@ impl fmt::Display for Call {
 #[derive(Default)]
 pub(crate) struct History {
     calls: RefCell<Vec<Call>>,
+    pub(crate) backups: RefCell<Vec<Backup>>,
     last_value: Cell<u64>,
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod alarms;
 pub(crate) mod availability;
+pub(crate) mod backups;
 pub(crate) mod convergence;
 mod counters;
 pub(crate) mod durability;
@@ -73,6 +74,8 @@ pub enum Invariant {
     Conformance,
     /// The idle traffic per node does not grow with the cluster.
     IdleTraffic,
+    /// A cluster backup has every table, shows the strong ones at one instant, and pauses writers only briefly.
+    Backups,
 }
 
 /// The result of a check, with the evidence of a violation.
@@ -97,7 +100,7 @@ impl Invariant {
     }
 }
 
-/// Checks the invariants that need only the calls on each key.
+/// Checks the invariants that need only the history.
 pub(crate) fn check_history(cluster: &Cluster) {
     let checks: [(_, Check); _] = [
         (Invariant::Linearizability, linearizability::check),
@@ -106,6 +109,7 @@ pub(crate) fn check_history(cluster: &Cluster) {
         (Invariant::Queues, queues::check),
         (Invariant::Fetches, fetches::check),
     ];
+    backups::check(cluster);
     for table in &cluster.tables {
         for calls in cluster.history.by_key(table, false) {
             checks.iter().for_each(|(invariant, check)| invariant.require(table, check(&calls)));

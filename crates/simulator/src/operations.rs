@@ -1,7 +1,7 @@
 //! Administrative operations. Each uses the same commands and HTTP routes as `mnemon ctl`, and updates
 //! the model of the tables according to their replies.
 
-mod backups;
+pub(crate) mod backups;
 mod identity;
 pub(crate) mod membership;
 mod restarts;
@@ -91,6 +91,8 @@ pub enum NodeOperation {
     Wipe(usize),
     /// Copies a stopped node's cluster data, lets the node run, and then starts it from that copy.
     Revert(usize),
+    /// Takes a few cluster backups, while a client writes to all tables in turn.
+    Backup,
 }
 
 /// Whether an operation took effect. An error does not violate an invariant by itself.
@@ -123,7 +125,7 @@ impl Operation {
     /// The size of the smallest cluster in which the operation is possible.
     pub(crate) fn min_nodes(&self) -> usize {
         use NodeOperation::{
-            Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+            Backup, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
         };
         use TableOperation::{
             AddCopy, ChangeStorage, Clear, DropCopy, MoveCopy, Partition, Place, Recreate, Restore, Transform,
@@ -132,7 +134,7 @@ impl Operation {
             Self::Table(_, TableOperation::ChangeSetting(_)) => 1,
             Self::Nodes(Forget(_) | Replace(_) | Wipe(_) | Revert(_)) => 3,
             Self::Nodes(Leave | Recover) | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
-            Self::Nodes(Join | RollingRestart | StopIfAllowed(_))
+            Self::Nodes(Backup | Join | RollingRestart | StopIfAllowed(_))
             | Self::Table(_, Recreate(_) | Place(_) | Partition { .. } | Transform)
             | Self::Table(_, ChangeStorage(_) | Clear | Restore { .. }) => 1,
         }
@@ -141,23 +143,23 @@ impl Operation {
     /// Whether the operation loses a machine, which the guarantees cover only in a calm cluster.
     pub(crate) fn needs_calm(&self) -> bool {
         use NodeOperation::{
-            Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+            Backup, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
         };
         match self {
             Self::Nodes(Forget(_) | Replace(_) | Recover | Wipe(_) | Revert(_)) => true,
-            Self::Nodes(Join | Leave | RollingRestart | StopIfAllowed(_)) | Self::Table(..) => false,
+            Self::Nodes(Backup | Join | Leave | RollingRestart | StopIfAllowed(_)) | Self::Table(..) => false,
         }
     }
 
     /// The number of machines that the operation takes from [`Cluster::spare`]. A run creates them at its start.
     pub(crate) fn spare_machines(&self) -> usize {
         use NodeOperation::{
-            Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+            Backup, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
         };
         match self {
             Self::Nodes(Join) => 1,
             Self::Nodes(Leave | Forget(_) | Replace(_) | Recover | RollingRestart | StopIfAllowed(_))
-            | Self::Nodes(Wipe(_) | Revert(_))
+            | Self::Nodes(Wipe(_) | Revert(_) | Backup)
             | Self::Table(..) => 0,
         }
     }
@@ -174,6 +176,7 @@ impl Operation {
             Self::Nodes(_) if self.needs_calm() && !cluster.calm.is_calm() => {
                 skipped("the cluster is not calm")
             }
+            Self::Nodes(NodeOperation::Backup) => backups::back_up_under_load(cluster, via).await,
             Self::Nodes(NodeOperation::Join) => membership::join(cluster).await,
             Self::Nodes(NodeOperation::Leave) => membership::leave(cluster, via).await,
             Self::Nodes(NodeOperation::Forget(position)) => membership::forget(cluster, *position, via).await,
@@ -235,6 +238,7 @@ impl NodeOperation {
         Self::StopIfAllowed(_) => "stop-if-allowed",
         Self::Wipe(_) => "wipe",
         Self::Revert(_) => "revert",
+        Self::Backup => "backup",
     }
 }
 

@@ -16,7 +16,7 @@ use crate::machine::network::Network;
 use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
-use crate::scripts::{forget_during_split, scale};
+use crate::scripts::{backup_pause, forget_during_split, scale};
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
 
@@ -34,6 +34,8 @@ pub enum Mode {
     ForgetDuringSplit,
     /// Growth to 100 nodes, with leaves, kills and measurements of the idle traffic.
     Scale,
+    /// Cluster backups whose coordinator freezes at each step in turn. The first node must have no replicas.
+    BackupPause,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -77,6 +79,10 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::Workloads => run_workloads(cluster).await,
         Mode::Conformance => conformance::check(cluster).await,
         Mode::ForgetDuringSplit => forget_during_split::check(cluster).await,
+        Mode::BackupPause => {
+            create_tables(cluster).await;
+            backup_pause::check(cluster).await;
+        }
         Mode::Scale => {
             create_tables(cluster).await;
             scale::check(cluster).await;

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::cluster::{Cluster, POLL};
 use crate::invariants::termination;
 use crate::machine;
-use crate::operations::Operation;
+use crate::operations::{NodeOperation, Operation};
 use crate::scenario::{PlannedFault, PlannedOperation, Target, Trigger};
 use crate::timeline::{self, note};
 
@@ -66,7 +66,11 @@ impl Schedule {
             .tables
             .iter()
             .find(|table| matches!(&operation, Operation::Table(name, _) if *name == table.name));
-        let turn = table.map_or(&self.nodes_turn, |table| &table.turn).lock().await;
+        let turn = match operation {
+            // A backup changes nothing, so it may overlap with any operation.
+            Operation::Nodes(NodeOperation::Backup) => None,
+            _ => Some(table.map_or(&self.nodes_turn, |table| &table.turn).lock().await),
+        };
         for _ in (0..CALM_CHECKS).take_while(|_| operation.needs_calm() && !cluster.calm.is_calm()) {
             sleep(POLL).await;
         }

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io::Read;
 use std::str::FromStr;
 
 use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
+use crate::coverage::table_of_label;
 use crate::error::BackupError;
+use crate::reader::BackupReader;
 
 /// The names of the selected partitions of each table that is restored only in part.
 pub(super) type Partitions = BTreeMap<String, Vec<String>>;
@@ -63,7 +66,8 @@ impl FromStr for Mode {
 pub struct RestorePlan {
     /// The mode of tables that are not listed in `tables`.
     pub default: Mode,
-    /// The modes of individual tables. The name of a partition selects only its keys.
+    /// The modes of individual tables. The name of a partition selects only its keys. In a cluster backup,
+    /// `node/name` selects one node's local table, and `name` those of all nodes.
     pub tables: BTreeMap<String, Mode>,
 }
 
@@ -111,7 +115,21 @@ impl RestorePlan {
         Ok((plan, partitions))
     }
 
-    pub(super) fn mode_of(&self, table: &str) -> Mode {
-        self.tables.get(table).copied().unwrap_or(self.default)
+    /// Fails if the plan names a table that the backup lacks.
+    pub(super) fn check_names(&self, reader: &BackupReader<impl Read>) -> Result<(), BackupError> {
+        let labels = &reader.header().meta.tables;
+        let is_absent =
+            |name: &&String| labels.iter().all(|label| label != *name && table_of_label(label) != *name);
+        self.tables.keys().find(is_absent).map_or(Ok(()), |table| {
+            Err(BackupError::NotInBackup { file: reader.name().to_owned(), table: table.clone() })
+        })
+    }
+
+    pub(super) fn mode_of(&self, label: &str) -> Mode {
+        self.tables
+            .get(label)
+            .or_else(|| self.tables.get(table_of_label(label)))
+            .copied()
+            .unwrap_or(self.default)
     }
 }

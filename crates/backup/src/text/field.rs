@@ -13,7 +13,7 @@ use mnemon_term::{RecordRef, Term, TermRef, json};
 
 use super::encoding::utf8;
 use super::number::{Number, NumberFormat};
-use super::{database, lifetime};
+use super::{database, formula, lifetime};
 
 /// Appends a record as a line.
 ///
@@ -23,12 +23,16 @@ pub(super) fn put_record(
     schema: &Schema,
     is_database: bool,
     expiry_column: Option<Option<u64>>,
+    escapes_formulas: bool,
     out: &mut Vec<u8>,
 ) {
     let field = |(term, attribute): (TermRef<'_>, &mnemon_table::schema::Attribute)| {
         let mut text = Vec::new();
         let takes = if is_database { database::FIELD } else { attribute.attribute_type() };
         put(term, takes, &mut text);
+        if escapes_formulas && matches!(term, TermRef::Binary(_) | TermRef::Atom(_)) {
+            formula::escape(&mut text);
+        }
         text
     };
     let mut fields: Vec<Vec<u8>> = record.iter().zip(schema.attributes()).map(field).collect();
@@ -37,6 +41,7 @@ pub(super) fn put_record(
         lifetime::put_field(expires_at, &mut text);
         fields.push(text);
     }
+    fields.extend(escapes_formulas.then(Vec::new));
     // Write a nil key as `null` if the line would otherwise be empty, because an import skips empty rows.
     if let (true, Some(key)) = (fields.iter().all(Vec::is_empty), fields.first_mut()) {
         key.extend_from_slice(b"null");

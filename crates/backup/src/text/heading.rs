@@ -4,6 +4,7 @@ use std::io::BufRead;
 
 use mnemon_table::schema::Schema;
 
+use super::formula::ESCAPED;
 use super::rows::{Row, Rows, Style};
 use super::{EXPIRES_AT, ImportOptions};
 use crate::error::BackupError;
@@ -20,6 +21,8 @@ pub(super) enum Column {
     Attribute(usize),
     /// When the record expires.
     ExpiresAt,
+    /// The marker of a file with escaped formulas.
+    Escaped,
     /// An ignored column.
     Ignored,
     /// A column without a name in the header.
@@ -109,6 +112,9 @@ fn column(name: &[u8], schema: &Schema) -> Option<Column> {
     let name = name.trim();
     if name.eq_ignore_ascii_case(EXPIRES_AT) {
         return Some(Column::ExpiresAt);
+    }
+    if name.eq_ignore_ascii_case(ESCAPED) {
+        return Some(Column::Escaped);
     }
     let names = schema.attribute_names();
     let mut alike = names.iter().filter(|known| known.to_lowercase() == name.to_lowercase());

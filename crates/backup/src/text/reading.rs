@@ -11,7 +11,7 @@ use super::heading::{self, Column};
 use super::number::NumberFormat;
 use super::objects::Objects;
 use super::rows::Rows;
-use super::{DecimalMark, ImportOptions, TextFormat, database, field, lifetime};
+use super::{DecimalMark, ImportOptions, TextFormat, database, field, formula, lifetime};
 use crate::error::BackupError;
 
 /// A parsed record.
@@ -44,6 +44,7 @@ struct Table<R> {
     columns: Vec<Column>,
     numbers: NumberFormat,
     keeps_quotes: bool,
+    is_escaped: bool,
 }
 
 /// Parses text into records, each checked against the schema and given its line number, from 1. For a
@@ -73,6 +74,7 @@ pub fn records<R: BufRead>(
             };
             Form::Csv(Box::new(Table {
                 rows,
+                is_escaped: columns.contains(&Column::Escaped),
                 columns,
                 numbers: NumberFormat { mark: options.decimal, default_mark },
                 keeps_quotes: options.keeps_quotes,
@@ -149,6 +151,7 @@ impl<R: BufRead> Table<R> {
                 Some(Column::Attribute(place)) => {
                     let Some(attribute) = schema.attributes().get(*place) else { continue };
                     let takes = if is_database { database::FIELD } else { attribute.attribute_type() };
+                    let text = if self.is_escaped { formula::unescape(text) } else { text };
                     let term = if self.keeps_quotes && field::is_quoted_text(text, takes) {
                         utf8(text).map(Term::from)
                     } else {
@@ -160,7 +163,7 @@ impl<R: BufRead> Table<R> {
                     }
                 }
                 Some(Column::ExpiresAt) => expiry = lifetime::parse_field(text)?,
-                Some(Column::Ignored) => {}
+                Some(Column::Ignored | Column::Escaped) => {}
                 Some(Column::Unnamed) | None if text.is_empty() => {}
                 column @ (Some(Column::Unnamed) | None) => {
                     let hint =
@@ -173,7 +176,8 @@ impl<R: BufRead> Table<R> {
                 }
             }
         }
-        if count < self.columns.len() {
+        // A spreadsheet may omit the empty marker at the end of a row.
+        if self.columns.iter().skip(count).any(|column| *column != Column::Escaped) {
             return Err(format!("the row has {count} fields, but the header has {}", self.columns.len()));
         }
         let record = Record::new(&terms).map_err(|cause| cause.to_string())?;

@@ -8,7 +8,9 @@ mod fixture;
 mod late;
 mod modes;
 mod moment;
+mod spreadsheet;
 mod text;
+mod uploads;
 mod walk;
 
 use std::sync::Arc;

@@ -1,25 +1,28 @@
-//! `mnemon ctl backup` and `mnemon ctl restore`.
+//! `mnemon ctl backup`.
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
-use mnemon_backup::{BackupReport, Job, JobState, Mode, RestorePlan, Restored, Summary, open_file};
-use mnemon_http::api::{Backup, BackupList, Imported, NewBackup, Restore as RestoreRequest};
+use clap::Subcommand;
+use mnemon_backup::{BackupKey, BackupReport, Job, JobState, Scope, Summary, open_file_with_key};
+use mnemon_http::api::{Backup, BackupList, NewBackup};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Options, format_fields, percent_encode, show};
+use super::{Options, backup_files, format_fields, percent_encode, show};
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{OutputFormat, human_bytes, print, table};
+use crate::output::{OutputFormat, human_bytes, note, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
     /// Takes an online backup and waits for it to finish.
     Create {
-        /// The name of the backup [default: the node name and the time].
+        /// The name of the backup [default: the node or cluster, and the time].
         name: Option<String>,
+        /// Backs up the whole cluster at one instant, with the local tables of all nodes. Needs a quorum.
+        #[arg(long)]
+        cluster: bool,
         /// Only these tables.
         #[arg(long, value_name = "TABLE,...", value_delimiter = ',')]
         tables: Option<Vec<String>>,
@@ -28,51 +31,45 @@ pub(super) enum BackupCommand {
     },
     /// Reads a whole backup and verifies its checksums.
     Verify {
-        /// The name of a backup in the node's backup directory.
+        /// The name of a backup that `ctl backup list` shows.
         #[arg(required_unless_present = "file")]
         name: Option<String>,
         /// Verifies a local file instead, without contacting a node.
         #[arg(long, value_name = "FILE", conflicts_with = "name")]
         file: Option<PathBuf>,
+        /// The key file for an encrypted local file.
+        #[arg(long, value_name = "FILE", requires = "file")]
+        key_file: Option<PathBuf>,
         #[command(flatten)]
         options: Options,
     },
-    /// Lists the backups in the node's backup directory.
+    /// Lists the node's backups, the cluster backups on other nodes, and the backups in the object store.
     List(Options),
-}
-
-/// The options of `ctl restore`.
-#[derive(Debug, Args)]
-pub(super) struct RestoreArgs {
-    /// The name of a backup in the node's backup directory.
-    #[arg(required_unless_present = "cancel")]
-    name: Option<String>,
-    /// Only these tables.
-    #[arg(long, value_name = "TABLE,...", value_delimiter = ',')]
-    tables: Option<Vec<String>>,
-    /// How to treat existing tables: clear, keep, recreate or skip.
-    #[arg(long, value_name = "MODE", default_value = "clear", value_parser = mode)]
-    mode: Mode,
-    /// Overrides the mode for one table; may be repeated.
-    #[arg(long, value_name = "TABLE=MODE", value_parser = parse_table_mode)]
-    table: Vec<(String, Mode)>,
-    /// Restores when the node next starts, before it serves clients.
-    #[arg(long)]
-    at_next_start: bool,
-    /// Cancels a restore scheduled with --at-next-start.
-    #[arg(long, conflicts_with_all = ["name", "tables", "mode", "table", "at_next_start"])]
-    cancel: bool,
-    #[command(flatten)]
-    options: Options,
-}
-
-fn mode(text: &str) -> Result<Mode, String> {
-    text.parse().map_err(|error: mnemon_backup::BackupError| error.to_string())
-}
-
-fn parse_table_mode(text: &str) -> Result<(String, Mode), String> {
-    let (table, way) = text.split_once('=').ok_or("expected TABLE=MODE")?;
-    Ok((table.to_owned(), mode(way)?))
+    /// Verifies a backup and copies it to a local file.
+    Download {
+        /// The name of a backup that `ctl backup list` shows.
+        name: String,
+        /// The file to write.
+        file: PathBuf,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Copies a local file to the node's backup directory, and verifies it.
+    Upload {
+        /// The backup file.
+        file: PathBuf,
+        /// The name of the backup [default: the file name].
+        name: Option<String>,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Deletes a backup from the node's backup directory.
+    Delete {
+        /// The name of the backup.
+        name: String,
+        #[command(flatten)]
+        options: Options,
+    },
 }
 
 /// Runs a `ctl backup` subcommand and prints the result.
@@ -81,58 +78,54 @@ fn parse_table_mode(text: &str) -> Result<(String, Mode), String> {
 /// `Unreachable`, `Refused`.
 pub(super) fn run(question: &BackupCommand) -> Result<(), CliError> {
     match question {
-        BackupCommand::Create { name, tables, options } => {
-            let wanted = NewBackup { name: name.clone(), tables: tables.clone() };
+        BackupCommand::Create { name, cluster, tables, options } => {
+            let scope = if *cluster { Scope::Cluster } else { Scope::Node };
+            let wanted = NewBackup { name: name.clone(), tables: tables.clone(), scope };
             let report: BackupReport = done(&options.target, "/api/v1/backups", &wanted)?;
             show(options.output, &report, format_backup_report);
         }
         BackupCommand::Verify { name: Some(name), options, .. } => {
-            let path = format!("/api/v1/backups/{}/verify", percent_encode(name));
-            let summary: Summary = done(&options.target, &path, &Value::Null)?;
+            let summary: Summary = done(&options.target, &path_of(name, "verify"), &Value::Null)?;
             show(options.output, &summary, format_backup_summary);
         }
-        BackupCommand::Verify { name: None, file, options } => {
+        BackupCommand::Verify { name: None, file, key_file, options } => {
             let refused = |cause: mnemon_backup::BackupError| CliError::Refused(cause.to_string());
             let file = file.clone().unwrap_or_default();
-            let summary = open_file(&file).and_then(|reader| reader.verify(|_| ())).map_err(refused)?;
+            let key = key_file.as_deref().map(BackupKey::read).transpose().map_err(refused)?;
+            let summary = open_file_with_key(&file, key.as_ref())
+                .and_then(|reader| reader.verify(|_| ()))
+                .map_err(refused)?;
             show(options.output, &summary, format_backup_summary);
         }
         BackupCommand::List(Options { output, target }) => {
-            let found: BackupList = target.read("/api/v1/backups")?;
+            let found: BackupList = target.read("/api/v1/backups?everywhere")?;
+            found.offsite_failure.iter().for_each(|cause| note(&format!("the list is incomplete: {cause}")));
             show(*output, &found, |found| list(&found.backups));
+        }
+        BackupCommand::Download { name, file, options } => {
+            let summary = backup_files::download(&options.target, name, file)?;
+            show(options.output, &summary, |summary| {
+                format_transfer(&format!("downloaded {name} to {}", file.display()), summary)
+            });
+        }
+        BackupCommand::Upload { file, name, options } => {
+            let name = name
+                .clone()
+                .unwrap_or_else(|| file.file_stem().unwrap_or_default().to_string_lossy().into_owned());
+            let summary = backup_files::upload(&options.target, file, &name)?;
+            show(options.output, &summary, |summary| {
+                format_transfer(&format!("uploaded {} as {name}", file.display()), summary)
+            });
+        }
+        BackupCommand::Delete { name, options } => {
+            backup_files::delete(&options.target, name)?;
+            print_success(options.output, &format!("deleted {name}"))?;
         }
     }
     Ok(())
 }
 
-/// Runs `ctl restore` and prints the result.
-///
-/// # Errors
-/// `Unreachable`, `Refused`.
-pub(super) fn restore(wanted: &RestoreArgs) -> Result<(), CliError> {
-    let Options { output, target } = &wanted.options;
-    let Some(name) = wanted.name.as_ref().filter(|_| !wanted.cancel) else {
-        let _: Imported = target.decode_response(&target.post("/api/v1/cancel-restore", b"")?)?;
-        return print_success(*output, "no restore is scheduled for the next start");
-    };
-    let plan = match &wanted.tables {
-        Some(tables) => RestorePlan::only(tables, wanted.mode),
-        None => RestorePlan::all(wanted.mode),
-    };
-    let ways = wanted.table.iter().cloned();
-    let plan = ways.fold(plan, |plan, (table, mode)| plan.with(table, mode));
-    let path = format!("/api/v1/backups/{}/restore", percent_encode(name));
-    let request = RestoreRequest { plan, at_next_start: wanted.at_next_start };
-    if wanted.at_next_start {
-        let _: bool = done(target, &path, &request)?;
-        return print_success(*output, "the backup is valid; the node will restore it at its next start");
-    }
-    let restored: Restored = done(target, &path, &request)?;
-    show(*output, &restored, |restored| list_restored(restored, wanted.tables.as_deref()));
-    Ok(())
-}
-
-fn print_success(form: OutputFormat, text: &str) -> Result<(), CliError> {
+pub(super) fn print_success(form: OutputFormat, text: &str) -> Result<(), CliError> {
     match form {
         OutputFormat::Table => print(&format!("{text}\n")),
         OutputFormat::Json => print("true\n"),
@@ -140,8 +133,17 @@ fn print_success(form: OutputFormat, text: &str) -> Result<(), CliError> {
     Ok(())
 }
 
+/// The URL path of an action on a backup.
+pub(super) fn path_of(name: &str, action: &str) -> String {
+    format!("/api/v1/backups/{}/{action}", percent_encode(name))
+}
+
 /// Starts a job and waits for it to finish.
-fn done<T: DeserializeOwned>(target: &Target, path: &str, request: &impl Serialize) -> Result<T, CliError> {
+pub(super) fn done<T: DeserializeOwned>(
+    target: &Target,
+    path: &str,
+    request: &impl Serialize,
+) -> Result<T, CliError> {
     let body = serde_json::to_vec(request).map_err(|cause| CliError::Refused(cause.to_string()))?;
     let mut job: Job = target.decode_response(&target.post(path, &body)?)?;
     while job.state == JobState::Running {
@@ -175,40 +177,51 @@ fn format_backup_report(report: &BackupReport) -> String {
     format_fields(pairs)
 }
 
+fn format_transfer(action: &str, summary: &Summary) -> String {
+    let contents = completeness(!summary.missing.is_empty(), &summary.missing);
+    format!("{action}: {} rows, {}, {contents}\n", summary.rows, human_bytes(summary.bytes))
+}
+
+fn completeness(is_partial: bool, missing: &[String]) -> String {
+    match (is_partial, missing) {
+        (false, _) => "complete".to_owned(),
+        (true, []) => "partial".to_owned(),
+        (true, missing) => format!("partial: lacks {}", missing.join(", ")),
+    }
+}
+
 fn format_backup_summary(summary: &Summary) -> String {
     let mut pairs = vec![
         ("damage", "none".to_owned()),
         ("rows", summary.rows.to_string()),
         ("bytes", human_bytes(summary.bytes)),
     ];
+    pairs.extend((!summary.missing.is_empty()).then(|| ("contents", completeness(true, &summary.missing))));
     let table = |(name, rows): &(String, u64)| ("table", format!("{name}, {rows} rows"));
     pairs.extend(summary.tables.iter().map(table));
     format_fields(pairs)
 }
 
 fn list(backups: &[Backup]) -> String {
-    let header = ["name", "bytes", "taken (UTC)", "node", "tables", "header"];
+    let header =
+        ["name", "bytes", "taken (UTC)", "node", "tables", "header", "scope", "stored on", "contents"];
     let rows = backups.iter().map(|backup| {
+        let if_read = |text: String| if backup.node.is_empty() { "-".to_owned() } else { text };
         vec![
             backup.name.clone(),
             human_bytes(backup.bytes),
             mnemon_backup::moment_text(backup.created_ms),
-            backup.node.clone(),
-            backup.tables.len().to_string(),
-            backup.failure.clone().unwrap_or_else(|| "good".to_owned()),
+            if_read(backup.node.clone()),
+            if_read(backup.tables.len().to_string()),
+            backup.failure.clone().unwrap_or_else(|| if_read("good".to_owned())),
+            if_read(backup.scope.unwrap_or_default().to_string()),
+            backup.location.clone().unwrap_or_else(|| "this node".to_owned()),
+            if backup.failure.is_some() && !backup.partial {
+                "-".to_owned()
+            } else {
+                completeness(backup.partial, &backup.missing)
+            },
         ]
     });
     table(&header, rows)
-}
-
-/// Formats the result of a restore. `chosen` is the value of `--tables`; other tables are not listed as
-/// skipped.
-fn list_restored(restored: &Restored, chosen: Option<&[String]>) -> String {
-    let done = restored.tables.iter().map(|done| {
-        let what = if done.made { "made".to_owned() } else { done.mode.to_string() };
-        vec![done.name.clone(), what, done.rows.to_string()]
-    });
-    let skipped = restored.skipped.iter().filter(|name| chosen.is_none_or(|chosen| chosen.contains(name)));
-    let skipped = skipped.map(|name| vec![name.clone(), "skip".to_owned(), "-".to_owned()]);
-    table(&["table", "done", "rows"], done.chain(skipped))
 }

@@ -13,7 +13,7 @@ use mnemon_backup::text::TextFormat;
 use super::percent_encode;
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{human_bytes, print};
+use crate::output::{human_bytes, note, print};
 use size_check::SizeCheck;
 
 /// The options of `ctl export`.
@@ -29,6 +29,9 @@ pub(super) struct ExportArgs {
     /// Includes the expiry time of each record, as `$expires_at`.
     #[arg(long)]
     expiry: bool,
+    /// Writes CSV that is safe to open in a spreadsheet: text such as =SUM(1,2) gets a leading apostrophe.
+    #[arg(long)]
+    spreadsheet: bool,
     #[command(flatten)]
     target: Target,
 }
@@ -37,11 +40,19 @@ impl ExportArgs {
     /// The URL path of the export.
     fn path(&self) -> String {
         let expiry = if self.expiry { "&expiry" } else { "" };
-        format!("/api/v1/tables/{}/export?format={}{expiry}", percent_encode(&self.table), self.format())
+        let spreadsheet = if self.spreadsheet { "&spreadsheet" } else { "" };
+        format!(
+            "/api/v1/tables/{}/export?format={}{expiry}{spreadsheet}",
+            percent_encode(&self.table),
+            self.format()
+        )
     }
 
     fn format(&self) -> TextFormat {
-        self.format.or_else(|| format_from_extension(&self.file)).unwrap_or_default()
+        self.format
+            .or_else(|| format_from_extension(&self.file))
+            .or(self.spreadsheet.then_some(TextFormat::Csv))
+            .unwrap_or_default()
     }
 
     /// Writes the export and warns about records that an import would reject. Returns the size in bytes.
@@ -62,40 +73,43 @@ pub(super) fn format(text: &str) -> Result<TextFormat, String> {
     text.parse().map_err(|error: BackupError| error.to_string())
 }
 
-/// Writes a table to a temporary file, and renames that file when the export is complete.
+/// Writes a table to a file or to standard output.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`, `System`.
 pub(super) fn export(wanted: &ExportArgs) -> Result<(), CliError> {
+    if wanted.spreadsheet && wanted.format() != TextFormat::Csv {
+        return Err(CliError::Refused(
+            "--spreadsheet writes CSV; use a .csv file or --format csv".to_owned(),
+        ));
+    }
     if wanted.file.as_os_str() == "-" {
         return wanted.download(io::stdout().lock()).map(drop);
     }
-    let draft = temporary_path(&wanted.file);
-    let written = write(wanted, &draft).and_then(|bytes| {
-        fs::rename(&draft, &wanted.file).map_err(file_error(&wanted.file))?;
-        Ok(bytes)
-    });
-    match written {
-        Ok(bytes) => {
-            let (table, file) = (&wanted.table, wanted.file.display());
-            print(&format!("exported {table} to {file}, {}\n", human_bytes(bytes)));
-            Ok(())
-        }
-        Err(cause) => {
-            // Report the export's error even if the cleanup fails. A leftover file is recognizable by its
-            // `.draft` suffix.
-            let _ = fs::remove_file(&draft);
-            Err(cause)
-        }
+    let (table, file) = (&wanted.table, wanted.file.display());
+    if wanted.format.or_else(|| format_from_extension(&wanted.file)).is_none() {
+        let written = if wanted.spreadsheet { "CSV" } else { "JSON lines" };
+        note(&format!("{file} does not end in .csv, .json or .jsonl; writing {written} (see --format)"));
     }
+    let bytes = write_file(&wanted.file, |out| wanted.download(out))?;
+    print(&format!("exported {table} to {file}, {}\n", human_bytes(bytes)));
+    Ok(())
 }
 
-fn write(wanted: &ExportArgs, draft: &Path) -> Result<u64, CliError> {
-    let mut out = BufWriter::new(File::create(draft).map_err(file_error(&wanted.file))?);
-    let bytes = wanted.download(&mut out)?;
-    out.flush()?;
-    out.get_ref().sync_all()?;
-    Ok(bytes)
+/// Writes a temporary file, and renames it to `file` when it is complete. Returns the result of `write`.
+pub(super) fn write_file(
+    file: &Path,
+    write: impl FnOnce(&mut BufWriter<File>) -> Result<u64, CliError>,
+) -> Result<u64, CliError> {
+    let draft = temporary_path(file);
+    let mut out = BufWriter::new(File::create(&draft).map_err(file_error(file))?);
+    let written = write(&mut out).and_then(|bytes| {
+        out.flush()?;
+        out.get_ref().sync_all()?;
+        fs::rename(&draft, file).map(|()| bytes).map_err(file_error(file))
+    });
+    // If the removal fails too, the leftover file is recognizable by its suffix.
+    written.inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
 /// Wraps an I/O error with the file name.

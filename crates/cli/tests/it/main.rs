@@ -9,6 +9,7 @@ mod beam;
 mod bench;
 #[cfg(unix)]
 mod cluster;
+mod cluster_backups;
 #[cfg(unix)]
 mod conformance;
 mod console;
@@ -51,6 +52,7 @@ mod mnesia;
 mod mnesia_node;
 #[cfg(target_os = "linux")]
 mod nemesis;
+mod offsite;
 mod operator;
 #[cfg(unix)]
 mod partial_backups;
@@ -69,6 +71,7 @@ mod released;
 mod repair;
 #[cfg(unix)]
 mod routing;
+mod runbook;
 #[cfg(target_os = "linux")]
 mod scale;
 #[cfg(unix)]

@@ -77,7 +77,10 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("sim", &["disc", "store", "table", "term"]),
-    ("simulator", &["control", "disc", "http", "node", "platform", "resp", "sim", "store", "table", "term"]),
+    (
+        "simulator",
+        &["backup", "control", "disc", "http", "node", "platform", "resp", "sim", "store", "table", "term"],
+    ),
     ("fuzz", &["etf", "rdb", "resp", "script", "store", "table", "term"]),
     ("bench", &["allocator", "http-cache", "mnemon", "node", "otp", "resp", "table", "store", "term"]),
 ];

@@ -7,8 +7,8 @@ use crate::Role::{Admin, Operator, Viewer};
 use crate::api::{self, LetGo};
 use crate::health::Probe;
 use crate::{
-    alarms, audit, backups, changes, cluster, cluster_tables, console, fetch, history, live, logs, moves,
-    openapi, processes, rolling_restart, route,
+    alarms, audit, backup_files, backups, changes, cluster, cluster_tables, console, fetch, history, live,
+    logs, moves, openapi, processes, rolling_restart, route,
 };
 
 type Parameter = (&'static str, &'static str);
@@ -128,7 +128,11 @@ fn table_routes() -> Vec<Entry> {
             .answers::<api::Table>(),
         show("/api/v1/tables/{name}/export", Viewer, backups::export_table)
             .with_summary("The records of a table.")
-            .query(&[("format", "`jsonl` or `csv`."), ("expiry", "Includes the records' expiry times.")])
+            .query(&[
+                ("format", "`jsonl` or `csv`."),
+                ("spreadsheet", "Writes CSV in which no text is read as a formula."),
+                ("expiry", "Includes the records' expiry times."),
+            ])
             .answers_text("*/*"),
         act("/api/v1/tables/{name}/import", Admin, "import into", backups::import_table)
             .with_summary("Writes records to a table, one JSON object per line.")
@@ -157,7 +161,11 @@ fn table_routes() -> Vec<Entry> {
 fn backup_routes() -> Vec<Entry> {
     vec![
         show("/api/v1/backups", Viewer, backups::list)
-            .with_summary("The backups.")
+            .with_summary("The backups in this node's directory.")
+            .query(&[(
+                "everywhere",
+                "Adds the cluster backups on other nodes, and the backups in the object store.",
+            )])
             .answers::<api::BackupList>(),
         act("/api/v1/backups", Operator, "backup", backups::create)
             .with_summary("Takes a backup.")
@@ -170,6 +178,23 @@ fn backup_routes() -> Vec<Entry> {
             .with_summary("Restores all or some tables of a backup.")
             .request_body::<api::Restore>()
             .answers::<Job>(),
+        act("/api/v1/backups/{name}/plan", Operator, "", backups::plan)
+            .with_summary("Describes what a restore would do with each table.")
+            .request_body::<api::Restore>()
+            .answers::<Job>(),
+        show("/api/v1/backups/{name}/file", Admin, backup_files::download)
+            .with_summary("The file of a backup.")
+            .answers_text(crate::guard::BINARY),
+        act("/api/v1/backups/{name}/upload", Admin, "", backup_files::upload)
+            .with_summary("Appends the request body, of at most 4 MiB, to the upload of a backup file.")
+            .query(&[("offset", "The number of bytes sent so far. 0, the default, starts the upload.")])
+            .answers::<api::Uploaded>(),
+        act("/api/v1/backups/{name}/finish-upload", Admin, "upload", backup_files::finish_upload)
+            .with_summary("Verifies an upload, and adds it to this node's backups.")
+            .answers::<Job>(),
+        act("/api/v1/backups/{name}/delete", Admin, "delete the backup", backup_files::delete)
+            .with_summary("Deletes a backup from this node's directory.")
+            .answers::<bool>(),
         act("/api/v1/cancel-restore", Operator, "cancel the restore at the next start", backups::cancel)
             .with_summary("Cancels a restore that is scheduled for the next start.")
             .answers::<api::Imported>(),

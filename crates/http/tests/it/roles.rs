@@ -42,6 +42,11 @@ const EXPECTED: &str = "
     POST /api/v1/backups operator
     POST /api/v1/backups/{name}/verify operator
     POST /api/v1/backups/{name}/restore admin
+    POST /api/v1/backups/{name}/plan operator
+    GET /api/v1/backups/{name}/file admin
+    POST /api/v1/backups/{name}/upload admin
+    POST /api/v1/backups/{name}/finish-upload admin
+    POST /api/v1/backups/{name}/delete admin
     POST /api/v1/cancel-restore operator
     GET /api/v1/jobs/{id} viewer
     GET /api/v1/nodes viewer

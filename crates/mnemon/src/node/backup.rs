@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use mnemon_backup::{BackupError, BackupReport, Backups, RestorePlan, Restored};
+use mnemon_backup::{BackupError, BackupReport, Backups, RestorePlan, Restored, Scope};
 
 use super::Node;
 
@@ -41,6 +41,16 @@ impl Node {
     ) -> Result<BackupReport, BackupError> {
         let tables = tables.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
         self.backups().create(name.map(str::to_owned), tables).await
+    }
+
+    /// Backs up the whole cluster into one file on this node: every replicated table with its placement, and the
+    /// local tables of every reachable node. All strong replicated tables show the same instant. Outside a cluster,
+    /// this is the same as [`backup`](Self::backup).
+    ///
+    /// # Errors
+    /// Same as [`Backups::create_in`].
+    pub async fn backup_cluster(&self, name: Option<&str>) -> Result<BackupReport, BackupError> {
+        self.backups().create_in(Scope::Cluster, name.map(str::to_owned), None).await
     }
 
     /// Restores a backup from the backup directory. The whole file is verified before anything changes.

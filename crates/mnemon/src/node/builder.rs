@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use mnemon_backup::Scope;
 use mnemon_node::NodeError;
 use mnemon_store::{Clock, Durability};
 use mnemon_table::schema::Storage;
@@ -114,6 +115,24 @@ impl NodeBuilder {
     /// Default: 7.
     pub fn backup_keep(self, count: usize) -> Self {
         Self(self.0.backup_keep(count))
+    }
+
+    /// The scope of scheduled backups. With [`Scope::Cluster`], the nodes take one backup per interval between them.
+    /// Default: [`Scope::Node`].
+    pub fn backup_scope(self, scope: Scope) -> Self {
+        Self(self.0.backup_scope(scope))
+    }
+
+    /// Encrypts backups with the first key in this file, which has one key of 64 hexadecimal digits per line. All its
+    /// keys decrypt.
+    pub fn backup_key_file(self, file: impl Into<PathBuf>) -> Self {
+        Self(self.0.backup_key_file(file))
+    }
+
+    /// Copies scheduled backups to `s3://bucket/prefix`, with the endpoint and credentials in the `AWS_` environment
+    /// variables. Needs the feature `s3`.
+    pub fn backup_url(self, url: impl Into<String>) -> Self {
+        Self(self.0.backup_url(url))
     }
 
     /// Validates the settings and starts the node. Must be called inside a tokio runtime with timers enabled,

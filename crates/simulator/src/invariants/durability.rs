@@ -23,7 +23,7 @@ pub(crate) fn check(cluster: &Cluster, table: &Table, keys: &BTreeSet<String>) {
 }
 
 /// Whether an inserted row must exist or must not exist after these resets, or `None` if both are allowed.
-fn must_exist(insert: &Call, resets: &[Reset]) -> Option<bool> {
+pub(super) fn must_exist(insert: &Call, resets: &[Reset]) -> Option<bool> {
     match insert.outcome {
         Outcome::Done => {}
         Outcome::Refused(_) => return Some(false),

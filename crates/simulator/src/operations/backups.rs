@@ -1,5 +1,6 @@
-//! Backing up and restoring a table.
+//! Backups of the cluster, and restores of a table.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -9,14 +10,55 @@ use super::tables::note_reset;
 use super::{Done, noted};
 use crate::client::{Failure, http};
 use crate::cluster::Cluster;
+use crate::invariants::backups::Backup;
 use crate::tables::{Effect, REPLICATED_WITHIN_MS, Table};
 use crate::timeline::{self, Moment};
+use crate::workloads::TableClient;
 
 /// The time between the backup and the restore, in which clients write rows that the restore must remove.
 const PAUSE: Duration = Duration::from_millis(300);
 /// How often the operator repeats an interrupted restore, and the pause before each attempt.
 const REPEATS: usize = 5;
 const REPEAT_AFTER: Duration = Duration::from_secs(2);
+
+/// The number of cluster backups in one operation.
+const BACKUPS: usize = 3;
+/// The most rows that each chain of writes adds.
+const CHAIN_LENGTH: usize = 150;
+
+/// Each write of a chain begins when the previous one, in another table, has ended. A backup whose tables show
+/// different instants therefore has a gap in a chain.
+pub(super) async fn back_up_under_load(cluster: &Rc<Cluster>, via: usize) -> Done {
+    let is_over = Cell::new(false);
+    let chain = async |node| {
+        let mut clients =
+            Vec::from_iter((0..cluster.tables.len()).map(|table| TableClient::new(cluster, table, node)));
+        for table in (0..clients.len()).cycle().take(CHAIN_LENGTH).take_while(|_| !is_over.get()) {
+            if cluster.is_member(node) && cluster.is_ready(node) && cluster.tables[table].is_served_by(node) {
+                drop(clients[table].insert(0).await);
+            }
+        }
+    };
+    let backups = async {
+        let mut done = Ok(());
+        for _ in 0..BACKUPS {
+            if done.is_ok() {
+                done = back_up_cluster(cluster, via).await;
+            }
+        }
+        is_over.set(true);
+        done
+    };
+    tokio::join!(backups, chain(via), chain(cluster.member(via + 1))).0
+}
+
+/// Takes a cluster backup, and records its contents for the invariant.
+pub(crate) async fn back_up_cluster(cluster: &Cluster, via: usize) -> Done {
+    let (name, began) = (format!("backup{}", cluster.history.new_value()), timeline::now());
+    job(cluster, via, "/api/v1/backups", &json!({"name": name, "scope": "cluster"})).await?;
+    cluster.history.backups.borrow_mut().extend(Backup::read(cluster, via, name, began));
+    Ok(())
+}
 
 pub(super) async fn back_up_and_restore(
     cluster: &Rc<Cluster>,

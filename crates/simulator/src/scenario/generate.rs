@@ -254,6 +254,7 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
         NodeOperation::StopIfAllowed(first),
         NodeOperation::Wipe(first),
         NodeOperation::Revert(first),
+        NodeOperation::Backup,
     ];
     on_nodes.into_iter().find(|operation| operation.kind() == kind).map(Operation::Nodes)
 }

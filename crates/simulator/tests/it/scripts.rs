@@ -19,6 +19,21 @@ fn eventual_copies_converge_after_a_node_is_forgotten_during_a_split() {
 }
 
 #[test]
+fn a_frozen_backup_coordinator_delays_no_write_by_more_than_100_ms() {
+    let table = |name: &str, nodes: &[usize], storage| TableSpec {
+        name: name.to_owned(),
+        placement: Placement {
+            copies: Copies::Named(nodes.to_vec()),
+            storage,
+            partitions: None,
+            is_eventual: false,
+        },
+    };
+    let tables = vec![table("t1", &[1, 2], Storage::Disc), table("db2", &[2], Storage::Ram)];
+    assert_passes(&Scenario { nodes: 3, tables, ..Scenario::for_conformance() }, Mode::BackupPause);
+}
+
+#[test]
 #[ignore = "takes minutes: `just all` runs it"]
 fn a_hundred_nodes_survive_joins_leaves_and_kills_at_constant_idle_traffic() {
     let table = |name: &str, copies| TableSpec {

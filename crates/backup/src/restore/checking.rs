@@ -1,0 +1,162 @@
+//! Decides how each table is restored, and verifies a backup against the existing tables.
+
+use std::io::Read;
+
+use mnemon_store::Row;
+use mnemon_table::Catalog;
+use mnemon_table::schema::{Schema, Storage};
+
+use super::homes::Homes;
+use super::{Mode, RestorePlan};
+use crate::coverage::Scope;
+use crate::create::Progress;
+use crate::entry::check_row;
+use crate::error::BackupError;
+use crate::format::BackedTable;
+use crate::reader::{BackupReader, Part, RowBlock};
+
+/// How to restore a table, given the tables that exist now.
+pub(super) enum Action {
+    Skip,
+    Aside {
+        replaces: bool,
+    },
+    /// Fill the existing table. Records must fit `schema`.
+    InPlace {
+        clear: bool,
+        schema: Box<Schema>,
+    },
+}
+
+pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Result<Action, BackupError> {
+    if mode == Mode::Skip {
+        return Ok(Action::Skip);
+    }
+    let misfit =
+        |cause: &str| Err(BackupError::Misfit { table: table.name().to_owned(), cause: cause.to_owned() });
+    let present = catalog.table_as_whole(table.name()).ok();
+    match present {
+        Some(present) if present.is_database() != table.database => {
+            misfit("a numbered database (db0…db15) and a user table cannot replace each other")
+        }
+        Some(present)
+            if mode != Mode::Recreate
+                || table.database
+                || present.partitions().is_some()
+                || present.schema().is_eventual() =>
+        {
+            if mode == Mode::Keep && !present.is_remote() {
+                // Keeping existing rows requires a readable table, so fail if the table is damaged.
+                present.check_open()?;
+            }
+            let schema = present.schema().as_ref().clone();
+            if schema.kind() != table.schema.kind() {
+                return misfit(&format!(
+                    "the existing table is of kind {:?}, but the one in the backup is of kind {:?}",
+                    schema.kind(),
+                    table.schema.kind()
+                ));
+            }
+            if schema.migrations() != table.schema.migrations() {
+                return misfit(
+                    "the existing table and the backup have different migrations; drop the table and restore it \
+                     again, and the program will apply the missing ones",
+                );
+            }
+            Ok(Action::InPlace { clear: mode != Mode::Keep, schema: Box::new(schema) })
+        }
+        _ if table.database => misfit("this node has no numbered database of that name"),
+        present => {
+            if !catalog.has_place_for(table.schema.storage()) {
+                return misfit("the table needs disk storage, but this node has no data directory");
+            }
+            Ok(Action::Aside { replaces: present.is_some() })
+        }
+    }
+}
+
+/// Verifies a backup for a restore at the next start. Returns the backup's ID.
+pub(crate) fn check_for_next_start<R: Read>(
+    catalog: &Catalog,
+    reader: BackupReader<R>,
+    plan: &RestorePlan,
+    progress: &Progress,
+) -> Result<[u8; 16], BackupError> {
+    if reader.coverage().scope == Scope::Cluster {
+        let cause =
+            "a cluster backup cannot be restored at the next start; restore it while the nodes are running";
+        return Err(BackupError::Unsupported(cause.to_owned()));
+    }
+    check_local_tables(catalog, &reader.header().meta.tables, plan)?;
+    check(catalog, reader, (plan, &Homes::default()), progress)
+}
+
+/// Rejects a plan that restores replicated tables, because a restore at startup runs before the node rejoins
+/// the cluster.
+fn check_local_tables(catalog: &Catalog, tables: &[String], plan: &RestorePlan) -> Result<(), BackupError> {
+    let is_shared = |name: &&String| {
+        let table = catalog.table_as_whole(name);
+        plan.mode_of(name) != Mode::Skip && table.is_ok_and(|table| table.is_remote() || table.is_shared())
+    };
+    tables.iter().find(is_shared).map_or(Ok(()), |name| {
+        let cause = format!(
+            "table {name:?} is replicated and cannot be restored at the next start; restore it \
+             while the nodes are running, or select other tables"
+        );
+        Err(BackupError::Unsupported(cause))
+    })
+}
+
+/// Verifies the whole file without changing anything. Returns the backup's ID.
+pub(super) fn check<R: Read>(
+    catalog: &Catalog,
+    mut reader: BackupReader<R>,
+    (plan, homes): (&RestorePlan, &Homes),
+    progress: &Progress,
+) -> Result<[u8; 16], BackupError> {
+    let mut current: Option<(BackedTable, Action)> = None;
+    while let Some(part) = reader.next_part()? {
+        match part {
+            Part::Table(table) => {
+                let (table, mode) = homes.adapt(catalog, reader.label(), *table, plan)?;
+                let action = decide(catalog, &table, mode)?;
+                current = Some((table, action));
+            }
+            Part::Rows(block) => {
+                let Some((table, action)) = &current else { continue };
+                for row in block.rows() {
+                    check_against(table, action, &block, &row?)?;
+                }
+                progress.note(0, reader.offset());
+                progress.check()?;
+            }
+            Part::TableEnd { .. } => {}
+        }
+    }
+    plan.check_names(&reader)?;
+    Ok(reader.header().id)
+}
+
+/// Checks that a row is valid for its table in the backup and for the existing table.
+pub(super) fn check_against(
+    table: &BackedTable,
+    action: &Action,
+    block: &RowBlock,
+    row: &Row,
+) -> Result<(), BackupError> {
+    check_row(&table.schema, table.database, row).map_err(|what| block.corrupt(&what))?;
+    match action {
+        Action::InPlace { schema, .. } => fits(table, schema, row),
+        Action::Aside { .. } | Action::Skip => Ok(()),
+    }
+}
+
+/// Checks that a row of the backup is valid for the existing table.
+fn fits(table: &BackedTable, present: &Schema, row: &Row) -> Result<(), BackupError> {
+    // A `disc_only` table has additional limits.
+    if present.attributes() == table.schema.attributes() && present.storage() != Storage::DiscOnly {
+        return Ok(());
+    }
+    check_row(present, table.database, row)
+        .map_err(|cause| BackupError::Misfit { table: table.name().to_owned(), cause })
+}

@@ -1,0 +1,33 @@
+//! Uploads of backup files.
+
+use std::path::Path;
+
+use mnemon_backup::{BackupPaths, Backups};
+use mnemon_table::schema::Kind;
+
+use crate::{backup, catalog, people};
+
+#[tokio::test]
+async fn only_a_complete_upload_becomes_a_backup() {
+    let (catalog, directory) = (catalog(), Path::new(env!("CARGO_TARGET_TMPDIR")).join("uploads"));
+    drop(std::fs::remove_dir_all(&directory));
+    catalog.create(people(Kind::Set)).await.unwrap();
+    let file = backup(&catalog).await;
+    let backups = Backups::new(catalog, "n1", BackupPaths { backups: Some(directory.clone()), data: None });
+    let upload = async |name, offset, chunk: &[u8]| {
+        backups.upload(name, offset, chunk.to_vec()).await.map_err(|cause| cause.word())
+    };
+
+    assert_eq!(upload("../a", 0, &file).await, Err("BADNAME"));
+    assert_eq!(upload("a", 0, &file[..99]).await, Ok(99));
+    assert!(backups.finish_upload("a").await.unwrap_err().is_damage());
+    assert_eq!(upload("a", 0, &file[..99]).await, Ok(99));
+    assert_eq!(upload("a", 100, &file[100..]).await, Err("ERR"));
+    assert_eq!(std::fs::read_dir(&directory).unwrap().count(), 0);
+
+    assert_eq!(upload("a", 0, &file[..99]).await, Ok(99));
+    assert_eq!(upload("a", 99, &file[99..]).await, Ok(file.len() as u64));
+    backups.finish_upload("a").await.unwrap();
+    assert_eq!(upload("a", 0, &file).await, Err("EXISTS"));
+    assert_eq!(std::fs::read(directory.join("a.backup")).unwrap(), file);
+}

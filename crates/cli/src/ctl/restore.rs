@@ -1,0 +1,177 @@
+//! `mnemon ctl restore`: shows the plan, and then restores a backup.
+
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
+
+use clap::Args;
+use mnemon_backup::{Mode, PlannedTable, RestorePlan, Restored, table_of_label};
+use mnemon_http::api::{Imported, Restore};
+use mnemon_table::database_number;
+
+use super::backup::{done, path_of, print_success};
+use super::{Options, backup_files, show};
+use crate::error::CliError;
+use crate::output::{note, table};
+
+/// The options of `ctl restore`.
+#[derive(Debug, Args)]
+pub(super) struct RestoreArgs {
+    /// The name of a backup that `ctl backup list` shows.
+    #[arg(required_unless_present_any = ["cancel", "file"])]
+    name: Option<String>,
+    /// Uploads and restores a local file instead. On a terminal, asks for confirmation.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "at_next_start", "cancel"])]
+    file: Option<PathBuf>,
+    /// Only shows the plan.
+    #[arg(long, conflicts_with_all = ["at_next_start", "cancel"])]
+    dry_run: bool,
+    /// Does not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Only these tables; NODE/TABLE selects the local table of one node.
+    #[arg(long, value_name = "TABLE,...", value_delimiter = ',')]
+    tables: Option<Vec<String>>,
+    /// How to treat existing tables: clear, keep, recreate or skip.
+    #[arg(long, value_name = "MODE", default_value = "clear", value_parser = mode)]
+    mode: Mode,
+    /// Overrides the mode for one table; may be repeated.
+    #[arg(long, value_name = "TABLE=MODE", value_parser = parse_table_mode)]
+    table: Vec<(String, Mode)>,
+    /// Restores when the node next starts, before it serves clients.
+    #[arg(long)]
+    at_next_start: bool,
+    /// Cancels a restore scheduled with --at-next-start.
+    #[arg(long, conflicts_with_all = ["name", "tables", "mode", "table", "at_next_start"])]
+    cancel: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+fn mode(text: &str) -> Result<Mode, String> {
+    text.parse().map_err(|error: mnemon_backup::BackupError| error.to_string())
+}
+
+fn parse_table_mode(text: &str) -> Result<(String, Mode), String> {
+    let (table, way) = text.split_once('=').ok_or("expected TABLE=MODE")?;
+    Ok((table.to_owned(), mode(way)?))
+}
+
+/// Runs `ctl restore` and prints the result.
+///
+/// # Errors
+/// `Unreachable`, `Refused`.
+pub(super) fn run(wanted: &RestoreArgs) -> Result<(), CliError> {
+    let Options { output, target } = &wanted.options;
+    match (&wanted.name, &wanted.file) {
+        (Some(name), _) => wanted.restore(name),
+        (None, Some(file)) => {
+            let name = format!("upload-{:016x}", RandomState::new().hash_one(file));
+            backup_files::upload(target, file, &name)?;
+            let restored = wanted.restore(&name);
+            if let Err(cause) = backup_files::delete(target, &name) {
+                note(&format!("the file remains on the node as the backup {name}: {cause}"));
+            }
+            restored
+        }
+        (None, None) => {
+            let _: Imported = target.decode_response(&target.post("/api/v1/cancel-restore", b"")?)?;
+            print_success(*output, "no restore is scheduled for the next start")
+        }
+    }
+}
+
+impl RestoreArgs {
+    fn restore(&self, name: &str) -> Result<(), CliError> {
+        let Options { output, target } = &self.options;
+        let plan = self
+            .tables
+            .as_ref()
+            .map_or(RestorePlan::all(self.mode), |tables| RestorePlan::only(tables, self.mode));
+        let plan = self.table.iter().fold(plan, |plan, (table, mode)| plan.with(table, *mode));
+        let request = Restore { plan, at_next_start: self.at_next_start };
+        if self.at_next_start {
+            let _: bool = done(target, &path_of(name, "restore"), &request)?;
+            return print_success(*output, "the backup is valid; the node will restore it at its next start");
+        }
+        let planned: Vec<PlannedTable> = match done(target, &path_of(name, "plan"), &request) {
+            // The node runs an earlier version.
+            Err(CliError::Api(failure)) if failure.error == "NOPATH" && !self.dry_run => Vec::new(),
+            planned => planned?,
+        };
+        if self.dry_run {
+            show(*output, &planned, |planned| format_plan(planned));
+            return Ok(());
+        }
+        if !planned.is_empty() {
+            note(&format!("the plan:\n{}", format_plan(&planned)));
+        }
+        if self.file.is_some() && !self.yes && io::stdin().is_terminal() {
+            confirm()?;
+        }
+        let restored: Restored = done(target, &path_of(name, "restore"), &request)?;
+        show(*output, &restored, |restored| list_restored(restored, self.tables.as_deref(), &planned));
+        check_complete(&planned, &restored)
+    }
+}
+
+/// Fails if a selected table with rows had no place to go.
+fn check_complete(planned: &[PlannedTable], restored: &Restored) -> Result<(), CliError> {
+    let skipped = planned.iter().filter(|table| table.rows > 0 && restored.skipped.contains(&table.name));
+    let line =
+        |table: &PlannedTable| format!("\n  {}: {}", table.name, table.note.as_deref().unwrap_or("skipped"));
+    match String::from_iter(skipped.map(line)).as_str() {
+        "" => Ok(()),
+        lines => Err(CliError::Refused(format!("all tables were restored except these:{lines}"))),
+    }
+}
+
+fn confirm() -> Result<(), CliError> {
+    note("type yes to restore these tables");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    let refusal = || CliError::Refused("the restore was not confirmed; nothing was changed".to_owned());
+    (answer.trim() == "yes").then_some(()).ok_or_else(refusal)
+}
+
+/// Every node has 16 databases, so listing the unused ones would hide the other tables.
+fn is_unused_database(planned: &PlannedTable) -> bool {
+    planned.rows == 0
+        && !planned.creates
+        && !planned.is_missing
+        && database_number(table_of_label(&planned.name)).is_some()
+}
+
+fn format_plan(planned: &[PlannedTable]) -> String {
+    let rows = planned.iter().filter(|planned| !is_unused_database(planned)).map(|planned| {
+        let PlannedTable { name, rows, mode, creates, layout, note, .. } = planned.clone();
+        let action = if creates { "create".to_owned() } else { mode.to_string() };
+        vec![name, action, rows.to_string(), layout, note.unwrap_or_default()]
+    });
+    let clears = planned
+        .iter()
+        .any(|planned| is_unused_database(planned) && matches!(planned.mode, Mode::Clear | Mode::Recreate));
+    let footer = if clears { "Databases that are empty in the backup are cleared too.\n" } else { "" };
+    table(&["table", "action", "rows", "layout", "note"], rows) + footer
+}
+
+/// Formats the result of a restore. `chosen` is the value of `--tables`; other tables are not listed as
+/// skipped.
+fn list_restored(restored: &Restored, chosen: Option<&[String]>, planned: &[PlannedTable]) -> String {
+    let is_shown = |row: &Vec<String>| {
+        !planned.iter().any(|planned| {
+            planned.name == row[0] && planned.name.contains('/') && is_unused_database(planned)
+        })
+    };
+    let done = restored.tables.iter().map(|done| {
+        let what = if done.made { "made".to_owned() } else { done.mode.to_string() };
+        vec![done.name.clone(), what, done.rows.to_string()]
+    });
+    let skipped = restored.skipped.iter().filter(|name| {
+        chosen.is_none_or(|chosen| {
+            chosen.iter().any(|chosen| chosen == *name || chosen == table_of_label(name))
+        })
+    });
+    let skipped = skipped.map(|name| vec![name.clone(), "skip".to_owned(), "-".to_owned()]);
+    table(&["table", "done", "rows"], done.chain(skipped).filter(is_shown))
+}

@@ -1,0 +1,141 @@
+//! Encrypted backups, and their copies in S3-compatible storage.
+
+use std::collections::BTreeSet;
+use std::net::{TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::backup::{done, refused, start};
+use crate::cluster_backups::list;
+use crate::data::place;
+use crate::process::{Running, binary, binary_on, finished, wait_until};
+
+const CREDENTIALS: [(&str, &str); 2] =
+    [("AWS_ACCESS_KEY_ID", "mnemon-test"), ("AWS_SECRET_ACCESS_KEY", "mnemon-test-secret")];
+
+/// A new directory with the file `key`.
+fn directory_with_key(name: &str) -> PathBuf {
+    let directory = place(name);
+    std::fs::create_dir_all(&directory).expect("the directory can be created");
+    std::fs::write(directory.join("key"), finished(binary().arg("secret")).stdout)
+        .expect("the key can be written");
+    directory
+}
+
+fn node_with_key(directory: &Path, name: &str) -> Command {
+    let mut command = binary_on(&directory.join(name));
+    command.args(["--name", name, "--http", "127.0.0.1:0", "--backup-key-file"]).arg(directory.join("key"));
+    command
+}
+
+fn loaded(command: &mut Command) -> Running {
+    let node = Running::start(command);
+    node.connect().ask("T.WAIT 30000 db0", "+OK\r\n");
+    node
+}
+
+#[test]
+fn an_encrypted_backup_is_restored_only_with_its_key() {
+    let directory = directory_with_key("encrypted-backup");
+    let [file, key] = ["copy.backup", "key"].map(|name| directory.join(name).display().to_string());
+    let node = loaded(&mut node_with_key(&directory, "old"));
+    node.connect().ask("SET greeting confidential", "+OK\r\n");
+    done(&node, &["ctl", "backup", "create", "first", "--cluster"]);
+    done(&node, &["ctl", "backup", "download", "first", &file]);
+    assert!(!String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains("confidential"));
+    refused(&node, &["ctl", "backup", "verify", "--file", &file], "is encrypted");
+    done(&node, &["ctl", "backup", "verify", "--file", &file, "--key-file", &key]);
+    refused(&start(&directory.join("keyless")), &["ctl", "restore", "--file", &file], "ENCRYPTED");
+
+    let node = loaded(&mut node_with_key(&directory, "new"));
+    done(&node, &["ctl", "backup", "upload", &file]);
+    done(&node, &["ctl", "restore", "copy", "--dry-run"]);
+    node.connect().ask("EXISTS greeting", ":0\r\n");
+    done(&node, &["ctl", "restore", "copy", "--at-next-start"]);
+    refused(&node, &["ctl", "backup", "delete", "copy"], "BUSY");
+    node.stop();
+    let node = loaded(&mut node_with_key(&directory, "new"));
+    node.connect().ask("GET greeting", "$12\r\nconfidential\r\n");
+    done(&node, &["ctl", "backup", "delete", "copy"]);
+    assert_eq!(list(&node), []);
+}
+
+/// Starts SeaweedFS on the loopback interface, and returns it with its S3 address.
+fn start_seaweedfs(program: &Path, directory: &Path) -> (Running, String) {
+    let listeners = [(); 8].map(|()| TcpListener::bind("127.0.0.1:0").expect("there is a free port"));
+    let ports = listeners.map(|listener| listener.local_addr().expect("it is bound").port());
+    let mut command = Command::new(program);
+    command.current_dir(directory).envs(CREDENTIALS).args([
+        "server",
+        "-dir=.",
+        "-s3",
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+    ]);
+    command.args([
+        "-master.peers=none",
+        "-master.telemetry=false",
+        "-master.volumeSizeLimitMB=64",
+        "-volume.max=30",
+        "-s3.port.iceberg=0",
+    ]);
+    for (service, ports) in ["s3", "master", "volume", "filer"].into_iter().zip(ports.chunks(2)) {
+        command.args([format!("-{service}.port={}", ports[0]), format!("-{service}.port.grpc={}", ports[1])]);
+    }
+    let (server, address) = (Running::spawn(&mut command), format!("127.0.0.1:{}", ports[0]));
+    wait_until(|| TcpStream::connect(&address).is_ok());
+    (server, address)
+}
+
+#[test]
+#[ignore = "needs SeaweedFS and a binary with the feature `s3`: `just all` runs it"]
+fn scheduled_backups_are_copied_to_s3_pruned_there_and_restored_from_there() {
+    let program =
+        std::env::var_os("MNEMON_SEAWEEDFS").expect("MNEMON_SEAWEEDFS must name the program `weed`");
+    let directory = directory_with_key("offsite");
+    let (_server, address) = start_seaweedfs(program.as_ref(), &directory);
+    let command = |name, every| {
+        let mut command = node_with_key(&directory, name);
+        command
+            .env_clear()
+            .envs(CREDENTIALS)
+            .env("AWS_ENDPOINT", format!("http://{address}"))
+            .env("AWS_ALLOW_HTTP", "true");
+        command.args([
+            "--resp",
+            "127.0.0.1:0",
+            "--cluster",
+            "127.0.0.1:0",
+            "--backup-url",
+            "s3://backups/shop",
+        ]);
+        command.args(["--backup-scope", "cluster", "--backup-keep", "2", "--backup-every", every]);
+        command
+    };
+    let copies =
+        |node: &Running| Vec::from_iter(list(node).into_iter().filter(|backup| backup.location.is_some()));
+
+    let node = loaded(&mut command("old", "2"));
+    // Incompressible, and larger than one part of an upload.
+    let mut random = mnemon_sim::Seed::of("offsite").random(0);
+    let value = Vec::from_iter((0..5_000_000).flat_map(|_| (random.below(1 << 32) as u32).to_le_bytes()));
+    let connect = |node: &Running| crate::crash::connect(node.address()).unwrap();
+    redis::cmd("SET").arg("large").arg(&value).exec(&mut connect(&node)).unwrap();
+    let mut seen = BTreeSet::new();
+    wait_until(|| {
+        seen.extend(
+            copies(&node).into_iter().filter(|copy| copy.bytes > value.len() as u64).map(|copy| copy.name),
+        );
+        seen.len() >= 3 && copies(&node).len() == 2
+    });
+    node.stop();
+
+    let node = loaded(&mut command("new", "0"));
+    wait_until(|| crate::cluster::is_ready(&node));
+    done(&node, &["ctl", "restore", &copies(&node).pop().unwrap().name]);
+    assert!(redis::cmd("GET").arg("large").query::<Vec<u8>>(&mut connect(&node)).unwrap() == value);
+    refused(&node, &["ctl", "restore", "unknown"], "NOBACKUP");
+
+    let denied = loaded(command("denied", "60").env("AWS_SECRET_ACCESS_KEY", "wrong"));
+    wait_until(|| done(&denied, &["ctl", "alarms"]).contains("the object store failed"));
+}
