@@ -8,12 +8,9 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, but with a fresh seed, and what takes too long for it.
-all: _verify-long (sim "600") sim-scale
-
-# The long differential, crash and nemesis runs are part of these steps, so they need no further builds.
-_verify-long:
+all:
     MNEMON_COMMANDS=20000 MNEMON_CRASH_ROUNDS=200 MNEMON_NEMESIS_ROUNDS=200 MNEMON_SEED="$(date +%s)" \
-        bash .ci/run tools format clients lint features replication examples docs package long
+        bash .ci/run tools format clients lint dist soak
 
 # Format, and apply the lints' own suggestions.
 fix:
