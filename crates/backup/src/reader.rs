@@ -5,6 +5,7 @@ use std::io::{self, Read};
 
 use mnemon_disc::fields::take_length;
 use mnemon_store::{Row, row_image};
+use mnemon_table::database_number;
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::{Coverage, table_of_label};
@@ -164,12 +165,14 @@ impl<R: Read> BackupReader<R> {
         let bad = |reader: &Self, what: &str| Err(reader.corrupt(begin, what));
         match (header.kind, self.table.take()) {
             (BlockKind::Table, None) => {
-                let Ok(table) = serde_json::from_slice::<BackedTable>(&raw) else {
+                let Ok(mut table) = serde_json::from_slice::<BackedTable>(&raw) else {
                     return bad(self, "the description of a table cannot be decoded");
                 };
                 if table_of_label(self.label()) != table.name() {
                     return bad(self, "the table does not match the list in the header");
                 }
+                // Earlier versions did not mark a database that had no replica on their node.
+                table.database |= database_number(table.name()).is_some();
                 self.table = Some((self.label().to_owned(), Totals { tables: 1, ..Totals::default() }));
                 Ok(Some(Part::Table(Box::new(table))))
             }

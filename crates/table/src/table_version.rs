@@ -14,7 +14,7 @@ use mnemon_term::key::{self, KeyBytes};
 use mnemon_term::{RecordRef, Term};
 use parking_lot::Mutex;
 
-use crate::catalog::is_numbered;
+use crate::catalog::database_number;
 use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
@@ -112,7 +112,8 @@ impl TableVersion {
     ) -> Self {
         let current = Self {
             lasting_id: copy.id(),
-            is_database: is_numbered(copy.id()) || schema.is_database_partition(),
+            // The handle of a remote database has the ID of its placeholder, so the name decides.
+            is_database: database_number(schema.name()).is_some() || schema.is_database_partition(),
             copy,
             replica,
             table,

@@ -55,6 +55,10 @@ fn create(client: &mut Connection, table: &str, layout: &str) {
         return (0..ROWS)
             .for_each(|id| run(client, &format!(r#"T.WRITE {table} {{"id":{id},"owner":"ada"}}"#)));
     };
+    if layout.starts_with("COPIES n") {
+        // A local database can move only to nodes that include its own.
+        run::<()>(client, &format!("T.PLACE {table} COPIES all"));
+    }
     if !layout.contains("local") {
         run::<()>(client, &format!("T.PLACE {table} {layout}"));
     }
@@ -76,6 +80,9 @@ fn rows(node: &Running, table: &str) -> BTreeSet<String> {
 
 fn settings(client: &mut Connection, table: &str) -> BTreeMap<String, Value> {
     let mut info: BTreeMap<String, Value> = run(client, &format!("T.INFO {table}"));
+    if let Some(placement) = info.remove("placement") {
+        info.entry("copies".to_owned()).or_insert(placement);
+    }
     info.retain(|name, _| {
         ["copies", "partitions", "storage", "consistency", "indexes", "ttl_ms"].contains(&name.as_str())
     });
@@ -225,4 +232,20 @@ fn a_cluster_backup_without_a_replicated_table_fails_and_raises_an_alarm() {
     wait_until(|| done(cluster.node(0), &["ctl", "alarms"]).contains("backup_failed"));
     done(cluster.node(0), &["ctl", "backup", "create"]);
     assert_eq!(list(cluster.node(0))[0].missing, ["orders"]);
+}
+
+#[test]
+fn a_database_is_exported_backed_up_and_restored_through_a_node_without_a_replica() {
+    let cluster = cluster("remote-database-backup", 2, &[]);
+    let (mut client, remote) = (cluster.client(0), cluster.node(1));
+    create(&mut client, "db1", "COPIES 1");
+    let (expected, file) =
+        (rows(cluster.node(0), "db1"), cluster.data(1).join("db1.csv").display().to_string());
+    done(remote, &["ctl", "export", "db1", &file, "--expiry", "--spreadsheet"]);
+    done(remote, &["ctl", "backup", "create", "remote"]);
+    for command in [&["ctl", "restore", "remote"][..], &["ctl", "import", "db1", &file]] {
+        run::<()>(&mut client, "FLUSHDB");
+        done(remote, command);
+        assert_eq!(rows(remote, "db1"), expected, "{command:?}");
+    }
 }

@@ -10,6 +10,7 @@ use super::tables::note_reset;
 use super::{Done, noted};
 use crate::client::{Failure, http};
 use crate::cluster::Cluster;
+use crate::invariants::Invariant;
 use crate::invariants::backups::Backup;
 use crate::tables::{Effect, REPLICATED_WITHIN_MS, Table};
 use crate::timeline::{self, Moment};
@@ -81,6 +82,11 @@ pub(super) async fn back_up_and_restore(
     let (start, mode) = (timeline::now(), if recreate { "recreate" } else { "clear" });
     let path = format!("/api/v1/backups/{name}/restore");
     let done = restore(cluster, table, via, &path, mode).await;
+    if let Err(failure) = &done
+        && failure.code == "CORRUPT"
+    {
+        Invariant::Backups.violated(Some(table), format!("{name} cannot be restored: {failure}"));
+    }
     note_reset(cluster, table, start, &done, effect).await;
     if done.as_ref().is_err_and(|failure| failure.code == "INCOMPLETE") {
         // Either mode must be able to complete the restore.
