@@ -184,7 +184,7 @@ impl Cut {
                     self.tables.push(CutTable {
                         schema,
                         node: Some(participant.name.clone()),
-                        pieces: vec![piece],
+                        pieces: Vec::from_iter((!captured.is_unused).then_some(piece)),
                     });
                 } else {
                     shared.entry(schema.name().to_owned()).or_insert((schema, piece));

@@ -75,6 +75,12 @@ impl Catalog {
             is_eventual: schema.is_eventual(),
             resets_lost: false,
         };
-        Box::pin(self.change_layout(schema.name(), change))
+        Box::pin(async move {
+            // A local database can go only to nodes that include this one. From there it can move anywhere.
+            if schema.partitions().is_none() && !self.is_replicated(schema.name()) {
+                self.place_table(schema.name(), Placement::All).await?;
+            }
+            self.change_layout(schema.name(), change).await
+        })
     }
 }

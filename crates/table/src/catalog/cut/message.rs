@@ -56,6 +56,8 @@ pub(super) struct CapturedPiece {
     #[serde(with = "serde_bytes")]
     pub(super) definition: Vec<u8>,
     pub(super) is_local: bool,
+    /// Whether this is an unused local database. A node has up to 16, which need not be read.
+    pub(super) is_unused: bool,
 }
 
 /// A page of a row stream.

@@ -153,8 +153,12 @@ impl Catalog {
         for (of, snapshot) in held.into_iter().flatten().flatten().chain(unheld.into_iter().zip(snapshots)) {
             let is_local = of.is_local();
             if of.is_unchanged() && (!is_local || is_synced) {
-                pieces.push(CapturedPiece { definition: definition(&of.schema)?, is_local });
-                session.streams.push(Some((of.table, Sender::of_snapshot(snapshot))));
+                let is_unused = is_local
+                    && of.table.is_database()
+                    && of.table.size() == 0
+                    && of.table.pages(&snapshot).all(|page| page.is_ok_and(|rows| rows.is_empty()));
+                pieces.push(CapturedPiece { definition: definition(&of.schema)?, is_local, is_unused });
+                session.streams.push((!is_unused).then(|| (of.table, Sender::of_snapshot(snapshot))));
             } else if is_local {
                 unreadable.push(of.schema.name().to_owned());
             }
