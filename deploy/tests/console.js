@@ -342,12 +342,12 @@ async function recovery(page, url) {
   // Recovery is refused while the majority ran a moment ago.
   await alarm(page, "the cluster has had no leader").first().waitFor();
   await page.getByRole("link", { name: "What to do" }).click();
-  await button(page, "Recover from n1").click();
+  await button(page, "Recover").click();
   await redrawn(page.locator("h1"));
   await page.getByText("Type n1 to confirm.").waitFor();
   await page.getByLabel("Node name").fill("n1");
-  await page.getByRole("button", { name: "Recover from n1" }).click();
-  await page.getByText("n1 is now the only member and accepts writes.").waitFor();
+  await button(page, "Recover").click();
+  await page.getByText("The cluster now consists of n1, and accepts writes.").waitFor();
   await command(url, "SET", "after", "1");
 }
 
