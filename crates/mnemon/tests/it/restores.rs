@@ -119,3 +119,16 @@ async fn read_only_eventual_tables_are_restored() {
     }
     stop(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cut_keeps_the_rows_of_an_idle_table_that_moves_before_it_is_read() {
+    let nodes = cluster("cut_before_move", 1).await;
+    let catalog = nodes[0].catalog();
+    let table = nodes[0].create_table::<(u8, u8)>("moved").copies(Placement::All).await.unwrap();
+    table.write(&(1, 0)).await.unwrap();
+    let mut cut = catalog.cut("n1", Some(&[table.name()])).await.unwrap();
+    catalog.place_table("moved", on(&["n1"])).await.unwrap();
+    catalog.close_snapshots();
+    assert_eq!(cut.tables.remove(0).rows().next_page().await.unwrap().unwrap().len(), 1);
+    stop(nodes).await;
+}

@@ -115,8 +115,11 @@ impl Catalog {
         new.copy().record_removals(clock);
         new.take_over_from(old, clock);
         old.hand_over_subscribers(new);
+        // A move to another store does not advance the old one's clock, so its newest snapshots need the old rows too.
+        let old_store = old.first_version().store();
+        let unseen_from = old_store.clock() + u64::from(!std::ptr::eq(old_store, new.store()));
         for moved in self.moved.lock().iter_mut().filter(|moved| Arc::ptr_eq(&moved.table, old)) {
-            moved.clock = Some(old.first_version().store().clock());
+            moved.clock = Some(unseen_from);
         }
         if !old.first_version().id().is_shared() {
             self.store().release_pending_bytes(old.copy());
