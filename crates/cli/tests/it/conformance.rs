@@ -24,7 +24,8 @@ type Check = Box<dyn Fn(&Site<'_>) -> Result<(), Deviation> + Sync>;
 static BACKUP_TURN: std::sync::Mutex<()> = std::sync::Mutex::new(());
 
 /// Creating and dropping tables starts a rebalancing. While an eventual partition moves it has two replicas, so
-/// reads may be stale. A check that fails during such a move is repeated, up to this many attempts.
+/// reads may be stale, and any move makes subscribers lag. A check that fails during such a move is repeated, up to
+/// this many attempts.
 const ATTEMPTS: u32 = 5;
 
 fn features() -> Vec<Feature> {
@@ -50,12 +51,17 @@ fn surprises(nodes: &Nodes, placement: Placement, features: &[Feature]) -> Vec<S
             for attempt in 1..=ATTEMPTS {
                 let own_table = feature.alters_table.then(|| nodes.create_table(placement));
                 let table = own_table.as_deref().unwrap_or(tables.of(feature.front_end));
-                let replicas = nodes.eventual_replicas(table);
+                let replicas = nodes.partition_replicas(table);
                 let site = nodes.site(table, has_replica);
                 site.reset(feature.front_end);
                 let _turn = (feature.name == "`T.BACKUP`").then(|| BACKUP_TURN.lock());
                 let surprise = feature.surprise(placement, has_replica, (feature.check)(&site));
-                if surprise.is_none() || attempt == ATTEMPTS || !nodes.has_moved(table, &replicas) {
+                let may_differ = matches!(placement, Placement::EventualPartitioned)
+                    || feature.name.to_lowercase().contains("subscri");
+                if surprise.is_none()
+                    || attempt == ATTEMPTS
+                    || !(may_differ && nodes.has_moved(table, &replicas))
+                {
                     found.extend(surprise);
                     break;
                 }

@@ -52,10 +52,14 @@ fn begin(cluster: &Cluster, command: &'static [&'static str]) -> JoinHandle<Redi
     spawn(move || ask(&mut client, command))
 }
 
-/// Waits until the first node has locked the table and is copying its rows.
-fn wait_for_copying(cluster: &Cluster) {
+/// Waits until the first node has locked the table and is copying its rows. On a busy machine, the command may end
+/// between two polls.
+fn wait_for_copying(cluster: &Cluster, moving: &JoinHandle<RedisResult<()>>) {
     let mut client = cluster.client(0);
-    wait_until(|| format!("{:?}", ask::<redis::Value>(&mut client, &["T.CHANGES"])).contains("copying"));
+    wait_until(|| {
+        moving.is_finished()
+            || format!("{:?}", ask::<redis::Value>(&mut client, &["T.CHANGES"])).contains("copying")
+    });
 }
 
 /// Whether, as this node sees it, the table is in a group that includes the named node.
@@ -113,7 +117,7 @@ fn a_table_accepts_writes_while_its_mover_is_cut_off_and_can_be_moved_afterwards
         create(&cluster, table, options);
         fill(&cluster, table, 10_000, 200);
         let moving = begin(&cluster, place);
-        wait_for_copying(&cluster);
+        wait_for_copying(&cluster, &moving);
         cluster.cut(0, &[1, 2], false);
         wait_until(|| write(&mut cluster.client(1), table, 10_000).is_ok());
         cluster.cut(0, &[], false);
@@ -130,7 +134,7 @@ fn a_local_table_accepts_writes_again_after_a_cut_while_it_was_being_replicated(
     create(&cluster, "orders", &[]);
     fill(&cluster, "orders", 20_000, 200);
     let moving = begin(&cluster, &["T.PLACE", "orders", "COPIES", "all"]);
-    wait_for_copying(&cluster);
+    wait_for_copying(&cluster, &moving);
     cluster.cut(0, &[1, 2], false);
     drop(moving.join().unwrap());
     cluster.cut(0, &[], false);
@@ -160,7 +164,7 @@ fn the_old_place_of_a_table_refuses_writes_after_its_mover_restarts() {
     });
     wait_until(|| write(&mut cluster.client(0), "orders", 0).is_ok());
     let moving = begin(&cluster, &["T.PLACE", "orders", "COPIES", "n1,n4,n5"]);
-    wait_for_copying(&cluster);
+    wait_for_copying(&cluster, &moving);
     [1, 2].into_iter().for_each(|at| cluster.cut(at, &[3, 4], false));
     wait_until(|| is_placed_on(&cluster, 3, "orders", "n4"));
     cluster.kill(0);

@@ -23,8 +23,8 @@ const COOKIE: &str = "conformance";
 /// The node that creates the tables, and therefore has the local ones. It does not lead the main group.
 const CREATOR: usize = 1;
 
-/// The replica IDs of each eventual partition, by partition name.
-type EventualReplicas = BTreeMap<String, BTreeSet<u64>>;
+/// The replica IDs of each partition, by partition name.
+type PartitionReplicas = BTreeMap<String, BTreeSet<u64>>;
 
 pub(super) struct Nodes {
     nodes: Vec<Node>,
@@ -131,26 +131,28 @@ impl Nodes {
         }
     }
 
-    /// The replicas of a table's eventual partitions, as listed by any node.
-    pub(super) fn eventual_replicas(&self, table: &str) -> EventualReplicas {
-        let mut replicas = EventualReplicas::new();
-        for node in &self.nodes {
+    /// The replicas of a table's partitions, as listed by any node. A strong replica is identified by its group and node.
+    pub(super) fn partition_replicas(&self, table: &str) -> PartitionReplicas {
+        let mut replicas = PartitionReplicas::new();
+        for (index, node) in (0..).zip(&self.nodes) {
             let (catalog, Some(partitions)) = (node.catalog(), partitions(node, table)) else { continue };
             for name in partitions.names() {
-                let Some(partition) =
-                    catalog.group_of(name).and_then(|group| catalog.eventual_partition(group))
+                let (ids, Some(group)) = (replicas.entry(name.clone()).or_default(), catalog.group_of(name))
                 else {
                     continue;
                 };
-                replicas.entry(name.clone()).or_default().extend(partition.replicas.iter().map(|of| of.id));
+                match catalog.eventual_partition(group) {
+                    Some(partition) => ids.extend(partition.replicas.iter().map(|of| of.id)),
+                    None => ids.extend(catalog.partition_here(name).map(|_| u64::from(group) << 8 | index)),
+                }
             }
         }
         replicas
     }
 
-    /// Whether an eventual partition of the table has had more than one replica since `before` was read.
-    pub(super) fn has_moved(&self, table: &str, before: &EventualReplicas) -> bool {
-        let now = self.eventual_replicas(table);
+    /// Whether a partition of the table has had more than one replica since `before` was read.
+    pub(super) fn has_moved(&self, table: &str, before: &PartitionReplicas) -> bool {
+        let now = self.partition_replicas(table);
         before.iter().any(|(name, ids)| ids.len() > 1 || now.get(name).is_some_and(|now| now != ids))
     }
 }
