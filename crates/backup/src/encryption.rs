@@ -136,6 +136,10 @@ impl<R: Read> Read for Decrypting<R> {
     }
 }
 
+pub(crate) fn is_encrypted(mut file: impl Read) -> bool {
+    read_up_to(&mut file, MAGIC.len()).is_ok_and(|start| start == MAGIC)
+}
+
 fn read_up_to(input: &mut impl Read, limit: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(limit);
     input.take(limit as u64).read_to_end(&mut bytes).map(|_| bytes)

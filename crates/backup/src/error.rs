@@ -53,7 +53,9 @@ pub enum BackupError {
     #[error("backup {0} already exists; choose another name")]
     Exists(String),
     /// No backup with this name exists.
-    #[error("there is no backup named {0}; list the backups to see their names")]
+    #[error(
+        "there is no backup named {0}; list the backups to see their names and the nodes that store them"
+    )]
     Missing(String),
     /// Another backup or restore is in progress.
     #[error("{0} is in progress; wait for it to finish")]
@@ -106,7 +108,7 @@ pub enum BackupError {
     },
     /// A file is encrypted, and no given key opens it.
     #[error(
-        "{0} is encrypted, and its key is missing or the file is damaged; add the key to the backup key file"
+        "{0} is encrypted, and its key is missing or the file is damaged; put the key in backup_key_file and restart the node, or use --key-file to verify a local file"
     )]
     Encrypted(String),
     /// A request to another node or to the object store failed. It may have had an effect.

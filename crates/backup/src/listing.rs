@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backup_directory::BackupDirectory;
 use crate::coverage::Scope;
+use crate::encryption::is_encrypted;
 use crate::error::BackupError;
 use crate::names;
 use crate::peers::{Request, ask_all};
@@ -38,6 +39,9 @@ pub struct BackupInfo {
     /// The tables that it lacks, as far as its header names them.
     #[serde(default)]
     pub missing: Vec<String>,
+    /// Whether its file is encrypted, if its header was read.
+    #[serde(default)]
+    pub encrypted: bool,
     /// The node or URL that has the file, unless it is in this node's directory.
     pub location: Option<String>,
 }
@@ -51,7 +55,8 @@ impl BackupInfo {
     fn read(directory: &BackupDirectory, name: String) -> Self {
         let (bytes, reader) =
             (directory.read_raw(&name, 0).map_or(0, |(_, bytes)| bytes), directory.read(&name));
-        let named = Self::named(name, bytes);
+        let encrypted = directory.read_raw(&name, 0).is_ok_and(|(file, _)| is_encrypted(file));
+        let named = Self { encrypted, ..Self::named(name, bytes) };
         let (header, coverage) = match reader {
             Ok(reader) => (reader.header().clone(), reader.coverage().clone()),
             Err(cause) => return Self { failure: Some(cause.to_string()), ..named },

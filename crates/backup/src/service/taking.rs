@@ -103,6 +103,12 @@ impl OperationPermit {
         began_ms: u64,
     ) -> Result<BackupReport, BackupError> {
         let (owner, file) = (&self.owner, file_name(name)?);
+        // Any node can restore a cluster backup by name, so the name must not be ambiguous.
+        if scope == Scope::Cluster
+            && owner.describe_on_other_nodes().await.iter().any(|backup| backup.name == name)
+        {
+            return Err(BackupError::Exists(name.to_owned()));
+        }
         let out = Encrypting::new(owner.backup_directory()?.create(name)?, owner.options.key.as_ref());
         let mut out = out.map_err(BackupError::io("write", &file))?;
         let is_in_cluster = owner.catalog.has_groups() || owner.catalog.awaits_groups();

@@ -203,8 +203,18 @@ fn format_backup_summary(summary: &Summary) -> String {
 }
 
 fn list(backups: &[Backup]) -> String {
-    let header =
-        ["name", "bytes", "taken (UTC)", "node", "tables", "header", "scope", "stored on", "contents"];
+    let header = [
+        "name",
+        "bytes",
+        "taken (UTC)",
+        "node",
+        "tables",
+        "header",
+        "scope",
+        "encrypted",
+        "stored on",
+        "contents",
+    ];
     let rows = backups.iter().map(|backup| {
         let if_read = |text: String| if backup.node.is_empty() { "-".to_owned() } else { text };
         vec![
@@ -215,6 +225,7 @@ fn list(backups: &[Backup]) -> String {
             if_read(backup.tables.len().to_string()),
             backup.failure.clone().unwrap_or_else(|| if_read("good".to_owned())),
             if_read(backup.scope.unwrap_or_default().to_string()),
+            if backup.encrypted { "yes".to_owned() } else { if_read("no".to_owned()) },
             backup.location.clone().unwrap_or_else(|| "this node".to_owned()),
             if backup.failure.is_some() && !backup.partial {
                 "-".to_owned()

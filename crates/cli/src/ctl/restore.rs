@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, IsTerminal};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use mnemon_backup::{Mode, PlannedTable, RestorePlan, Restored, table_of_label};
@@ -64,7 +64,11 @@ fn parse_table_mode(text: &str) -> Result<(String, Mode), String> {
 pub(super) fn run(wanted: &RestoreArgs) -> Result<(), CliError> {
     let Options { output, target } = &wanted.options;
     match (&wanted.name, &wanted.file) {
-        (Some(name), _) => wanted.restore(name),
+        (Some(name), _) => wanted.restore(name).inspect_err(|_| {
+            if Path::new(name).is_file() {
+                note(&format!("{name} was taken as the name of a backup on the node; to restore the local file, use --file"));
+            }
+        }),
         (None, Some(file)) => {
             let name = format!("upload-{:016x}", RandomState::new().hash_one(file));
             backup_files::upload(target, file, &name)?;

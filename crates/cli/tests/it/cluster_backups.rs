@@ -134,6 +134,7 @@ fn five_nodes_with_every_placement_are_restored_into_three_and_into_one() {
     });
     let (rounds, alone) = (back_up_under_load(&old), start(&directory.join("alone")));
     let file = directory.join("whole.backup").display().to_string();
+    refused(old.node(0), &["ctl", "backup", "create", "whole", "--cluster"], "EXISTS");
     done(old.node(4), &["ctl", "backup", "download", "whole", &file]);
     drop(old);
 

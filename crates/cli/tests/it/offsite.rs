@@ -41,6 +41,7 @@ fn an_encrypted_backup_is_restored_only_with_its_key() {
     let node = loaded(&mut node_with_key(&directory, "old"));
     node.connect().ask("SET greeting confidential", "+OK\r\n");
     done(&node, &["ctl", "backup", "create", "first", "--cluster"]);
+    assert!(list(&node)[0].encrypted);
     done(&node, &["ctl", "backup", "download", "first", &file]);
     assert!(!String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains("confidential"));
     refused(&node, &["ctl", "backup", "verify", "--file", &file], "is encrypted");

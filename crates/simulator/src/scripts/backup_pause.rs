@@ -18,7 +18,7 @@ const WRITER: usize = 1;
 const PAUSE_MAX_MS: u64 = 100;
 const FROZEN_FOR: Duration = Duration::from_millis(250);
 /// The number of ticks that a backup needs to complete its cut.
-const TICKS: u64 = 16;
+const TICKS: u64 = 20;
 
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
     let (usual_ms, mut longest_ms) = (slowest_write_during(cluster, sleep(FROZEN_FOR)).await, 0);
