@@ -78,12 +78,6 @@ fn write_all(items: &[Reply], version: Version, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends `+OK`.
-#[inline]
-pub fn write_ok(out: &mut Vec<u8>) {
-    out.extend_from_slice(b"+OK\r\n");
-}
-
 /// Appends a status; line breaks become spaces.
 pub fn write_simple(out: &mut Vec<u8>, text: &str) {
     write_line(out, b'+', text.as_bytes());

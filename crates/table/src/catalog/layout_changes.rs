@@ -11,7 +11,7 @@ use super::placeholders::PARTITIONS;
 use super::{Catalog, CopyChange, LayoutChange};
 use crate::boxed::Boxed;
 use crate::error::TableError;
-use crate::schema::{Consistency, Placement, Storage};
+use crate::schema::{Placement, Storage};
 
 /// Computes a change from the table's current state.
 type ChangeFn<'f> = &'f (dyn Fn() -> Result<LayoutChange, TableError> + Sync);
@@ -50,38 +50,9 @@ impl Catalog {
         copies: u16,
         storage: Option<Storage>,
     ) -> Result<(), TableError> {
-        self.divide(name, (count, copies), storage, false).await
-    }
-
-    /// Like `partition_table`, but can also make an empty local database eventually consistent.
-    ///
-    /// # Errors
-    /// Same as [`change_layout`](Self::change_layout).
-    pub async fn divide_database(
-        &self,
-        name: &str,
-        count: u32,
-        copies: u16,
-        in_ram: bool,
-        consistency: Consistency,
-    ) -> Result<(), TableError> {
-        let storage = if in_ram { Storage::Ram } else { Storage::Disc };
-        self.divide(name, (count, copies), Some(storage), consistency == Consistency::Eventual).await
-    }
-
-    async fn divide(
-        &self,
-        name: &str,
-        (count, copies): (u32, u16),
-        storage: Option<Storage>,
-        is_eventual: bool,
-    ) -> Result<(), TableError> {
         let (placement, partitions) = (Some(Placement::Count(copies)), Some(count));
-        self.change_layout(
-            name,
-            LayoutChange { placement, partitions, storage, is_eventual, resets_lost: false },
-        )
-        .await
+        self.change_layout(name, LayoutChange { placement, partitions, storage, ..LayoutChange::default() })
+            .await
     }
 
     /// Like `place_table`, but also moves a partition. For the balancer: the job of a partition is not resumed,

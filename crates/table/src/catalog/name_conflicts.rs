@@ -5,7 +5,6 @@
 //! replicated table instead of serving the old rows.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use mnemon_store::{Check, Commit, Occupied, Op, SchemaChange, Store, TableId, TableOp, TableReplica};
 
@@ -16,9 +15,6 @@ use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 use crate::table_version::TableVersion;
-
-/// Polling interval while waiting for a reserved table.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl Catalog {
     /// Frees a name that another node has reserved, or reports the local data that occupies it. Called on the
@@ -267,16 +263,6 @@ impl Catalog {
                 self.clear_own(own);
                 own.copy().await_rows(true);
             }
-        }
-    }
-
-    /// Waits until a table that some node is creating exists or its creation is abandoned. Returns
-    /// immediately if the name is not reserved.
-    pub async fn wait_for_reserved(&self, name: &str) {
-        let mut changes = self.watch_tables();
-        while self.reserved.lock().contains(name) && self.table(name).is_err() {
-            // Poll as well, because an abandoned reservation sends no notification.
-            let _ = tokio::time::timeout(LOOK_EVERY, changes.changed()).await;
         }
     }
 
