@@ -29,6 +29,7 @@ pub(crate) use walk::key;
 
 use std::marker::PhantomData;
 use std::pin::{Pin, pin};
+use std::ptr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -155,15 +156,15 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         budget::consume().await;
         let work = pin!(async move {
             loop {
-                let asked = self.table.id();
-                self.table.caught_up().await?;
+                let version = self.version();
+                version.caught_up().await?;
                 match self.dirty_read(key) {
                     Err(_) if self.table.is_remote() => {
                         return Ok(self.lookup_remote(key).await?.into_iter().next());
                     }
                     // The table moved to another replication group during the read. Retry, so that the read sees
                     // that group's latest commits.
-                    _ if self.table.id() != asked => {}
+                    _ if !ptr::eq(version, self.version()) => {}
                     found => return found,
                 }
             }
@@ -182,14 +183,14 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         budget::consume().await;
         let work = pin!(async move {
             loop {
-                let asked = self.table.id();
-                self.table.caught_up().await?;
+                let version = self.version();
+                version.caught_up().await?;
                 match codec::row(&self.table, key) {
                     Err(_) if self.table.is_remote() => {
                         return Ok(!self.lookup_remote(key).await?.is_empty());
                     }
                     // The table moved during the read, so retry.
-                    _ if self.table.id() != asked => {}
+                    _ if !ptr::eq(version, self.version()) => {}
                     Ok(None) => return self.check_key(&codec::term(key)?).map(|()| false),
                     found => return found.map(|row| row.is_some()),
                 }
@@ -208,12 +209,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         budget::consume().await;
         let work = pin!(async move {
             loop {
-                let asked = self.table.id();
-                self.table.caught_up().await?;
+                let version = self.version();
+                version.caught_up().await?;
                 match self.dirty_lookup(key) {
                     Err(_) if self.table.is_remote() => return self.lookup_remote(key).await,
                     // The table moved during the read, so retry.
-                    _ if self.table.id() != asked => {}
+                    _ if !ptr::eq(version, self.version()) => {}
                     found => return found,
                 }
             }

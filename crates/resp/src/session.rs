@@ -438,9 +438,7 @@ impl Session {
         match plan {
             // A read is a direct lookup in the local rows, and needs neither a commit nor the current time.
             Plan::One(Target::Database, Op::Get { key }, finish) => {
-                let row = self.database.get(&key);
-                self.lookups.note(row.is_some());
-                Execution::Done(finish(&self.database, args, Ok(Outcome::Row(row))))
+                self.read_row(&key, |database, row| finish(database, args, Ok(Outcome::Row(row))))
             }
             Plan::One(Target::Database, op, finish) => {
                 match self.database.submit_at(self.cached_clock.now_ms(&self.database), &op).applied() {
@@ -462,11 +460,7 @@ impl Session {
                 }
                 settle_many(self.table_of(target), args, result, finish)
             }
-            Plan::Read(key, finish) => {
-                let row = self.database.get(key);
-                self.lookups.note(row.is_some());
-                Execution::Done(finish(row))
-            }
+            Plan::Read(key, finish) => self.read_row(key, |_, row| finish(row)),
             Plan::Guarded(keys, decide) => {
                 let places = guard::places(&self.database, keys);
                 self.run_guarded(&places, Decider::Here(decide), args)

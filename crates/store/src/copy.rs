@@ -300,7 +300,7 @@ impl TableReplica {
     /// Returns the current row, even if it has expired; the caller checks expiry. Takes one short lock.
     ///
     /// # Errors
-    /// Fails if a disk-only row cannot be read, or with `NoTable` if the rows were moved.
+    /// Fails if a disk-only row cannot be read, or if the row is missing from a replica that is loading or has moved.
     #[inline]
     pub(crate) fn get(&self, key: &[u8]) -> Result<(Option<Row>, u64), StoreError> {
         if self.disc_table.is_some() {
@@ -311,8 +311,9 @@ impl TableReplica {
         let row = shard.get(at).cloned();
         row.iter().for_each(|row| self.record_access(row));
         let last_removal = shard.rows.last_removal;
-        if row.is_none() && self.is_gone() {
-            return Err(StoreError::NoTable(self.id));
+        if row.is_none() {
+            // The gate closes before the rows are removed, so this check is exact while the lock is held.
+            self.check_open()?;
         }
         Ok((row, last_removal))
     }

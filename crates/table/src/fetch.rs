@@ -18,7 +18,7 @@ use crate::error::TableError;
 use crate::object::Object;
 use crate::prepared::Prepared;
 use crate::table::Table;
-use lease::KeyLease;
+pub(crate) use lease::KeyLease;
 
 /// A loaded record, and whether to cache it.
 #[derive(Clone, Debug)]

@@ -27,6 +27,8 @@ mod row_stream;
 mod row_transfer;
 pub mod schema;
 mod schema_history;
+#[cfg(test)]
+mod scripted_group;
 mod search;
 mod table;
 mod table_version;

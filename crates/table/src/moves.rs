@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use crate::error::TableError;
 use crate::remote::{Reply, Request};
 use crate::router::{Outcome, Rejected};
+use crate::table::Table;
 use crate::table_version::TableVersion;
 
 /// The tables that are moving, by name.
@@ -73,6 +74,23 @@ impl Moves {
     }
 }
 
+impl Table {
+    /// Waits for a read barrier, and returns the version that has passed it. If the rows move during the wait, the
+    /// barrier is repeated on their new replica, which may lag. Read from the result, because the handle may move
+    /// again. A remote version has no barrier.
+    ///
+    /// # Errors
+    /// Same as [`TableVersion::caught_up`].
+    pub async fn caught_up_version(&self) -> Result<&TableVersion, TableError> {
+        loop {
+            let version: &TableVersion = self;
+            if !version.has_left().await? {
+                return Ok(version);
+            }
+        }
+    }
+}
+
 impl TableVersion {
     /// Whether the table is moving, or has moved since this handle was looked up.
     fn is_moving(&self) -> bool {
@@ -123,3 +141,6 @@ impl TableVersion {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

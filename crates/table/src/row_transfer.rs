@@ -64,8 +64,9 @@ impl Table {
     /// # Errors
     /// `Unsupported` if the table has several partitions; `SnapshotExpired`, `NoQuorum`.
     pub async fn visit_snapshot(&self, mut visit: impl FnMut(&[Row])) -> Result<u64, TableError> {
-        if !self.is_remote() {
-            let snapshot = self.snapshot()?;
+        let version = self.caught_up_version().await?;
+        if !version.is_remote() {
+            let snapshot = version.snapshot()?;
             for page in self.pages(&snapshot) {
                 visit(&page?);
             }

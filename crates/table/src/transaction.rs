@@ -65,27 +65,30 @@ impl Transaction {
     }
 
     /// Whether the table's rows are on this node and in the transaction's replication group. If not, call
-    /// [`Self::run_elsewhere`] before accessing a row.
+    /// [`Self::run_elsewhere`] before accessing a row. The barrier of another table does not cover fenced rows,
+    /// which may already be outdated in this group.
     #[inline]
     fn is_local_to_group(&self, table: &TableVersion) -> bool {
-        self.0.store.load(Ordering::Relaxed) == address(table.store()) && !table.is_remote()
+        self.0.store.load(Ordering::Relaxed) == address(table.store())
+            && !table.is_remote()
+            && !table.may_have_moved()
     }
 
     /// Catches up with the table's replication group, and restarts the attempt there if it has not used any
     /// table yet.
     #[cold]
     async fn join_group(&self, table: &Table) -> Result<(), TableError> {
-        if self.0.store.load(Ordering::Relaxed) == address(table.store()) {
+        if self.is_local_to_group(table) {
             return Ok(());
         }
         if table.store().catalog_id() != self.0.catalog {
             return Err(TableError::CrossGroup(table.name()));
         }
-        table.caught_up().await?;
+        let store = table.caught_up_version().await?.store();
         let mut attempt = self.0.attempt.lock();
         if attempt.phase == Phase::Running && attempt.is_unused() {
-            attempt.begin(table.store(), self.0.read_only, self.0.deadline_ms);
-            self.0.store.store(address(table.store()), Ordering::Relaxed);
+            attempt.begin(store, self.0.read_only, self.0.deadline_ms);
+            self.0.store.store(address(store), Ordering::Relaxed);
         }
         // If the attempt already uses another group, the operation itself rejects the table.
         Ok(())

@@ -45,6 +45,10 @@ pub(super) fn watch(session: &mut Session, args: Args<'_>) -> Execution {
     if let Some(routed) = session.watch_routed(args) {
         return routed;
     }
+    // Otherwise a write from before this command could fail the transaction.
+    if let Some(behind) = session.catch_up(&session.database().clone()) {
+        return behind;
+    }
     args.skip(1).iter().for_each(|key| session.watch(key));
     Execution::Done(Answer::OK)
 }

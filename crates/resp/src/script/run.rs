@@ -133,10 +133,10 @@ impl Run<'_> {
     ) -> Attempt {
         let within = if contender.is_some() { MAX_RUN_TIME } else { MAX_INLINE_RUN_TIME };
         let mut workspace = Workspace::new(&self.host, &self.base, now_ms);
+        workspace.is_on_io_thread = within <= MAX_INLINE_RUN_TIME;
         let call = match &self.work {
             Work::Script(call) => call,
             Work::Steps(steps) => {
-                workspace.is_on_io_thread = within <= MAX_INLINE_RUN_TIME;
                 let answer = steps(&mut workspace, request);
                 if workspace.needs_blocking_thread {
                     return Attempt::TooLong;
@@ -150,6 +150,7 @@ impl Run<'_> {
             }
         };
         let answer = match run_in(&self.host.scripts, call, request, within, &mut workspace) {
+            _ if workspace.needs_blocking_thread => return Attempt::TooLong,
             Ok(value) => reply::answer_of(value),
             // As in Redis, writes made before the error are kept.
             Err(ScriptError::Raised(text)) => Answer::RawError(text),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use mnemon_channels::Kind;
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
 use mnemon_table::{Contender, Table, TableError};
+use tokio::runtime::Handle;
 
 use super::pending_commit::{Executor, PendingCommit};
 use super::{reach, reply};
@@ -92,9 +93,23 @@ impl<'h> Workspace<'h> {
         } else {
             Cow::Owned(self.session().database().clone())
         };
-        if !self.database.answers_at_once() && self.database.id() != self.base.database.id() {
+        if self.may_lag() {
             self.commit.validate_every_read();
         }
+    }
+
+    /// Whether the selected database has had no read barrier. Only the first one has.
+    fn may_lag(&self) -> bool {
+        !self.database.answers_at_once() && self.database.id() != self.base.database.id()
+    }
+
+    /// The read barrier of a command such as `KEYS`, whose reply the commit cannot validate.
+    fn catch_up_with_selected(&mut self) -> Result<(), Answer> {
+        if self.may_lag() && self.may_take_long() {
+            mnemon_platform::block_on(&Handle::current(), self.database.caught_up())
+                .map_err(|error| error_reply::from_table_error(&error))?;
+        }
+        Ok(())
     }
 
     fn executor(&mut self) -> Executor<'_> {
@@ -140,6 +155,12 @@ impl<'h> Workspace<'h> {
             }
         }
         match command.run {
+            Run::Data(_)
+                if !command.has_keys()
+                    && let Err(refusal) = self.catch_up_with_selected() =>
+            {
+                refusal
+            }
             Run::Data(plan) => {
                 let plan = plan(&context(self.host, &self.database), args);
                 self.executor().run_plan(plan, args)
@@ -220,6 +241,10 @@ impl<'h> Workspace<'h> {
         contender: Option<&mut Contender>,
         further: Vec<Check<'_>>,
     ) -> CommitResult<Result<Applied, TableError>> {
+        // The commands may have failed because the partition has left this node. The router can repeat them.
+        if self.base.database.is_remote() {
+            return CommitResult::Ready(Err(TableError::Transforming(self.base.database.name())));
+        }
         self.commit.submit(&self.host.catalog, contender, further)
     }
 

@@ -73,7 +73,7 @@ impl Session {
     }
 
     /// The wait that a command needs before it reads a strongly consistent table; `None` if it can read now.
-    pub(super) fn catch_up(&mut self, table: &Table) -> Option<Execution> {
+    pub(crate) fn catch_up(&mut self, table: &Table) -> Option<Execution> {
         if self.allows_stale_reads {
             return None;
         }

@@ -68,9 +68,10 @@ pub(crate) fn origin<'t>(catalog: &'t Catalog, overlay: &Overlay, table: &'t Arc
     if origin == table.id() { table } else { catalog.database_of(origin).unwrap_or(table) }
 }
 
-/// Reads the row at each key. The reads are not atomic.
-pub(super) fn rows_of(places: &[TableKey<'_>]) -> Vec<Option<Row>> {
-    places.iter().map(|(table, key)| table.get(key)).collect()
+/// Reads the row at each key. The reads are not atomic. Fails if rows have left this node or are loading, as they
+/// may be when a command is repeated.
+pub(super) fn rows_of(places: &[TableKey<'_>]) -> Result<Vec<Option<Row>>, TableError> {
+    places.iter().map(|(table, key)| table.try_get(key)).collect()
 }
 
 /// The commit clock of the last `SWAPDB` of each database among these keys. Must be called before the rows
@@ -116,7 +117,10 @@ fn attempt(
     args: Args<'_>,
 ) -> Attempt {
     let swapped = swapped(places);
-    let rows = rows_of(places);
+    let rows = match rows_of(places) {
+        Ok(rows) => rows,
+        Err(error) => return Attempt::Answered(error_reply::from_table_error(&error)),
+    };
     let places: Vec<TableKey<'_>> =
         places.iter().map(|(table, key)| (table.clone(), Cow::Borrowed(&**key))).collect();
     match decider.decide(home, &places, args, &rows) {

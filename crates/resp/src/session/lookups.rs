@@ -3,7 +3,12 @@
 //! Lookups are counted in the session, which belongs to one thread, and added to the totals once per batch.
 //! Reads inside `EXEC` and reads by write commands are not counted.
 
-use mnemon_store::{OpError, Outcome};
+use mnemon_store::{OpError, Outcome, Row};
+use mnemon_table::Table;
+
+use super::{Execution, Session};
+use crate::answer::Answer;
+use crate::error_reply;
 
 /// Key hits and misses that have not yet been added to the server's totals.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,5 +42,23 @@ impl Lookups {
     pub(crate) fn take(&mut self) -> Option<Self> {
         let counted = std::mem::take(self);
         (counted != Self::default()).then_some(counted)
+    }
+}
+
+impl Session {
+    /// Looks up a key of the selected database, and counts the lookup.
+    #[inline]
+    pub(super) fn read_row(
+        &mut self,
+        key: &[u8],
+        finish: impl FnOnce(&Table, Option<Row>) -> Answer,
+    ) -> Execution {
+        Execution::Done(match self.database.try_get(key) {
+            Ok(row) => {
+                self.lookups.note(row.is_some());
+                finish(&self.database, row)
+            }
+            Err(error) => error_reply::from_table_error(&error),
+        })
     }
 }

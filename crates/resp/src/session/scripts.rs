@@ -162,7 +162,7 @@ impl ScriptTransaction {
     async fn run(self: Arc<Self>) -> Result<Answer, Answer> {
         let database = &self.base.database;
         if !database.answers_at_once() {
-            database.catch_up().await.map_err(|error| error_reply::from_table_error(&error))?;
+            database.caught_up_version().await.map_err(|error| error_reply::from_table_error(&error))?;
         }
         let mut contender = Contender::new(self.host.catalog.clone(), MAX_RUN_TIME);
         for _ in 0..guard::MAX_ATTEMPTS {

@@ -84,15 +84,21 @@ impl Catalog {
     /// Like [`moment`](Self::moment). If `names` is given, the snapshot has only those tables, and does not wait
     /// for the nodes of other remote tables.
     pub async fn moment_of(&self, names: Option<&[String]>, ttl_ms: u64) -> CatalogSnapshot {
-        let groups = self.groups.load_full();
-        // Start all read barriers concurrently.
-        let asked: Vec<_> = groups.iter().map(|group| group.read()).collect();
-        for answer in asked {
-            if let Err(cause) = answer.await {
-                tracing::warn!(%cause, "could not catch up with the cluster; this backup or export may miss the latest writes from other nodes");
+        let changing = loop {
+            let groups = self.groups.load_full();
+            // Start all read barriers concurrently.
+            let asked: Vec<_> = groups.iter().map(|group| group.read()).collect();
+            for answer in asked {
+                if let Err(cause) = answer.await {
+                    tracing::warn!(%cause, "could not catch up with the cluster; this backup or export may miss the latest writes from other nodes");
+                }
             }
-        }
-        let changing = self.changing.lock().await;
+            let changing = self.changing.lock().await;
+            // A replica that has arrived in the meantime has not passed a barrier.
+            if self.groups.load().iter().all(|group| groups.iter().any(|asked| Arc::ptr_eq(asked, group))) {
+                break changing;
+            }
+        };
         let mut moment = self.open_moment(names, ttl_ms);
         drop(changing);
         let reaching: Vec<_> = moment.tables.iter_mut().map(TableSnapshot::reach).collect();

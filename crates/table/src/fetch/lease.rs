@@ -18,15 +18,16 @@ const IDLE_LIMIT: Duration = Duration::from_secs(600);
 const FILL_ATTEMPTS: usize = 4;
 
 /// The right to store a loaded record.
-pub(super) enum KeyLease {
+pub(crate) enum KeyLease {
     Here(Lease),
     Remote(RemoteSession),
 }
 
 impl KeyLease {
     /// Takes the lease of a key. The inner error is the key's record, if it has one.
-    pub(super) async fn take(table: &Table, key: &Term) -> Result<Result<Self, Object>, TableError> {
-        let version: &TableVersion = table;
+    pub(crate) async fn take(table: &Table, key: &Term) -> Result<Result<Self, Object>, TableError> {
+        // The caller's read may have been served by another replica.
+        let version = table.caught_up_version().await?;
         if !version.is_remote() {
             return Ok(version.lease_if_absent(key)?.map(Self::Here));
         }

@@ -15,8 +15,8 @@ impl TableVersion {
     /// caller must send a request, which also waits for a moving partition.
     pub(crate) async fn lookup_here(&self, key: &Term) -> Option<Result<Vec<Object>, TableError>> {
         let partition = self.partition_here(key)?;
-        let found = match partition.caught_up().await {
-            Ok(()) => partition.dirty_lookup(key),
+        let found = match partition.caught_up_version().await {
+            Ok(rows) => rows.dirty_lookup(key),
             // This call has already waited for a quorum, so do not fall back to a request that would wait
             // again.
             Err(refused @ TableError::NoQuorum(_)) => return Some(Err(refused)),

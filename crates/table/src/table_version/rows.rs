@@ -4,15 +4,27 @@
 use mnemon_store::Row;
 
 use super::TableVersion;
+use crate::error::TableError;
 
 impl TableVersion {
-    /// Returns the live row under a raw key, with one short lock and no allocation. Intended for
-    /// `db0`…`db15`, which are in memory and never dropped. For other tables use [`row`](Self::row), which
-    /// reports errors where this returns `None`.
+    /// Returns the live row under a raw key, with one short lock and no allocation. Also returns `None` if the rows
+    /// are unavailable, so a reply must be based on [`try_get`](Self::try_get) instead.
     #[must_use]
     #[inline]
     pub fn get(&self, key: &[u8]) -> Option<Row> {
         self.store().get(&self.copy, key)
+    }
+
+    /// Like [`get`](Self::get), but `None` means that the key is absent.
+    ///
+    /// # Errors
+    /// `Loading`, `Damaged`; `NoCopy` or `Transforming` if the rows have left this node.
+    #[inline]
+    pub fn try_get(&self, key: &[u8]) -> Result<Option<Row>, TableError> {
+        match self.store().read(&self.copy, key) {
+            Ok(None) => self.local_replica().map(|_| None),
+            found => found.map_err(|refused| self.explain(refused)),
+        }
     }
 
     /// Prefetches the rows of up to 32 keys into the CPU cache. Does nothing if the table is small enough to

@@ -44,6 +44,9 @@ impl TableVersion {
         };
         // The step may be for another table of the group than the one that opened the session.
         let Some(served) = self.router.sessions.get::<ServedAttempt>(id) else { return Ok(Reply::NoSession) };
+        if table.may_have_moved() && matches!(step.action, Action::Read(_)) {
+            served.transaction.join_group(&table).await?;
+        }
         served.mark(&step.marks);
         let answer = match &step.action {
             Action::Read(read) => served.transaction.reading(&table, |view, table| read.run(view, table)),

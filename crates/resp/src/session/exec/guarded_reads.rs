@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use mnemon_store::{Check, Kind, Op, Overlay, Row, TableId, TableOp};
-use mnemon_table::Catalog;
+use mnemon_table::{Catalog, TableError};
 
 use crate::command::TableKey;
 use crate::session::guard;
@@ -21,6 +21,8 @@ pub(super) struct GuardedReads<'q> {
     /// Number of the transaction's operations that have been applied to the overlay or deferred.
     taken: usize,
     checks: Vec<Check<'q>>,
+    /// Why a row could not be read.
+    failure: Option<TableError>,
 }
 
 impl<'q> GuardedReads<'q> {
@@ -48,8 +50,11 @@ impl<'q> GuardedReads<'q> {
     }
 
     /// The commit conditions that validate these reads.
-    pub(super) fn into_checks(self) -> Vec<Check<'q>> {
-        self.checks
+    ///
+    /// # Errors
+    /// The error of a row that could not be read. The transaction must then not be submitted.
+    pub(super) fn into_checks(self) -> Result<Vec<Check<'q>>, TableError> {
+        self.failure.map_or(Ok(self.checks), Err)
     }
 
     fn take_new(&mut self, ops: &[TableOp<'_>]) {
@@ -78,7 +83,13 @@ impl<'q> GuardedReads<'q> {
         };
         let missing: Vec<_> = keys.iter().filter_map(missing).collect();
         let swapped = guard::swapped(&missing);
-        let rows = guard::rows_of(&missing);
+        let rows = match guard::rows_of(&missing) {
+            Ok(rows) => rows,
+            Err(error) => {
+                self.failure = Some(error);
+                return;
+            }
+        };
         self.checks.extend(guard::checks(&missing, swapped, &rows));
         for ((table, key), row) in missing.iter().zip(rows) {
             self.overlay.load(table.id(), key, row);

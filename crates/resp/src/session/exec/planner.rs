@@ -62,7 +62,12 @@ impl Planner<'_> {
     pub(super) fn attempt(self, queue: &Queue, watches: &Watches) -> Attempt {
         let epoch = self.host.catalog.schema_epoch();
         let Planned { pieces, mut ops, reads } = self.plan_all(queue);
-        let read = reads.into_checks();
+        let read = match reads.into_checks() {
+            Ok(read) => read,
+            Err(error) => {
+                return Attempt { pieces, is_guarded: false, submitted: CommitResult::Ready(Err(error)) };
+            }
+        };
         let is_guarded = !read.is_empty();
         let checks = watches.checks().chain(read).chain(epoch_checks(epoch, &ops)).collect();
         let queried: BTreeSet<TableId> = pieces.iter().filter_map(PlannedReply::queried_table).collect();

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use mnemon_resp::{Host, Session, Settings};
+use mnemon_resp::protocol::ArgsBuf;
+use mnemon_resp::{Execution, Host, Session, Settings};
 use mnemon_sim::Late;
 use mnemon_store::ManualClock;
 
-use super::{Client, START_MS, check};
+use super::{Client, START_MS, check, runtime};
 
 fn site() -> (Arc<Host>, Late) {
     let (catalog, late) = Late::catalog(Box::new(ManualClock::at(START_MS)));
@@ -110,4 +111,28 @@ fn a_script_reads_no_old_row_of_a_database_that_it_selects() {
     late.before_next(move || self::client(&other).set_up(&["SELECT 1", "SET a new"]));
     let read = r#"EVAL 'redis.call("SELECT", 1) return redis.call("GET", "a")' 0"#;
     check(&mut client, &[(read, "$3\r\nnew\r\n")]);
+}
+
+#[test]
+fn a_repeated_command_does_not_take_unavailable_rows_for_absent_keys() {
+    for commands in [&["RENAME a b"][..], &["MULTI", "RENAME a b", "EXEC"]] {
+        let (catalog, late) = Late::catalog(Box::new(ManualClock::at(START_MS)));
+        let rows = catalog.local_store().copy(catalog.database(0).id()).unwrap();
+        let host = Arc::new(Host::new(catalog, Settings::default()));
+        let mut own = client(&host);
+        own.set_up(&["SET a old"]);
+        let mut conflict = client(&host);
+        late.before_next(move || drop(conflict.say("DEL a")));
+        let (last, earlier) = commands.split_last().unwrap();
+        earlier.iter().for_each(|command| drop(own.say(command)));
+        let args: ArgsBuf = last.split(' ').collect();
+        let Execution::Later(answering) = own.session.execute(args.as_args()) else {
+            panic!("it is pending")
+        };
+        // The commit conflicts, and the replica then begins to install a snapshot.
+        late.settle();
+        rows.await_rows(true);
+        let reply = runtime().block_on(answering).to_bytes(own.session.version());
+        assert!(reply.starts_with(b"-LOADING"), "{}", String::from_utf8_lossy(&reply));
+    }
 }

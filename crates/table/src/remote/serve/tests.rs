@@ -1,59 +1,10 @@
 //! Tests of a replica's replies, with a read barrier that fails on demand.
 
-use mnemon_store::{
-    Applied, Commit, CommitResult, Kind, LocalReplica, Op, OpResult, Precondition, Replica, SchemaChange,
-    Store, StoreError, SystemClock, TableId, TableOptions, TableReplica,
-};
-use parking_lot::Mutex;
+use mnemon_store::StoreError;
 
 use super::*;
 use crate::feed::Detail;
-use crate::schema::Schema;
-use crate::table::Shared;
-
-struct ScriptedBarrier {
-    local: LocalReplica,
-    barrier: Mutex<Result<(), StoreError>>,
-}
-
-impl Replica for ScriptedBarrier {
-    fn store(&self) -> &Store {
-        self.local.store()
-    }
-
-    fn read(&self) -> CommitResult<Result<(), StoreError>> {
-        CommitResult::Ready(self.barrier.lock().clone())
-    }
-
-    fn commit(&self, _: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        unreachable!("the tests only read")
-    }
-
-    fn commit_prepared(
-        &self,
-        _: &TableReplica,
-        _: Precondition<'_>,
-        _: u64,
-        _: &Op<'_>,
-    ) -> CommitResult<Result<OpResult, StoreError>> {
-        unreachable!("the tests only read")
-    }
-
-    fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
-        self.local.change_schema(change)
-    }
-}
-
-fn replicated_table() -> (Arc<Table>, Arc<ScriptedBarrier>) {
-    let config = Catalog::local(Box::new(SystemClock)).group_store(Box::new(SystemClock));
-    let local = LocalReplica::new(Store::new(config));
-    let replica = Arc::new(ScriptedBarrier { local, barrier: Mutex::new(Ok(())) });
-    let table = TableId::of_group(1, 100);
-    let spec = TableOptions::new(Kind::Set);
-    replica.change_schema(&SchemaChange::Create { table, spec }).ready().unwrap().unwrap();
-    let (schema, copy) = (Schema::builder("t").build().unwrap(), replica.store().copy(table).unwrap());
-    (Table::new(schema, copy, replica.clone(), Shared::default()), replica)
-}
+use crate::scripted_group::replicated_table;
 
 fn no_quorum() -> Result<(), StoreError> {
     Err(StoreError::NoQuorum("n2 is down".to_owned()))
