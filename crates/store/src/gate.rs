@@ -22,6 +22,8 @@ const DAMAGED: u8 = 4;
 const GONE: u8 = 8;
 /// The rows are on other nodes, and this node has not received them yet.
 const AWAITED: u8 = 16;
+/// The table only stands for rows in another group.
+const PLACEHOLDER: u8 = 32;
 /// The states in which all reads and writes are rejected.
 const CLOSED: u8 = LOADING | DAMAGED | AWAITED;
 
@@ -106,6 +108,18 @@ impl TableReplica {
     #[must_use]
     pub fn is_gone(&self) -> bool {
         self.gate.has(GONE)
+    }
+
+    /// Whether [`mark_placeholder`](Self::mark_placeholder) was called.
+    #[must_use]
+    pub fn is_placeholder(&self) -> bool {
+        self.gate.has(PLACEHOLDER)
+    }
+
+    /// Records that the table only stands for rows in another group. The mark is not replicated, so it does not
+    /// affect how commits are applied.
+    pub fn mark_placeholder(&self) {
+        self.gate.set(PLACEHOLDER);
     }
 
     pub(crate) fn mark_gone(&self) {

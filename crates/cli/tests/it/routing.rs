@@ -46,6 +46,21 @@ fn a_script_runs_once_whatever_its_error_says() {
 }
 
 #[test]
+fn watch_and_the_key_queries_of_a_script_wait_for_a_read_barrier() {
+    let mut cluster = Cluster::found("read_barriers", &["--quorum-wait", "2"]);
+    cluster.join();
+    let (mut local, mut replicated) = (client(&cluster, 0, "0"), client(&cluster, 0, "1"));
+    ask::<()>(&mut local, &["T.PLACE", "db1", "COPIES", "all"]).unwrap();
+    let count = ["EVAL", "redis.call('SELECT', 1) return redis.call('DBSIZE')", "0"];
+    ask::<()>(&mut replicated, &["SET", "key", "value"]).unwrap();
+    assert_eq!(ask::<u64>(&mut local, &count).unwrap(), 1);
+    cluster.kill(1);
+    wait_until(|| ask::<()>(&mut replicated, &["GET", "key"]).is_err());
+    assert!(refusal(&mut local, &count).contains("NOQUORUM"));
+    assert!(refusal(&mut replicated, &["WATCH", "key"]).contains("NOQUORUM"));
+}
+
+#[test]
 fn a_write_that_reaches_only_some_partitions_has_an_unknown_outcome() {
     let mut cluster = Cluster::found("split_writes", &["--quorum-wait", "2"]);
     cluster.flags = vec!["--quorum-wait".to_owned(), "2".to_owned()];

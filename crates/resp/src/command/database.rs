@@ -61,10 +61,8 @@ pub(super) fn flushall<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if !has_valid_flush_args(args) {
         return error_reply::SYNTAX.into();
     }
-    // Remote databases are cleared by the nodes that host them.
-    let here = context.catalog.databases().map(|(_, table)| table);
-    let here = here.filter(|table| context.catalog.remote_group(&table.name()).is_none());
-    let clear = here.map(|table| TableOp { table: table.id(), op: Op::Clear });
+    // The router handles remote databases. If one has just left this node, its clear must fail instead of being skipped.
+    let clear = context.catalog.databases().map(|(_, table)| TableOp { table: table.id(), op: Op::Clear });
     Plan::Many(Target::Database, clear.collect(), |_, _, outcomes| {
         outcomes.for_each(drop);
         Answer::OK

@@ -219,6 +219,8 @@ impl Executor<'_> {
         table: &Arc<Table>,
         op: Op<'_>,
     ) -> Result<Result<Outcome, OpError>, Answer> {
+        // Read the ID first. If the rows move after this, the commit names the old ones and is rejected.
+        let target = table.id();
         let origin = origin(self.catalog, &self.commit.overlay, table);
         let id = origin.id();
         origin.check_open().map_err(|error| error_reply::from_table_error(&error))?;
@@ -244,7 +246,7 @@ impl Executor<'_> {
             }
         };
         if outcome.is_ok() && !op.is_read() {
-            self.commit.ops.push(TableOp { table: table.id(), op: op.into_owned() });
+            self.commit.ops.push(TableOp { table: target, op: op.into_owned() });
         }
         Ok(outcome)
     }

@@ -184,13 +184,21 @@ impl Catalog {
     /// Returns the group that holds all tables of a commit, or `None` if they are local.
     ///
     /// # Errors
-    /// `CrossGroup`, `NoTable`.
+    /// `CrossGroup`, `NoTable`; `WriteLocked` if a table has left this node.
     pub(crate) fn replica_for(&self, commit: &Commit<'_>) -> Result<Option<Arc<dyn Replica>>, StoreError> {
         let mut tables = commit.ops.iter().map(|op| op.table).chain(commit.checks.iter().map(Check::table));
         let Some(shared) = tables.clone().find(|table| table.is_shared()) else { return Ok(None) };
         let groups = self.groups.load();
         let has = |group: &Arc<dyn Group>, table| group.store().copy(table).is_ok();
         let group = groups.iter().find(|group| has(group, shared)).ok_or(StoreError::NoTable(shared))?;
+        // A handle has the ID of its placeholder once its rows have left. Rows written there would be lost.
+        let is_placeholder =
+            |table: &TableId| group.store().copy(*table).is_ok_and(|copy| copy.is_placeholder());
+        if shared.group() == Some(MAIN)
+            && let Some(placeholder) = tables.clone().find(is_placeholder)
+        {
+            return Err(StoreError::WriteLocked(placeholder));
+        }
         match tables.find(|table| !has(group, *table)) {
             // The commit was prepared for a local table whose rows have since moved to the group.
             Some(other) if self.has_left_this_node(other) => {

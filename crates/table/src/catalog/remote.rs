@@ -131,6 +131,7 @@ impl Catalog {
         let no_table = || TableError::NoTable(name.to_owned());
         let Placeholder { group, id } = *places.placeholders.get(name).ok_or_else(no_table)?;
         let copy = main.store().copy(id)?;
+        copy.mark_placeholder();
         let partitions = self.partitioned_table(name);
         let is_as_before = |table: &&Arc<Table>| partitions.is_none() && table.partitions().is_none();
         let schema = match before.filter(is_as_before) {

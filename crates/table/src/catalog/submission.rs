@@ -156,6 +156,11 @@ impl Catalog {
         {
             return TableError::Transforming(name);
         }
+        if let StoreError::WriteLocked(id) = error
+            && let Some((name, _)) = self.places.lock().placeholders.iter().find(|(_, of)| of.id == id)
+        {
+            return TableError::Transforming(name.clone());
+        }
         let (StoreError::Loading(id)
         | StoreError::WriteLocked(id)
         | StoreError::CrossGroup(id)
