@@ -7,6 +7,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
 use mnemon_store::{Replica, Row, Scan, Snapshot, StoreError, TableId, TableReplica};
+use tokio::sync::oneshot;
 
 use crate::error::TableError;
 use crate::feed::{DEFAULT_QUEUE, Detail, Feed, Subscription};
@@ -204,11 +205,12 @@ impl Table {
     /// # Errors
     /// `NoTable`; `Aborted` for a remote table outside of a tokio runtime.
     pub fn subscribe(&self, detail: Detail, queue: Option<usize>) -> Result<Subscription, TableError> {
-        self.subscribe_with_start(detail, queue).map(|(subscription, _)| subscription)
+        self.subscribe_reporting(detail, queue, None)
     }
 
     /// Like `subscribe`, for callers that wait for the start instead of receiving `Lagged`. A subscription to a
-    /// local replica starts at once.
+    /// local replica starts at once. A caller that does not wait must use `subscribe`, or nothing may mark the
+    /// start.
     ///
     /// # Errors
     /// Same as `subscribe`.
@@ -217,16 +219,28 @@ impl Table {
         detail: Detail,
         queue: Option<usize>,
     ) -> Result<(Subscription, Option<SubscriptionStart>), TableError> {
+        let (started, mut start) = oneshot::channel();
+        let subscription = self.subscribe_reporting(detail, queue, Some(started))?;
+        let is_pending = start.try_recv() == Err(oneshot::error::TryRecvError::Empty);
+        Ok((subscription, is_pending.then_some(start)))
+    }
+
+    /// Subscribes. A subscription that starts in the background reports its start to `started`, or with `Lagged`
+    /// if that is `None`.
+    fn subscribe_reporting(
+        &self,
+        detail: Detail,
+        queue: Option<usize>,
+        started: Option<oneshot::Sender<()>>,
+    ) -> Result<Subscription, TableError> {
         let follower = Follower { table: self.owner(), detail, queue: queue.unwrap_or(DEFAULT_QUEUE) };
         loop {
             let version: &TableVersion = self;
             if version.is_remote() {
-                let (started, start) = tokio::sync::oneshot::channel();
-                let events = follower.spawn(Some(started))?;
-                return Ok((Subscription::from_queue(events), Some(start)));
+                return follower.spawn(started).map(Subscription::from_queue);
             }
             if let Some(subscription) = version.subscribe_here(detail, queue)? {
-                return Ok((subscription.with_follower(follower), None));
+                return Ok(subscription.with_follower(follower));
             }
         }
     }

@@ -88,11 +88,14 @@ impl Session {
         if self.follows.iter().any(|follow| follow.channel.as_deref() == Some(channel)) {
             return Ok(());
         }
-        let (subscription, start) = table.subscribe_with_start(Detail::Simple, None)?;
-        // Inside `MULTI` nothing waits for the start, so the subscriber receives `lagged` then.
-        if let Some(starting) = &mut self.starting {
+        let subscription = if let Some(starting) = &mut self.starting {
+            let (subscription, start) = table.subscribe_with_start(Detail::Simple, None)?;
             starting.extend(start);
-        }
+            subscription
+        } else {
+            // Inside `MULTI` nothing waits for the start, so the subscriber receives `lagged` then.
+            table.subscribe(Detail::Simple, None)?
+        };
         let (name, channel) = (table.name(), Some(channel.into()));
         self.follows.push(TableSubscription { name, channel, table, detail: Detail::Simple, subscription });
         self.refresh_state();
