@@ -2,9 +2,9 @@
 
 use std::io::Read;
 
-use mnemon_store::Row;
-use mnemon_table::Catalog;
-use mnemon_table::schema::{Schema, Storage};
+use mnemon_store::{Row, StoreError};
+use mnemon_table::schema::{Placement, Schema, Storage};
+use mnemon_table::{Catalog, TableError};
 
 use super::homes::Homes;
 use super::{Mode, RestorePlan};
@@ -105,6 +105,34 @@ fn check_local_tables(catalog: &Catalog, tables: &[String], plan: &RestorePlan) 
         );
         Err(BackupError::Unsupported(cause))
     })
+}
+
+/// Restricts a node that has not caught up with its cluster to restoring local tables that it already has. Any other
+/// table would become local, and could hide a replicated one.
+pub(crate) fn check_caught_up<R: Read>(
+    catalog: &Catalog,
+    open: impl FnOnce() -> Result<BackupReader<R>, BackupError>,
+    plan: &RestorePlan,
+) -> Result<(), BackupError> {
+    if !catalog.awaits_groups() {
+        return Ok(());
+    }
+    let mut reader = open()?;
+    while let Some(part) = reader.next_part()? {
+        if let Part::Table(table) = part
+            && plan.mode_of(reader.label()) != Mode::Skip
+            && (*table.schema.placement() != Placement::Local
+                || catalog.table_as_whole(table.name()).is_err())
+        {
+            let cause = format!(
+                "cannot restore table {:?}, because this node has not caught up with its cluster; retry when the \
+                 node is ready, or select only its existing local tables",
+                reader.label()
+            );
+            return Err(TableError::from(StoreError::NoQuorum(cause)).into());
+        }
+    }
+    Ok(())
 }
 
 /// Verifies the whole file without changing anything. Returns the backup's ID.

@@ -43,15 +43,21 @@ impl Homes {
         if scope == Scope::Node {
             return Ok(homes);
         }
-        let (tables, others) = (local_tables(open()?)?, OtherNode::all(catalog).await?);
+        let reader = open()?;
+        let mut replicated = reader.header().meta.tables.clone();
+        replicated.retain(|label| node_of_label(label).is_none());
+        let (tables, others) = (local_tables(reader)?, OtherNode::all(catalog).await?);
         for (label, is_used) in tables.iter().filter(|(label, _)| plan.mode_of(label) != Mode::Skip) {
             let (node, name) = (node_of_label(label).unwrap_or_default(), table_of_label(label));
-            let has_namesake = tables
-                .iter()
-                .any(|(other, is_used)| *is_used && other != label && table_of_label(other) == name);
+            // A local table can hide a replicated one, so a backup can contain both.
+            let was_shared = replicated.iter().any(|other| other == name);
+            let has_namesake = was_shared
+                || tables
+                    .iter()
+                    .any(|(other, is_used)| *is_used && other != label && table_of_label(other) == name);
             // The tables of several nodes must not overwrite each other in one replicated table.
-            let is_shared =
-                catalog.table_as_whole(name).is_ok_and(|table| table.is_remote() || table.is_shared());
+            let is_shared = was_shared
+                || catalog.table_as_whole(name).is_ok_and(|table| table.is_remote() || table.is_shared());
             let is_database = database_number(name).is_some();
             let home = match others.iter().find(|other| other.name == node && !is_shared) {
                 Some(other) if other.is_reachable() => Home::Other(other.clone()),
@@ -87,15 +93,24 @@ impl Homes {
                 homes.0.insert(label.clone(), Home::Nowhere("it is empty".to_owned()));
             }
         }
-        homes.check_distinct(&tables, plan).map(|()| homes)
+        homes.check_distinct(&tables, &replicated, plan).map(|()| homes)
     }
 
     /// Fails if one table would clear the rows that an earlier one has restored.
-    fn check_distinct(&self, tables: &[(String, bool)], plan: &RestorePlan) -> Result<(), BackupError> {
+    fn check_distinct(
+        &self,
+        tables: &[(String, bool)],
+        replicated: &[String],
+        plan: &RestorePlan,
+    ) -> Result<(), BackupError> {
+        let local = tables.iter().filter_map(|(label, _)| match self.get(label) {
+            Some(Home::Here(name)) => Some((label, name)),
+            _ => None,
+        });
+        let shared = replicated.iter().filter(|name| plan.mode_of(name) != Mode::Skip);
         let mut sources = BTreeMap::new();
-        for (label, _) in tables {
-            if let Some(Home::Here(name)) = self.get(label)
-                && let Some(earlier) = sources.insert(name, label)
+        for (label, name) in local.chain(shared.map(|name| (name, name))) {
+            if let Some(earlier) = sources.insert(name, label)
                 && plan.mode_of(label) != Mode::Keep
             {
                 return Err(BackupError::Unsupported(format!(
@@ -154,4 +169,45 @@ fn local_tables(mut reader: BackupReader<impl Read>) -> Result<Vec<(String, bool
         }
     }
     Ok(tables)
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::ManualClock;
+    use mnemon_table::schema::Schema;
+
+    use super::*;
+    use crate::coverage::Coverage;
+    use crate::create::Progress;
+    use crate::format::{BackupHeader, BackupMeta};
+    use crate::restore::{NoJournal, restore_noting};
+    use crate::writer::BackupWriter;
+
+    /// Restores a cluster backup with the tables `n2/x` and `x` on the standalone node `node`.
+    async fn restore_namesakes(node: &str, plan: &RestorePlan) -> Result<Catalog, BackupError> {
+        let meta = BackupMeta { tables: vec!["n2/x".to_owned(), "x".to_owned()], ..BackupMeta::default() };
+        let header = BackupHeader { clock: 0, created_ms: 0, id: [1; 16], meta };
+        let coverage = Coverage { scope: Scope::Cluster, missing: Vec::new() };
+        let mut writer = BackupWriter::covering("b", Vec::new(), &header, coverage)?;
+        let table = BackedTable { schema: Schema::builder("x").build()?, database: false };
+        writer.begin_table(&table)?;
+        writer.begin_table(&table)?;
+        let (file, _) = writer.finish()?;
+        let catalog = Catalog::local(Box::new(ManualClock::at(1)));
+        let open = || BackupReader::open("b", &file[..]);
+        restore_noting((&catalog, node), open, plan, &Progress::default(), &NoJournal).await?;
+        Ok(catalog)
+    }
+
+    #[tokio::test]
+    async fn a_local_table_that_hid_a_replicated_one_is_renamed() {
+        let catalog = restore_namesakes("n1", &RestorePlan::default()).await.unwrap();
+        assert!(catalog.table("x").is_ok() && catalog.table("x.n2").is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_replicated_table_does_not_replace_a_selected_local_one() {
+        let refused = restore_namesakes("n2", &RestorePlan::only(["n2/x", "x"], Mode::Clear)).await;
+        assert!(matches!(refused, Err(BackupError::Unsupported(_))));
+    }
 }

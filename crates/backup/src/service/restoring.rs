@@ -9,7 +9,8 @@ use crate::error::BackupError;
 use crate::pending::{MarkerJournal, Pending, PendingRestore};
 use crate::reader::BackupReader;
 use crate::restore::{
-    NoJournal, PlannedTable, RestorePlan, Restored, check_for_next_start, preview, restore_noting,
+    NoJournal, PlannedTable, RestorePlan, Restored, check_caught_up, check_for_next_start, preview,
+    restore_noting,
 };
 
 impl Backups {
@@ -25,6 +26,7 @@ impl Backups {
         let (own, name) = (self.clone(), name.to_owned());
         offload(&self.runtime, async move || {
             let directory = own.directory_with(&name).await?;
+            check_caught_up(&own.catalog, || directory.read(&name), &plan)?;
             preview((&own.catalog, &own.node), || directory.read(&name), &plan).await
         })
         .await
@@ -34,7 +36,7 @@ impl Backups {
     /// one by one, each in full. The restore continues if the caller is dropped.
     ///
     /// # Errors
-    /// `Busy`, and the errors of [`crate::restore`].
+    /// `Busy`; `Table` if the node must first catch up with its cluster; and the errors of [`crate::restore`].
     pub async fn restore(self: &Arc<Self>, name: &str, plan: RestorePlan) -> Result<Restored, BackupError> {
         let own = self.clone();
         let turn = self.begin("restore", name)?;
@@ -180,11 +182,12 @@ impl Backups {
 impl OperationPermit {
     async fn bring<R: Read + Send>(
         &self,
-        open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
+        mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
         file: PathBuf,
         plan: &RestorePlan,
     ) -> Result<Restored, BackupError> {
         let catalog = &*self.owner.catalog;
+        check_caught_up(catalog, &mut open, plan)?;
         match self.owner.pending()? {
             Some(pending) if pending.read()?.is_some() => Err(BackupError::Unsupported(
                 "a restore is scheduled for the next start; restart the node or cancel that restore first"

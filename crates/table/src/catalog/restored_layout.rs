@@ -43,17 +43,18 @@ impl Catalog {
     }
 
     /// Whether a restore should give a database the layout of `schema`. A database always exists, so it counts as
-    /// missing if it is empty and still has the layout that it started with.
+    /// missing if it is empty and still has the layout that it started with, or the intermediate one that an
+    /// interrupted [`place_database`](Self::place_database) leaves.
     pub async fn should_place_database(&self, schema: &Schema) -> bool {
         let Ok(table) = self.table_as_whole(schema.name()) else { return false };
         let Ok(present) = table.with_layout(&table.schema()) else { return false };
         let layout = |of: &Schema| (of.placement().clone(), of.partitions(), of.storage());
-        let has_default_copies = self.default_placement.get() == Some(present.placement())
+        let is_intermediate = *present.placement() == Placement::All && schema.partitions().is_none();
+        let is_movable = (is_intermediate || self.default_placement.get() == Some(present.placement()))
             && present.partitions().is_none()
             && !present.is_eventual();
         // Only a local database can become eventual.
-        let is_unplaced =
-            *present.placement() == Placement::Local || has_default_copies && !schema.is_eventual();
+        let is_unplaced = *present.placement() == Placement::Local || is_movable && !schema.is_eventual();
         is_unplaced
             && *schema.placement() != Placement::Local
             && layout(schema) != layout(&present)
