@@ -32,6 +32,8 @@ pub struct BackupDirectory {
     disc: Arc<dyn Disc>,
     place: String,
     key: Option<BackupKey>,
+    /// The end of the names of this writer's drafts.
+    draft_suffix: String,
 }
 
 /// A backup in the directory.
@@ -55,19 +57,32 @@ impl BackupDirectory {
         let disc = volume::current()
             .open_shared(path)
             .map_err(|cause| BackupError::io("open", &place)(io::Error::other(cause.to_string())))?;
-        Ok(Self { disc, place, key: None })
+        Ok(Self { disc, place, key: None, draft_suffix: format!("{SUFFIX}{DRAFT}") })
     }
 
     /// Uses `disc` as the directory.
     #[must_use]
     pub fn on(disc: Arc<dyn Disc>) -> Self {
-        Self { disc, place: "the backup directory".to_owned(), key: None }
+        Self {
+            disc,
+            place: "the backup directory".to_owned(),
+            key: None,
+            draft_suffix: format!("{SUFFIX}{DRAFT}"),
+        }
     }
 
     /// Sets the key with which encrypted backups are read.
     #[must_use]
     pub fn with_key(self, key: Option<BackupKey>) -> Self {
         Self { key, ..self }
+    }
+
+    /// Marks new drafts as those of one node. The mark includes a checksum of the full name and the data directory,
+    /// because unrelated nodes may have the same name.
+    pub(crate) fn with_owner(self, node: &str, data: Option<&Path>) -> Self {
+        let data = data.and_then(|data| std::path::absolute(data).ok()).unwrap_or_default();
+        let checksum = crc32c::crc32c(format!("{node}:{}", data.display()).as_bytes());
+        Self { draft_suffix: format!("@{}-{checksum:08x}{SUFFIX}{DRAFT}", names::plain(node)), ..self }
     }
 
     /// The location, for use in messages.
@@ -83,7 +98,7 @@ impl BackupDirectory {
     pub fn create(&self, name: &str) -> Result<Draft, BackupError> {
         self.check_free(name, &file_name(name)?)?;
         // Two writers of the same name must not share a file.
-        let draft = format!("{name}-{}{SUFFIX}{DRAFT}", names::random_text());
+        let draft = format!("{name}-{}{}", names::random_text(), self.draft_suffix);
         let open = self.disc.create(&draft, 0).map_err(BackupError::io("create", &draft))?;
         Ok(Draft {
             backup_directory: self.clone(),
@@ -169,8 +184,17 @@ impl BackupDirectory {
     /// # Errors
     /// `Io`.
     pub fn remove_drafts(&self) -> Result<(), BackupError> {
+        self.remove_files_ending_in(&format!("{SUFFIX}{DRAFT}"))
+    }
+
+    /// Removes the drafts with the mark of [`with_owner`](Self::with_owner). The owner must not be writing any.
+    pub(crate) fn remove_own_drafts(&self) -> Result<(), BackupError> {
+        self.remove_files_ending_in(&self.draft_suffix)
+    }
+
+    fn remove_files_ending_in(&self, suffix: &str) -> Result<(), BackupError> {
         let names = self.disc.list().map_err(BackupError::io("list", &self.place))?;
-        for name in names.iter().filter(|name| name.ends_with(&format!("{SUFFIX}{DRAFT}"))) {
+        for name in names.iter().filter(|name| name.ends_with(suffix)) {
             self.disc.remove(name).map_err(BackupError::io("remove", name))?;
         }
         Ok(())

@@ -46,6 +46,10 @@ impl Backups {
         self.wait_for_cluster(schedule).await;
         loop {
             *self.duty.lock() = Duty::Ready;
+            // A node that takes no backups still collects the copies that it fetches from other nodes.
+            if let Err(cause) = self.prune_series(self.series(Scope::Cluster), schedule.keep).await {
+                tracing::error!(%cause, "cannot remove old scheduled backups; retrying later");
+            }
             if let Some(wait) = self.time_until_turn(schedule.every).await {
                 let waited = sleep(wait.min(RETRY_MAX));
                 if let Err(cause) = self.update_offsite(Scope::Cluster, schedule.keep).await {

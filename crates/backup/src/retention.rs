@@ -36,6 +36,42 @@ pub(crate) fn backups_to_remove(node: &str, backups: &[Contents], keep: usize, n
     removed
 }
 
+/// The changes that bring the object store up to date.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct OffsiteUpdate {
+    /// Whether the node's newest backup must be uploaded first.
+    pub(crate) uploads: bool,
+    /// The copies to remove.
+    pub(crate) obsolete: Vec<String>,
+}
+
+/// Compares the node's `newest` backup with the `copies` in the object store. Old copies are removed even if that
+/// backup is already there, because an earlier removal may have failed.
+pub(crate) fn plan_offsite(
+    node: &str,
+    newest: &str,
+    copies: &[String],
+    keep: usize,
+    now_ms: u64,
+) -> OffsiteUpdate {
+    let now = scheduled(node, now_ms) + PARTIAL;
+    let uploads = copies.iter().all(|name| name != newest);
+    // The node that uploaded a newer copy removes the old ones. Only an upload displaces copies dated in the future,
+    // because this node's clock may be behind.
+    let is_newer = |name: &String| is_scheduled(node, name) && name.as_str() > newest;
+    if copies.iter().any(|name| is_newer(name) && (!uploads || *name <= now)) {
+        return OffsiteUpdate::default();
+    }
+    let names = copies.iter().cloned().chain(uploads.then(|| newest.to_owned()));
+    let contents: Vec<Contents> = names.map(|name| (name, Vec::new())).collect();
+    let mut obsolete = backups_to_remove(node, &contents, keep, now_ms);
+    if !uploads && is_partial(newest) {
+        // This node may only have fetched the newest backup, so it cannot know which partial ones are still needed.
+        obsolete.retain(|name| !is_partial(name));
+    }
+    OffsiteUpdate { uploads, obsolete }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,5 +122,14 @@ mod tests {
             backups_to_remove("shop1", &backups, 1, 4 * DAY_MS),
             [1, 3].map(|day| partial(day, &[]).0)
         );
+    }
+
+    #[test]
+    fn old_offsite_copies_are_removed_even_if_the_newest_is_already_there() {
+        let copies = [1, 2, 3].map(|day| complete(day).0);
+        let plan = |day| plan_offsite("shop1", &complete(day).0, &copies, 2, day * DAY_MS);
+        assert_eq!(plan(3), OffsiteUpdate { uploads: false, obsolete: copies[..1].to_vec() });
+        assert_eq!(plan(4), OffsiteUpdate { uploads: true, obsolete: copies[..2].to_vec() });
+        assert_eq!(plan(2), OffsiteUpdate::default(), "a node whose clock is behind removes nothing");
     }
 }

@@ -45,6 +45,10 @@ impl Backups {
         };
         let mut ticks = tokio::time::interval_at(Instant::now() + first, schedule.every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The node may have stopped before it had copied its last backup.
+        if let Err(cause) = self.update_offsite(Scope::Node, schedule.keep).await {
+            tracing::error!(%cause, "cannot copy the newest backup to the object store");
+        }
         loop {
             ticks.tick().await;
             if let Err(cause) = self.run_scheduled_backup(Scope::Node, schedule.keep).await {
@@ -66,7 +70,7 @@ impl Backups {
         keep: usize,
     ) -> Result<(), BackupError> {
         let series = self.series(scope);
-        self.create_in(scope, Some(names::scheduled(&series, self.catalog().now_ms())), None).await?;
+        self.create_scheduled_in(scope).await?;
         let pruned = self.prune_series(series, keep).await;
         if let Ok(gone @ [_, ..]) = pruned.as_deref() {
             tracing::info!(count = gone.len(), "old scheduled backups were removed");
@@ -87,14 +91,12 @@ impl Backups {
         let counts = |name: &&String| names::is_scheduled(&series, name) && **name <= limit;
         let Some(newest) = here.iter().map(|backup| &backup.name).filter(counts).max() else { return Ok(()) };
         let updated = async {
-            let mut copies: Vec<Contents> =
-                offsite.list().await?.into_iter().map(|copy| (copy.name, Vec::new())).collect();
-            if copies.iter().any(|(name, _)| counts(&name) && name >= newest) {
-                return Ok(());
+            let copies: Vec<String> = offsite.list().await?.into_iter().map(|copy| copy.name).collect();
+            let update = retention::plan_offsite(&series, newest, &copies, keep, self.catalog().now_ms());
+            if update.uploads {
+                offsite.put(newest, |offset| self.read_chunk(newest, offset)).await?;
             }
-            offsite.put(newest, |offset| self.read_chunk(newest, offset)).await?;
-            copies.push((newest.clone(), Vec::new()));
-            for name in retention::backups_to_remove(&series, &copies, keep, self.catalog().now_ms()) {
+            for name in update.obsolete {
                 // A partial backup that this node still keeps may be the only one with some table.
                 if !here.iter().any(|backup| backup.partial && backup.name == name) {
                     offsite.remove(&name).await?;
@@ -118,7 +120,11 @@ impl Backups {
         self.prune_series(self.node.clone(), keep).await
     }
 
-    async fn prune_series(self: &Arc<Self>, series: String, keep: usize) -> Result<Vec<String>, BackupError> {
+    pub(crate) async fn prune_series(
+        self: &Arc<Self>,
+        series: String,
+        keep: usize,
+    ) -> Result<Vec<String>, BackupError> {
         let own = self.clone();
         let obsolete = offload(self.runtime(), async move || {
             let backup_directory = own.backup_directory()?;
@@ -140,6 +146,8 @@ impl Backups {
                 Ok(()) => gone.push(name),
                 // A restore may need it. The next backup removes it.
                 Err(BackupError::Busy(_)) => {}
+                // Another node that shares the directory has removed it.
+                Err(BackupError::Missing(_)) => {}
                 Err(cause) => return Err(cause),
             }
         }
@@ -151,8 +159,16 @@ impl Backups {
     /// # Errors
     /// As [`Backups::create`].
     pub async fn create_scheduled(self: &Arc<Self>) -> Result<BackupReport, BackupError> {
-        let name = names::scheduled(&self.node, self.catalog().now_ms());
-        self.create(Some(name), None).await
+        self.create_scheduled_in(Scope::Node).await
+    }
+
+    async fn create_scheduled_in(self: &Arc<Self>, scope: Scope) -> Result<BackupReport, BackupError> {
+        let name = names::scheduled(&self.series(scope), self.catalog().now_ms());
+        let taken = self.create_in(scope, Some(name), None).await;
+        if let Err(cause @ BackupError::Busy(_)) = &taken {
+            self.record_failure(&format!("a scheduled backup was skipped: {cause}"));
+        }
+        taken
     }
 
     /// The time of this node's newest readable backup, which may predate the node's start. Backups dated in the future were taken
@@ -161,15 +177,13 @@ impl Backups {
     /// # Errors
     /// `NoDirectory`, `Io`.
     pub async fn newest_ms(self: &Arc<Self>) -> Result<Option<u64>, BackupError> {
-        let listed = self.list().await?;
+        let mut own = self.describe().await?;
         let (now_ms, monotonic_ms) = (self.catalog().now_ms(), self.catalog().monotonic_ms());
-        let time_ms = |listed: &Listed| {
-            let header = listed.header.as_ref().ok()?;
-            (header.meta.node == self.node && header.created_ms <= now_ms).then_some(header.created_ms)
-        };
-        let complete =
-            listed.iter().filter(|listed| !names::is_partial(&listed.name)).filter_map(time_ms).max();
+        own.retain(|backup| {
+            backup.failure.is_none() && backup.node == self.node && backup.created_ms <= now_ms
+        });
+        let complete = own.iter().filter(|backup| !backup.partial).map(|backup| backup.created_ms).max();
         self.recorder.known(complete.map(|at_ms| (at_ms, monotonic_ms.saturating_sub(now_ms - at_ms))));
-        Ok(listed.iter().filter_map(time_ms).max())
+        Ok(own.iter().map(|backup| backup.created_ms).max())
     }
 }

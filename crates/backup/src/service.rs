@@ -205,10 +205,15 @@ impl Backups {
             return Ok(backup_directory.clone());
         }
         let directory = self.places.backups.as_ref().ok_or(BackupError::NoDirectory)?;
-        let opened = BackupDirectory::open(directory)?.with_key(self.options.key.clone());
+        let opened = BackupDirectory::open(directory)?
+            .with_key(self.options.key.clone())
+            .with_owner(&self.node, self.places.data.as_deref());
         if self.places.data.as_ref().is_some_and(|data| directory.starts_with(data)) {
             // Leftover temporary files are safe to remove, because no other node writes to this directory.
             opened.remove_drafts()?;
+        } else if let Err(cause) = opened.remove_own_drafts() {
+            // The directory may be read-only, which must not prevent a restore.
+            tracing::warn!(%cause, "cannot remove this node's unfinished backup files");
         }
         Ok(backup_directory.insert(opened).clone())
     }
@@ -249,4 +254,22 @@ where
     done.unwrap_or_else(|stopped| {
         Err(BackupError::Unsupported(format!("the operation was aborted: {stopped}")))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::ManualClock;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_scheduled_backup_that_is_skipped_counts_as_failed() {
+        let catalog = Arc::new(Catalog::local(Box::new(ManualClock::at(1))));
+        let backups = Backups::new(catalog, "n1", BackupPaths::default());
+        let _turn = backups.begin("restore", "a").unwrap();
+        assert!(matches!(backups.create(None, None).await, Err(BackupError::Busy(_))));
+        assert_eq!(backups.statistics().failed, 0);
+        assert!(matches!(backups.create_scheduled().await, Err(BackupError::Busy(_))));
+        assert!(backups.statistics().failure.unwrap().contains("skipped"));
+    }
 }

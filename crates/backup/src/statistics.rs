@@ -55,7 +55,7 @@ pub struct BackupStatistics {
     pub taken: u64,
     /// Backups that failed.
     pub failed: u64,
-    /// The error of the last backup, unless one has succeeded since.
+    /// The error of the last failed backup, unless a complete backup of all tables has succeeded since.
     pub failure: Option<String>,
     /// The time of the last failure on the monotonic clock.
     failed_ms: u64,
@@ -86,14 +86,18 @@ impl StatisticsRecorder {
         statistics.offsite_failure = failure;
     }
 
-    /// Records a successful backup. `began_ms` is its start time on the monotonic clock.
-    pub(crate) fn taken(&self, report: &BackupReport, began_ms: u64) {
+    /// Records a successful backup. `began_ms` is its start time on the monotonic clock. Only a complete backup
+    /// of all tables resets the age and clears a failure.
+    pub(crate) fn taken(&self, report: &BackupReport, began_ms: u64, is_complete: bool) {
         let mut statistics = self.0.lock();
         statistics.taken += 1;
+        statistics.last = Some(report.clone());
+        if !is_complete {
+            return;
+        }
         // The last backup is the newest, even if the wall clock has moved backwards.
         statistics.newest_ms = Some(report.created_ms);
         statistics.newest_since_ms = Some(began_ms);
-        statistics.last = Some(report.clone());
         statistics.failure = None;
     }
 
@@ -111,7 +115,7 @@ impl StatisticsRecorder {
     /// Records the newest backup found in the directory, with its wall-clock and monotonic times.
     pub(crate) fn known(&self, newest: Option<(u64, u64)>) {
         let mut statistics = self.0.lock();
-        if statistics.last.is_none() {
+        if statistics.last.is_none() || statistics.newest_ms.is_none() {
             (statistics.newest_ms, statistics.newest_since_ms) = newest.unzip();
         }
     }

@@ -50,6 +50,7 @@ impl Backups {
         let name = name.unwrap_or_else(|| names::default_name(&self.series(scope), self.catalog.now_ms()));
         let name = name.strip_suffix(crate::SUFFIX).map(str::to_owned).unwrap_or(name);
         let turn = self.begin("backup", &name)?;
+        let covers_all_tables = tables.is_none() && !self.catalog.awaits_groups();
         let taken =
             offload(&self.runtime, async move || turn.take(scope, &name, tables.as_deref(), began_ms).await)
                 .await;
@@ -61,7 +62,7 @@ impl Backups {
                 self.record_failure(&partial_cause(report))
             }
             Ok(report) => {
-                self.recorder.taken(report, began_ms);
+                self.recorder.taken(report, began_ms, covers_all_tables && report.left_out.is_empty());
                 tracing::info!(
                     name = report.name,
                     tables = report.tables,
@@ -89,7 +90,7 @@ impl Backups {
         cluster.map_or_else(|| self.node.clone(), names::of_cluster)
     }
 
-    fn record_failure(&self, cause: &str) {
+    pub(crate) fn record_failure(&self, cause: &str) {
         self.recorder.failed(cause, self.catalog.monotonic_ms());
     }
 }

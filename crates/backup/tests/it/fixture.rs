@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use mnemon_backup::{BackupReader, RestorePlan};
+use mnemon_backup::{BackedTable, BackupHeader, BackupMeta, BackupReader, BackupWriter, RestorePlan};
 use mnemon_store::{Expiry, Op, When};
 use mnemon_table::Catalog;
-use mnemon_table::schema::Kind;
+use mnemon_table::schema::{Kind, Schema};
 use mnemon_term::Term;
 
 use crate::{NOW_MS, backup, catalog, people, restore_bytes, rows, write};
@@ -41,6 +41,25 @@ async fn a_backup_of_format_1_is_read() {
     restore_bytes(&restored, &file, &RestorePlan::default()).await.unwrap();
     assert_eq!(rows(&restored.table("people").unwrap()), rows(&model.table("people").unwrap()));
     assert_eq!(rows(restored.database(0)), rows(model.database(0)));
+}
+
+#[tokio::test]
+async fn a_database_that_an_earlier_version_did_not_mark_is_restored() {
+    let model = model().await;
+    let database = model.database(0);
+    let meta = BackupMeta { tables: vec!["db0".to_owned()], ..BackupMeta::default() };
+    let header = BackupHeader { clock: 0, created_ms: NOW_MS, id: [7; 16], meta };
+    let mut writer = BackupWriter::new("test.backup", Vec::new(), &header).unwrap();
+    writer.begin_table(&BackedTable { schema: Schema::clone(&database.schema()), database: false }).unwrap();
+    let snapshot = database.snapshot().unwrap();
+    for row in database.pages(&snapshot).flat_map(Result::unwrap) {
+        writer.push(&row).unwrap();
+    }
+    let (file, written) = writer.finish().unwrap();
+    assert_eq!(written.rows, 3);
+    let restored = catalog();
+    restore_bytes(&restored, &file, &RestorePlan::default()).await.unwrap();
+    assert_eq!(rows(restored.database(0)), rows(database));
 }
 
 /// Run once per format: `cargo test -p mnemon-backup -- --ignored`.

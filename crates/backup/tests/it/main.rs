@@ -8,6 +8,7 @@ mod fixture;
 mod late;
 mod modes;
 mod moment;
+mod service;
 mod spreadsheet;
 mod text;
 mod uploads;

@@ -250,3 +250,17 @@ fn a_database_is_exported_backed_up_and_restored_through_a_node_without_a_replic
         assert_eq!(rows(remote, "db1"), expected, "{command:?}");
     }
 }
+
+#[test]
+fn a_restore_places_a_database_that_an_interrupted_one_left_on_all_nodes() {
+    let cluster = cluster("interrupted-placement", 2, &[]);
+    let (mut client, node) = (cluster.client(0), cluster.node(0));
+    create(&mut client, "db1", "COPIES 1");
+    let before = settings(&mut client, "db1");
+    done(node, &["ctl", "backup", "create", "placed"]);
+    run::<()>(&mut client, "FLUSHDB");
+    run::<()>(&mut client, "T.PLACE db1 COPIES all");
+    assert_ne!(settings(&mut client, "db1")["copies"], before["copies"]);
+    done(node, &["ctl", "restore", "placed"]);
+    assert_eq!(settings(&mut client, "db1")["copies"], before["copies"]);
+}

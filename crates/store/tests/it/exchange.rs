@@ -188,6 +188,25 @@ fn a_short_lived_row_is_detected_across_a_swap() {
 }
 
 #[test]
+fn a_snapshot_does_not_follow_a_swap_into_a_recreated_table() {
+    let machine = Machine::new(1);
+    let on_first = |op| vec![TableOp { table: TABLES[0], op }];
+    machine.commit(Vec::new(), on_first(put(1, 10))).unwrap();
+    let store = machine.triple.store();
+    let snapshot = store.snapshot(1_000);
+    let read = || store.get_at(&machine.copy(0), &1u64.to_be_bytes(), &snapshot).map(|row| row.is_some());
+    machine.commit(Vec::new(), on_first(Op::Swap { with: TABLES[1] })).unwrap();
+    assert_eq!(read(), Ok(true));
+    let table = TABLES[1];
+    for change in
+        [SchemaChange::Drop { table }, SchemaChange::Create { table, spec: TableOptions::new(Kind::Set) }]
+    {
+        machine.triple.change_schema(&change).ready().unwrap().unwrap();
+    }
+    assert!(matches!(read(), Err(StoreError::SnapshotExpired(_))), "{:?}", read());
+}
+
+#[test]
 fn incompatible_tables_cannot_be_swapped() {
     let machine = Machine::new(4);
     let bounded = TableOptions { max_entries: Some(5), ..TableOptions::new(Kind::Set) };
