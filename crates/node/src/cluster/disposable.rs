@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use mnemon_api::ErrorCode;
+use mnemon_api::{ErrorCode, Group};
 use mnemon_links::NodeId;
 use mnemon_store::Group as _;
 use tokio::time::{Instant, sleep};
@@ -17,6 +17,12 @@ pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(15);
 /// A stopping node gives up leaving after this time.
 const LEAVE_WITHIN: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Whether removing a node may lose rows of a group. A moving group names only its new nodes, so its rows may be on
+/// any other node until one of them is current.
+fn may_need(group: &Group, node: &str) -> bool {
+    group.depends_on(node) || !group.up.is_empty() && group.up == group.catching_up
+}
 
 impl ClusterStatus {
     /// Removes lost members whenever this node leads the main group. Runs until the node stops.
@@ -33,7 +39,7 @@ impl ClusterStatus {
         for member in self.members() {
             let (node, absence) = (member.name, self.peers.absence(NodeId(member.node)));
             if absence.is_none_or(|absence| absence.since.elapsed() < self.controller.replace_after)
-                || self.probed_placement().await.iter().any(|group| group.depends_on(&node))
+                || self.probed_placement().await.iter().any(|group| may_need(group, &node))
             {
                 continue;
             }
@@ -69,5 +75,20 @@ impl ClusterStatus {
                 && !peers.stopping.has(node)
         };
         self.failure().is_none() && self.members().iter().any(|member| stays(NodeId(member.node)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_needs_its_former_node_until_a_new_one_has_the_rows() {
+        let moved_to_n2 = |catching_up: &[&str]| {
+            let group = serde_json::json!({"tables": ["t"], "nodes": ["n2"], "up": ["n2"], "catching_up": catching_up});
+            serde_json::from_value::<Group>(group).unwrap()
+        };
+        assert!(may_need(&moved_to_n2(&["n2"]), "n1"));
+        assert!(!may_need(&moved_to_n2(&[]), "n1"));
     }
 }

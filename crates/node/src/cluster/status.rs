@@ -109,7 +109,7 @@ impl ClusterStatus {
         let mut probes = JoinSet::new();
         for (group, placed) in placed {
             let (controller, tables) = (self.controller.clone(), self.catalog.tables_of_group(group));
-            if placed.nodes.len() > 1 && !tables.is_empty() {
+            if !tables.is_empty() {
                 probes.spawn(async move { (tables, controller.current_replicas(group, &placed).await) });
             }
         }

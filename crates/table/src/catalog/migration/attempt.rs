@@ -57,7 +57,7 @@ impl Catalog {
         progress.enter("moving replicas", 0);
         let is_placed = placer.has_placement(group, after.placement())
             || placer.move_group(attempt, group, name, after.placement()).await?;
-        // A user may retire the old nodes as soon as the job is done. The balancer must not wait for one partition.
+        // The job is not done while only the old nodes have the rows. The balancer must not wait for one partition.
         if is_placed && !self.is_partition(name) {
             placer.await_rows(group).await?;
         }
