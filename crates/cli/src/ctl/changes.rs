@@ -20,16 +20,16 @@ pub(super) fn list(only_failed: bool, Options { output, target }: &Options) -> R
     Ok(())
 }
 
-/// Shows the progress of the oldest change until none is left.
+/// Shows the progress of the oldest change until none is left. The JSON output lists the jobs that have failed.
 ///
 /// # Errors
 /// `Refused` if a job that was in progress has failed or was cancelled.
-pub(super) fn follow(Options { target, .. }: &Options) -> Result<(), CliError> {
+pub(super) fn follow(Options { output, target }: &Options) -> Result<(), CliError> {
     let (bar, mut shown) = (bar(None, BAR), String::new());
     let (mut followed, mut failures) = (BTreeSet::new(), Vec::new());
     loop {
         let Changes { changes, failed } = target.read(PATH)?;
-        failures.extend(failed.iter().filter(|change| followed.remove(&change.job)).map(status));
+        failures.extend(failed.into_iter().filter(|change| followed.remove(&change.job)));
         followed.extend(changes.iter().map(|change| change.job));
         let Some(change) = changes.first() else { break };
         let status = status(change);
@@ -44,7 +44,9 @@ pub(super) fn follow(Options { target, .. }: &Options) -> Result<(), CliError> {
         std::thread::sleep(POLL_INTERVAL);
     }
     bar.finish_and_clear();
-    if failures.is_empty() { Ok(()) } else { Err(CliError::Refused(failures.join("; "))) }
+    show(*output, &failures, |_| String::new());
+    let causes = Vec::from_iter(failures.iter().map(status));
+    if causes.is_empty() { Ok(()) } else { Err(CliError::Refused(causes.join("; "))) }
 }
 
 fn status(Change { table, what, phase, last_error, .. }: &Change) -> String {

@@ -119,11 +119,13 @@ fn a_job_is_listed_and_cancelled_on_another_node() {
         let changes: Vec<BTreeMap<String, Option<String>>> = run(&mut second, "T.CHANGES");
         changes.iter().any(|change| change["job"].is_some() && change["table"].as_deref() == Some("db0"))
     });
-    let follow = ["ctl", "changes", "--follow", "--connect", &cluster.node(1).http()];
-    let mut following = binary().args(follow).stderr(Stdio::piped()).spawn().unwrap();
+    let follow = ["ctl", "changes", "--follow", "-o", "json", "--connect", &cluster.node(1).http()];
+    let mut following = binary().args(follow).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     following.stderr.as_mut().unwrap().read_exact(&mut [0]).expect("it reports the job");
     assert_eq!(run::<u8>(&mut second, "T.CANCEL db0"), 1);
-    assert!(!following.wait().unwrap().success());
+    let followed = following.wait_with_output().unwrap();
+    let failed: serde_json::Value = serde_json::from_slice(&followed.stdout).unwrap();
+    assert!(!followed.status.success() && failed[0]["table"] == "db0", "{failed}");
     assert!(ctl(&cluster, 1, &["changes", "--failed"]).contains("db0"));
     let reply = placing.join().unwrap();
     assert!(reply.contains("CANCELLED"), "{reply}");
