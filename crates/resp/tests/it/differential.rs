@@ -35,11 +35,7 @@ type Command = Vec<Vec<u8>>;
 fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     let name = command[0].to_ascii_uppercase();
     if let Some(called) = commands::called(command) {
-        // Lua numbers are doubles, and C does not define the conversion of an out-of-range double to an
-        // integer.
-        let is_beyond = *ours == Reply::Int(i64::MAX) && *theirs == Reply::Int(i64::MIN);
-        return ours == theirs
-            || is_beyond
+        return equal_lua_numbers(ours, theirs)
             || without_place(ours) == without_place(theirs)
             || equal_enough(&called, ours, theirs);
     }
@@ -78,6 +74,19 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
             sorted(ours) == sorted(theirs)
         }
         _ => is_large && sorted(ours) == sorted(theirs),
+    }
+}
+
+/// Whether two script replies are equal, apart from integers of 2^63. Lua numbers are doubles, and C does not define
+/// the conversion of an out-of-range double to an integer.
+fn equal_lua_numbers(ours: &Reply, theirs: &Reply) -> bool {
+    match (ours, theirs) {
+        (Reply::Int(i64::MAX), Reply::Int(i64::MIN)) => true,
+        (Reply::Array(ours), Reply::Array(theirs)) => {
+            ours.len() == theirs.len()
+                && ours.iter().zip(theirs).all(|(one, other)| equal_lua_numbers(one, other))
+        }
+        _ => ours == theirs,
     }
 }
 
