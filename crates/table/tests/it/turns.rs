@@ -1,4 +1,6 @@
 //! Slow transactions that compete with fast writers continuously updating the same rows.
+//!
+//! Tokio's clock is paused, because a turn would otherwise expire after `DEADLINE_MS` of real time on a busy machine.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -116,7 +118,7 @@ impl Rows {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_long_transaction_gets_through_among_short_ones_that_write_its_rows() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         let rows = Rows::new(kind).await;
@@ -131,7 +133,7 @@ async fn a_long_transaction_gets_through_among_short_ones_that_write_its_rows() 
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_long_transaction_gets_through_among_plain_writes_of_its_rows() {
     let rows = Rows::new(Kind::Set).await;
     let writer = |key: usize| {
@@ -144,7 +146,7 @@ async fn a_long_transaction_gets_through_among_plain_writes_of_its_rows() {
     rows.end(writers, 2).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_long_transaction_gets_through_among_commits_that_check_its_rows() {
     let rows = Rows::new(Kind::Set).await;
     // Create the rows before the writers start.
@@ -159,7 +161,7 @@ async fn a_long_transaction_gets_through_among_commits_that_check_its_rows() {
     rows.end(writers, 4).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn long_transactions_that_take_the_same_rows_in_any_order_all_get_through() {
     let rows = Rows::new(Kind::Set).await;
     let writer = |key: usize| {
