@@ -267,7 +267,14 @@ fn ten_thousand_idle_connections_are_held() {
 #[ignore = "the other end of a test, run by it in a process of its own"]
 fn the_other_end_of_idle_connections() {
     let Ok(addr) = std::env::var(OTHER_END) else { return };
-    let clients: Vec<TcpStream> = (0..IDLE).map(|_| TcpStream::connect(&addr).unwrap()).collect();
+    let connect = |number: usize| {
+        // Wait for the acceptor now and then. Each overflow of the listen queue delays the client by a second.
+        if number.is_multiple_of(64) {
+            assert_eq!(Client::connect(addr.parse().unwrap()).say("PING"), Reply::simple("PONG"));
+        }
+        TcpStream::connect(&addr).unwrap()
+    };
+    let clients: Vec<TcpStream> = (0..IDLE).map(connect).collect();
     std::io::stdin().read_to_end(&mut Vec::new()).unwrap();
     drop(clients);
 }
