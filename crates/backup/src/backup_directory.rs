@@ -77,7 +77,7 @@ impl BackupDirectory {
         Self { key, ..self }
     }
 
-    /// Marks new drafts as those of one node. The mark includes a checksum of the full name and the data directory,
+    /// Sets the node that owns new drafts. The owner tag includes a checksum of the full name and the data directory,
     /// because unrelated nodes may have the same name.
     pub(crate) fn with_owner(self, node: &str, data: Option<&Path>) -> Self {
         let data = data.and_then(|data| std::path::absolute(data).ok()).unwrap_or_default();
