@@ -26,6 +26,8 @@ impl Erlang {
         std::fs::create_dir_all(&place).expect("the tests' directory can be written");
         let erlang = Self { port: epmd.address.port(), place, _epmd: epmd };
         erlang.write_cookie("cookie", "secret");
+        // Otherwise nodes that start together race to create this file, and one may read it half written.
+        erlang.write_cookie(".erlang.cookie", "secret");
         Some(erlang)
     }
 
