@@ -36,6 +36,14 @@ fn joining() -> Failure {
     refused("JOINING", "this node is still joining its cluster; retry when it is ready")
 }
 
+/// The failure of a removal that may have been proposed.
+fn unconfirmed_removal(node: &str, cause: &str) -> Failure {
+    let message = format!(
+        "the removal of {node} is not confirmed; it may still take effect, and is safe to retry: {cause}"
+    );
+    Failure::new(ErrorCode::NoQuorum, message)
+}
+
 fn partitions_moving(count: usize) -> Failure {
     Failure::new(
         ErrorCode::Moving,
@@ -145,7 +153,7 @@ impl ClusterStatus {
             }
             sleep(POLL_INTERVAL).await;
         }
-        Err(refused("NOQUORUM", format!("this node cannot leave yet and is still a member: {last}")))
+        Err(unconfirmed_removal("this node", &last))
     }
 
     /// The member IDs of the other voters that do not reply to a request now.
@@ -252,7 +260,7 @@ impl ClusterStatus {
         };
         match membership::remove(&main, found.number).await {
             Reply::Gone => Ok(()),
-            Reply::Refused(cause) | Reply::Later(cause) => Err(refused("NOQUORUM", cause)),
+            Reply::Refused(cause) | Reply::Later(cause) => Err(unconfirmed_removal(name, &cause)),
             _ => {
                 Err(refused("ERR", "unexpected reply from another node; check that it runs the same version"))
             }
