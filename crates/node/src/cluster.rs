@@ -43,6 +43,7 @@ mod read_hints;
 mod readiness;
 mod recovering;
 mod refetching;
+mod registration;
 mod rejoining;
 mod secrets;
 mod service;

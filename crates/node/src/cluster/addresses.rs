@@ -43,6 +43,7 @@ fn found_in(reply: &[u8]) -> Vec<(u128, String)> {
 }
 
 /// Announces this node's address.
+#[derive(Clone)]
 pub(super) struct Announcer {
     pub(super) peers: Arc<Peers>,
     /// The join entries, used to find the other nodes.
@@ -87,28 +88,19 @@ impl Announcer {
         found
     }
 
-    /// Commits this node's address in the background, unless the cluster already has it.
-    pub(super) fn record(mut self, member: &Arc<RaftReplica>) {
+    /// Commits this node's address, unless the cluster already has it.
+    pub(super) async fn record(mut self, member: &RaftReplica) {
         let recorded = member.status().borrow().address_of(member.membership().member).cloned();
         let Some(recorded) = recorded.filter(|recorded| *recorded != self.address || lacks_ip(recorded))
         else {
             return;
         };
-        let member = member.clone();
-        tokio::spawn(async move {
-            let record = async {
-                if lacks_ip(&self.address) {
-                    self.address = self.seen_address(&recorded).await;
-                }
-                if self.address != recorded {
-                    self.commit(&member).await;
-                }
-            };
-            tokio::select! {
-                () = record => {}
-                _ = member.ended() => {}
-            }
-        });
+        if lacks_ip(&self.address) {
+            self.address = self.seen_address(&recorded).await;
+        }
+        if self.address != recorded {
+            self.commit(member).await;
+        }
     }
 
     /// Waits until another member reports this node's address. Members on different networks may report

@@ -273,12 +273,9 @@ impl Entering {
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
         catalog.release_held_databases();
-        self.stop_when_outdated(&member);
         self.give.send_replace(Some(member.clone()));
         announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));
         self.catch_up(&member).await;
-        // Any proposal records this run's start number, by which the other members recognise an older directory.
-        tokio::spawn(member.confirm_members());
         if let Err(cause) = member.free_earlier_names().await {
             tracing::warn!(%cause, "cannot release the global process names that this node held before it restarted; they \
                  will be released later");
@@ -287,7 +284,6 @@ impl Entering {
         self.controller.eventual_caught_up().await;
         self.catalog.groups_are_here();
         self.place_databases(&member).await?;
-        self.stop_when_founded_by_mistake(&member);
         peers.has_joined.store(true, Ordering::SeqCst);
         Ok(())
     }
@@ -327,8 +323,7 @@ impl Entering {
             true
         };
         // Announce the address in the meantime, so that the other nodes can connect.
-        let announcer =
-            Announcer { peers: self.peers.clone(), join: self.join.clone(), address: self.address.clone() };
+        let announcer = self.announcer();
         let is_there = tokio::select! {
             is_there = others => is_there,
             () = announcer.announce() => false,
@@ -340,18 +335,12 @@ impl Entering {
         // Until this node votes, the cluster may be unable to tolerate the loss of another node.
         tokio::select! {
             _ = status.wait_for(|now| now.is_settled(own)) => {}
-            _ = member.ended() => return,
+            _ = member.ended() => {}
         }
-        let status = status.borrow().clone();
-        if let Some(zone) = self.zone.clone().filter(|zone| status.zones.get(&own) != Some(zone)) {
-            let noted = member.set_zone(zone);
-            tokio::spawn(async move {
-                if let Err(cause) = noted.await {
-                    tracing::warn!(%cause, "cannot record this node's zone in the cluster");
-                }
-            });
-        }
-        announcer.record(member);
+    }
+
+    pub(super) fn announcer(&self) -> Announcer {
+        Announcer { peers: self.peers.clone(), join: self.join.clone(), address: self.address.clone() }
     }
 }
 

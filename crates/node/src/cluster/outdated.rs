@@ -7,7 +7,6 @@
 //! the node records it and stops, and the next start replaces the membership.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
@@ -16,7 +15,7 @@ use tokio::sync::watch;
 
 use super::joining::{Entering, blocking};
 use super::rejoining::{FormerCluster, REJOIN};
-use super::{State, announce};
+use super::{ClusterStatus, State, announce};
 use crate::disc::random_uuid;
 
 /// The file that marks a member's directory as unusable, and names the cluster to rejoin.
@@ -82,28 +81,21 @@ impl Entering {
             self.path.display()
         ))
     }
+}
 
-    /// Stops the node if the main group's replica closes because its directory is outdated.
-    pub(super) fn stop_when_outdated(&self, main: &Arc<RaftReplica>) {
-        let (ended, main, peers) = (main.ended(), Arc::downgrade(main), Arc::downgrade(&self.peers));
-        let (path, state_sender) = (self.path.clone(), self.state_sender.clone());
-        tokio::spawn(async move {
-            if ended.await.is_none() {
-                return;
-            }
-            let Some(main) = main.upgrade().filter(|main| main.is_outdated()) else { return };
-            let Some(peers) = peers.upgrade() else { return };
-            let members = main.status().borrow().members.clone();
-            let others = members.into_iter().filter(|member| member.node != peers.own().0);
-            let mut addresses: Vec<String> = others.map(|member| member.address).collect();
-            addresses.extend(peers.links().found().into_iter().map(|(_, address)| address));
-            addresses.sort_unstable();
-            addresses.dedup();
-            let cluster = FormerCluster { id: main.membership().cluster, addresses };
-            drop((main, peers));
-            stop_to_rejoin(cluster, path, &state_sender, RESTART_OUTDATED).await;
-        });
+/// Stops the node if the main group's replica closes because its directory, at `path`, is outdated.
+pub(super) async fn stop_when_outdated(cluster: &ClusterStatus, main: &RaftReplica, path: PathBuf) {
+    if main.ended().await.is_none() || !main.is_outdated() {
+        return;
     }
+    let (members, peers) = (main.status().borrow().members.clone(), &cluster.peers);
+    let others = members.into_iter().filter(|member| member.node != peers.own().0);
+    let mut addresses: Vec<String> = others.map(|member| member.address).collect();
+    addresses.extend(peers.links().found().into_iter().map(|(_, address)| address));
+    addresses.sort_unstable();
+    addresses.dedup();
+    let former = FormerCluster { id: main.membership().cluster, addresses };
+    stop_to_rejoin(former, path, &cluster.state_sender, RESTART_OUTDATED).await;
 }
 
 /// Marks the directory at `path`, so that the next start rejoins `cluster`, and stops the node with `cause`.

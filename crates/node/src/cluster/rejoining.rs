@@ -4,8 +4,7 @@
 //! otherwise found a second cluster if it crashed just after its admission.
 
 use std::io::Read as _;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mnemon_api::{Alarm, Severity};
@@ -18,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::joining::Entering;
 use super::outdated::stop_to_rejoin;
 use super::service::{decode, encode};
+use super::{ClusterStatus, State};
 
 /// The file that names the cluster to join. It is ignored once the directory belongs to a member.
 pub(super) const REJOIN: &str = "rejoin";
@@ -76,34 +76,23 @@ impl Entering {
         }
         Ok(())
     }
+}
 
-    /// Stops a founder whose former peers reach it too late, if it is still alone and empty. Its next start rejoins
-    /// them. Any other founder keeps running, and raises the [alarm](second_cluster_alarm).
-    pub(super) fn stop_when_founded_by_mistake(&self, main: &RaftReplica) {
-        let (ended, status) = (main.ended(), main.status());
-        let (peers, catalog) = (Arc::downgrade(&self.peers), Arc::downgrade(&self.catalog));
-        let (path, state_sender) = (self.path.clone(), self.state_sender.clone());
-        let check = async move {
-            loop {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-                if status.borrow().last_member != 1 {
-                    return;
-                }
-                let former =
-                    peers.upgrade().and_then(|peers| FormerCluster::of(&peers.links().former_peers()));
-                if let Some(former) = former
-                    && catalog.upgrade().is_some_and(|catalog| is_empty(&catalog))
-                {
-                    return stop_to_rejoin(former, path, &state_sender, RESTART_FOUNDER).await;
-                }
-            }
-        };
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = ended => {}
-                () = check => {}
-            }
-        });
+/// Stops a founder whose former peers reach it too late, if it is still alone and empty. Its next start rejoins
+/// them. Any other founder keeps running, and raises the [alarm](second_cluster_alarm).
+pub(super) async fn stop_when_founded_by_mistake(cluster: &ClusterStatus, main: &RaftReplica, path: PathBuf) {
+    // A node may look empty while it is starting.
+    drop(cluster.state.clone().wait_for(|state| *state == State::In).await);
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        if main.closed().is_some() || main.status().borrow().last_member != 1 {
+            return;
+        }
+        if let Some(former) = FormerCluster::of(&cluster.peers.links().former_peers())
+            && is_empty(&cluster.catalog)
+        {
+            return stop_to_rejoin(former, path, &cluster.state_sender, RESTART_FOUNDER).await;
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a task keeps no state that it cannot rebuild, because it may be restarted at any time.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use mnemon_replica::RaftReplica;
@@ -10,8 +11,11 @@ use mnemon_table::Placer as _;
 use super::groups::GroupController;
 use super::joining::{Entering, enter};
 use super::leaving::notice_removal;
+use super::outdated::stop_when_outdated;
 use super::peers::Absence;
 use super::placer::ClusterTables;
+use super::registration::register;
+use super::rejoining::stop_when_founded_by_mistake;
 use super::splits::ClockSample;
 use super::supervision::{Tasks, Workers};
 use super::{CHECK_INTERVAL, ClusterStatus, State, announce, format_level};
@@ -21,8 +25,16 @@ impl Tasks {
     pub(super) fn new(status: &ClusterStatus, entering: Entering) -> Self {
         let mut tasks = Self::default();
         let (joining, groups) = (tasks.new_workers(), tasks.new_workers());
+        let (announcer, zone, path) = (entering.announcer(), entering.zone.clone(), entering.path.clone());
         joining.ensure(0, || enter(entering));
         tasks.add("joining", status, move |status| monitor_joining(status, joining.clone()));
+        tasks.add_for_member("registration", status, move |_, main| {
+            register(main, announcer.clone(), zone.clone())
+        });
+        let cluster = status.clone();
+        tasks.add_for_member("identity", status, move |_, main| {
+            check_identity(cluster.clone(), main, path.clone())
+        });
         tasks.add("reachability", status, check_reachability);
         tasks.add("removal", status, |status: ClusterStatus| {
             notice_removal(Arc::downgrade(&status.peers), status.member, status.state_sender)
@@ -75,6 +87,14 @@ async fn monitor_joining(status: ClusterStatus, joining: Arc<Workers>) {
         let cause = "an internal error occurred while this node was joining its cluster; check its log and restart it";
         announce(&status.state_sender, State::Refused(cause.to_owned()));
     }
+}
+
+/// Stops the node if it turns out that it must rejoin its cluster as a new member.
+async fn check_identity(cluster: ClusterStatus, main: Arc<RaftReplica>, path: PathBuf) {
+    tokio::join!(
+        stop_when_outdated(&cluster, &main, path.clone()),
+        stop_when_founded_by_mistake(&cluster, &main, path)
+    );
 }
 
 async fn check_reachability(cluster: ClusterStatus) {

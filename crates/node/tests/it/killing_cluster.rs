@@ -11,9 +11,10 @@ use mnemon_otp::ExitReason;
 use crate::killing::{ask, find, wait_until};
 
 /// The processes that run for as long as the node does.
-const PROCESSES: [&str; 12] = [
+const PROCESSES: [&str; 13] = [
     "eventual",
     "groups",
+    "identity",
     "reachability",
     "removal",
     "cleanup",
