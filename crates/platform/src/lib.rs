@@ -6,6 +6,7 @@
 //!
 //! Files are covered by `mnemon_disc::volume`.
 
+mod blocking;
 mod boot_clock;
 pub mod channel;
 mod condvar;
@@ -15,8 +16,9 @@ mod runtime;
 pub mod simulation;
 pub mod thread;
 
+pub use blocking::{BlockingTask, spawn_blocking, spawn_blocking_on};
 pub use boot_clock::{boot_instant, since_boot};
 pub use condvar::Condvar;
 pub use lock::lock_blocking;
-pub use runtime::{ThreadRuntime, block_on, spawn_blocking, spawn_blocking_on};
+pub use runtime::{ThreadRuntime, block_on};
 pub use simulation::{Simulation, is_simulated};

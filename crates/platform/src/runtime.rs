@@ -1,40 +1,11 @@
-//! Transitions between async and blocking code.
+//! Runs async code for blocking code.
 
 use std::io;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
 use crate::simulation::{self, is_simulated};
-
-/// Like [`tokio::task::spawn_blocking`].
-///
-/// # Panics
-/// Outside of a tokio runtime.
-pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-    spawn_blocking_on(&Handle::current(), work)
-}
-
-/// Like [`Handle::spawn_blocking`].
-pub fn spawn_blocking_on<T: Send + 'static>(
-    runtime: &Handle,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> JoinHandle<T> {
-    // Boxed, so that tokio's task code is instantiated once per result type instead of once per caller.
-    spawn_boxed(runtime, Box::new(work))
-}
-
-fn spawn_boxed<T: Send + 'static>(runtime: &Handle, work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
-    let Some(simulation) = simulation::current() else { return runtime.spawn_blocking(work) };
-    let (send, mut result) = oneshot::channel();
-    let thread = simulation.thread(Box::new(move || drop(send.send(work()))));
-    runtime.spawn(async move {
-        thread.await;
-        result.try_recv().expect("the thread has returned")
-    })
-}
 
 /// Like [`Handle::block_on`].
 ///

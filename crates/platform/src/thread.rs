@@ -2,11 +2,13 @@
 
 use std::any::Any;
 use std::io;
+use std::marker::PhantomData;
 use std::num::NonZero;
 
+use tokio::runtime::Handle;
 use tokio::task::JoinError;
 
-use crate::runtime::spawn_blocking;
+use crate::blocking::{Erased, Work, downcast, erase, spawn_erased};
 use crate::simulation::{self, is_simulated};
 
 /// Starts a thread.
@@ -17,10 +19,14 @@ pub fn spawn<T: Send + 'static>(
     name: impl Into<String>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
+    Ok(JoinHandle(start(name.into(), erase(work))?, PhantomData))
+}
+
+fn start(name: String, work: Work) -> io::Result<Kind> {
     if is_simulated() {
-        return Ok(JoinHandle(Kind::Simulated(spawn_blocking(work))));
+        return Ok(Kind::Simulated(spawn_erased(&Handle::current(), work)));
     }
-    std::thread::Builder::new().name(name.into()).spawn(work).map(|thread| JoinHandle(Kind::Real(thread)))
+    std::thread::Builder::new().name(name).spawn(work).map(Kind::Real)
 }
 
 /// The number of threads that can run at the same time. It is 1 in a simulation, on every machine.
@@ -31,23 +37,23 @@ pub fn parallelism() -> usize {
 
 /// Like [`std::thread::JoinHandle`]. Dropping it detaches the thread.
 #[derive(Debug)]
-pub struct JoinHandle<T>(Kind<T>);
+pub struct JoinHandle<T>(Kind, PhantomData<fn() -> T>);
 
 #[derive(Debug)]
-enum Kind<T> {
-    Real(std::thread::JoinHandle<T>),
-    Simulated(tokio::task::JoinHandle<T>),
+enum Kind {
+    Real(std::thread::JoinHandle<Erased>),
+    Simulated(tokio::task::JoinHandle<Erased>),
 }
 
-impl<T> JoinHandle<T> {
+impl<T: 'static> JoinHandle<T> {
     /// Waits for the thread to exit.
     ///
     /// # Errors
     /// The payload of the thread's panic.
     pub fn join(self) -> Result<T, Box<dyn Any + Send>> {
         match self.0 {
-            Kind::Real(thread) => thread.join(),
-            Kind::Simulated(task) => simulation::wait(task).map_err(JoinError::into_panic),
+            Kind::Real(thread) => thread.join().map(downcast),
+            Kind::Simulated(task) => simulation::wait(task).map(downcast).map_err(JoinError::into_panic),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
 
 use super::{Backups, OperationPermit, STOP_TIMEOUT, offload, open_file_with_key};
@@ -12,6 +13,9 @@ use crate::restore::{
     NoJournal, PlannedTable, RestorePlan, Restored, check_caught_up, check_for_next_start, preview,
     restore_noting,
 };
+
+/// Boxed, so that the restore code is not compiled again in every crate that awaits it.
+type Boxed<'f, T> = Pin<Box<dyn Future<Output = Result<T, BackupError>> + Send + 'f>>;
 
 impl Backups {
     /// Describes what [`restore`](Self::restore) would do with each table, without changing any.
@@ -37,36 +41,36 @@ impl Backups {
     ///
     /// # Errors
     /// `Busy`; `Table` if the node must first catch up with its cluster; and the errors of [`crate::restore`].
-    pub async fn restore(self: &Arc<Self>, name: &str, plan: RestorePlan) -> Result<Restored, BackupError> {
-        let own = self.clone();
-        let turn = self.begin("restore", name)?;
-        let name = name.to_owned();
-        let done = offload(&self.runtime, async move || {
-            let backup_directory = own.directory_with(&name).await?;
-            let file = own.path_of(&name)?;
-            turn.bring(|| backup_directory.read(&name), file, &plan).await
+    pub fn restore<'f>(self: &'f Arc<Self>, name: &'f str, plan: RestorePlan) -> Boxed<'f, Restored> {
+        Box::pin(async move {
+            let own = self.clone();
+            let turn = self.begin("restore", name)?;
+            let name = name.to_owned();
+            let done = offload(&self.runtime, async move || {
+                let backup_directory = own.directory_with(&name).await?;
+                let file = own.path_of(&name)?;
+                turn.bring(|| backup_directory.read(&name), file, &plan).await
+            })
+            .await;
+            self.record_restore(done)
         })
-        .await;
-        self.record_restore(done)
     }
 
     /// Like [`Backups::restore`], but from any path. Meant for the program that embeds the node, not for its clients.
     ///
     /// # Errors
     /// The same as for `restore`.
-    pub async fn restore_file(
-        self: &Arc<Self>,
-        file: &Path,
-        plan: RestorePlan,
-    ) -> Result<Restored, BackupError> {
-        let turn = self.begin("restore", &file.display().to_string())?;
-        let file = file.to_owned();
-        let done = offload(&self.runtime, async move || {
-            turn.bring(|| open_file_with_key(&file, turn.owner.options.key.as_ref()), file.clone(), &plan)
-                .await
+    pub fn restore_file<'f>(self: &'f Arc<Self>, file: &'f Path, plan: RestorePlan) -> Boxed<'f, Restored> {
+        Box::pin(async move {
+            let turn = self.begin("restore", &file.display().to_string())?;
+            let file = file.to_owned();
+            let done = offload(&self.runtime, async move || {
+                turn.bring(|| open_file_with_key(&file, turn.owner.options.key.as_ref()), file.clone(), &plan)
+                    .await
+            })
+            .await;
+            self.record_restore(done)
         })
-        .await;
-        self.record_restore(done)
     }
 
     fn record_restore(&self, done: Result<Restored, BackupError>) -> Result<Restored, BackupError> {
@@ -141,29 +145,32 @@ impl Backups {
     ///
     /// # Errors
     /// The errors of [`crate::restore`]. The marker then remains, so that partially restored data is never served.
-    pub async fn finish_pending(self: &Arc<Self>) -> Result<Option<Restored>, BackupError> {
-        let Some(note) = self.pending_restore().await? else { return Ok(None) };
-        let own = self.clone();
-        let turn = self.begin("restore", &note.file.display().to_string())?;
-        let done = offload(&self.runtime, async move || {
-            let open = || {
-                let reader = open_file_with_key(&note.file, own.options.key.as_ref())?;
-                if reader.header().id == note.id {
-                    return Ok(reader);
-                }
-                let cause = format!("{} was replaced after its restore was scheduled", note.file.display());
-                Err(BackupError::Unsupported(cause))
-            };
-            let restored =
-                restore_noting((&own.catalog, &own.node), open, &note.plan, &turn.progress, &NoJournal)
-                    .await?;
-            // The rows must be durable before the marker is removed.
-            own.catalog.sync(STOP_TIMEOUT)?;
-            own.pending()?.map_or(Ok(()), |pending| pending.remove())?;
-            Ok(restored)
+    pub fn finish_pending(self: &Arc<Self>) -> Boxed<'_, Option<Restored>> {
+        Box::pin(async move {
+            let Some(note) = self.pending_restore().await? else { return Ok(None) };
+            let own = self.clone();
+            let turn = self.begin("restore", &note.file.display().to_string())?;
+            let done = offload(&self.runtime, async move || {
+                let open = || {
+                    let reader = open_file_with_key(&note.file, own.options.key.as_ref())?;
+                    if reader.header().id == note.id {
+                        return Ok(reader);
+                    }
+                    let cause =
+                        format!("{} was replaced after its restore was scheduled", note.file.display());
+                    Err(BackupError::Unsupported(cause))
+                };
+                let restored =
+                    restore_noting((&own.catalog, &own.node), open, &note.plan, &turn.progress, &NoJournal)
+                        .await?;
+                // The rows must be durable before the marker is removed.
+                own.catalog.sync(STOP_TIMEOUT)?;
+                own.pending()?.map_or(Ok(()), |pending| pending.remove())?;
+                Ok(restored)
+            })
+            .await;
+            self.record_restore(done).map(Some)
         })
-        .await;
-        self.record_restore(done).map(Some)
     }
 
     fn pending(&self) -> Result<Option<Pending>, BackupError> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::{Either, join_all};
 use mnemon_table::{Table, TableError, TableVersion};
 
@@ -23,26 +24,32 @@ const PREFETCHED: usize = 16;
 impl Host {
     /// Runs the calls that another node has forwarded, and returns their encoded replies, in at most `max_bytes`.
     /// Returns `None`, without running anything, if the request is malformed.
-    pub async fn serve_commands(self: Arc<Self>, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
-        let calls = wire::decode_calls(&self, request)?;
-        let answers = if calls.iter().all(|(call, _)| is_plain(call)) {
-            let served = self.catalog.router().limit_wait(self.run_calls(&calls)).await;
-            served.unwrap_or_else(|cause| calls.iter().map(|_| Some(Answer::refused(&cause))).collect())
-        } else {
-            self.run_calls(&calls).await
-        };
-        let (mut message, mut scratch) = (Vec::new(), Vec::new());
-        let limit = max_bytes.saturating_sub(ERRORS_BYTES);
-        for (answer, (call, _)) in answers.into_iter().zip(&calls) {
-            let (start, version) = (message.len(), call.caller.version);
-            wire::append_reply(&mut message, answer.as_ref(), version, &mut scratch);
-            if message.len() > limit {
-                let error = too_large(call, message.len() - start, limit);
-                message.truncate(start);
-                wire::append_reply(&mut message, Some(&error), version, &mut scratch);
+    pub fn serve_commands(
+        self: Arc<Self>,
+        request: &[u8],
+        max_bytes: usize,
+    ) -> BoxFuture<'_, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let calls = wire::decode_calls(&self, request)?;
+            let answers = if calls.iter().all(|(call, _)| is_plain(call)) {
+                let served = self.catalog.router().limit_wait(self.run_calls(&calls)).await;
+                served.unwrap_or_else(|cause| calls.iter().map(|_| Some(Answer::refused(&cause))).collect())
+            } else {
+                self.run_calls(&calls).await
+            };
+            let (mut message, mut scratch) = (Vec::new(), Vec::new());
+            let limit = max_bytes.saturating_sub(ERRORS_BYTES);
+            for (answer, (call, _)) in answers.into_iter().zip(&calls) {
+                let (start, version) = (message.len(), call.caller.version);
+                wire::append_reply(&mut message, answer.as_ref(), version, &mut scratch);
+                if message.len() > limit {
+                    let error = too_large(call, message.len() - start, limit);
+                    message.truncate(start);
+                    wire::append_reply(&mut message, Some(&error), version, &mut scratch);
+                }
             }
-        }
-        Some(message)
+            Some(message)
+        })
     }
 
     /// Returns each call's reply, or `None` if this node has no replica for it.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use mnemon_store::{Fence, Group, GuardedChange, Store, StoreError, TableId};
 
 use super::Catalog;
@@ -17,45 +18,47 @@ use crate::schema::Schema;
 impl Catalog {
     /// Runs one round of cleanup in the groups that this node leads. Call it several times per second on every
     /// node of a cluster. A step that fails is retried in the next round.
-    pub async fn clean_up(&self) {
-        let groups = self.groups.load_full();
-        let Some(main) = groups.first() else { return };
-        groups.iter().for_each(|group| group.release_abandoned());
-        let led = || groups.iter().skip(1).filter(|group| group.deletes_expired());
-        for group in led() {
-            for (table, fence) in group.fences() {
-                if let Err(cause) = lift_if_aborted(&**main, &**group, table, fence).await {
-                    tracing::debug!(%cause, "could not check whether a table move was aborted; will retry");
+    pub fn clean_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let groups = self.groups.load_full();
+            let Some(main) = groups.first() else { return };
+            groups.iter().for_each(|group| group.release_abandoned());
+            let led = || groups.iter().skip(1).filter(|group| group.deletes_expired());
+            for group in led() {
+                for (table, fence) in group.fences() {
+                    if let Err(cause) = lift_if_aborted(&**main, &**group, table, fence).await {
+                        tracing::debug!(%cause, "could not check whether a table move was aborted; will retry");
+                    }
                 }
             }
-        }
-        self.clear_replaced_databases();
-        if main.deletes_expired()
-            && let Err(cause) = self.drop_leftovers().await
-        {
-            tracing::debug!(%cause, "could not drop unused partitions; will retry");
-        }
-        if let Err(cause) = self.repair_partition_settings().await {
-            tracing::debug!(%cause, "could not apply a table's settings to a partition; will retry");
-        }
-        let mut suspects = BTreeMap::new();
-        for (number, name, table) in self.unreferenced_tables() {
-            let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
-            // Forced recovery (`recover`) can lose entries of the main group's log. A table that the main
-            // group does not know may hold the only copy of its rows. So unless the table was moved or
-            // dropped, it is kept until its name is reused in this group.
-            let was_moved = group.fences().iter().any(|(fenced, _)| *fenced == table);
-            if was_moved || self.places.lock().dropped.contains(&(number, name.clone())) {
-                suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
+            self.clear_replaced_databases();
+            if main.deletes_expired()
+                && let Err(cause) = self.drop_leftovers().await
+            {
+                tracing::debug!(%cause, "could not drop unused partitions; will retry");
             }
-        }
-        for (number, (group, names)) in suspects {
-            // Wait for the other nodes, which keep reading the old rows until they have applied the move.
-            self.wait_for_nodes().await;
-            if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
-                tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
+            if let Err(cause) = self.repair_partition_settings().await {
+                tracing::debug!(%cause, "could not apply a table's settings to a partition; will retry");
             }
-        }
+            let mut suspects = BTreeMap::new();
+            for (number, name, table) in self.unreferenced_tables() {
+                let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
+                // Forced recovery (`recover`) can lose entries of the main group's log. A table that the main
+                // group does not know may hold the only copy of its rows. So unless the table was moved or
+                // dropped, it is kept until its name is reused in this group.
+                let was_moved = group.fences().iter().any(|(fenced, _)| *fenced == table);
+                if was_moved || self.places.lock().dropped.contains(&(number, name.clone())) {
+                    suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
+                }
+            }
+            for (number, (group, names)) in suspects {
+                // Wait for the other nodes, which keep reading the old rows until they have applied the move.
+                self.wait_for_nodes().await;
+                if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
+                    tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
+                }
+            }
+        })
     }
 
     /// Whether a table other than `table` is in a data group, or is being created in it or moved into it.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use mnemon_control::{
     AttemptId, Failure, Job, JobChange, JobId, JobLog, JobReply, JobSpec, Outcome, Verdict, run_attempt, wait,
 };
@@ -82,18 +83,20 @@ impl Catalog {
     }
 
     /// Runs an attempt that the log has assigned to this node.
-    pub async fn run_job(self: Arc<Self>, Job { id, spec, .. }: Job, attempt: AttemptId) {
-        let Ok(log) = self.job_log(&spec.table) else { return };
-        let progress = SchemaJob::default();
-        let work = async {
-            let change = serde_json::from_slice(spec.goal.as_deref().unwrap_or_default());
-            let change = change.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
-            if !self.is_replicated(&spec.table) {
-                return Err(TableError::NoTable(spec.table.clone()));
-            }
-            self.attempt_layout_change((&spec.table, &change), attempt, &progress).await
-        };
-        run_attempt(&*log, attempt, &progress, self.judge(id, &spec, work)).await;
+    pub fn run_job(self: Arc<Self>, Job { id, spec, .. }: Job, attempt: AttemptId) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Ok(log) = self.job_log(&spec.table) else { return };
+            let progress = SchemaJob::default();
+            let work = async {
+                let change = serde_json::from_slice(spec.goal.as_deref().unwrap_or_default());
+                let change = change.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+                if !self.is_replicated(&spec.table) {
+                    return Err(TableError::NoTable(spec.table.clone()));
+                }
+                self.attempt_layout_change((&spec.table, &change), attempt, &progress).await
+            };
+            run_attempt(&*log, attempt, &progress, self.judge(id, &spec, work)).await;
+        })
     }
 
     /// Runs the work of an attempt, and decides whether another attempt could succeed if it fails.

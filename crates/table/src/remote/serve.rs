@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use mnemon_term::{Record, RecordRef, from_record, to_record};
 
 use super::request::Envelope;
@@ -17,19 +18,22 @@ use crate::view::{CurrentView, SnapshotView, View};
 impl Catalog {
     /// Runs an operation that another node has forwarded, and returns the encoded reply. Returns `None`, without
     /// any effect, if this node has no replica. A reply that would exceed `max_bytes` is replaced by an error.
-    pub async fn serve(&self, request: &[u8], max_bytes: usize) -> Option<Vec<u8>> {
-        let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
-        let reply = match self.admit(&envelope.address.to, envelope.address.group) {
-            Some(table) if envelope.request.is_plain() => {
-                let served = self.router().limit_wait(table.serve(envelope.schema, &envelope.request)).await;
-                served.unwrap_or_else(Err)
-            }
-            Some(table) => table.serve(envelope.schema, &envelope.request).await,
-            // The session has ended with its replica. Without a reply, the caller would wait for this node.
-            None if envelope.is_in_session => Ok(Reply::NoSession),
-            None => return None,
-        };
-        Some(encode_reply(reply, max_bytes))
+    pub fn serve<'f>(&'f self, request: &'f [u8], max_bytes: usize) -> BoxFuture<'f, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let envelope: Envelope<Request> = RecordRef::parse(request).and_then(from_record).ok()?;
+            let reply = match self.admit(&envelope.address.to, envelope.address.group) {
+                Some(table) if envelope.request.is_plain() => {
+                    let served =
+                        self.router().limit_wait(table.serve(envelope.schema, &envelope.request)).await;
+                    served.unwrap_or_else(Err)
+                }
+                Some(table) => table.serve(envelope.schema, &envelope.request).await,
+                // The session has ended with its replica. Without a reply, the caller would wait for this node.
+                None if envelope.is_in_session => Ok(Reply::NoSession),
+                None => return None,
+            };
+            Some(encode_reply(reply, max_bytes))
+        })
     }
 }
 

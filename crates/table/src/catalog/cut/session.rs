@@ -5,6 +5,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use mnemon_store::group::WriteHold;
 use mnemon_store::{Group, Snapshot, StoreError};
@@ -76,8 +77,8 @@ impl Candidate {
 
 impl Catalog {
     /// Runs a request from the coordinator of a cut, and returns the encoded reply.
-    pub async fn serve_cut(&self, request: &[u8]) -> Option<Vec<u8>> {
-        encode(Box::pin(self.run_cut_request(decode(request)?)).await)
+    pub fn serve_cut<'f>(&'f self, request: &'f [u8]) -> BoxFuture<'f, Option<Vec<u8>>> {
+        Box::pin(async move { encode(Box::pin(self.run_cut_request(decode(request)?)).await) })
     }
 
     pub(super) async fn run_cut_request(&self, request: Request) -> Reply {
