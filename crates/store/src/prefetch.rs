@@ -95,6 +95,16 @@ impl TableReplica {
     }
 }
 
+impl Rows {
+    /// Prefetches the hash bucket of a key.
+    #[inline]
+    pub(crate) fn prefetch_bucket(&self, at: HashedKey<'_>) {
+        if let Self::Hashed(rows) = self {
+            prefetch_line(rows.chunk_address(at.hash));
+        }
+    }
+}
+
 impl Store {
     /// Like [`TableReplica::prefetch`], for keys of several tables of any size. Many small tables together
     /// can outgrow the CPU cache. Unknown tables are ignored.

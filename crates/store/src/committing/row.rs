@@ -7,9 +7,10 @@ use crate::commit::{Applied, Check, Commit};
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::journal::Appended;
+use crate::kind::Kind;
 use crate::large::LargeRows;
 use crate::lock::lock_indexes;
-use crate::op::Op;
+use crate::op::{Expiry, Op, When};
 use crate::precondition::Precondition;
 use crate::replica::OpResult;
 use crate::row::Row;
@@ -45,6 +46,18 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
 }
 
 impl Store {
+    /// Returns the time for committing `op`. The clock is not read for an overwrite whose effect cannot depend on
+    /// whether the old row has expired.
+    #[inline]
+    pub fn time_for(&self, copy: &TableReplica, op: &Op<'_>) -> u64 {
+        let is_overwrite = matches!(
+            op,
+            Op::Put { when: When::Always, expiry: Expiry::Never | Expiry::At(_), over_bytes_only: false, .. }
+        );
+        let uses_old_row = copy.spec().kind == Kind::Bag || copy.is_subscribed() || copy.has_indexes();
+        if is_overwrite && !uses_old_row && !copy.id().is_shared() { self.recent_ms() } else { self.now_ms() }
+    }
+
     /// Applies the commit if it affects a single in-memory row. Returns `None` otherwise.
     #[inline]
     pub(super) fn commit_on_row(
@@ -88,6 +101,8 @@ impl Store {
             }
         };
         if checks.is_empty() {
+            // This cache miss overlaps with the one on the commit clock.
+            shard.rows.rows.prefetch_bucket(at);
             copy.check_writable()?;
         } else {
             copy.check_open()?;

@@ -61,7 +61,7 @@ impl TableVersion {
             return Err(TableError::Unsupported { table: self.name(), cause });
         }
         let given = Precondition::of_epoch(schema_epoch);
-        let result = self.submit_with_precondition(given, self.store().now_ms(), op);
+        let result = self.submit_with_precondition(given, self.store().time_for(&self.copy, op), op);
         result.ready().expect("`answers_at_once` guarantees a ready result")
     }
 
@@ -211,7 +211,7 @@ impl TableVersion {
         schema_epoch: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<Outcome, TableError>> {
-        self.flatten_op_error(self.submit_prepared(schema_epoch, self.store().now_ms(), op))
+        self.flatten_op_error(self.submit_prepared(schema_epoch, self.store().time_for(&self.copy, op), op))
     }
 
     /// The synchronous variant of `perform`.

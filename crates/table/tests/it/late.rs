@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use mnemon_sim::Pause;
 use mnemon_store::Kind;
 use mnemon_table::schema::{AccessMode, AttributeType, Schema};
-use mnemon_table::{Catalog, Reshape, Table, TableError};
+use mnemon_table::{Catalog, Detail, Reshape, Table, TableError};
 use mnemon_term::{Record, Term};
 
 fn shape(names: &[&str], kind: Kind) -> Schema {
@@ -57,6 +57,8 @@ fn write_during_change(
     let catalog = Arc::new(Catalog::local(Box::new(pause.clone())));
     let table = run(catalog.create(shape(&["id", "count", "name"], kind))).unwrap();
     run(table.write(record(0).as_ref())).unwrap();
+    // The writer pauses when it reads the clock, which an overwrite does only if it reports the old row.
+    let _subscription = table.subscribe(Detail::Detailed, None).unwrap();
     let changed = catalog.clone();
     pause.before_next(move || change(changed));
     let answer = write(&table);
