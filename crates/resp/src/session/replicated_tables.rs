@@ -93,8 +93,12 @@ impl Session {
             }
             Plan::One(target, Op::Count, finish) => {
                 let table = self.table_ref(&target);
-                let size = i64::try_from(table.size()).unwrap_or(i64::MAX);
-                Ok(Execution::Done(finish(table, args, Ok(Outcome::Int(size)))))
+                Ok(Execution::Done(match table.try_size() {
+                    Ok(size) => {
+                        finish(table, args, Ok(Outcome::Int(i64::try_from(size).unwrap_or(i64::MAX))))
+                    }
+                    Err(error) => error_reply::from_table_error(&error),
+                }))
             }
             Plan::Many(target, ops, finish) => {
                 let read = self.host.catalog.read_here(ops);

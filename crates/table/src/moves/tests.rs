@@ -108,4 +108,5 @@ fn a_key_is_not_reported_as_absent_while_its_rows_are_loading() {
     assert!(matches!(table.try_get(b"key"), Ok(None)));
     table.copy().await_rows(true);
     assert!(matches!(table.try_get(b"key"), Err(TableError::Loading { .. })));
+    assert!(matches!(table.try_size(), Err(TableError::Loading { .. })));
 }

@@ -27,6 +27,17 @@ impl TableVersion {
         }
     }
 
+    /// Like [`size`](Self::size), but never counts a replica whose rows have left this node.
+    ///
+    /// # Errors
+    /// Same as [`try_get`](Self::try_get).
+    pub fn try_size(&self) -> Result<usize, TableError> {
+        let size = self.size();
+        // A replica closes before its rows are removed.
+        self.copy.check_open().map_err(|refused| self.explain(refused))?;
+        self.local_replica().map(|_| size)
+    }
+
     /// Prefetches the rows of up to 32 keys into the CPU cache. Does nothing if the table is small enough to
     /// be cached already. O(keys).
     pub fn prefetch<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) {
