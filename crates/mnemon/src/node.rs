@@ -227,7 +227,8 @@ impl Node {
     ///
     /// For a table stored only on other nodes, this node knows the attributes that the table was created
     /// with. If they may have changed, use [`open_or_create`](Self::open_or_create), which queries those
-    /// nodes. It also waits for the table's [`size`](Table::size), which this call requests in the background.
+    /// nodes and checks `T` against some of their records. It also waits for the table's
+    /// [`size`](Table::size), which this call requests in the background.
     ///
     /// This call does not contact the cluster, so it may miss a table that another node has just created. Call
     /// [`wait_for_tables`](Self::wait_for_tables) first to rule that out.
@@ -257,7 +258,7 @@ impl Node {
     /// a table cannot be loaded from disk; [`Error::NoTable`]; [`Error::NoQuorum`] if this node does not know
     /// a name and cannot catch up with the cluster.
     pub async fn wait_for_tables(&self, names: &[&str], timeout: Duration) -> Result<(), Error> {
-        self.0.catalog.wait_for_tables(names, timeout).await
+        spans::slow("wait_for_tables", None, self.0.catalog.wait_for_tables(names, timeout)).await
     }
 
     /// Returns the names of all tables except `db0`…`db15`, in alphabetical order. Remote and
@@ -274,7 +275,7 @@ impl Node {
     /// [`Error::NoTable`]; [`Error::Unsupported`] for `db0`…`db15`.
     pub async fn drop_table(&self, name: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(name).await?;
-        self.0.catalog.drop_table(name).await
+        spans::slow("drop_table", Some(name), self.0.catalog.drop_table(name)).await
     }
 
     /// Returns the table changes that are running or queued on this node, and the jobs of the whole cluster,
@@ -291,7 +292,7 @@ impl Node {
     /// # Errors
     /// [`Error::NoChange`].
     pub async fn cancel_change(&self, table: &str) -> Result<bool, Error> {
-        self.0.catalog.cancel_change(table).await
+        spans::slow("cancel_change", Some(table), self.0.catalog.cancel_change(table)).await
     }
 
     /// Makes a table read-only, or writable again.
@@ -300,7 +301,7 @@ impl Node {
     /// [`Error::NoTable`].
     pub async fn set_access(&self, table: &str, access: AccessMode) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.change_table_access_mode(table, access).await
+        spans::slow("set_access", Some(table), self.0.catalog.change_table_access_mode(table, access)).await
     }
 
     /// Replaces the maximum number of records and of bytes of a table; `None` means no limit. Excess records are
@@ -314,7 +315,12 @@ impl Node {
         max_entries: Option<u64>,
         max_bytes: Option<u64>,
     ) -> Result<(), Error> {
-        self.0.catalog.change_table_bounds(table, max_entries, max_bytes).await
+        spans::slow(
+            "set_bounds",
+            Some(table),
+            self.0.catalog.change_table_bounds(table, max_entries, max_bytes),
+        )
+        .await
     }
 
     /// Replicates a local table, with all its records, to the nodes of `placement`. Reads and writes continue
@@ -330,7 +336,7 @@ impl Node {
     /// is [`Storage::DiscOnly`](crate::Storage::DiscOnly) or the node is not in a cluster.
     pub async fn place_table(&self, table: &str, placement: Placement) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.place_table(table, placement).await
+        spans::slow("place_table", Some(table), self.0.catalog.place_table(table, placement)).await
     }
 
     /// Splits a table and its records into `partitions` partitions with `copies` replicas each, while it
@@ -344,7 +350,12 @@ impl Node {
     /// [`Error::OutcomeUnknown`] if the change continues in the background (see [`changes`](Self::changes)).
     pub async fn partition_table(&self, table: &str, partitions: u32, copies: u16) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.partition_table(table, partitions, copies, None).await
+        spans::slow(
+            "partition_table",
+            Some(table),
+            self.0.catalog.partition_table(table, partitions, copies, None),
+        )
+        .await
     }
 
     /// Runs `body` as a transaction over tables that are on the same nodes. Its reads see a consistent state. Its
@@ -429,7 +440,7 @@ impl Node {
     {
         budget::consume().await;
         let work = pin!(self.0.catalog.transaction_with(options, |run| body(Transaction::new(run))));
-        spans::traced("transaction", None, work).await
+        spans::traced("transaction", || None, work).await
     }
 
     /// Like Mnesia's `sync_transaction`: returns once every reachable node has synced the writes to fully
@@ -444,7 +455,7 @@ impl Node {
         E: From<Error>,
     {
         let done = self.transaction(body).await?;
-        self.0.catalog.wait_for_all_copies().await;
+        spans::slow("sync_transaction", None, self.0.catalog.wait_for_all_copies()).await;
         Ok(done)
     }
 

@@ -13,7 +13,6 @@ mod migrations;
 mod new_fields;
 mod opening;
 mod query;
-mod retry;
 mod subscription;
 mod unreadable;
 mod walk;
@@ -43,7 +42,6 @@ use crate::codec::{self, Codec};
 use crate::encoded::Encoded;
 use crate::shape::{Shape, shape_of};
 use crate::{budget, spans};
-use retry::Retry;
 
 /// A table whose records are values of `T`.
 ///
@@ -108,7 +106,7 @@ impl<T> Table<T> {
         operation: &'static str,
         work: Pin<&mut F>,
     ) -> impl Future<Output = F::Output> {
-        spans::traced(operation, Some(&self.table), work)
+        spans::traced(operation, || Some(self.table.name()), work)
     }
 }
 
@@ -226,13 +224,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[cold]
     async fn lookup_remote<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
         let key = codec::term(key)?;
-        let mut retry = Retry::new(&self.table);
-        let found = loop {
-            match self.table.lookup(&key).await {
-                Ok(found) => break found,
-                Err(error) => retry.after(error).await?,
-            }
-        };
+        let found = self.table.with_current_schema(|| self.table.lookup(&key)).await?;
         if found.is_empty() {
             self.check_key(&key)?;
         }

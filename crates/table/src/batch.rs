@@ -3,7 +3,7 @@
 use mnemon_store::{Applied, Before, Cause, Change, Check, Commit, CommitResult, Expiry, Op, TableOp, When};
 use mnemon_term::{Record, RecordRef};
 
-use crate::catalog::{Catalog, is_numbered};
+use crate::catalog::{Catalog, NOT_IN_PARTITIONS, is_numbered};
 use crate::error::TableError;
 use crate::schema::Kind;
 use crate::table_version::TableVersion;
@@ -78,7 +78,8 @@ impl TableVersion {
     /// records is a good batch size.
     ///
     /// # Errors
-    /// `BadRecord`, `ReadOnly`, `NoTable`, `Transforming`, `Loading`, `DiscFull`.
+    /// `BadRecord`, `ReadOnly`, `NoTable`, `Transforming`, `Loading`, `DiscFull`; `Unsupported` if the table is
+    /// partitioned.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), mnemon_table::TableError> {
@@ -103,12 +104,14 @@ impl TableVersion {
     /// # Errors
     /// Same as [`TableVersion::write_all`].
     pub async fn write_each(&self, records: &[(RecordRef<'_>, Option<Expiry>)]) -> Result<(), TableError> {
-        self.check_writable()?;
+        if self.partitions().is_some() {
+            return Err(TableError::Unsupported { table: self.name(), cause: NOT_IN_PARTITIONS });
+        }
         let ops = self.puts(records)?;
         self.submit_checked(self.schema_epoch(), ops, false).await.map(drop)
     }
 
-    /// Like [`TableVersion::write_each`], but also supports remote tables and records that were encoded
+    /// Like [`TableVersion::write_each`], but also supports partitioned tables and records that were encoded
     /// earlier, as in a long import. `schema_epoch` is the value that [`TableVersion::schema_epoch`] had
     /// before the records were encoded. Returns the number of records replaced. A partitioned table uses one
     /// commit per partition.

@@ -5,14 +5,17 @@
 //!
 //! This is the only loop that resends a call. Transactions and sessions restart above it, with new requests
 //! that have their own deadlines. Blocking commands and `wait_for_tables`, which can wait longer than one
-//! deadline, also send new requests.
+//! deadline, also send new requests. A typed write is encoded again after a schema change (`preparation.rs`), within
+//! its original deadline.
 //!
 //! Invariants: a write is repeated only after a rejection, which means that it had no effect. No attempt
 //! starts after the request's deadline. A running attempt is interrupted only by [`Router::limit_wait`].
 
 mod call;
+mod deadline;
 mod destination;
 mod partial;
+mod preparation;
 mod transport;
 
 use std::collections::VecDeque;
@@ -24,7 +27,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
 use mnemon_store::StoreError;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 pub use call::{Attempting, Call, Outcome, Rejected};
 pub use destination::{Address, Destination, Location};
@@ -35,20 +38,7 @@ use crate::catalog::{Catalog, MAIN, Placer};
 use crate::error::TableError;
 use crate::moves::Moves;
 use crate::remote::{Causes, Sessions};
-
-/// How long a request waits for rows that are moving.
-const MOVE_WAIT: Duration = Duration::from_secs(10);
-/// The pause between attempts doubles from the first value to the second.
-const PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(100)];
-
-/// The time limit of a whole request, including all its parts and retries.
-#[derive(Clone, Copy, Debug)]
-struct Deadline {
-    /// The limit while no quorum of replicas is reachable.
-    quorum: Instant,
-    /// The limit while the rows are moving. It is never earlier than `quorum`.
-    last: Instant,
-}
+use deadline::{Deadline, MOVE_WAIT};
 
 /// Routes requests to replicas. All tables of a catalog share one router.
 #[derive(Default)]
@@ -133,8 +123,7 @@ impl Router {
     }
 
     fn deadline(&self, began: Instant) -> Deadline {
-        let quorum_wait = self.quorum_wait();
-        Deadline { quorum: began + quorum_wait, last: began + quorum_wait.max(MOVE_WAIT) }
+        Deadline::new(began, self.quorum_wait())
     }
 
     /// Limits the time that this node spends on plain reads and writes that another node has forwarded.
@@ -194,19 +183,18 @@ impl Router {
         began: Instant,
         mut split: impl FnMut() -> Result<(Vec<C>, M), E>,
     ) -> Result<(Vec<(C, C::Reply)>, M), E> {
-        let (deadline, mut pause) = (self.deadline(began), PAUSES[0]);
+        let mut deadline = self.deadline(began);
         let (calls, mut merge) = split()?;
         let mut parts = Part::all(calls);
         loop {
             self.attempt_pending(&mut parts, deadline).await;
             let has = |next| parts.iter().any(|part| part.next == next);
             let splits = has(Next::Split) && parts.iter().all(Part::is_repeatable);
-            if !splits && !has(Next::Retry) || Instant::now() + pause > deadline.last {
+            let is_finished = !splits && !has(Next::Retry);
+            if is_finished || !deadline.pause().await {
                 let replies = parts.into_iter().filter_map(|part| Some((part.call, part.reply?)));
                 return Ok((replies.collect(), merge));
             }
-            sleep(pause).await;
-            pause = PAUSES[1].min(pause * 2);
             if splits {
                 let calls;
                 (calls, merge) = split()?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mnemon_backup::{BackupError, BackupReport, Backups, RestorePlan, Restored, Scope};
 
 use super::Node;
+use crate::spans;
 
 impl Node {
     /// Takes a consistent backup of the given tables, or of all tables, without blocking readers or writers.
@@ -40,7 +41,7 @@ impl Node {
         tables: Option<&[&str]>,
     ) -> Result<BackupReport, BackupError> {
         let tables = tables.map(|names| names.iter().map(|name| (*name).to_owned()).collect());
-        self.backups().create(name.map(str::to_owned), tables).await
+        spans::slow("backup", None, self.backups().create(name.map(str::to_owned), tables)).await
     }
 
     /// Backs up the whole cluster into one file on this node: every replicated table with its placement, and the
@@ -50,7 +51,8 @@ impl Node {
     /// # Errors
     /// Same as [`Backups::create_in`].
     pub async fn backup_cluster(&self, name: Option<&str>) -> Result<BackupReport, BackupError> {
-        self.backups().create_in(Scope::Cluster, name.map(str::to_owned), None).await
+        spans::slow("backup", None, self.backups().create_in(Scope::Cluster, name.map(str::to_owned), None))
+            .await
     }
 
     /// Restores a backup from the backup directory. The whole file is verified before anything changes.
@@ -60,7 +62,7 @@ impl Node {
     /// # Errors
     /// Same as [`Backups::restore`].
     pub async fn restore(&self, name: &str, plan: RestorePlan) -> Result<Restored, BackupError> {
-        self.backups().restore(name, plan).await
+        spans::slow("restore", None, self.backups().restore(name, plan)).await
     }
 
     /// Restores a backup from a file at any path.
@@ -68,7 +70,7 @@ impl Node {
     /// # Errors
     /// Same as [`Backups::restore_file`].
     pub async fn restore_file(&self, file: &Path, plan: RestorePlan) -> Result<Restored, BackupError> {
-        self.backups().restore_file(file, plan).await
+        spans::slow("restore", None, self.backups().restore_file(file, plan)).await
     }
 
     /// Returns the backup manager, which lists, verifies and removes backups and reports metrics.

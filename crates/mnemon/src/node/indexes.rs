@@ -1,6 +1,6 @@
 //! Adds and drops the indexes of existing tables.
 
-use crate::{Error, IndexSpec, Node};
+use crate::{Error, IndexSpec, Node, spans};
 
 impl Node {
     /// Adds an index while the table stays in use, and returns when the index is ready. O(n log n), on a
@@ -11,7 +11,7 @@ impl Node {
     /// duplicate index.
     pub async fn add_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.add_table_index(table, attribute).await
+        spans::slow("add_index", Some(table), self.0.catalog.add_table_index(table, attribute)).await
     }
 
     /// Like [`add_index`](Self::add_index), for a [unique index](crate::TableBuilder::unique). It replaces a plain
@@ -21,7 +21,12 @@ impl Node {
     /// Same as `add_index`, and [`Error::Duplicate`] if two records already have the same values.
     pub async fn add_unique_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.add_index(table, IndexSpec::new(attribute, true)).await
+        spans::slow(
+            "add_index",
+            Some(table),
+            self.0.catalog.add_index(table, IndexSpec::new(attribute, true)),
+        )
+        .await
     }
 
     /// Drops an index. Running transactions that use the table are retried.
@@ -30,6 +35,6 @@ impl Node {
     /// [`Error::NoTable`], [`Error::NoIndex`].
     pub async fn drop_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.catch_up_if_unknown(table).await?;
-        self.0.catalog.del_table_index(table, attribute).await
+        spans::slow("drop_index", Some(table), self.0.catalog.del_table_index(table, attribute)).await
     }
 }

@@ -13,6 +13,7 @@ use super::Node;
 use crate::decode_sample::DecodeSample;
 use crate::layout::{LayoutMismatch, decode, fits, order_of, unknown_attributes, with_fields};
 use crate::shape::{Shape, field_indexes, shape_of};
+use crate::spans;
 use crate::table::Table;
 
 /// The delay before retrying a transformation that conflicted with another schema change.
@@ -77,7 +78,7 @@ impl Node {
         loop {
             let change = change.clone();
             let change = move |old: Old| (change.lock().unwrap_or_else(PoisonError::into_inner))(old);
-            match self.transform_unless_done(name, change).await {
+            match spans::slow("transform_table", Some(name), self.transform_unless_done(name, change)).await {
                 // Another schema change is running or has just finished. It may be this same transformation.
                 Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_EVERY).await,
                 result => return result,

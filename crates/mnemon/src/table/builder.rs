@@ -21,6 +21,7 @@ use super::{Table, to_ms};
 use crate::layout::{attribute_of, fits, unknown_attributes, with_fields};
 use crate::node::transform::attributes_of;
 use crate::shape::{Shape, field_indexes, shape_of};
+use crate::spans;
 use crate::typed_record::DeclaredIndex;
 
 /// Pause between attempts to open a table that is being created or transformed.
@@ -344,7 +345,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
             loop {
                 let opens = opens && !catalog.is_partition(&name);
                 if opens && catalog.table_anywhere(&name).is_ok() {
-                    match open::<T>(&catalog, &schema, &options).await {
+                    match spans::slow("open", Some(&name), open::<T>(&catalog, &schema, &options)).await {
                         // Another node is applying the same schema change.
                         Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
                         opened => return opened,

@@ -8,7 +8,6 @@ use mnemon_term::Term;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::retry::Retry;
 use super::{Table, to_ms};
 use crate::{budget, codec};
 
@@ -50,15 +49,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 
     async fn set_expiry(&self, key: Term, ttl_ms: Option<u64>) -> Result<bool, Error> {
         budget::consume().await;
-        let work = pin!(async move {
-            let mut retry = Retry::new(&self.table);
-            loop {
-                match self.table.expire_key(key.clone(), ttl_ms).await {
-                    Err(error) => retry.after(error).await?,
-                    changed => return changed,
-                }
-            }
-        });
+        let work = pin!(self.table.with_current_schema(|| self.table.expire_key(key.clone(), ttl_ms)));
         self.traced("expire", work).await
     }
 }

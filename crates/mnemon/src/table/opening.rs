@@ -15,6 +15,7 @@ use super::new_fields::add_fields;
 use crate::decode_sample::DecodeSample;
 use crate::layout::{LayoutMismatch, order_of, unknown_attributes};
 use crate::shape::{Shape, shape_of};
+use crate::spans;
 
 /// The parts of a definition that matter only if the table exists.
 #[derive(Default)]
@@ -63,7 +64,8 @@ where
             added.map_err(|error| missing_default_error(name, &fields, error))?;
         }
         Err(misfit) => return Err(misfit.into_error(name)),
-        Ok(_) => DecodeSample::of::<T>(&table).check(name)?,
+        // A partition that is down must not keep the program from starting.
+        Ok(_) => DecodeSample::anywhere::<T>(&table).await.unwrap_or_default().check(name)?,
     }
     for index in definition.index_specs().into_iter().filter(|index| !schema.has_index(index)) {
         match catalog.add_index(name, index).await {
@@ -102,7 +104,7 @@ where
 /// Same as [`Catalog::create`].
 pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
     let name = schema.name().to_owned();
-    match catalog.create_anywhere(schema).await? {
+    match spans::slow("create", Some(&name), catalog.create_anywhere(schema)).await? {
         Some(table) => Ok(table),
         None => catalog.open_anywhere(&name).await,
     }

@@ -211,7 +211,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub fn stream(&self) -> impl Stream<Item = Result<T, Error>> + Unpin + use<T> {
         let next = |mut scan: RecordScan| async {
             budget::consume().await;
-            Ok::<_, Error>(scan.next_page().await?.map(|page| (stream::iter(page).map(Ok::<_, Error>), scan)))
+            let page = crate::spans::slow("stream", None, scan.next_page()).await?;
+            Ok::<_, Error>(page.map(|page| (stream::iter(page).map(Ok::<_, Error>), scan)))
         };
         let (objects, table) =
             (stream::try_unfold(RecordScan::new(self.table.clone()), next).try_flatten(), self.clone());

@@ -14,7 +14,6 @@ use mnemon_table::{Catalog, Prepared, TableError as Error};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::retry::Retry;
 use super::{Table, delete_op, removed, to_ms};
 use crate::encoded::Encoded;
 use crate::{Transaction, budget, codec};
@@ -108,26 +107,20 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "del")]
     pub async fn delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         budget::consume().await;
-        let work = pin!(async move {
-            let bytes = codec::key_bytes(&self.table, key)?;
-            let mut retry = Retry::new(&self.table);
-            loop {
-                let version = self.version();
-                // Await in a separate statement, so that the temporary operation is not borrowed across the await.
-                let verdict = version.submit(&delete_op(&bytes));
-                let deleted = match verdict.await {
-                    Ok(outcome) => Ok(removed(&self.accepted(outcome)?)),
-                    Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
-                        version.delete(&codec::term(key)?).await
-                    }
-                    Err(error) => Err(error),
-                };
-                match deleted {
-                    Ok(any) => return self.deleted(key, any),
-                    Err(error) => retry.after(error).await?,
+        let delete = || async {
+            let (version, bytes) = (self.version(), codec::key_bytes(&self.table, key)?);
+            // Await in a separate statement, so that the temporary operation is not borrowed across the await.
+            let verdict = version.submit(&delete_op(&bytes));
+            let any = match verdict.await {
+                Ok(outcome) => removed(&self.accepted(outcome)?),
+                Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
+                    version.delete(&codec::term(key)?).await?
                 }
-            }
-        });
+                Err(error) => return Err(error),
+            };
+            self.deleted(key, any)
+        };
+        let work = pin!(self.table.with_current_schema(delete));
         self.traced("delete", work).await
     }
 
@@ -138,15 +131,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as [`write`](Self::write).
     pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
         budget::consume().await;
-        let work = pin!(async move {
-            let mut retry = Retry::new(&self.table);
-            loop {
-                match delete_matching(self.version(), &self.encode(record)?).await {
-                    Err(error) => retry.after(error).await?,
-                    deleted => return deleted,
-                }
-            }
-        });
+        let delete = || async { delete_matching(self.version(), &self.encode(record)?).await };
+        let work = pin!(self.table.with_current_schema(delete));
         self.traced("delete_object", work).await
     }
 
@@ -166,17 +152,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         by: i64,
     ) -> Result<i64, Error> {
         budget::consume().await;
-        let work = pin!(async move {
-            let mut retry = Retry::new(&self.table);
-            loop {
-                let (version, place, key) = (self.version(), self.place_of(attribute)?, codec::term(key)?);
-                self.check_key(&key)?;
-                match version.update_counter(&key, place, by).await {
-                    Err(error) => retry.after(error).await?,
-                    sum => return sum,
-                }
-            }
-        });
+        let update = || async {
+            let (version, place, key) = (self.version(), self.place_of(attribute)?, codec::term(key)?);
+            self.check_key(&key)?;
+            version.update_counter(&key, place, by).await
+        };
+        let work = pin!(self.table.with_current_schema(update));
         self.traced("update_counter", work).await
     }
 
@@ -194,32 +175,20 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 
     async fn put(&self, value: &T, ttl_ms: Option<u64>, when: When) -> Result<bool, Error> {
         budget::consume().await;
-        let work = pin!(async move {
-            let mut retry = Retry::new(&self.table);
-            loop {
-                let (version, encoded) = (self.version(), self.encode(value)?);
-                let written = match &encoded.merger {
-                    Some(merger) if when == When::Always && version.kind() != Kind::Bag => {
-                        let checked = if merger.has_unknown_attributes() || !version.can_check_fields() {
-                            Ok(false)
-                        } else {
-                            version.write_if(encoded.prepared(), ttl_ms, When::KeepsFields).await
-                        };
-                        match checked {
-                            Ok(false) => merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms)
-                                .await
-                                .map(|()| true),
-                            checked => checked,
-                        }
-                    }
-                    _ => version.write_if(encoded.prepared(), ttl_ms, when).await,
-                };
-                match written {
-                    Err(error) => retry.after(error).await?,
-                    Ok(is_written) => return Ok(is_written),
-                }
+        let put = || async {
+            let (version, encoded) = (self.version(), self.encode(value)?);
+            let merger =
+                encoded.merger.as_ref().filter(|_| when == When::Always && version.kind() != Kind::Bag);
+            let Some(merger) = merger else {
+                return version.write_if(encoded.prepared(), ttl_ms, when).await;
+            };
+            let is_checkable = !merger.has_unknown_attributes() && version.can_check_fields();
+            if !(is_checkable && version.write_if(encoded.prepared(), ttl_ms, When::KeepsFields).await?) {
+                merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms).await?;
             }
-        });
+            Ok(true)
+        };
+        let work = pin!(self.table.with_current_schema(put));
         self.traced("write", work).await
     }
 }

@@ -99,8 +99,8 @@ pub const ALL: &[Limitation] = &[
                  can enforce uniqueness. Use a strong, unpartitioned table, or make the unique value the key.",
         placements: &[Partitioned, Eventual, EventualPartitioned],
         is_on_all_nodes: true,
-        errors: &["BADSCHEMA"],
-        features: &[(Tables, "Unique indexes")],
+        errors: &["BADSCHEMA", "BadSchema"],
+        features: &[(Tables, "Unique indexes"), (Rust, "Unique indexes")],
     },
     Limitation {
         title: "No merge rule",
@@ -149,6 +149,7 @@ pub const ALL: &[Limitation] = &[
             (Tables, "`T.TRANSFORM`"),
             (Rust, "`open_or_create` with a default that is not constant"),
             (Rust, "`transform_table`"),
+            (Rust, "Named migrations"),
         ],
     },
     Limitation {
@@ -166,6 +167,7 @@ pub const ALL: &[Limitation] = &[
             (Tables, "`MULTI` with a search"),
             (Rust, "Read-only transactions with a search"),
             (Rust, "`snapshot`"),
+            (Rust, "`write_all` of an untyped table"),
         ],
     },
     Limitation {

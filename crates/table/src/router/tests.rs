@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 
+use super::deadline::PAUSES;
 use super::*;
 use crate::catalog::Placing;
 use crate::remote::{Node, Request, TableCall};
@@ -136,6 +137,20 @@ async fn one_deadline_covers_all_layouts_and_retries() {
         assert_eq!(route(layouts).await[0].0, outcome);
         assert!(started.elapsed().abs_diff(limit) <= PAUSES[1], "{outcome:?}: {:?}", started.elapsed());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_prepared_again_keeps_its_deadline() {
+    let ((table, _group), started) = (crate::scripted_group::replicated_table(), Instant::now());
+    let request = || async {
+        // The schema changes for a while, and then the table stays locked.
+        if started.elapsed() > MOVE_WAIT / 4 {
+            route(vec![vec![scripted(false, &[LOCKED])]]).await;
+        }
+        Err::<(), _>(TableError::Transforming(table.name()))
+    };
+    assert!(table.with_current_schema(request).await.is_err());
+    assert!(started.elapsed().abs_diff(MOVE_WAIT) <= PAUSES[1], "{:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

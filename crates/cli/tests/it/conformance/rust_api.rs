@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use mnemon::{Error, Event, Load, Table};
+use mnemon::{Error, Event, Load, OnDifference, Table};
 use mnemon_sim::conformance::{Deviation, FrontEnd};
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +62,11 @@ pub(super) fn features() -> Vec<Feature> {
             same(table.delete(&1).await?, true)?;
             same((table.read(&1).await?, table.read(&4).await?), (None, Some(row(4, "Eve", 42))))
         }),
-        feature("`insert_new`", async |_, table| same(table.insert_new(&row(1, "Eve", 0)).await?, false)),
+        feature("`insert_new`", async |_, table| {
+            same(table.insert_new(&row(1, "Eve", 0)).await?, false)?;
+            same(table.insert_new_with_ttl(&row(4, "Eve", 0), DEADLINE).await?, true)?;
+            same(table.ttl(&4).await?.is_some(), true)
+        }),
         feature("`compare_and_swap`", async |_, table| {
             same(table.compare_and_swap(&row(2, "Bob", 20), &row(2, "Bob", 21)).await?, true)
         }),
@@ -71,6 +75,12 @@ pub(super) fn features() -> Vec<Feature> {
             same((table.persist(&1).await?, table.ttl(&1).await?), (true, None))
         }),
         feature("Queries, `fold`, iteration and `count`", queries),
+        feature("`write_all` of an untyped table", async |_, table| {
+            let record = mnemon_term::to_record(&row(4, "Eve", 40)).map_err(Error::from)?;
+            table.untyped().write_all(&[record]).await?;
+            same(table.read(&4).await?, Some(row(4, "Eve", 40)))
+        }),
+        feature("`open_or_create` checks field types", wrong_type),
         feature("`dirty_read`", async |_, table| {
             (1..=3).try_for_each(|id| same(table.dirty_read(&id)?.map(|row| row.id), Some(id)))
         }),
@@ -108,6 +118,9 @@ pub(super) fn features() -> Vec<Feature> {
             ..feature("`open_or_create` with a default that is not constant", varying_default)
         },
         Feature { alters_table: true, ..feature("`transform_table`", transformation) },
+        Feature { alters_table: true, ..feature("Named migrations", migration) },
+        Feature { alters_table: true, ..feature("Unique indexes", unique_index) },
+        Feature { alters_table: true, ..feature("`OnDifference::Apply` with new bounds", new_bounds) },
     ]
 }
 
@@ -123,10 +136,10 @@ async fn queries(_: &Site<'_>, table: &Table<Row>) -> Checked {
 async fn transaction(site: &Site<'_>, table: &Table<Row>) -> Checked {
     let doubled = site.node.transaction(async |tx| {
         let n = tx.read(table, &1).await?.map_or(0, |row| row.n);
-        tx.write(table, &row(1, "Ada", 2 * n)).await
+        tx.write_with_ttl(table, &row(1, "Ada", 2 * n), DEADLINE).await
     });
     doubled.await?;
-    same(table.read(&1).await?, Some(row(1, "Ada", 20)))
+    same((table.read(&1).await?, table.ttl(&1).await?.is_some()), (Some(row(1, "Ada", 20)), true))
 }
 
 async fn subscription(site: &Site<'_>, table: &Table<Row>) -> Checked {
@@ -192,14 +205,45 @@ async fn varying_default(site: &Site<'_>, _: &Table<Row>) -> Checked {
     same(first.zip(second).map(|(first, second)| first.serial == second.serial), Some(false))
 }
 
+#[derive(Serialize, Deserialize)]
+struct Doubled {
+    id: i64,
+    name: String,
+    twice: i64,
+}
+
+fn double(old: Row) -> Doubled {
+    Doubled { id: old.id, name: old.name, twice: 2 * old.n }
+}
+
 async fn transformation(site: &Site<'_>, _: &Table<Row>) -> Checked {
-    #[derive(Serialize, Deserialize)]
-    struct Doubled {
-        id: i64,
-        name: String,
-        twice: i64,
-    }
-    let double = |old: Row| Doubled { id: old.id, name: old.name, twice: 2 * old.n };
     let table = site.node.transform_table(site.table, double).await?;
     same(table.read(&2).await?.map(|row| row.twice), Some(40))
+}
+
+async fn migration(site: &Site<'_>, _: &Table<Row>) -> Checked {
+    let table = site.node.open_or_create::<Doubled>(site.table).migration("double", double).await?;
+    same(table.read(&2).await?.map(|row| row.twice), Some(40))
+}
+
+async fn wrong_type(site: &Site<'_>, _: &Table<Row>) -> Checked {
+    #[derive(Serialize, Deserialize)]
+    struct Mistyped {
+        id: i64,
+        name: Vec<bool>,
+        n: i64,
+    }
+    same(matches!(site.node.open_or_create::<Mistyped>(site.table).await, Err(Error::BadSchema(_))), true)
+}
+
+async fn unique_index(site: &Site<'_>, table: &Table<Row>) -> Checked {
+    site.node.add_unique_index(site.table, "n").await?;
+    same(matches!(table.write(&row(4, "Eve", 20)).await, Err(Error::Duplicate { .. })), true)
+}
+
+async fn new_bounds(site: &Site<'_>, _: &Table<Row>) -> Checked {
+    let bounded = || site.node.open_or_create::<Row>(site.table).max_entries(1_000);
+    same(bounded().await?.differences().len(), 1)?;
+    bounded().on_difference(OnDifference::Apply).await?;
+    same(bounded().await?.differences().len(), 0)
 }
