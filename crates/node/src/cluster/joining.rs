@@ -276,6 +276,9 @@ impl Entering {
         self.give.send_replace(Some(member.clone()));
         announce(&self.state_sender, State::Entering("the replicated tables are still loading".to_owned()));
         self.catch_up(&member).await;
+        // Any proposal records this run's start number, by which the other members recognise an older directory.
+        // It is queued at once, and needs no task to await it.
+        drop(member.confirm_members());
         if let Err(cause) = member.free_earlier_names().await {
             tracing::warn!(%cause, "cannot release the global process names that this node held before it restarted; they \
                  will be released later");
