@@ -46,21 +46,35 @@ fn records(
 ) -> Result<(), Error> {
     let ours = EmbeddedNode::start()?;
     let phase = RecordsPhase::fill(&ours, i64::from(options.records()))?;
+    if let Presence::Absent(reason) = erlang {
+        report.absent("embedded", "ets", reason)?;
+    }
+    compare_with_ets(&phase, ["read", "write"], options, report, erlang)?;
+    let commands = ["read:unknown-field", "write:unknown-field"];
+    compare_with_ets(&phase.with_unknown_field(&ours)?, commands, options, report, erlang)
+}
+
+fn compare_with_ets(
+    phase: &RecordsPhase,
+    [read, write]: [&'static str; 2],
+    options: &Options,
+    report: &mut Report<impl Write>,
+    erlang: &Presence<Erlang>,
+) -> Result<(), Error> {
     let (mut reads, mut writes) = (Vec::new(), Vec::new());
     let mut peer: Vec<EtsResults> = Vec::new();
     for _ in 0..options.runs {
         reads.push(phase.reads(options.phase())?);
         writes.push(phase.writes(options.phase())?);
-        match erlang {
-            Presence::Present(erlang) => peer.push(erlang.ets(options.phase(), options.records())?),
-            Presence::Absent(reason) => report.absent("embedded", "ets", reason)?,
+        if let Presence::Present(erlang) = erlang {
+            peer.push(erlang.ets(options.phase(), options.records())?);
         }
     }
     let name = peer.first().map(|figures| figures.name.clone());
     let lookups: Vec<f64> = peer.iter().map(|figures| figures.lookups).collect();
     let inserts: Vec<f64> = peer.iter().map(|figures| figures.inserts).collect();
-    report.add(comparison("read", &reads, name.as_deref(), &lookups))?;
-    report.add(comparison("write", &writes, name.as_deref(), &inserts))
+    report.add(comparison(read, &reads, name.as_deref(), &lookups))?;
+    report.add(comparison(write, &writes, name.as_deref(), &inserts))
 }
 
 /// Uncontended read-modify-write operations, transactional and dirty, compared with Mnesia.

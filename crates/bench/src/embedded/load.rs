@@ -91,6 +91,16 @@ pub(crate) fn item(key: i64) -> Item {
     Item { key, value: key, bytes: "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv".to_owned() }
 }
 
+/// A later version of [`Item`].
+#[derive(Serialize, Deserialize)]
+struct NewerItem {
+    key: i64,
+    value: i64,
+    bytes: String,
+    #[serde(default)]
+    added: i64,
+}
+
 impl RecordsPhase {
     pub(crate) fn fill(ours: &EmbeddedNode, records: i64) -> Result<Self, Error> {
         let table = ours.runtime.block_on(ours.node.create_table("items").into_future())?;
@@ -98,6 +108,12 @@ impl RecordsPhase {
             table.dirty_write(&item(key))?;
         }
         Ok(Self { table, records })
+    }
+
+    /// Adds a field that the benchmark's type does not know, so that every write must preserve it.
+    pub(crate) fn with_unknown_field(self, ours: &EmbeddedNode) -> Result<Self, Error> {
+        ours.runtime.block_on(ours.node.open_or_create::<NewerItem>("items").into_future())?;
+        Ok(Self { table: ours.node.table("items")?, ..self })
     }
 
     /// Random reads per second.

@@ -150,7 +150,7 @@ fn embedded_results_include_peers_if_erlang_is_installed() {
         );
         return;
     }
-    for command in ["read", "write"] {
+    for command in ["read", "write", "read:unknown-field", "write:unknown-field"] {
         assert!(figure(of(command), "peer_ops") > 0.0);
     }
     if of("transaction")["peer_ops"].is_null() {
