@@ -102,7 +102,8 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
     match voting {
         0 => (
             false,
-            "this node is not in a cluster: if it fails, its tables are unavailable until it restarts\n"
+            "this node is not in a cluster, or is still joining one: if it fails, its tables are unavailable until \
+             it restarts\n"
                 .to_owned(),
         ),
         _ if up < need => (false, format!("no quorum: {seen}; start {}\n", absent.join(", "))),

@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             println!("{USAGE}");
             return Ok(());
         }
-        [http] => (http, Node::builder().start_for_development().await?),
+        [http] if !http.starts_with('-') => (http, Node::builder().start_for_development().await?),
         [http, name, data, address, peers @ ..] => {
             let secret = std::env::var("CLUSTER_SECRET").map_err(|_| "set CLUSTER_SECRET")?;
             let node = Node::builder().name(name).data(data).cluster(address.parse()?).secret(secret);
