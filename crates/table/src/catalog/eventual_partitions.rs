@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
-use mnemon_store::{Group, SchemaChange, TableId};
+use mnemon_store::{Group, GuardedChange, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
@@ -35,6 +35,8 @@ pub struct EventualPartition {
     pub replicas: Vec<PartitionReplica>,
     pub(super) schema: Schema,
     pub(super) placeholder: TableId,
+    /// The placeholder's definition, from which the other fields were read.
+    pub(super) definition: Vec<u8>,
 }
 
 /// Derives a partition's group number from the ID of its placeholder. The number never collides with that of
@@ -81,8 +83,12 @@ impl Catalog {
 
     /// Places an eventual partition on exactly `nodes`. New replicas load their rows from the existing ones.
     ///
+    /// The change applies only if `partition` is still current. Otherwise a former leader's delayed proposal could
+    /// remove the replicas that have the rows.
+    ///
     /// # Errors
-    /// `NoQuorum`, `OutcomeUnknown`; `Store` if the partition was dropped; `BadSchema` if `nodes` is empty.
+    /// `NoQuorum`, `OutcomeUnknown`; `Conflict` if the partition has moved; `Store` if it was dropped; `BadSchema` if
+    /// `nodes` is empty.
     pub fn place_eventual_partition<'f>(
         &'f self,
         partition: &'f EventualPartition,
@@ -96,8 +102,9 @@ impl Catalog {
                 )));
             }
             let definition = located(&partition.schema, nodes, &partition.replicas).to_bytes()?;
-            let define = SchemaChange::Define { table: partition.placeholder, definition };
-            Ok(self.main_group(name)?.change_schema(&define).await?)
+            let (table, expected) = (partition.placeholder, partition.definition.clone());
+            let change = GuardedChange::Redefine { table, expected, definition, indexes: Vec::new() };
+            Ok(self.main_group(name)?.change_guarded(change).await?)
         })
     }
 

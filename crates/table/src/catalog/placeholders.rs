@@ -325,7 +325,12 @@ impl Catalog {
         }
         if !replicas.is_empty() {
             group = group_of_placeholder(new);
-            let partition = EventualPartition { replicas, schema: schema.clone(), placeholder: new };
+            let partition = EventualPartition {
+                replicas,
+                schema: schema.clone(),
+                placeholder: new,
+                definition: definition.to_vec(),
+            };
             places.eventual.insert(group, Arc::new(partition));
         }
         places.placeholders.insert(schema.name().to_owned(), Placeholder { group, id: new });
