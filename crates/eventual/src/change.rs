@@ -26,8 +26,7 @@ pub(crate) struct Change<'a> {
     #[serde(borrow)]
     pub(crate) elements: Vec<Element<'a>>,
     pub(crate) shares: Vec<(CounterLocation, Share)>,
-    /// The record to increment if the key has none. It is sent with the counter shares of a record's
-    /// attributes.
+    /// The record to increment if the key has none.
     pub(crate) initial: Option<Cow<'a, InitialRecord>>,
     /// Whether the elements are set members. On the wire, the `Item` variant encodes this.
     #[serde(skip)]
@@ -147,7 +146,8 @@ impl<'a> Change<'a> {
         });
         let expires_at = row.map_or(parts.expires_at, Row::expires_at);
         let (expiry, elements) = (parts.expiry, elements_of(parts, row, filter));
-        let initial = parts.initial.as_deref().filter(|_| is_in_record).map(Cow::Borrowed);
+        let initial =
+            parts.initial.as_deref().filter(|of| is_in_record || filter.has(of.counted)).map(Cow::Borrowed);
         let (key, is_set) = (key.into(), is_set(row));
         Self { table, key, expiry, expires_at, whole, elements, shares, initial, is_set }
     }
@@ -197,6 +197,7 @@ impl<'a> Change<'a> {
             || !self.elements.is_empty()
             || !self.shares.is_empty()
             || filter.has(self.expiry)
+            || self.initial.is_some()
     }
 }
 

@@ -105,7 +105,8 @@ pub(crate) struct Parts {
     /// Fields or objects that were written or deleted at other times than `rest`.
     pub(crate) elements: BTreeMap<Box<[u8]>, HybridTimestamp>,
     pub(crate) shares: BTreeMap<CounterLocation, Vec<Share>>,
-    /// The default record for attribute counters. Kept as long as there are shares.
+    /// The default record for attribute counters. It merges by its own timestamp, because whether the key has
+    /// shares at that moment depends on the order of the messages.
     pub(crate) initial: Option<Box<InitialRecord>>,
 }
 
@@ -146,6 +147,7 @@ impl Parts {
             && self.rest == HybridTimestamp::ZERO
             && self.elements.is_empty()
             && self.shares.is_empty()
+            && self.initial.is_none()
             && (is_there || self.expires_at.is_none())
             && !self.is_lost;
         if is_whole { KeyTimestamps::Whole(self.whole) } else { KeyTimestamps::Parts(self) }
@@ -191,9 +193,7 @@ impl Parts {
             shares.retain(|share| share.begun > timestamp);
             !shares.is_empty()
         });
-        if self.shares.is_empty() {
-            self.initial = None;
-        }
+        self.initial.take_if(|initial| initial.counted <= timestamp);
         let shares = &self.shares;
         self.elements.retain(|name, written| {
             if *written < timestamp {
@@ -237,11 +237,11 @@ impl Parts {
         }
     }
 
-    /// Stores an increment's initial record, unless a later increment has set one or the shares were
-    /// discarded.
+    /// Stores an increment's initial record, unless a later increment has set one or the whole value
+    /// was written later.
     pub(crate) fn set_initial(&mut self, body: &[u8], counted: HybridTimestamp, expires_at: Option<u64>) {
         match &mut self.initial {
-            _ if self.shares.is_empty() => {}
+            _ if counted <= self.whole => {}
             Some(known) if known.counted >= counted => {}
             Some(known) if *known.body == *body => (known.counted, known.expires_at) = (counted, expires_at),
             slot => *slot = Some(Box::new(InitialRecord { body: body.into(), counted, expires_at })),

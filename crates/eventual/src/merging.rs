@@ -274,7 +274,7 @@ impl<'c> Merging<'c> {
     /// Rebuilds a deleted record from its initial value if later increments have survived the deletion.
     /// Returns the timestamp of the record's expiry if this sets a new one.
     fn recreate_record(&mut self) -> Option<HybridTimestamp> {
-        if self.shape != Shape::Nothing || self.parts.has_elements() {
+        if self.shape != Shape::Nothing || self.parts.has_elements() || self.parts.shares.is_empty() {
             return None;
         }
         let InitialRecord { body, counted, expires_at } = self.parts.initial.as_deref()?.clone();

@@ -119,3 +119,38 @@ fn concurrent_increments_of_different_attributes_create_one_record() {
         cluster.nodes[0].engine.table_numbered(RECORDS).unwrap().copy.get_including_expired(b"k").unwrap();
     assert_eq!(row.body(), Record::new(&[Term::from("k"), Term::from(5), Term::from(5)]).unwrap().as_bytes());
 }
+
+#[test]
+fn increments_with_and_without_an_initial_record_converge_around_a_deletion() {
+    let seed = Seed::of("increments_with_and_without_an_initial_record");
+    // A node has no initial record if its Rust type has other required fields.
+    let without = Op::Counter { key: b"k"[..].into(), attribute: 1, by: 1, initial: None, expires_at: None };
+    let body = Record::new(&[Term::from("k"), Term::from(5)]).unwrap().into_bytes().into();
+    let put = Op::Put {
+        key: b"k"[..].into(),
+        body,
+        expiry: Expiry::Never,
+        when: When::Always,
+        over_bytes_only: false,
+    };
+    let ops = [count_in_record("k", 1, None), delete("k"), without];
+    for round in 0..mnemon_sim::scaled(300, 2_000) {
+        let mut cluster = Cluster::new(3, seed.random(round));
+        cluster.nodes[0].run(RECORDS, if round % 4 == 0 { &ops[0] } else { &put }).unwrap();
+        cluster.settle();
+        for step in 0..9 {
+            cluster.nodes.iter().for_each(|node| node.clock.advance(1));
+            let place = cluster.random.index(3);
+            if step < 4 || cluster.random.chance(20) {
+                let outcome = cluster.nodes[place].run(RECORDS, &ops[place]);
+                cluster.history.push(format!("{place}: {outcome:?}"));
+            } else {
+                let to = (place + 1 + cluster.random.index(2)) % 3;
+                cluster.send_batch(place, to, true);
+                cluster.history.push(format!("{place} sends to {to}"));
+            }
+        }
+        cluster.settle();
+        assert_eq!(cluster.difference(), None, "round {round}");
+    }
+}
