@@ -1,11 +1,16 @@
 //! Statistics of this process from the operating system. Each function returns `None` if its value is
 //! unavailable.
 
+/// A path under `/proc/self`. A simulated node shares its process with the others, so it has none.
+fn own(file: &str) -> Option<String> {
+    (!mnemon_platform::is_simulated()).then(|| format!("/proc/self/{file}"))
+}
+
 /// CPU time in seconds, in user and system mode together.
 pub(crate) fn cpu_seconds() -> Option<f64> {
     /// Linux reports CPU times in hundredths of a second on all current platforms.
     const TICKS_PER_SECOND: f64 = 100.0;
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    let stat = std::fs::read_to_string(own("stat")?).ok()?;
     // The second field is the program's name in parentheses and may hold blanks.
     let (_, behind_name) = stat.rsplit_once(')')?;
     let mut fields = behind_name.split_ascii_whitespace().skip(11);
@@ -16,12 +21,12 @@ pub(crate) fn cpu_seconds() -> Option<f64> {
 
 /// File descriptors in use. O(descriptors).
 pub(crate) fn open_files() -> Option<usize> {
-    std::fs::read_dir("/proc/self/fd").ok().map(Iterator::count)
+    std::fs::read_dir(own("fd")?).ok().map(Iterator::count)
 }
 
 /// The limit on open file descriptors.
 pub(crate) fn max_files() -> Option<u64> {
-    let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
+    let limits = std::fs::read_to_string(own("limits")?).ok()?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
     line.split_ascii_whitespace().next()?.parse().ok()
 }

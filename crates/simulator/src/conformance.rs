@@ -58,6 +58,11 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     for node in 0..NODES {
         prepare(cluster, node, ["CONFIG SET notify-keyspace-events KA".to_owned()]).await;
     }
+    let metrics = http::metrics(cluster, CREATOR).await.expect("the node is ready");
+    assert!(
+        metrics.contains("mnemon_") && !metrics.contains("process_cpu"),
+        "a node measures the real machine"
+    );
     let (mut runs, backup_turn) = (JoinSet::new(), Rc::new(Mutex::new(())));
     for placement in Placement::ALL {
         let (cluster, backup_turn) = (cluster.clone(), backup_turn.clone());

@@ -14,8 +14,12 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Reads the statistics. `directory` is the node's data directory.
+    /// Reads the statistics. `directory` is the node's data directory. A simulated node has none, because the load
+    /// of the real machine would raise alarms that no seed can replay.
     pub(crate) fn read(directory: Option<&str>) -> Self {
+        if mnemon_platform::is_simulated() {
+            return Self::default();
+        }
         let read = |path: &str| std::fs::read_to_string(path).ok();
         Self {
             processors: read("/proc/stat").as_deref().and_then(processors),

@@ -23,6 +23,11 @@ pub(crate) async fn readiness(cluster: &Cluster, node: usize) -> Result<(u16, St
     request(cluster, node, "GET /readyz?verbose", "").await
 }
 
+/// The body of `/metrics`.
+pub(crate) async fn metrics(cluster: &Cluster, node: usize) -> Result<String, Failure> {
+    Ok(request(cluster, node, "GET /metrics", "").await?.1)
+}
+
 /// The replicas of a table and of its partitions, as a node sees them.
 pub(crate) async fn replicas(
     cluster: &Cluster,
