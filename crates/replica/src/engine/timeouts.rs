@@ -12,13 +12,22 @@ impl Engine {
         let Some(time_ms) = now_ms.checked_sub(self.context.timing.request_timeout_ms()) else {
             return;
         };
-        let shared = self.context.shared.clone();
-        if self.reads.are_older_than(time_ms) || shared.proposals.lock().are_older_than(time_ms) {
-            let missing = self.missing();
-            let refused = shared.proposals.lock().fail_before(time_ms, &missing);
-            shared.refused.fetch_add(refused, Ordering::Relaxed);
-            self.reads.fail_before(time_ms, &missing);
+        if self.reads.are_older_than(time_ms) || self.context.shared.proposals.lock().are_older_than(time_ms)
+        {
+            self.fail_before(time_ms, &self.missing());
         }
+    }
+
+    /// Fails all pending requests.
+    pub(super) fn fail_pending(&mut self, cause: &str) {
+        self.context.shared.proposals.lock().start_timeouts(self.now_ms());
+        self.fail_before(u64::MAX, cause);
+    }
+
+    fn fail_before(&mut self, time_ms: u64, cause: &str) {
+        let refused = self.context.shared.proposals.lock().fail_before(time_ms, cause);
+        self.context.shared.refused.fetch_add(refused, Ordering::Relaxed);
+        self.reads.fail_before(time_ms, cause);
     }
 
     /// Describes why the group cannot commit, for use in error messages.

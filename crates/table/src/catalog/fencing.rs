@@ -65,6 +65,18 @@ impl Catalog {
         Ok(deciding)
     }
 
+    /// Aborts the migrations and drops of a group's tables. Call this before the group continues from a replica that
+    /// may lack their fences or copied rows.
+    ///
+    /// # Errors
+    /// `NoQuorum`, `OutcomeUnknown`.
+    pub async fn abort_moves_in_group(&self, group: u32) -> Result<(), TableError> {
+        for name in self.tables_of_group(group) {
+            self.abort_moves(&name).await?;
+        }
+        Ok(())
+    }
+
     /// Aborts any migration or drop of a table, or of the table that it is a partition of. Call this before
     /// recreating a RAM table whose replicas were lost, because its fence or its copied rows were lost with them.
     ///
@@ -76,7 +88,7 @@ impl Catalog {
         for changed in [name].into_iter().chain(whole) {
             let attempt = main.jobs().borrow().of_table(changed).and_then(|job| Some(job.attempt()?.id));
             if let Some(attempt) = attempt {
-                let verdict = Verdict::interrupted(format!("all replicas of {name} were lost"));
+                let verdict = Verdict::interrupted(format!("replicas of {name} were lost"));
                 main.change_job(JobChange::End(attempt, verdict)).await?;
             }
             let placeholder = self.placeholder_named(changed);
