@@ -153,6 +153,34 @@ pub(crate) fn commits_in_ram(
     Ok(())
 }
 
+/// Measures transfers between the accounts of a partitioned table in RAM. With two copies, two thirds of them span
+/// two groups. With three, all partitions are in one group.
+///
+/// # Errors
+/// Fails if a measurement fails or the results cannot be written.
+pub(crate) fn transfers(
+    options: &Options,
+    report: &mut Report<impl Write>,
+    mnemon: &Launch,
+    erlang: &Presence<Erlang>,
+) -> Result<(), Error> {
+    const PARTITIONS: u32 = 12;
+    let ours = Embedded::start(mnemon, THREADS)?;
+    for copies in [2, 3] {
+        let (accounts, fragments) =
+            (ours.accounts(PARTITIONS, copies)?, format!("{{fragments, {PARTITIONS}, {copies}}}"));
+        for clients in TASKS {
+            let (mut own, mut mnesia, mut name) = (Vec::new(), Vec::new(), String::new());
+            for _ in 0..options.runs {
+                own.push(ours.transfer_rate(&accounts, clients, options.phase())?);
+                mnesia.extend(mnesia_rate(options, erlang, (clients, THREADS, &fragments), &mut name)?);
+            }
+            add(report, &format!("transfers, {clients} tasks, {copies} copies"), &own, &name, &mnesia)?;
+        }
+    }
+    Ok(())
+}
+
 /// Mnesia's transactions per second for this configuration, if Erlang is installed. Sets `name` to the peer's
 /// name.
 fn mnesia_rate(

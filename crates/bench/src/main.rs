@@ -73,7 +73,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
     let peers = Peers { redis: Redis::find(), generator: LoadGenerator::find(), erlang: Erlang::find() };
     let over_resp = Bench::OVER_RESP.iter().any(|(bench, _)| options.wants(*bench));
     let needs_server = over_resp
-        || [Bench::Backup, Bench::Cluster, Bench::ClusterRam, Bench::Partitioned]
+        || [Bench::Backup, Bench::Cluster, Bench::ClusterRam, Bench::Transfers, Bench::Partitioned]
             .into_iter()
             .any(|bench| options.wants(bench));
     let mnemon = needs_server.then(|| mnemon_server::launch(options.server.as_deref()));
@@ -95,6 +95,11 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
                 && let Err(error) = cluster::commits_in_ram(options, &mut report, &mnemon, &peers.erlang)
             {
                 report.failed("cluster-ram", "all", &error)?;
+            }
+            if options.wants(Bench::Transfers)
+                && let Err(error) = cluster::transfers(options, &mut report, &mnemon, &peers.erlang)
+            {
+                report.failed("transfers", "all", &error)?;
             }
             if options.wants(Bench::Partitioned)
                 && let Err(error) = cluster::partitioned::run(options, &mut report, &mnemon, &peers.redis)

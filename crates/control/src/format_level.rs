@@ -24,8 +24,12 @@ impl FormatLevel {
     pub const INDEX_KINDS: Self = Self(7);
     /// Adds cuts, and requests between the backup services of nodes.
     pub const CLUSTER_BACKUPS: Self = Self(8);
+    /// Adds transactions over several groups, and their locks.
+    pub const TWO_PHASE_COMMIT: Self = Self(9);
+    /// Adds writes that keep the last attributes of the stored record.
+    pub const KEPT_ATTRIBUTES: Self = Self(9);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
 }
 
 impl Default for FormatLevel {

@@ -67,8 +67,7 @@
 //!
 //! A [`transaction`](Node::transaction) groups operations. It is an async closure that reads and writes
 //! through a [`Transaction`]. Its reads see a consistent state, and its writes are applied atomically.
-//! Concurrency control is optimistic: no locks are held while the closure runs, and it is retried if data it
-//! read has changed.
+//! Concurrency control is optimistic: the closure is retried if data it read has changed, and takes locks only then.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -358,13 +358,13 @@ impl Node {
         .await
     }
 
-    /// Runs `body` as a transaction over tables that are on the same nodes. Its reads see a consistent state. Its
-    /// writes are applied atomically, and only if everything it read is still unchanged.
+    /// Runs `body` as a transaction over local tables, or over any strong replicated and partitioned tables. Its
+    /// reads see a consistent state. Its writes are applied atomically, and only if everything it read is unchanged.
     ///
     /// `body` may run more than once: after a conflict it is retried, for up to 5 seconds from the first
-    /// conflict. It should therefore be fast and have no side effects that must happen only once. No locks
-    /// are held while it runs. If it returns an error, which can be of any type that converts from [`Error`],
-    /// the transaction is aborted and that error is returned.
+    /// conflict. It should therefore be fast and have no side effects that must happen only once. The first
+    /// attempt holds no locks, but later ones may make other writers wait. If `body` returns an error, which can be
+    /// of any type that converts from [`Error`], the transaction is aborted and that error is returned.
     ///
     /// An `async` closure borrows the tables it uses. To pass the future to `tokio::spawn`, move clones of
     /// the node and tables into it; both are cheap to clone.
@@ -413,8 +413,8 @@ impl Node {
     }
 
     /// Like [`transaction`](Self::transaction), but with a custom deadline or in read-only mode. A read-only
-    /// transaction runs once on a snapshot, never conflicts, and may read any number of rows until its
-    /// deadline.
+    /// transaction runs on a snapshot, and may read any number of rows until its deadline. It runs once, unless it
+    /// uses several partitions or replication groups.
     ///
     /// # Errors
     /// Same as `transaction`.

@@ -156,16 +156,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             loop {
                 let version = self.version();
                 version.caught_up().await?;
+                if version.has_prepared_writes() {
+                    break;
+                }
                 match self.dirty_read(key) {
-                    Err(_) if self.table.is_remote() => {
-                        return Ok(self.lookup_remote(key).await?.into_iter().next());
-                    }
+                    Err(_) if self.table.is_remote() => break,
                     // The table moved to another replication group during the read. Retry, so that the read sees
                     // that group's latest commits.
                     _ if !ptr::eq(version, self.version()) => {}
                     found => return found,
                 }
             }
+            Ok(self.lookup_remote(key).await?.into_iter().next())
         });
         self.traced("read", work).await
     }
@@ -183,16 +185,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             loop {
                 let version = self.version();
                 version.caught_up().await?;
+                if version.has_prepared_writes() {
+                    break;
+                }
                 match codec::row(&self.table, key) {
-                    Err(_) if self.table.is_remote() => {
-                        return Ok(!self.lookup_remote(key).await?.is_empty());
-                    }
+                    Err(_) if self.table.is_remote() => break,
                     // The table moved during the read, so retry.
                     _ if !ptr::eq(version, self.version()) => {}
                     Ok(None) => return self.check_key(&codec::term(key)?).map(|()| false),
                     found => return found.map(|row| row.is_some()),
                 }
             }
+            Ok(!self.lookup_remote(key).await?.is_empty())
         });
         self.traced("contains_key", work).await
     }
@@ -209,13 +213,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             loop {
                 let version = self.version();
                 version.caught_up().await?;
+                if version.has_prepared_writes() {
+                    break;
+                }
                 match self.dirty_lookup(key) {
-                    Err(_) if self.table.is_remote() => return self.lookup_remote(key).await,
+                    Err(_) if self.table.is_remote() => break,
                     // The table moved during the read, so retry.
                     _ if !ptr::eq(version, self.version()) => {}
                     found => return found,
                 }
             }
+            self.lookup_remote(key).await
         });
         self.traced("lookup", work).await
     }

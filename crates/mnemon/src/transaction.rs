@@ -26,8 +26,8 @@ use crate::table::{Table, key, to_ms};
 ///
 /// **Errors** common to all methods: [`Error::Conflict`] if data that was read has changed (return it, and
 /// the closure is retried), [`Error::TooLarge`] if scans have read more than 10,000 rows,
-/// [`Error::CrossGroup`] for a table on a different set of nodes, [`Error::CrossPartition`] for a second
-/// partition, [`Error::SnapshotExpired`] if a read-only transaction passes its deadline,
+/// [`Error::CrossGroup`] or [`Error::CrossPartition`] if a local or eventual table is combined with a table or
+/// partition that is placed differently, [`Error::SnapshotExpired`] if a read-only transaction passes its deadline,
 /// [`Error::NoTransaction`], and the errors of [`Table`]'s methods.
 #[derive(Clone, Debug)]
 pub struct Transaction(mnemon_table::Transaction);

@@ -65,6 +65,7 @@ impl SnapshotMeta {
         bytes.extend(encode(&self.machine.guards.origins)?);
         bytes.extend(encode(&self.machine.jobs)?);
         bytes.extend(encode(&self.machine.level)?);
+        bytes.extend(encode(&self.machine.transactions)?);
         Ok(bytes)
     }
 
@@ -95,6 +96,8 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     machine.guards.origins = take_or_default(&mut rest)?;
     machine.jobs = take_or_default(&mut rest)?;
     machine.level = take_or_default(&mut rest)?;
+    machine.transactions = take_or_default(&mut rest)?;
+    machine.transactions.rebuild_locks();
     for (group, placed) in &mut machine.groups.placed {
         placed.in_ram = in_ram.contains(group);
         placed.registry = registries.remove(group).unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use mnemon_control::{AttemptId, FormatLevel, JobChange};
 use mnemon_disc::log::Purpose;
+use mnemon_store::two_phase::Step;
 use mnemon_store::{
     Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId, TableOp,
     purpose_of,
@@ -97,6 +98,8 @@ pub(crate) enum Body<'a> {
         level: FormatLevel,
         last_member: u64,
     },
+    /// A step of a two-phase commit.
+    Transaction(Step),
 }
 
 /// A step of a job in the main group. Only append variants.
@@ -116,6 +119,9 @@ impl Body<'_> {
             Self::Commit(commit) => purpose_of(commit.ops.iter().map(|op| &op.op).filter(|op| !op.is_read())),
             Self::Fill(_) | Self::Table(_) | Self::JobStep(..) | Self::Job(JobChange::Submit(..)) => {
                 Purpose::Write
+            }
+            Self::Transaction(Step::Prepare { commit, .. } | Step::Decide { commit, .. }) => {
+                Commit::decode(commit).map_or(Purpose::Write, |commit| Body::Commit(commit).purpose())
             }
             _ => Purpose::Clear,
         }
@@ -167,7 +173,7 @@ pub(crate) enum DecodedBody<'a> {
 }
 
 /// The fields of a [`Proposal`] before its body.
-#[derive(Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProposalHead {
     pub(crate) proposer: Proposer,
     pub(crate) number: u64,
@@ -188,8 +194,9 @@ impl<'a> DecodedEntry<'a> {
         Ok(Self { time_ms, proposals })
     }
 
-    /// Whether the time to apply the entry is bounded by its length, regardless of table and value sizes.
-    pub(crate) fn is_bounded(&self) -> bool {
+    /// Whether the time to apply the entry is bounded by its length, regardless of table and value sizes. An
+    /// entry that releases locks also applies the commits that were deferred until then.
+    pub(crate) fn is_bounded(&self, is_deferred_work_small: impl Fn() -> bool) -> bool {
         let is_simple = |op: &Op<'_>| {
             matches!(
                 op,
@@ -204,12 +211,17 @@ impl<'a> DecodedEntry<'a> {
                     | Op::FieldIncrement { .. }
             )
         };
+        let is_quick = |commit: &Commit<'_>| {
+            commit.ops.iter().all(|op| is_simple(&op.op))
+                && !commit.checks.iter().any(|check| matches!(check, Check::Scan { .. }))
+        };
         self.proposals.iter().all(|(_, body)| match body {
             DecodedBody::Write(write) => is_simple(&write.op),
-            DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit)) => {
-                commit.ops.iter().all(|op| is_simple(&op.op))
-                    && !commit.checks.iter().any(|check| matches!(check, Check::Scan { .. }))
-            }
+            DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit)) => is_quick(commit),
+            DecodedBody::Other(Body::Transaction(
+                Step::Prepare { commit, .. } | Step::Decide { commit, .. },
+            )) => Commit::decode(commit).is_ok_and(|commit| is_quick(&commit)),
+            DecodedBody::Other(Body::Transaction(_)) => is_deferred_work_small(),
             DecodedBody::Other(_) => false,
         })
     }

@@ -42,6 +42,7 @@ mod staging;
 mod state_machine;
 mod survivors;
 mod timing;
+mod two_phase;
 mod voting;
 mod wire;
 mod write_hold;

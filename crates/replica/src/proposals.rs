@@ -7,7 +7,7 @@
 //! On timeout the caller receives `NoQuorum` if the proposal was never sent, and `OutcomeUnknown` otherwise.
 //! In the second case the proposal stays queued, because later ones cannot be applied without it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use mnemon_control::JobReply;
 use mnemon_store::{Applied, StoreError, TableId};
@@ -29,6 +29,9 @@ pub(crate) enum Answer {
     Group(Result<u32, StoreError>),
     Name(Option<(Claim, bool)>),
     Job(JobReply),
+    Step(Result<bool, StoreError>),
+    /// The proposal waits for locks, and a later entry has its result.
+    Queued,
     /// The proposal timed out or its result is unknown.
     Failed(StoreError),
 }
@@ -58,12 +61,21 @@ pub(crate) struct Proposals {
     /// The highest number that has ever been sent to a leader.
     sent: u64,
     waiting: VecDeque<Waiting>,
+    /// The proposals that are in the log and wait for locks, by number.
+    queued: BTreeMap<u64, Waiting>,
     is_closed: bool,
 }
 
 impl Proposals {
     pub(crate) fn new(proposer: Proposer) -> Self {
-        Self { proposer, last: 0, sent: 0, waiting: VecDeque::new(), is_closed: false }
+        Self {
+            proposer,
+            last: 0,
+            sent: 0,
+            waiting: VecDeque::new(),
+            queued: BTreeMap::new(),
+            is_closed: false,
+        }
     }
 
     /// Sets the proposer once the start number is known. Nothing may be sent before that.
@@ -103,6 +115,7 @@ impl Proposals {
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
         self.waiting.clear();
+        self.queued.clear();
     }
 
     /// Returns the proposals numbered above `number`, and marks them as sent.
@@ -121,23 +134,31 @@ impl Proposals {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.waiting.is_empty() && self.queued.is_empty()
     }
 
-    /// Removes an applied proposal if it is the oldest, and returns its caller if that still waits. Reply only
+    /// Removes an applied proposal if it is the oldest or was queued, and returns its caller if that still waits. Reply only
     /// after publishing the applied index that covers the proposal.
     pub(crate) fn finish(&mut self, number: u64) -> Option<oneshot::Sender<Answer>> {
         if self.oldest() != Some(number) {
-            return None;
+            return self.queued.remove(&number)?.answer;
         }
         self.waiting.pop_front()?.answer
+    }
+
+    /// Records that the oldest proposal needs no resending, but has no result yet.
+    pub(crate) fn await_locks(&mut self, number: u64) {
+        if self.oldest() == Some(number) {
+            self.queued.extend(self.waiting.pop_front().map(|waiting| (number, waiting)));
+        }
     }
 
     /// Fails the proposals up to `number`. An installed snapshot already includes them, so their results are
     /// unknown here.
     pub(crate) fn skip_to(&mut self, number: u64) {
-        while self.waiting.front().is_some_and(|waiting| waiting.proposal.number <= number) {
-            if let Some(Waiting { answer: Some(sender), .. }) = self.waiting.pop_front() {
+        let skipped = self.waiting.partition_point(|waiting| waiting.proposal.number <= number);
+        for waiting in self.waiting.drain(..skipped).chain(std::mem::take(&mut self.queued).into_values()) {
+            if let Some(sender) = waiting.answer {
                 let cause = "the request was processed while this node's replica was catching up, so its result \
                      is not available; read the data to check the result";
                 let _ = sender.send(Answer::Failed(StoreError::OutcomeUnknown(cause.to_owned())));
@@ -147,20 +168,26 @@ impl Proposals {
 
     /// Starts the timeouts of the proposals that were added with [`AT_NEXT_TICK`].
     pub(crate) fn start_timeouts(&mut self, now_ms: u64) {
-        for waiting in self.waiting.iter_mut().filter(|waiting| waiting.since_ms == AT_NEXT_TICK) {
+        for waiting in self
+            .waiting
+            .iter_mut()
+            .chain(self.queued.values_mut())
+            .filter(|waiting| waiting.since_ms == AT_NEXT_TICK)
+        {
             waiting.since_ms = now_ms;
         }
     }
 
     pub(crate) fn are_older_than(&self, time_ms: u64) -> bool {
-        self.waiting.iter().any(|waiting| waiting.is_older_than(time_ms))
+        self.waiting.iter().chain(self.queued.values()).any(|waiting| waiting.is_older_than(time_ms))
     }
 
     /// Fails the proposals that have been waiting since before `time_ms`, with `missing` as the cause.
     /// Returns how many were never sent.
     pub(crate) fn fail_before(&mut self, time_ms: u64, missing: &str) -> u64 {
         let (sent, mut refused) = (self.sent, 0);
-        for waiting in self.waiting.iter_mut().filter(|waiting| waiting.is_older_than(time_ms)) {
+        let all = self.waiting.iter_mut().chain(self.queued.values_mut());
+        for waiting in all.filter(|waiting| waiting.is_older_than(time_ms)) {
             let cause = if waiting.proposal.number > sent {
                 refused += 1;
                 StoreError::NoQuorum(missing.to_owned())

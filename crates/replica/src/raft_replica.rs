@@ -354,7 +354,7 @@ impl RaftReplica {
         Ok(answer)
     }
 
-    fn propose_and_wait(
+    pub(crate) fn propose_and_wait(
         &self,
         body: &Body<'_>,
     ) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
@@ -472,11 +472,11 @@ impl Replica for RaftReplica {
     }
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
-        CommitResult::Later(Box::pin(self.propose_and_wait(&Body::Schema(change.clone()))))
+        self.propose_change(&Body::Schema(change.clone()))
     }
 
     fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {
-        CommitResult::Later(Box::pin(self.propose_and_wait(&Body::Guarded(change))))
+        self.propose_change(&Body::Guarded(change))
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use mnemon_platform::channel::Sender;
 use mnemon_store::group::WriteHold;
+use mnemon_store::two_phase::{Step, Unfinished};
 use mnemon_store::{
     CommitResult, Fence, Group, GuardedChange, Holders, NewTable, Occupied, Replica, StoreError, TableId,
 };
@@ -145,6 +146,14 @@ impl Group for RaftReplica {
         let members = self.status().borrow().members.iter().map(|member| member.number).collect::<Vec<_>>();
         let others = members.into_iter().filter(|member| *member != own).collect();
         Box::pin(copied(self.links.clone(), others, wanted, within))
+    }
+
+    fn transact(&self, step: Step) -> CommitResult<Result<bool, StoreError>> {
+        self.propose_step(step)
+    }
+
+    fn unfinished(&self) -> Vec<Unfinished> {
+        self.shared.unfinished.lock().iter().map(|(unfinished, _)| unfinished.clone()).collect()
     }
 
     fn position(&self) -> u64 {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mnemon_control::Jobs;
+use mnemon_store::two_phase::{TableIds, Unfinished};
 use mnemon_store::{SchemaWatcher, Store, TableId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -54,6 +55,8 @@ pub(crate) struct Shared {
     /// Held while this replica requests a reservation, so that a withdrawal cannot affect another request.
     pub(crate) reserving: tokio::sync::Mutex<()>,
     pub(crate) write_locks: Mutex<Vec<WriteLock>>,
+    /// The unfinished transactions, each with the tables that cannot move until it ends.
+    pub(crate) unfinished: Mutex<Vec<(Unfinished, TableIds)>>,
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
     /// An incrementally updated copy of the state machine's names.
     pub(crate) names: watch::Sender<Names>,
@@ -88,6 +91,7 @@ impl Shared {
             reserved: watch::Sender::default(),
             reserving: tokio::sync::Mutex::default(),
             write_locks: Mutex::default(),
+            unfinished: Mutex::default(),
             groups: watch::Sender::default(),
             names: watch::Sender::default(),
             jobs: watch::Sender::default(),
@@ -135,6 +139,7 @@ impl Shared {
         self.has_confirmed_members.store(machine.has_confirmed_members(), Ordering::Relaxed);
         note(&self.reserved, &machine.reserved);
         *self.write_locks.lock() = machine.write_locks();
+        machine.transactions.list_unfinished(&mut self.unfinished.lock());
         note(&self.groups, &machine.groups.placed);
     }
 
@@ -147,6 +152,7 @@ impl Shared {
         self.closed.send_replace(Some(failure));
         self.proposals.lock().close();
         self.readers.lock().clear();
+        self.store.pending.close();
         for copy in self.store.copies() {
             copy.dismiss_waiters();
         }

@@ -3,7 +3,11 @@
 mod commits;
 mod guards;
 mod jobs;
+mod lock_queue;
+mod lock_table;
+mod membership;
 mod recent_writes;
+mod transactions;
 
 use std::collections::BTreeMap;
 
@@ -16,7 +20,7 @@ use smallvec::SmallVec;
 use tokio::sync::watch;
 
 use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, Proposer};
-use crate::members::{Member, MemberChange};
+use crate::members::Member;
 use crate::names::{Claims, Names};
 use crate::placement::{GroupChange, Groups};
 use crate::proposals::{Answer, Proposals};
@@ -24,6 +28,7 @@ use commits::{PREFETCHED, prefetch};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
 use recent_writes::RecentWrites;
+use transactions::Transactions;
 
 /// A replica's state apart from its rows. It is part of every snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,9 +73,12 @@ pub(crate) struct StateMachine {
     /// Main group only: the jobs. Snapshots store them after the origins of tables.
     #[serde(skip)]
     pub(crate) jobs: Jobs,
-    /// Main group only: the format level. Snapshots store it last.
+    /// Main group only: the format level. Snapshots store it after the jobs.
     #[serde(skip)]
     pub(crate) level: FormatLevel,
+    /// The two-phase commits and their locks. Snapshots store them last.
+    #[serde(skip)]
+    pub(crate) transactions: Transactions,
 }
 
 /// A table that is reserved but not yet open.
@@ -177,7 +185,11 @@ impl StateMachine {
                 // knows that `made_at` is committed.
                 self.confirmed = self.confirmed.max(proposal.made_at);
                 let is_own = by == own;
+                let queued = self.transactions.queue_if_locked(index, proposal, body)?;
                 match body {
+                    _ if queued.is_some() => {
+                        results.extend(queued.filter(|_| is_own).map(|answer| (proposal.number, answer)));
+                    }
                     DecodedBody::Write(write) => {
                         let result = self.commit_write(to, index, proposal, write);
                         if is_own {
@@ -197,6 +209,7 @@ impl StateMachine {
                         if is_own {
                             results.push((proposal.number, answer));
                         }
+                        self.run_queued(to, index, own, results)?;
                     }
                 }
                 if self.was_removed(by.member) {
@@ -296,6 +309,7 @@ impl StateMachine {
                 )
             }
             Body::JobStep(attempt, step) => self.apply_step(to, (index, proposal.proposer), attempt, step),
+            Body::Transaction(step) => Answer::Step(self.transact(to, index, step)),
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
     }
@@ -416,73 +430,5 @@ impl StateMachine {
                 return table;
             }
         }
-    }
-
-    /// Releases the reservations, write locks, global names and jobs of a member that has restarted or was removed.
-    fn release_all(&mut self, to: &Effects<'_>, member: u64) -> Result<(), StoreError> {
-        let ended: Vec<TableId> = self
-            .reserved
-            .iter()
-            .filter_map(|(table, reservation)| (reservation.by.member == member).then_some(*table))
-            .collect();
-        let by = Proposer { member, start: 0 };
-        for table in ended {
-            self.change_schema(to, 0, &SchemaChange::Drop { table }, by)?;
-        }
-        let mut locks = self.write_locks();
-        locks.retain(|lock| lock.by.member == member && lock.ends_with_owner());
-        for WriteLock { table, .. } in locks {
-            let version = to.store.copy(table)?.schema_version() + 1;
-            self.change_schema(to, 0, &SchemaChange::Version { table, version, sealed: false }, by)?;
-        }
-        self.claims.release_member_names(member, to.names);
-        let Some(node) = self.members.get(&member).map(|member| member.name.clone()) else { return Ok(()) };
-        self.change_jobs(to, (0, by), |jobs| jobs.node_lost(&node))
-    }
-
-    /// Applies a membership change.
-    ///
-    /// # Errors
-    /// A store error, which is the same on all replicas.
-    pub(crate) fn change_members(
-        &mut self,
-        to: &Effects<'_>,
-        change: &MemberChange,
-    ) -> Result<(), StoreError> {
-        if let MemberChange::Add { replaces: Some(gone), .. } | MemberChange::Remove(gone) = change {
-            self.release_all(to, *gone)?;
-            self.zones.remove(gone);
-        }
-        match change {
-            MemberChange::Add { member, replaces } => {
-                let replaced = replaces.and_then(|replaced| self.members.remove(&replaced));
-                self.last_member = self.last_member.max(member.number);
-                self.members.insert(member.number, member.clone());
-                match replaced {
-                    Some(replaced) => {
-                        self.groups.replace(replaced.node, Some(member.node), &self.members);
-                        self.groups.forget_node(replaced.node);
-                    }
-                    None => self.groups.fill(&self.members),
-                }
-            }
-            MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
-            MemberChange::Recover(survivors) => {
-                let voter = survivors.voter.number;
-                self.last_member = self.last_member.max(survivors.last_member);
-                self.members.entry(voter).or_insert_with(|| survivors.voter.clone());
-                let others = self.members.keys().copied().filter(|number| *number != voter);
-                for lost in others.filter(|number| !survivors.learners.contains(number)).collect::<Vec<_>>() {
-                    self.change_members(to, &MemberChange::Remove(lost))?;
-                }
-            }
-            MemberChange::Remove(number) => {
-                if let Some(gone) = self.members.remove(number) {
-                    self.groups.replace(gone.node, None, &self.members);
-                    self.groups.forget_node(gone.node);
-                }
-            }
-        }
-        Ok(())
     }
 }

@@ -84,8 +84,8 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
         TableError::BadSchema(cause) | TableError::BadQuery(cause) => format!("{word} {cause}"),
         // The library's message suggests a Rust call.
         TableError::CrossGroup(table) => format!(
-            "{word} table {table:?} is not on the same nodes as the transaction's other tables; place them on \
-             the same nodes with T.PLACE, or use separate transactions"
+            "{word} table {table:?} cannot share a transaction with the other tables, because one of them is local or \
+             eventual; replicate local tables with T.PLACE, or use separate transactions"
         ),
         // Every command works on any node, so the rows have moved while it was running.
         TableError::NoCopy { .. } => format!("{word} {}", error.clone().after_routing()),

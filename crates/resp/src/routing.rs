@@ -5,9 +5,12 @@
 //! scripts are checked on the replica, which receives the user's grants for that.
 
 mod call;
+mod cross_group;
+mod delegation;
 mod keys;
 mod merge;
 mod outbox;
+mod queries;
 mod serve;
 mod split;
 mod transaction;
@@ -26,10 +29,12 @@ use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::session::{PendingReply, tables_of};
 use crate::users::User;
+pub(crate) use cross_group::{needs_two_phase_commit, run_across_groups};
+pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
 pub(crate) use outbox::Outbox;
 use outbox::{BATCHED_BYTES_MAX, FirstAttempt};
-pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch};
+pub(crate) use transaction::{RoutedTransaction, Site, Tokens, destinations, watch, watched_key};
 
 /// The client on whose behalf commands are routed.
 #[derive(Clone, Debug)]

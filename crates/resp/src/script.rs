@@ -4,6 +4,7 @@
 //! that it read, it runs again. After repeated conflicts, writers of those rows wait for it (see
 //! [`mnemon_table::Contender`]).
 
+pub(crate) mod cross_group_rows;
 mod pending_commit;
 mod reach;
 pub(crate) mod reply;

@@ -29,7 +29,6 @@ mod unknown_tables;
 mod waiting;
 mod watching;
 
-use std::cell::Cell;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -49,6 +48,7 @@ use crate::host::Host;
 use crate::protocol::{Args, Version};
 use crate::script::run::Work;
 use crate::users::User;
+pub(crate) use arrival::is_first_attempt;
 pub(crate) use aside::Request;
 use aside::{LARGE_WRITE_BYTES, RequestSender};
 pub(crate) use authorization::tables_of;
@@ -488,5 +488,5 @@ impl Session {
 
 /// The planning context for the selected database.
 pub(crate) fn context<'s>(host: &'s Host, database: &'s Arc<Table>) -> Context<'s> {
-    Context { catalog: &host.catalog, database, rng: &host.rng, schema_epoch: Cell::new(u64::MAX) }
+    Context::new(host, database)
 }

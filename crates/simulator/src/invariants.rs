@@ -4,6 +4,7 @@
 pub(crate) mod alarms;
 pub(crate) mod availability;
 pub(crate) mod backups;
+pub(crate) mod balances;
 pub(crate) mod convergence;
 mod counters;
 pub(crate) mod durability;
@@ -76,6 +77,8 @@ pub enum Invariant {
     IdleTraffic,
     /// A cluster backup has every table, shows the strong ones at one instant, and pauses writers only briefly.
     Backups,
+    /// No transaction, attempt or backup sees a part of a transfer between two tables.
+    Balances,
 }
 
 /// The result of a check, with the evidence of a violation.
@@ -110,6 +113,7 @@ pub(crate) fn check_history(cluster: &Cluster) {
         (Invariant::Fetches, fetches::check),
     ];
     backups::check(cluster);
+    balances::check(cluster);
     for table in &cluster.tables {
         for calls in cluster.history.by_key(table, false) {
             checks.iter().for_each(|(invariant, check)| invariant.require(table, check(&calls)));

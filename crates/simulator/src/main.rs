@@ -15,7 +15,7 @@ use clap::builder::PossibleValuesParser;
 use clap::{Parser, Subcommand};
 use mnemon_platform::since_boot;
 use mnemon_simulator::scenario::Sweep;
-use mnemon_simulator::{Fault, Mode, Operation, Report, Runner, Scenario, Summary, known};
+use mnemon_simulator::{Fault, Mode, Operation, Report, Runner, Scenario, Summary, Workload, known};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tracing::Level;
@@ -47,6 +47,9 @@ enum Command {
         /// The first seed [default: a random one].
         #[arg(long)]
         from: Option<u64>,
+        /// Skips the seeds that have none of these workloads.
+        #[arg(long, value_enum)]
+        workload: Vec<Workload>,
     },
     /// Injects one kind of fault at every step of one kind of operation, on every node.
     Sweep {
@@ -111,12 +114,17 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
         summary.add(scenario, report);
     };
     match command {
-        Command::Search { seconds, from } => {
+        Command::Search { seconds, from, workload } => {
+            let is_wanted =
+                |of: &Scenario| workload.is_empty() || workload.iter().any(|one| of.workloads.contains(one));
             let (from, until) =
                 (from.unwrap_or_else(fresh_seed), since_boot().saturating_add(Duration::from_secs(seconds)));
             println!("running the seeds from {from} for {seconds} s on {jobs} cores");
             runner.run_all(
-                (from..=u64::MAX).take_while(|_| since_boot() < until).map(Scenario::from_seed),
+                (from..=u64::MAX)
+                    .take_while(|_| since_boot() < until)
+                    .map(Scenario::from_seed)
+                    .filter(is_wanted),
                 finished,
             );
         }

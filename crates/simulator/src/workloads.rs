@@ -1,5 +1,6 @@
 //! Client workloads. Each table has one client on each node, which picks a workload for every call.
 
+pub(crate) mod bank;
 mod counters;
 mod handles;
 mod lists;
@@ -24,7 +25,7 @@ use crate::timeline::{self, Moment};
 pub(crate) use rows::ATTRIBUTES;
 
 /// A kind of client call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub enum Workload {
     /// Writes rows under new keys.
     Rows,
@@ -48,6 +49,10 @@ pub enum Workload {
     ClosureTransactions,
     /// Fetches, overwrites and deletes a cached key through such a handle.
     Fetches,
+    /// Appends to and reads lists in different partitions, with transactions, scripts and plain commands.
+    SpreadLists,
+    /// Transfers amounts between the accounts of two tables, and adds up the balances.
+    Bank,
 }
 
 impl Workload {
@@ -63,6 +68,8 @@ impl Workload {
         Self::HandleRegisters,
         Self::ClosureTransactions,
         Self::Fetches,
+        Self::SpreadLists,
+        Self::Bank,
     ];
 
     /// Whether a [`TableClient`] can run this on the table.
@@ -74,6 +81,7 @@ impl Workload {
             }
             Self::HandleRegisters | Self::Fetches => table.database().is_none(),
             Self::ClosureTransactions => table.database().is_none() && !table.is_eventual(),
+            Self::SpreadLists | Self::Bank => !table.is_eventual(),
             Self::Subscriptions => false,
         }
     }
@@ -155,6 +163,8 @@ impl TableClient {
             Workload::Counters => self.read_counter(number).await.map(drop),
             Workload::Transactions | Workload::ClosureTransactions => self.random_transaction(false).await,
             Workload::Scripts => self.random_transaction(true).await,
+            Workload::SpreadLists => self.spread_transaction().await,
+            Workload::Bank => self.use_bank(is_write).await,
             Workload::BlockingPops if is_write => self.push().await,
             Workload::BlockingPops => self.pop().await,
             Workload::Expiry if is_write => self.write_expiring().await,
@@ -179,6 +189,7 @@ impl TableClient {
         }
         if !self.table().is_eventual() {
             self.read_all_lists().await?;
+            self.audit_bank().await;
         }
         Ok(values)
     }

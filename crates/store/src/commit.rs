@@ -1,6 +1,7 @@
 //! A commit consists of a read set, operations and a timestamp. It is data, never a closure, so it can be
 //! logged and replicated.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,19 @@ pub enum Check<'a> {
         /// The value of [`crate::Store::schema_epoch`] before the schema was read.
         epoch: u64,
     },
+    /// The table has this definition. Unlike a schema version, this also detects that the ID has been reused.
+    Definition {
+        /// The table.
+        table: TableId,
+        /// The value of [`crate::TableReplica::definition_digest`].
+        digest: u64,
+    },
+    /// The transaction still has its [lock](crate::two_phase::Step::Lock) on the whole table. The group checks this
+    /// before the commit reaches the store.
+    Locked {
+        /// The table.
+        table: TableId,
+    },
 }
 
 impl Check<'_> {
@@ -76,6 +90,8 @@ impl Check<'_> {
             | Self::Scan { table, .. }
             | Self::Schema { table, .. }
             | Self::Swapped { table, .. }
+            | Self::Locked { table }
+            | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,
         }
     }
@@ -117,6 +133,12 @@ pub struct Commit<'a> {
 }
 
 impl<'a> Commit<'a> {
+    /// The tables of the checks and operations.
+    #[must_use]
+    pub fn tables(&self) -> BTreeSet<TableId> {
+        self.checks.iter().map(Check::table).chain(self.ops.iter().map(|op| op.table)).collect()
+    }
+
     /// Encodes the commit for a log or another replica.
     ///
     /// # Errors

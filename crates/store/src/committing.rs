@@ -1,6 +1,7 @@
 //! The commit path for several rows, checks or tables: lock, validate, advance the clock, apply, publish,
 //! unlock.
 
+mod dry_run;
 mod long;
 mod row;
 mod scanned;
@@ -285,6 +286,8 @@ impl<'c> RowLocations<'c> {
                 Check::Scan { .. }
                 | Check::Schema { .. }
                 | Check::Swapped { .. }
+                | Check::Definition { .. }
+                | Check::Locked { .. }
                 | Check::SchemaEpoch { .. } => {}
             }
         }
@@ -402,7 +405,7 @@ impl LockSet<'_, '_> {
                 };
                 if scanned::same(now, seen) { Ok(()) } else { Err(conflict(None)) }
             }
-            Check::Key { .. } | Check::Schema { .. } | Check::Swapped { .. } | Check::SchemaEpoch { .. } => {
+            _ => {
                 let live = check.key().and_then(|key| self.live(location, key, now_ms));
                 if still_holds(check, self.copies[place], live) { Ok(()) } else { Err(conflict(check.key())) }
             }

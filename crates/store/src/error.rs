@@ -149,6 +149,14 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// The error for a request that has waited too long for the locks of a transaction.
+    #[must_use]
+    pub fn lock_timeout() -> Self {
+        let cause = "the rows are locked by a transaction that is still running, or that also uses a table without a \
+                     quorum; retry, and check `mnemon ctl alarms`";
+        Self::NoQuorum(cause.to_owned())
+    }
+
     /// The error for a disk failure after a commit was applied and before it was synced.
     pub(crate) fn unsynced(cause: &impl std::fmt::Display) -> Self {
         Self::OutcomeUnknown(format!("the disk failed before the commit was synced: {cause}"))

@@ -19,6 +19,7 @@ use crate::record_shape::RecordShape;
 use crate::replica::{CommitResult, Replica};
 use crate::snapshot::Snapshot;
 use crate::store::Store;
+use crate::two_phase::{Step, Unfinished};
 
 /// The first ID of replicated tables. Lower IDs belong to local tables.
 pub const FIRST_SHARED_TABLE: u32 = 1 << 31;
@@ -204,6 +205,16 @@ pub trait Group: Replica {
     /// the leader, or already has a hold.
     fn hold_writes(self: Arc<Self>, _ttl_ms: u64) -> Option<Box<dyn WriteHold>> {
         None
+    }
+
+    /// Proposes a step of a two-phase commit. The result is `true`, unless the step defines another one.
+    fn transact(&self, _step: Step) -> CommitResult<Result<bool, StoreError>> {
+        CommitResult::Ready(Err(StoreError::Closed))
+    }
+
+    /// Returns the unfinished work of two-phase commits, as of [`position`](Self::position) or later.
+    fn unfinished(&self) -> Vec<Unfinished> {
+        Vec::new()
     }
 
     /// The index of the last log entry that this replica has applied.

@@ -97,6 +97,7 @@ mod snapshot;
 mod storage;
 mod store;
 mod table_totals;
+pub mod two_phase;
 mod versioned;
 
 pub use change_tracker::{ChangeTracker, Keys};

@@ -82,6 +82,12 @@ impl Store {
 }
 
 impl TableReplica {
+    /// A hash of the table's definition, which is the same on all replicas.
+    #[must_use]
+    pub fn definition_digest(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(&self.definition())
+    }
+
     /// Checks that an operation prepared in schema epoch `epoch` is still valid. Writers must be excluded
     /// during the call, as they are under a commit's locks.
     ///

@@ -18,6 +18,7 @@ use crate::replica::OpResult;
 use crate::row::Row;
 use crate::row_guard::CommitContext;
 use crate::snapshot::{Snapshot, Snapshots};
+use crate::two_phase::PendingWrites;
 use arc_swap::{ArcSwap, Guard};
 use crossbeam_utils::CachePadded;
 use imbl::GenericHashMap;
@@ -56,6 +57,8 @@ pub struct Store {
     journal: OnceLock<Journal>,
     /// The storage for disk-only tables.
     pub(crate) space: OnceLock<WriteBuffer>,
+    /// The writes of transactions over several groups that are prepared but not resolved.
+    pub pending: PendingWrites,
 }
 
 impl Store {
@@ -79,6 +82,7 @@ impl Store {
             snapshot_bytes_max: config.snapshot_bytes_max,
             journal: OnceLock::new(),
             space: OnceLock::new(),
+            pending: PendingWrites::default(),
         }
     }
 

@@ -57,7 +57,7 @@ pub use partitioned_tables::{check_whole, table_of_partition};
 pub(crate) use partitions::{NOT_IN_PARTITIONS, TEXT_KEY};
 pub use partitions::{PARTITIONS_MAX, PartitionLayout, Partitioned, SLOTS, partition_number, slot};
 pub(crate) use placeholders::{MAIN, PARTITIONS};
-pub use placer::{GroupPlace, Placer, Placing};
+pub use placer::{GroupPlace, Placer, Placing, Redundancy};
 pub use snapshot::{CatalogSnapshot, Pages, TableSnapshot};
 pub use storage::StorageController;
 

@@ -166,16 +166,17 @@ pub enum TableError {
          split the work into smaller transactions"
     )]
     TooLarge(usize),
-    /// The transaction used tables from more than one replication group.
+    /// The transaction used a local or eventual table together with a table that is stored differently.
     #[error(
-        "table {0:?} is not on the same nodes as the transaction's other tables; place them on the same \
-         nodes with `Node::place_table`, or use separate transactions"
+        "table {0:?} cannot share a transaction with the other tables, because one of them is local or eventual; \
+         replicate local tables with `Node::place_table`, or use separate transactions"
     )]
     CrossGroup(String),
-    /// A transaction on a partitioned table used a second partition or another table.
+    /// Like `CrossGroup`, if one of the tables is partitioned. Also returned for two partitions of an eventual table.
     #[error(
-        "a transaction on the partitioned table {0:?} can use only one partition and no other table; put \
-         the same hash tag, such as {{user1}}, in string keys to keep them in one partition"
+        "this part of table {0:?} cannot share a transaction with the other rows, because a table is local or \
+         eventual; replicate local tables with `Node::place_table`, and put the same hash tag, such as {{user1}}, in \
+         the string keys of an eventual table"
     )]
     CrossPartition(String),
     /// Data that the transaction read has changed. The transaction is retried.

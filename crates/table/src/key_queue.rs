@@ -4,9 +4,12 @@
 //! are connected. That replica only notifies the client, which then takes the element with an ordinary command.
 //! A client that disconnects while it waits therefore loses no element.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use mnemon_store::{Awaited, KeyWaiter};
 use tokio::time::{sleep, timeout};
 
@@ -24,8 +27,15 @@ const IDLE_LIMIT: Duration = Duration::from_secs(6);
 /// The pause after a failure to join the queue.
 const REJOIN_AFTER: Duration = Duration::from_millis(200);
 
-/// A place in the queue. Dropping it lets the next client take its turn.
+/// A place in the queue of each partition that has some of the keys. Dropping it lets the next clients take their
+/// turns.
 pub struct QueuePlace {
+    idle: Vec<PartitionPlace>,
+    /// A wait continues until its own turn, because cancelling it could lose a notification.
+    waiting: FuturesUnordered<BoxFuture<'static, PartitionPlace>>,
+}
+
+struct PartitionPlace {
     table: Arc<Table>,
     awaited: Awaited,
     place: Option<Place>,
@@ -38,13 +48,45 @@ enum Place {
 }
 
 impl QueuePlace {
-    /// Creates a place for keys of one partition. The queue of a local table is joined at once. Other queues are
+    /// Creates a place. The queue of a local table is joined at once. Other queues are
     /// joined by [`wait`](Self::wait), so a command that finds an element immediately sends no request.
     #[must_use]
     pub fn new(table: Arc<Table>, awaited: Awaited) -> Self {
-        let mut this = Self { table, awaited, place: None };
-        this.place = this.join_here();
-        this
+        Self { idle: PartitionPlace::all(&table, awaited), waiting: FuturesUnordered::new() }
+    }
+
+    /// Waits for the caller's turn to try its command. Call this again if the command finds no element. Also
+    /// returns if no queue is reachable, so that the command can report the cause.
+    pub async fn wait(&mut self) {
+        for mut place in self.idle.drain(..) {
+            self.waiting.push(Box::pin(async move {
+                place.wait().await;
+                place
+            }));
+        }
+        match self.waiting.next().await {
+            // Its keys may be in different partitions by now.
+            Some(PartitionPlace { table, awaited, place: None }) => {
+                self.idle = PartitionPlace::all(&table, awaited)
+            }
+            place => self.idle.extend(place),
+        }
+    }
+}
+
+impl PartitionPlace {
+    fn all(table: &Arc<Table>, Awaited { keys, demand }: Awaited) -> Vec<Self> {
+        let partitions = table.router.catalog().and_then(|catalog| catalog.partitions_of(&table.name()));
+        let mut parts = BTreeMap::<_, Vec<_>>::new();
+        for key in keys {
+            parts.entry(partitions.as_ref().map(|of| of.of_row(&key))).or_default().push(key);
+        }
+        let place = |keys| {
+            let this =
+                Self { table: table.clone(), awaited: Awaited { keys, demand: demand.clone() }, place: None };
+            Self { place: this.join_here(), ..this }
+        };
+        parts.into_values().map(place).collect()
     }
 
     fn join_here(&self) -> Option<Place> {
@@ -59,9 +101,7 @@ impl QueuePlace {
         is_current.then_some(Place::Here(waiter))
     }
 
-    /// Waits for the caller's turn to try its command. Call this again if the command finds no element. Also
-    /// returns if no queue is reachable, so that the command can report the cause.
-    pub async fn wait(&mut self) {
+    async fn wait(&mut self) {
         while !self.await_turn().await {
             // Release the old place first, so that the new one is not behind it.
             self.place = None;
@@ -105,7 +145,7 @@ impl QueuePlace {
 
 impl std::fmt::Debug for QueuePlace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("QueuePlace").field("awaited", &self.awaited).finish_non_exhaustive()
+        f.debug_struct("QueuePlace").finish_non_exhaustive()
     }
 }
 

@@ -5,6 +5,7 @@ mod backup_handler;
 mod batch;
 mod boxed;
 mod catalog;
+pub mod cross_group;
 mod error;
 mod feed;
 mod fetch;
@@ -43,8 +44,8 @@ pub use catalog::TableChange;
 pub use catalog::{
     BulkLoad, Catalog, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DATABASES, DefaultStorage,
     EventualPartition, GroupPlace, LayoutChange, PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica,
-    Partitioned, Placer, Placing, RestoreInto, RowReplacement, SLOTS, StorageController, TableSnapshot,
-    check_whole, database_number, partition_number, slot, table_of_partition,
+    Partitioned, Placer, Placing, Redundancy, RestoreInto, RowReplacement, SLOTS, StorageController,
+    TableSnapshot, check_whole, database_number, partition_number, slot, table_of_partition,
 };
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use mnemon_store::{Group, TableId};
+use mnemon_term::Term;
 use parking_lot::Mutex;
 
 use crate::error::TableError;
@@ -123,6 +124,14 @@ impl TableVersion {
     #[inline]
     pub(crate) async fn has_left(&self) -> Result<bool, TableError> {
         self.caught_up().await?;
+        Ok(self.needs_barrier() && self.has_gone_on())
+    }
+
+    /// Like `has_left`, before a read of a key or, without one, of any key. Also waits for its prepared writers.
+    #[inline]
+    pub(crate) async fn has_left_before_read(&self, key: Option<&Term>) -> Result<bool, TableError> {
+        self.caught_up().await?;
+        self.await_writers(key).await?;
         Ok(self.needs_barrier() && self.has_gone_on())
     }
 

@@ -23,7 +23,7 @@ use crate::view::SnapshotView;
 use mnemon_store::Kind;
 
 /// The time limit of a multi-row read, in milliseconds.
-const READ_DEADLINE_MS: u64 = 60_000;
+pub(crate) const READ_DEADLINE_MS: u64 = 60_000;
 
 impl TableVersion {
     /// Counts the rows (keys, in a bag) on whichever nodes store them. O(shards), with one request per
@@ -32,7 +32,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`, `NoQuorum`.
     pub async fn count_rows(&self) -> Result<u64, TableError> {
-        if self.is_remote() || self.has_left().await? {
+        if self.is_remote() || self.has_left_before_read(None).await? {
             return self.ask(Request::Size).await?.size();
         }
         self.check_exists()?;
@@ -53,7 +53,7 @@ impl TableVersion {
     /// # Errors
     /// `NoTable`.
     pub async fn read(&self, key: &Term) -> Result<Option<Object>, TableError> {
-        if self.is_remote() || self.has_left().await? {
+        if self.is_remote() || self.has_left_before_read(Some(key)).await? {
             return Ok(self.lookup(key).await?.into_iter().next());
         }
         self.dirty_read(key)
@@ -67,7 +67,7 @@ impl TableVersion {
         if let Some(found) = self.lookup_here(key).await {
             return found;
         }
-        if self.is_remote() || self.has_left().await? {
+        if self.is_remote() || self.has_left_before_read(Some(key)).await? {
             return self.ask(Request::Read(Read::Lookup(key.clone()))).await?.objects();
         }
         self.dirty_lookup(key)
@@ -75,7 +75,7 @@ impl TableVersion {
 
     /// Returns the current first, last, next or previous key.
     async fn step_latest(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
-        if self.is_remote() || self.has_left().await? {
+        if self.is_remote() || self.has_left_before_read(None).await? {
             if let Some(key) = key
                 && let Some(next) = self.next_in_partition(key).await
             {
@@ -136,9 +136,9 @@ impl TableVersion {
     /// `Unsupported` for other kinds, `SnapshotExpired`.
     pub async fn range(&self, range: &KeyRange) -> Result<Vec<Object>, TableError> {
         if self.is_remote() || self.has_left().await? {
-            return self.ask(Request::Read(Read::Range(range.clone()))).await?.objects();
+            return self.search_anywhere(Read::Range(range.clone())).await?.objects();
         }
-        let snapshot = self.snapshot()?;
+        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::range(&mut SnapshotView::new(self.store(), &snapshot), self, range)
     }
 
@@ -149,12 +149,12 @@ impl TableVersion {
     pub async fn index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
         if self.is_remote() || self.has_left().await? {
             let request = Read::Index { attribute: attribute.to_owned(), value: value.clone() };
-            return self.ask(Request::Read(request)).await?.objects();
+            return self.search_anywhere(request).await?.objects();
         }
         // Indexes are built after loading, so report a loading table before looking for the index.
         self.check_exists()?;
         let attribute = self.index_on(attribute)?;
-        let snapshot = self.snapshot()?;
+        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::index_read(&mut SnapshotView::new(self.store(), &snapshot), self, attribute, value)
     }
 
@@ -164,9 +164,9 @@ impl TableVersion {
     /// `SnapshotExpired`.
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
         if self.is_remote() || self.has_left().await? {
-            return self.ask(Request::Read(Read::Match(pattern.clone()))).await?.objects();
+            return self.search_anywhere(Read::Match(pattern.clone())).await?.objects();
         }
-        let snapshot = self.snapshot()?;
+        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::match_object(&mut SnapshotView::new(self.store(), &snapshot), self, pattern)
     }
 
@@ -176,9 +176,9 @@ impl TableVersion {
     /// `SnapshotExpired`.
     pub async fn select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
         if self.is_remote() || self.has_left().await? {
-            return self.ask(Request::Read(Read::Select(query.clone()))).await?.objects();
+            return self.search_anywhere(Read::Select(query.clone())).await?.objects();
         }
-        let snapshot = self.snapshot()?;
+        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::select(&mut SnapshotView::new(self.store(), &snapshot), self, query)
     }
 
@@ -213,7 +213,7 @@ impl TableVersion {
             let all = self.select(&Query::all()).await?;
             return Ok(all.iter().fold(start, step));
         }
-        let snapshot = self.snapshot()?;
+        let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
         reading::fold(&mut SnapshotView::new(self.store(), &snapshot), self, start, step)
     }
 

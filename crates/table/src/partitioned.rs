@@ -1,7 +1,7 @@
 //! Splits a request for a partitioned table into one for each partition, and merges the replies.
 //!
-//! Invariants: the result of a read covers all partitions or is an error. Each partition is read at its own
-//! point in time. A write that was applied only in part fails with `OutcomeUnknown`.
+//! Invariants: the result of a read covers all partitions or is an error. A write that was applied only in part fails
+//! with `OutcomeUnknown`. Nothing here is atomic across partitions; `cross_group` adds that for strong tables.
 
 mod confinement;
 mod fold;

@@ -28,7 +28,7 @@ use crate::table_version::TableVersion;
 pub(crate) use call::{Holder, Node, TableCall};
 pub(crate) use error::Causes;
 pub use error::RemoteError;
-pub(crate) use request::{Alteration, Read, Reply, Request, Write};
+pub(crate) use request::{Alteration, Read, Reply, Request, Write, undecodable};
 pub(crate) use sessions::{RemoteSession, Sessions};
 
 /// The location of a table that has no replica on this node.

@@ -19,7 +19,7 @@ mod preparation;
 mod transport;
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ pub use partial::{Applied, describe_partial_write};
 pub use transport::{Peer, Protocol, Transport};
 
 use crate::catalog::{Catalog, MAIN, Placer};
+use crate::cross_group::Coordinators;
 use crate::error::TableError;
 use crate::moves::Moves;
 use crate::remote::{Causes, Sessions};
@@ -47,6 +48,9 @@ pub struct Router {
     /// The state that this node's replicas keep for requests with several steps.
     pub(crate) sessions: Sessions,
     pub(crate) causes: Causes,
+    pub(crate) coordinators: Coordinators,
+    /// Incremented before and after this node applies a schema change of any group.
+    pub(crate) schema_changes: AtomicU64,
     /// The highest format level seen so far, which saves asking the placer on each write.
     level: AtomicU16,
     placer: OnceLock<Weak<dyn Placer>>,

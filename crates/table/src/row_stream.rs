@@ -73,7 +73,7 @@ impl TableVersion {
         let (clock, source) = if is_live {
             (self.store().clock(), Source::Live(self.shared_copy().track_changes()))
         } else {
-            let snapshot = self.store().snapshot(SNAPSHOT_TTL_MS);
+            let snapshot = self.settled_snapshot(SNAPSHOT_TTL_MS).await?;
             (snapshot.clock(), Source::Snapshot(Arc::new(snapshot)))
         };
         let id = self.open_session(Mutex::new(Sender::new(source)), IDLE_LIMIT)?;

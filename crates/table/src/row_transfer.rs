@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 
 use crate::catalog::{NOT_IN_PARTITIONS, TableSnapshot};
 use crate::error::TableError;
+use crate::operations::READ_DEADLINE_MS;
 use crate::remote::{Reply, Request};
 use crate::router::Destination;
 use crate::row_stream::RowStream;
@@ -66,7 +67,7 @@ impl Table {
     pub async fn visit_snapshot(&self, mut visit: impl FnMut(&[Row])) -> Result<u64, TableError> {
         let version = self.caught_up_version().await?;
         if !version.is_remote() {
-            let snapshot = version.snapshot()?;
+            let snapshot = version.settled_snapshot(READ_DEADLINE_MS).await?;
             for page in self.pages(&snapshot) {
                 visit(&page?);
             }

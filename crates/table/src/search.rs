@@ -6,8 +6,8 @@
 
 use mnemon_store::event::FieldChange;
 use mnemon_store::{
-    Applied, Before, Change, Check, Commit, CommitResult, Op, Overlay, Row, Source, Store, TableId, TableOp,
-    When, entry_keys,
+    Applied, Before, Change, Check, Commit, CommitResult, Op, Overlay, Row, Snapshot, Source, Store, TableId,
+    TableOp, When, entry_keys,
 };
 use mnemon_term::Term;
 
@@ -16,6 +16,7 @@ use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Plan, Query, Route};
 use crate::reading::{self, KeyRange};
+use crate::remote::Read;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 use crate::view::{SnapshotView, Span, View, Walk};
@@ -35,6 +36,16 @@ pub enum Search {
     },
     /// Records that match a query.
     Select(Query),
+}
+
+impl From<Search> for Read {
+    fn from(search: Search) -> Self {
+        match search {
+            Search::Range(range) => Self::Range(range),
+            Search::Index { attribute, value } => Self::Index { attribute, value },
+            Search::Select(query) => Self::Select(query),
+        }
+    }
 }
 
 impl Search {
@@ -129,6 +140,11 @@ impl<'a> MidCommit<'a> {
             view.replay(table, change)?;
         }
         Ok(view)
+    }
+
+    /// A snapshot of a table with the writes in an overlay.
+    pub(crate) fn over(table: &'a TableVersion, snapshot: &'a Snapshot, overlay: Overlay) -> Self {
+        Self { before: SnapshotView::new(table.store(), snapshot), overlay, origin: table.id() }
     }
 
     fn replay(&mut self, table: &TableVersion, change: &Change) -> Result<(), TableError> {

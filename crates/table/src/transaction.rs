@@ -1,20 +1,20 @@
 //! Transactions: a closure reads a consistent state, and its writes are applied atomically.
 //!
-//! Concurrency control is optimistic, so no locks are held while the closure runs. Reads are recorded with their versions and writes are buffered.
+//! Concurrency control is optimistic, so the first attempt holds no locks. Reads are recorded with their versions and writes are buffered.
 //! Both become one [`mnemon_store::Commit`], which is rejected if anything read has changed. The closure is then retried, so it must be safe to run
 //! more than once. A transaction that conflicts repeatedly queues for a turn, and eventually makes other writers wait (`retry`, `retry_queues`).
-//! `consistent` explains how each attempt stays consistent. An attempt on a remote or partitioned table runs on a node that has the rows (`remote`).
+//! `consistent` explains how each attempt stays consistent. An attempt on a remote or partitioned table, or on several groups, runs on nodes that have the rows (`remote`).
 
 mod attempt;
 mod consistent;
 mod contender;
 mod operations;
 mod remote;
-mod remote_turn;
 mod retry;
 mod retry_queues;
 mod run;
 mod serve;
+mod sites;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,14 +26,12 @@ use crate::error::TableError;
 use crate::table::{Table, TableVersionRef};
 use crate::table_version::TableVersion;
 
-use attempt::Savepoint;
 pub(crate) use attempt::{Attempt, Phase};
 pub use contender::Contender;
-pub(crate) use remote::TransactionStep;
-pub(crate) use remote_turn::TurnRequest;
 use retry::Touched;
 pub(crate) use retry_queues::RetryQueues;
 pub use run::TransactionOptions;
+pub(crate) use serve::TransactionStep;
 
 /// The handle of one attempt of a transaction. After the closure has ended, it returns `NoTransaction`.
 #[derive(Clone)]
@@ -69,6 +67,12 @@ impl Transaction {
     /// which may already be outdated in this group.
     #[inline]
     fn is_local_to_group(&self, table: &TableVersion) -> bool {
+        self.is_in_group(table) && !table.has_prepared_writes()
+    }
+
+    /// Like `is_local_to_group`, but ignores prepared transactions.
+    #[inline]
+    fn is_in_group(&self, table: &TableVersion) -> bool {
         self.0.store.load(Ordering::Relaxed) == address(table.store())
             && !table.is_remote()
             && !table.may_have_moved()
@@ -78,7 +82,7 @@ impl Transaction {
     /// table yet.
     #[cold]
     async fn join_group(&self, table: &Table) -> Result<(), TableError> {
-        if self.is_local_to_group(table) {
+        if self.is_in_group(table) {
             return Ok(());
         }
         if table.store().catalog_id() != self.0.catalog {
@@ -90,7 +94,6 @@ impl Transaction {
             attempt.begin(store, self.0.read_only, self.0.deadline_ms);
             self.0.store.store(address(store), Ordering::Relaxed);
         }
-        // If the attempt already uses another group, the operation itself rejects the table.
         Ok(())
     }
 
@@ -100,7 +103,7 @@ impl Transaction {
         if let Some(remote) = &mut attempt.remote {
             return remote.touched();
         }
-        Touched { conflicted_on: attempt.conflicted_on.take(), all: attempt.touched(), site: None }
+        Touched { conflicted_on: attempt.conflicted_on.take(), all: attempt.touched(), remote: None }
     }
 
     /// Locks the attempt, and returns it together with the table version that it reads. Fails if the attempt
@@ -192,7 +195,7 @@ fn address(store: &Store) -> usize {
 /// A guard for a running nested transaction, which rolls back its writes if its future is dropped.
 struct NestedGuard<'t> {
     shared: &'t Shared,
-    savepoint: Savepoint,
+    savepoint: usize,
     rolls_back: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Single-record commits by the tasks of a program that embeds one of the three nodes.
+//! Single-record commits and transfers by the tasks of a program that embeds one of the three nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mnemon_node::Node;
 use mnemon_table::schema::{AttributeType, Placement, Schema, Storage};
-use mnemon_table::{Table, TableError};
+use mnemon_table::{Catalog, Table, TableError, Transaction};
 use mnemon_term::{Record, TermRef};
 use tokio::runtime::Runtime;
 
@@ -21,6 +21,7 @@ use crate::server::{Launch, Server};
 pub(super) struct Embedded {
     runtime: Runtime,
     node: Option<Node>,
+    catalog: Arc<Catalog>,
     /// A `disc` table and a RAM-only table.
     tables: [Arc<Table>; 2],
     /// The other two nodes, and the first node's data directory.
@@ -71,17 +72,61 @@ impl Embedded {
             })
         };
         let tables = [make("commits", Storage::Disc)?, make("commits_in_ram", Storage::Ram)?];
-        Ok(Self { runtime, node: Some(node), tables, _others: (others, scratch) })
+        Ok(Self {
+            runtime,
+            catalog: node.catalog().clone(),
+            node: Some(node),
+            tables,
+            _others: (others, scratch),
+        })
     }
 
     /// Commits per second to the RAM-only table or to the `disc` table.
     pub(super) fn rate(&self, in_ram: bool, tasks: usize, phase: Duration) -> Result<f64, Error> {
+        let table = self.tables[usize::from(in_ram)].clone();
+        self.measure(tasks, phase, move |[key, _]| commit(table.clone(), key))
+    }
+
+    /// Creates a partitioned table of accounts in RAM.
+    pub(super) fn accounts(&self, partitions: u32, copies: u16) -> Result<Arc<Table>, Error> {
+        let schema = Schema::builder(format!("accounts{copies}")).attribute("key", AttributeType::Int);
+        let schema = schema.attribute("balance", AttributeType::Int).storage(Storage::Ram);
+        let schema = schema.partitioned(partitions).placement(Placement::Count(copies)).build()?;
+        Ok(self.runtime.block_on(self.catalog.create(schema))?)
+    }
+
+    /// Transfers per second between random accounts.
+    pub(super) fn transfer_rate(
+        &self,
+        accounts: &Arc<Table>,
+        tasks: usize,
+        phase: Duration,
+    ) -> Result<f64, Error> {
+        let (catalog, accounts) = (self.catalog.clone(), accounts.clone());
+        self.measure(tasks, phase, move |keys| transfer(catalog.clone(), accounts.clone(), keys))
+    }
+
+    /// Calls of `work` per second. Each call gets two random keys.
+    fn measure<F>(
+        &self,
+        tasks: usize,
+        phase: Duration,
+        work: impl Fn([i64; 2]) -> F + Clone + Send + 'static,
+    ) -> Result<f64, Error>
+    where
+        F: Future<Output = Result<(), TableError>> + Send,
+    {
         let (done, is_over) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         self.runtime.block_on(async {
-            let start = |task| {
-                let (table, done, is_over) =
-                    (self.tables[usize::from(in_ram)].clone(), done.clone(), is_over.clone());
-                tokio::spawn(commit(table, task, done, is_over))
+            let start = |mut rng| {
+                let (work, done, is_over) = (work.clone(), done.clone(), is_over.clone());
+                tokio::spawn(async move {
+                    while !is_over.load(Relaxed) {
+                        work([next_key(&mut rng), next_key(&mut rng)]).await?;
+                        done.fetch_add(1, Relaxed);
+                    }
+                    Ok::<_, TableError>(())
+                })
             };
             let all: Vec<_> = (1..=tasks as u64).map(start).collect();
             tokio::time::sleep(phase / 10).await;
@@ -105,20 +150,29 @@ impl Drop for Embedded {
     }
 }
 
-async fn commit(
-    table: Arc<Table>,
-    mut rng: u64,
-    done: Arc<AtomicU64>,
-    is_over: Arc<AtomicBool>,
-) -> Result<(), TableError> {
-    while !is_over.load(Relaxed) {
-        rng ^= rng << 13;
-        rng ^= rng >> 7;
-        rng ^= rng << 17;
-        let key = i64::try_from(rng % KEYS).unwrap_or(0);
-        let record = Record::new([TermRef::from(key), TermRef::from(&[b'v'; 40][..])])?;
-        table.write(record.as_ref()).await?;
-        done.fetch_add(1, Relaxed);
-    }
-    Ok(())
+fn next_key(rng: &mut u64) -> i64 {
+    *rng ^= *rng << 13;
+    *rng ^= *rng >> 7;
+    *rng ^= *rng << 17;
+    i64::try_from(*rng % KEYS).unwrap_or(0)
+}
+
+async fn commit(table: Arc<Table>, key: i64) -> Result<(), TableError> {
+    let record = Record::new([TermRef::from(key), TermRef::from(&[b'v'; 40][..])])?;
+    table.write(record.as_ref()).await
+}
+
+/// Reads and writes two accounts.
+async fn transfer(catalog: Arc<Catalog>, accounts: Arc<Table>, keys: [i64; 2]) -> Result<(), TableError> {
+    let accounts = &accounts;
+    let body = |transaction: Transaction| async move {
+        for (key, amount) in keys.into_iter().zip([-1, 1]) {
+            let account = transaction.read(accounts, &key.into()).await?;
+            let balance = account.and_then(|account| account.record().get(1)?.as_int()).unwrap_or(0);
+            let record = Record::new([TermRef::from(key), TermRef::from(balance + amount)])?;
+            transaction.write(accounts, record.as_ref()).await?;
+        }
+        Ok(())
+    };
+    catalog.transaction(body).await
 }

@@ -1,4 +1,5 @@
-%% Transactions on a table that three nodes have as disc_copies or ram_copies, by processes of the first.
+%% Transactions on a table that three nodes have as disc_copies or ram_copies, by processes of the first. With
+%% {fragments, Count, Replicas}, they are transfers between the accounts of a fragmented table in RAM.
 -module(mnemon_bench_mnesia_cluster).
 -export([main/4]).
 
@@ -25,11 +26,15 @@ measure(PhaseMs, Processes, Schedulers, Copies) ->
     Nodes = [node() | [Start(Number) || Number <- [2, 3]]],
     ok = mnesia:create_schema(Nodes),
     [ok = rpc:call(Node, mnesia, start, []) || Node <- Nodes],
-    {atomic, ok} = mnesia:create_table(row, [{Copies, Nodes}]),
+    {atomic, ok} = mnesia:create_table(row, options(Copies, Nodes)),
     ok = mnesia:wait_for_tables([row], 30000),
     Done = counters:new(1, []),
     Value = binary:copy(<<"v">>, 40),
-    [spawn_link(fun() -> write(Process, Value, Done) end) || Process <- lists:seq(1, Processes)],
+    Work = fun
+        (Process) when is_atom(Copies) -> write(Process, Value, Done);
+        (_) -> transfer(Done)
+    end,
+    [spawn_link(fun() -> Work(Process) end) || Process <- lists:seq(1, Processes)],
     timer:sleep(PhaseMs div 10),
     {Before, Began} = {counters:get(Done, 1), erlang:monotonic_time(microsecond)},
     timer:sleep(PhaseMs),
@@ -44,3 +49,20 @@ write(Process, Value, Done) ->
     {atomic, ok} = mnesia:transaction(fun() -> mnesia:write({row, Key, Value}) end),
     counters:add(Done, 1, 1),
     write(Process, Value, Done).
+
+-spec options(atom() | {fragments, pos_integer(), pos_integer()}, [node()]) -> [{atom(), term()}].
+options({fragments, Count, Replicas}, Nodes) ->
+    [{frag_properties, [{n_fragments, Count}, {n_ram_copies, Replicas}, {node_pool, Nodes}]}];
+options(Copies, Nodes) ->
+    [{Copies, Nodes}].
+
+-spec transfer(counters:counters_ref()) -> no_return().
+transfer(Done) ->
+    Add = fun(Key, Amount) ->
+        Balance = lists:sum([Old || {row, _, Old} <- mnesia:read(row, Key, write)]),
+        mnesia:write({row, Key, Balance + Amount})
+    end,
+    {From, To} = {rand:uniform(100000), rand:uniform(100000)},
+    ok = mnesia:activity(transaction, fun() -> Add(From, -1), Add(To, 1) end, [], mnesia_frag),
+    counters:add(Done, 1, 1),
+    transfer(Done).

@@ -76,8 +76,8 @@ fn a_partitioned_database_works_from_all_nodes_and_rebalances() {
         ask::<()>(client, &["HSET", "{u}h", "f", "1"]).unwrap();
         ask::<()>(client, &["MSET", "{u}a", "1", "{u}b", "2"]).unwrap();
         assert_eq!(ask::<usize>(client, &["INCR", "{u}a"]).unwrap(), 2);
-        assert!(refusal(client, &["MSET", "a", "1", "b", "2"]).contains("different partitions"));
-        assert_eq!(ask::<usize>(client, &["DEL", "{u}a", "{u}b", "{u}h", "none"]).unwrap(), 3);
+        ask::<()>(client, &["MSET", "a", "1", "b", "2"]).unwrap();
+        assert_eq!(ask::<usize>(client, &["DEL", "a", "b", "{u}a", "{u}b", "{u}h", "none"]).unwrap(), 5);
     }
     // Pipelined commands keep their order.
     let mut pipeline = redis::pipe();
@@ -150,18 +150,18 @@ fn transactions_and_watches_hold_within_a_partition_from_any_node() {
         assert_eq!(increment(&mut one), None, "the key was there in between");
         assert_eq!(increment(&mut one), Some((14,)), "EXEC ends the watches");
 
-        assert!(refusal(&mut one, &["WATCH", "a", "b"]).contains("one partition"));
-        for elsewhere in [&["SET", "b", "1"][..], &["DBSIZE"], &["MOVE", "a", "0"]] {
+        // `db0` is local.
+        for elsewhere in [&["COPY", "a", "b", "DB", "0"][..], &["MOVE", "a", "0"]] {
             ask::<()>(&mut one, &["MULTI"]).unwrap();
             ask::<()>(&mut one, &["SET", "a", "1"]).unwrap();
-            assert!(refusal(&mut one, elsewhere).contains("one partition"), "{elsewhere:?}");
+            assert!(refusal(&mut one, elsewhere).contains("local"), "{elsewhere:?}");
             assert!(refusal(&mut one, &["EXEC"]).contains("discarded"));
         }
         // `SELECT` is queued, but a key of the other database is outside the partition.
         for words in [&["MULTI"][..], &["SET", "a", "1"], &["SELECT", "0"]] {
             ask::<()>(&mut one, words).unwrap();
         }
-        assert!(refusal(&mut one, &["SET", "a", "1"]).contains("one partition"));
+        assert!(refusal(&mut one, &["SET", "a", "1"]).contains("local"));
         assert!(refusal(&mut one, &["EXEC"]).contains("discarded"));
         assert_eq!(ask::<usize>(&mut one, &["DBSIZE"]).unwrap(), 1);
     }

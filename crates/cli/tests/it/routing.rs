@@ -61,7 +61,7 @@ fn watch_and_the_key_queries_of_a_script_wait_for_a_read_barrier() {
 }
 
 #[test]
-fn a_write_that_reaches_only_some_partitions_has_an_unknown_outcome() {
+fn a_write_that_needs_an_unavailable_partition_is_refused_as_a_whole() {
     let mut cluster = Cluster::found("split_writes", &["--quorum-wait", "2"]);
     cluster.flags = vec!["--quorum-wait".to_owned(), "2".to_owned()];
     cluster.join();
@@ -89,11 +89,11 @@ fn a_write_that_reaches_only_some_partitions_has_an_unknown_outcome() {
         with_keys(&["T.DELETE", "t"]),
         vec!["T.CLEAR", "t"],
         vec!["FLUSHDB"],
-        vec!["FLUSHALL"],
     ];
     for write in writes {
-        assert_eq!(code(&write).as_deref(), Some("OUTCOMEUNKNOWN"), "{}", write[0]);
+        assert_eq!(code(&write).as_deref(), Some("NOQUORUM"), "{}", write[0]);
     }
+    assert_eq!(code(&["FLUSHALL"]).as_deref(), Some("OUTCOMEUNKNOWN"), "it is one commit per group");
 }
 
 /// The streams of an `XREAD` reply, each with the IDs and fields of its entries.

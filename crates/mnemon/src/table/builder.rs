@@ -239,9 +239,8 @@ impl<T> TableBuilder<T> {
     /// dozen nodes.
     ///
     /// Any node can read, write, count, query and subscribe to the whole table. String keys with the same
-    /// `{tag}` belong to the same partition. A transaction must stay within one partition, or it fails with
-    /// [`Error::CrossPartition`]. Its searches must restrict the key to one `{tag}`. Other searches in a
-    /// transaction, snapshots of several partitions and the `dirty_` methods fail with
+    /// `{tag}` belong to the same partition. Transactions may use any partitions of a strong table, and are
+    /// fastest within one. Snapshots of several partitions and the `dirty_` methods fail with
     /// [`Error::Unsupported`]. [`max_entries`](Self::max_entries) and
     /// [`max_bytes`](Self::max_bytes) are divided among the partitions. To partition an existing table, use
     /// [`Node::partition_table`](crate::Node::partition_table).

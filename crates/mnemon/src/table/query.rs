@@ -24,9 +24,8 @@ pub struct Snapshot<T> {
     pub records: Vec<T>,
 }
 
-/// Multi-record reads. Each reads a snapshot, so it neither sees nor blocks concurrent commits. A read may
-/// fail with [`Error::SnapshotExpired`] if it takes longer than a minute or if concurrent writes exceed 1
-/// GiB.
+/// Multi-record reads. Each reads a snapshot, so it does not see concurrent commits. A read may fail with
+/// [`Error::SnapshotExpired`] if it takes longer than a minute or if concurrent writes exceed 1 GiB.
 ///
 /// Records that cannot be decoded as `T` are skipped and logged; [`unreadable`](Self::unreadable) lists them.
 /// The read fails with [`Error::Term`] only if none of the matching records can be decoded.

@@ -5,6 +5,7 @@
 mod budget;
 mod channels;
 mod cluster;
+mod cross_group;
 mod definitions;
 mod derived;
 mod fetching;

@@ -72,8 +72,7 @@ async fn a_partitioned_table_supports_reads_writes_and_queries() {
     let refused = |error: Error| assert!(error.to_string().contains("is partitioned"), "{error}");
     refused(one.snapshot().await.unwrap_err());
     refused(one.dirty_read(&1).unwrap_err());
-    let unconfined = nodes[0].transaction(async |tx| tx.first::<u32>(&one).await).await.unwrap_err();
-    assert!(unconfined.to_string().contains("within one partition"), "{unconfined}");
+    assert_eq!(nodes[0].transaction(async |tx| tx.first::<u32>(&one).await).await, Ok(Some(0)));
 
     // Any node can change the settings, and open handles follow.
     nodes[0].add_index("visits", "times").await.unwrap();
@@ -209,7 +208,7 @@ async fn transactions_work_within_one_partition_and_fail_across_two() {
             for id in 0..20 {
                 tx.write(table, &account(&id.to_string(), 0)).await?;
             }
-            Ok::<_, Error>(())
+            tx.write(&other, &account("o", 0)).await
         });
         assert!(matches!(crossing.await, Err(Error::CrossPartition(_))));
         let both = node.transaction(async |tx| {

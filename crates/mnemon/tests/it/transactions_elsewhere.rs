@@ -29,7 +29,7 @@ async fn transactions_work_from_a_node_without_a_replica() {
     concurrent_transfers_lose_nothing(near, far).await;
     a_read_only_transaction_sees_one_snapshot(near, far).await;
     a_steady_writer_does_not_starve_a_transaction(far).await;
-    a_search_in_a_partitioned_transaction_needs_a_hash_tag(&nodes).await;
+    a_search_finds_own_writes_in_one_partition_or_in_all(&nodes).await;
     stop(nodes).await;
 }
 
@@ -130,7 +130,7 @@ async fn a_steady_writer_does_not_starve_a_transaction(far: &Node) {
     assert_eq!((committed.await, accounts.read(&8).await), (Ok(()), Ok(Some((8, 1)))));
 }
 
-async fn a_search_in_a_partitioned_transaction_needs_a_hash_tag(nodes: &[Node]) {
+async fn a_search_finds_own_writes_in_one_partition_or_in_all(nodes: &[Node]) {
     let item = |key: &str| (key.to_owned(), 1_i64);
     // Only one of the nodes has the partition of `{u}`.
     for node in nodes {
@@ -147,9 +147,8 @@ async fn a_search_in_a_partitioned_transaction_needs_a_hash_tag(nodes: &[Node]) 
             });
             found.await
         };
-        let refused = search("{v}z").await.unwrap_err();
-        assert!(matches!(refused, Error::Unsupported { .. }), "{refused}");
-        assert_eq!(items.read("{u}b").await, Ok(None));
+        assert_eq!(search("{v}z").await, Ok(vec![item("{u}a"), item("{u}b"), item("{v}a")]));
+        assert_eq!(items.delete("{u}b").await, Ok(true));
         assert_eq!(search("{u}z").await, Ok(vec![item("{u}a"), item("{u}b")]), "{}", node.name());
     }
 }

@@ -27,6 +27,6 @@ async fn the_level_rises_with_the_last_upgraded_node_and_then_excludes_older_one
         .max_format_level(5);
     let old = old.cluster(([127, 0, 0, 1], 0).into()).join([nodes[0].cluster_addr().unwrap().to_string()]);
     let refused = old.start().await.unwrap_err().to_string();
-    assert!(refused.contains("accepts format levels 8 to 8"), "{refused}");
+    assert!(refused.contains("but this node accepts 5 to 5"), "{refused}");
     stop(nodes).await;
 }

@@ -90,6 +90,7 @@ pub(super) async fn serve(peers: &Peers, catalog: &Catalog, protocol: Protocol, 
         Protocol::Commands if let Some(host) = peers.clients.get().and_then(std::sync::Weak::upgrade) => {
             host.serve_commands(request, MAX_REPLY_BYTES).await
         }
+        Protocol::Group => catalog.serve_group(request, MAX_REPLY_BYTES).await,
         Protocol::Cut => catalog.serve_cut(request).await,
         Protocol::Backup if let Some(handler) = catalog.backup_handler() => handler.serve(request).await,
         Protocol::Commands | Protocol::Backup => None,

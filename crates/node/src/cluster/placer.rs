@@ -10,7 +10,7 @@ use mnemon_replica::{Member, Placed};
 use mnemon_store::{Group as _, Replica as _, StoreError};
 use mnemon_table::router::{Router, Transport as _};
 use mnemon_table::schema::{Placement, Schema};
-use mnemon_table::{Catalog, GroupPlace, Placer, Placing, TableError};
+use mnemon_table::{Catalog, GroupPlace, Placer, Placing, Redundancy, TableError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::format_level;
@@ -152,7 +152,7 @@ fn chosen(
             Ok((wanted.iter().map(node).collect::<Result<_, _>>()?, None))
         }
         Placement::Count(count) => {
-            // Tables with the same replica count share a group, so that a transaction can span them.
+            // Tables with the same replica count share a group, so that a transaction on them is one log entry.
             if let Some(known) = with_copies(*count) {
                 return Ok((known.nodes.clone(), Some(*count)));
             }
@@ -332,6 +332,27 @@ impl Placer for ClusterTables {
 
     fn job_log(&self) -> Option<Arc<dyn JobLog>> {
         Some(self.controller.copies.get(MAIN)?.member)
+    }
+
+    fn replica(&self, group: u32) -> Option<Arc<dyn mnemon_store::Group>> {
+        let replica = self.controller.copies.get(group)?.member;
+        (replica.applied() > 0).then_some(replica)
+    }
+
+    fn groups_here(&self) -> Vec<u32> {
+        self.controller.copies.all().iter().map(|copy| copy.links.group()).collect()
+    }
+
+    fn redundancy(&self, group: u32) -> Option<Redundancy> {
+        let main = self.controller.copies.get(MAIN)?;
+        if group == MAIN {
+            return Some(Redundancy {
+                is_on_disc: true,
+                copies: main.member.status().borrow().members.len(),
+            });
+        }
+        let of = |placed: &Placed| Redundancy { is_on_disc: !placed.in_ram, copies: placed.nodes.len() };
+        Some(main.member.groups().borrow().get(&group).map(of).unwrap_or_default())
     }
 
     fn format_level(&self) -> FormatLevel {

@@ -42,6 +42,9 @@ impl Tasks {
         tasks.add_for_member("groups", status, move |controller, main| controller.keep(main, groups.clone()));
         tasks.add_for_member("eventual", status, GroupController::replicate_eventual);
         tasks.add_for_member("cleanup", status, |controller, _| clean_up(controller));
+        tasks.add_for_member("transactions", status, |controller, _| {
+            controller.catalog.recover_transactions()
+        });
         tasks.add_for_member("read-hints", status, |controller, _| controller.send_read_hints());
         tasks.add_for_member("readiness", status, GroupController::track_missing_replicas);
         tasks.add_for_member("outages", status, GroupController::watch_outages);

@@ -7,6 +7,7 @@ use super::{Engine, EngineContext};
 use crate::entry::DecodedEntry;
 use crate::error::GroupError;
 use crate::members::MemberChange;
+use crate::proposals::Answer;
 
 /// The capacity that the buffer of results keeps after a burst.
 const RESULTS_CAPACITY_MAX: usize = 1024;
@@ -46,7 +47,17 @@ impl Engine {
             return;
         }
         let mut proposals = self.context.shared.proposals.lock();
-        let callers: Vec<_> = self.results.iter().map(|(number, _)| proposals.finish(*number)).collect();
+        let callers: Vec<_> = self
+            .results
+            .iter()
+            .map(|(number, answer)| match answer {
+                Answer::Queued => {
+                    proposals.await_locks(*number);
+                    None
+                }
+                _ => proposals.finish(*number),
+            })
+            .collect();
         drop(proposals);
         for (caller, (_, answer)) in callers.into_iter().zip(self.results.drain(..)) {
             let Some(caller) = caller else { continue };
@@ -71,7 +82,7 @@ impl Engine {
             return Ok(runner == Runner::Thread);
         }
         let decoded = DecodedEntry::of(&entry.data)?;
-        if runner == Runner::Task && !decoded.is_bounded() {
+        if runner == Runner::Task && !decoded.is_bounded(|| self.machine.transactions.is_small()) {
             return Ok(false);
         }
         let EngineContext { shared, watcher, .. } = &self.context;

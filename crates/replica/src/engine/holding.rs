@@ -41,10 +41,11 @@ impl Engine {
         }
     }
 
-    /// Opens the snapshots that end with entry `applied`, and fails those whose entry was skipped.
+    /// Opens the snapshots that end with entry `applied`, and fails those whose entry was skipped. They also
+    /// fail if a transaction is prepared, because the snapshot of another group may have its writes.
     pub(super) fn open_requested_snapshots(&mut self, applied: u64) {
         for (index, request) in self.snapshot_requests.extract_if(.., |(index, _)| *index <= applied) {
-            if index == applied {
+            if index == applied && self.context.shared.store.pending.is_empty() {
                 drop(request.reply.send(self.context.shared.store.snapshot(request.ttl_ms)));
             }
         }

@@ -115,6 +115,10 @@ impl Engine {
         if !is_due || !may_start || self.unlogged_recovery.is_some() || index <= self.base.index {
             return Ok(());
         }
+        if !self.machine.transactions.fits_in_snapshot() {
+            self.next_snapshot = self.ticks + 1;
+            return Ok(());
+        }
         let Ok(term) = raft::Storage::term(self.member.log(), index) else { return Ok(()) };
         let log = self.member.log();
         let Some(from) = self.journal.carry(log.hard(), log.after(index))? else { return Ok(()) };
@@ -182,6 +186,7 @@ impl Engine {
         let EngineContext { shared, .. } = &self.context;
         let directory = &self.journal.directory;
         let previous = shared.store.copies();
+        self.base.machine.transactions.announce_writes(&shared.store);
         let loading =
             shared.store.install_snapshot(&self.base.tables, &directory.manifest().checkpoints, directory)?;
         let before = std::mem::replace(&mut self.machine, self.base.machine.clone());
@@ -241,6 +246,7 @@ impl Engine {
                 .iter()
                 .for_each(|watcher| watcher.reservation_ended(to.store, &reservation.name));
         }
+        shared.store.pending.retain(|id| self.machine.transactions.is_prepared(*id));
         shared.publish_machine(&self.machine);
         shared.jobs.send_replace(self.machine.jobs.clone());
         shared.set_applied(self.base.index);

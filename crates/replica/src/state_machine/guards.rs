@@ -38,7 +38,7 @@ impl Guards {
         self.origins.get(&new).is_some_and(|origin| *origin <= before.creation_index(old))
     }
 
-    fn creation_index(&self, table: TableId) -> u64 {
+    pub(super) fn creation_index(&self, table: TableId) -> u64 {
         self.created_at.get(&table).copied().unwrap_or(0)
     }
 

@@ -11,6 +11,7 @@ use mnemon_table::{Catalog, Table, partition_number};
 
 use crate::answer::Answer;
 use crate::command::request::Request;
+use crate::host::Host;
 use crate::protocol::Args;
 use crate::random_source::RandomSource;
 
@@ -24,9 +25,16 @@ pub(crate) struct Context<'s> {
     /// The catalog's schema epoch just before the command first looked up a table, so that the commit can
     /// detect a schema change since then. It stays `u64::MAX` if no table is looked up.
     pub(crate) schema_epoch: Cell<u64>,
+    /// Whether the command is part of a transaction over several groups, which needs no local replicas.
+    pub(crate) is_cross_group: bool,
 }
 
-impl Context<'_> {
+impl<'s> Context<'s> {
+    pub(crate) fn new(host: &'s Host, database: &'s Arc<Table>) -> Self {
+        let schema_epoch = Cell::new(u64::MAX);
+        Self { catalog: &host.catalog, database, rng: &host.rng, schema_epoch, is_cross_group: false }
+    }
+
     /// The time to which relative expiries are added.
     pub(crate) fn now_ms(&self) -> u64 {
         self.database.now_ms()
@@ -34,6 +42,9 @@ impl Context<'_> {
 
     /// Looks up a database by number. If the command runs on a partition of that database, returns the partition.
     pub(crate) fn numbered(&self, number: usize) -> Arc<Table> {
+        if self.is_cross_group {
+            return self.catalog.cross_group_database(number);
+        }
         let is_own = partition_number(&self.database.name()).is_some_and(|(database, _)| database == number);
         Arc::clone(if is_own { self.database } else { self.catalog.database(number) })
     }
@@ -95,6 +106,19 @@ pub(crate) enum Decision<'a> {
 }
 
 impl<'a> Plan<'a> {
+    /// The keys that the plan reads or writes, as far as they are known. `None` stands for all keys.
+    pub(crate) fn keys(&self) -> Vec<Option<&[u8]>> {
+        match self {
+            Self::Answered(_) => Vec::new(),
+            Self::One(_, op, _) => vec![op.key()],
+            Self::Read(key, _) => vec![Some(key)],
+            Self::Many(_, ops, _) => ops.iter().map(|op| op.op.key()).collect(),
+            Self::Guarded(keys, _) => keys.iter().copied().map(Some).collect(),
+            Self::Across(places, _) => places.iter().map(|(_, key)| Some(&**key)).collect(),
+            Self::Query(_) => vec![None],
+        }
+    }
+
     /// One operation on the selected database.
     #[inline]
     pub(crate) fn on_database(op: Op<'a>, finish: FinishOne) -> Self {

@@ -26,6 +26,10 @@ pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, An
     // Keep the schema epoch of the command's first table lookup, so that any later schema change is detected.
     context.schema_epoch.set(context.schema_epoch.get().min(context.catalog.schema_epoch()));
     let found = match std::str::from_utf8(name) {
+        Ok(name) if context.is_cross_group => match mnemon_table::database_number(name) {
+            Some(number) => Ok(context.numbered(number)),
+            None => context.catalog.table_anywhere(name),
+        },
         Ok(name) => context.catalog.table(name),
         Err(_) => Err(TableError::NoTable(String::from_utf8_lossy(name).into_owned())),
     };

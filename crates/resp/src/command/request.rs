@@ -53,6 +53,11 @@ impl Request {
         &self.table
     }
 
+    /// The search, unless this is a query for keys.
+    pub(crate) fn as_search(&self) -> Option<&Search> {
+        if let QueryKind::Search(search) = &self.what { Some(search) } else { None }
+    }
+
     /// Whether the query is quick enough to run on the I/O thread.
     pub(crate) fn is_quick(&self) -> bool {
         match &self.what {
@@ -119,7 +124,7 @@ impl Request {
         }
     }
 
-    fn records(&self, found: Result<Vec<Object>, TableError>) -> Answer {
+    pub(crate) fn records(&self, found: Result<Vec<Object>, TableError>) -> Answer {
         let objects = match found {
             Ok(objects) => objects,
             Err(error) => return error_reply::from_table_error(&error),

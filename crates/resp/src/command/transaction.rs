@@ -46,7 +46,9 @@ pub(super) fn watch(session: &mut Session, args: Args<'_>) -> Execution {
         return routed;
     }
     // Otherwise a write from before this command could fail the transaction.
-    if let Some(behind) = session.catch_up(&session.database().clone()) {
+    if let Some(behind) =
+        session.await_rows(&session.database().clone(), || args.skip(1).iter().map(Some).collect())
+    {
         return behind;
     }
     args.skip(1).iter().for_each(|key| session.watch(key));

@@ -8,7 +8,7 @@ use mnemon_table::{Table, TableError, TableVersion};
 
 use super::call::CommandCall;
 use super::outbox::CALLS_MAX;
-use super::{tables_to_reach, wire};
+use super::{delegation, queries, tables_to_reach, wire};
 use crate::answer::Answer;
 use crate::command::{Command, Run, START_IDS, find, flag};
 use crate::failure::Failure;
@@ -151,6 +151,16 @@ async fn start(call: &CommandCall, table: &Arc<Table>, session: &mut Session) ->
     let done = |answer| Either::Left(std::future::ready(answer));
     for (index, args) in call.commands.iter().enumerate() {
         let args = args.as_args();
+        if args.name() == delegation::DELEGATED {
+            return Either::Right(Box::pin(delegation::serve(call.caller.clone(), args.to_buf())));
+        }
+        if args.name() == queries::KEY_QUERY {
+            return Either::Right(Box::pin(queries::serve(
+                call.caller.clone(),
+                table.clone(),
+                args.to_buf(),
+            )));
+        }
         let is_internal = args.name() == START_IDS.name.as_bytes();
         let command = || if is_internal { Some(&START_IDS) } else { find(args.name()) };
         if !call.to.is_partition()

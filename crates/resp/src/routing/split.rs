@@ -1,16 +1,19 @@
 //! Splits a command into one call for each partition or table that it uses.
 //!
-//! Invariant: a command with keys in several partitions runs only if its replies can be merged.
+//! Invariant: a command with keys in several partitions is one transaction (`cross_group.rs`). On an eventual
+//! table, it runs only if its replies can be merged.
 
 use std::collections::BTreeMap;
 
 use mnemon_table::router::Destination;
+use mnemon_table::schema::Consistency;
 use mnemon_table::{Catalog, DATABASES, Partitioned, TableError, database_number};
 
 use super::call::CommandCall;
 use super::merge::{Merge, ScanPosition};
 use super::{
-    Caller, only_partition, partitioning, slots, syntax_error, tables_to_reach, with_partition_name,
+    Caller, destinations, needs_two_phase_commit, only_partition, partitioning, run_across_groups, slots,
+    syntax_error, tables_to_reach, with_partition_name,
 };
 use crate::answer::Answer;
 use crate::command::argument::arg;
@@ -18,14 +21,14 @@ use crate::command::key::walk;
 use crate::command::request::Request;
 use crate::command::{Command, Family, Splitting, describe_partitioned, flag, search_of};
 use crate::protocol::{Args, ArgsBuf, Reply};
-use crate::session::PendingReply;
+use crate::session::{PendingReply, is_first_attempt};
 
 const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT the command's keys are in different partitions; put the same hash tag, such \
      as {tag}, in each key name",
 );
 const TWO_DATABASES: Answer = Answer::error(
-    "CROSSSLOT a command cannot use a partitioned database together with another database; read the keys \
+    "CROSSSLOT this command cannot use the partitioned database together with the other database; read the keys \
      from one database and write them to the other",
 );
 
@@ -41,7 +44,7 @@ fn refused(error: &TableError) -> PendingReply {
 }
 
 /// Splits a command by the current layouts of its tables.
-pub(super) fn split(caller: &Caller, command: &Command, args: Args<'_>) -> Split {
+pub(super) fn split(caller: &Caller, command: &'static Command, args: Args<'_>) -> Split {
     let (catalog, splitter) = (&*caller.host.catalog, Splitter { caller, command, args });
     if let Some(of) = partitioning(catalog, command, args, caller.database) {
         return splitter.by_keys(&of);
@@ -50,6 +53,12 @@ pub(super) fn split(caller: &Caller, command: &Command, args: Args<'_>) -> Split
         return Ok(splitter.flush_all());
     }
     let tables = tables_to_reach(command, args, caller.database);
+    if command.splitting == Splitting::Transfer && !caller.speaks_cluster {
+        let used = destinations(catalog, command, args, caller.database).into_iter().flatten().collect();
+        if needs_two_phase_commit(catalog, &used).unwrap_or(false) {
+            return Err(run_across_groups(caller.clone(), command, args));
+        }
+    }
     if let Some((name, of)) = tables.iter().find_map(|name| Some((name, catalog.partitions_of(name)?))) {
         if matches!(command.splitting, Splitting::Transfer | Splitting::TwoDatabases) {
             return Err(ready(TWO_DATABASES));
@@ -62,7 +71,7 @@ pub(super) fn split(caller: &Caller, command: &Command, args: Args<'_>) -> Split
 }
 
 /// Checks that unpartitioned tables are all on this node, or all in one group on other nodes.
-pub(super) fn check_same_group(catalog: &Catalog, tables: &[String]) -> Result<(), TableError> {
+fn check_same_group(catalog: &Catalog, tables: &[String]) -> Result<(), TableError> {
     let Some((first, others)) = tables.split_first() else { return Ok(()) };
     match others.iter().find(|other| catalog.remote_group(other) != catalog.remote_group(first)) {
         Some(other) => Err(TableError::CrossGroup(other.clone())),
@@ -72,7 +81,7 @@ pub(super) fn check_same_group(catalog: &Catalog, tables: &[String]) -> Result<(
 
 struct Splitter<'s> {
     caller: &'s Caller,
-    command: &'s Command,
+    command: &'static Command,
     args: Args<'s>,
 }
 
@@ -91,6 +100,12 @@ impl Splitter<'_> {
         self.call(to, args)
     }
 
+    /// Whether a command on several of these partitions can be one transaction.
+    fn is_atomic(&self, of: &Partitioned) -> bool {
+        let is_strong = of.partition_layout.consistency != Consistency::Eventual;
+        is_strong && of.names().len() > 1 && self.caller.host.catalog.has_two_phase_commit()
+    }
+
     fn by_keys(&self, of: &Partitioned) -> Split {
         let Self { caller, command, args } = *self;
         let slots = slots(&caller.host.catalog, command, args).map_err(ready)?;
@@ -106,6 +121,9 @@ impl Splitter<'_> {
             || ready(syntax_error(&caller.host, command, args, caller.database).unwrap_or(CROSS_SLOT));
         let merge = match command.splitting {
             _ if caller.speaks_cluster && command.has_keys() => return Err(refusal()),
+            // The keys have just been moved to different partitions. The command joins their queues.
+            _ if self.is_atomic(of) && is_first_attempt(command, args) => return Err(ready(Answer::NULL)),
+            _ if self.is_atomic(of) => return Err(run_across_groups(caller.clone(), command, args)),
             Splitting::CallPerKey => {
                 let calls = keys.map(|(key, partition)| self.call_with(of.destination(partition), [key]));
                 return Ok((calls.collect(), Merge::Elements));
@@ -131,6 +149,9 @@ impl Splitter<'_> {
         let mut partitions = self.covered_partitions(of);
         let merge = match self.command.splitting {
             Splitting::SumOfAll => Merge::Sum,
+            Splitting::AllOk if self.is_atomic(of) && !self.caller.speaks_cluster => {
+                return Err(run_across_groups(self.caller.clone(), self.command, self.args));
+            }
             Splitting::AllOk => Merge::AllOk,
             Splitting::ElementsOfAll => Merge::Elements,
             Splitting::Scan => return self.scan(partitions),
@@ -205,6 +226,9 @@ impl Splitter<'_> {
             }));
         }
         if command.splitting == Splitting::Clear && is_table {
+            if self.is_atomic(of) {
+                return Err(run_across_groups(caller.clone(), command, args));
+            }
             return Ok((of.destinations().map(|to| self.call_with(to, [])).collect(), Merge::Sum));
         }
         let Some(search) = search_of(command.splitting, &table, args).filter(|_| is_table) else {

@@ -4,27 +4,29 @@
 //! it, and `EXEC` sends it back. Between nodes the command is `WATCH key token [key token ...]`, where an empty
 //! token requests the key's current version.
 //!
-//! Invariant: a transaction is limited to one partition even if several are on the same node, so that it keeps
-//! working after partitions move.
+//! A transaction on several partitions or groups runs in `cross_group.rs` instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use mnemon_store::TableId;
+use mnemon_table::cross_group::WatchedKey;
 use mnemon_table::router::{Destination, Location};
 use mnemon_table::{Catalog, TableError};
 
 use super::call::CommandCall;
-use super::split::check_same_group;
 use super::{
-    Caller, only_partition, partitioning, slots, tables_to_reach, with_partition_name, with_script_source,
+    Caller, needs_two_phase_commit, only_partition, partitioning, slots, tables_to_reach,
+    with_partition_name, with_script_source,
 };
 use crate::answer::Answer;
-use crate::command::{Command, Family, search_of};
+use crate::command::{Command, Family, Splitting, search_of};
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, decode};
+use crate::script::cross_group_rows::WHOLE_TABLE;
 
 const CROSS_SLOT: Answer = Answer::error(
-    "CROSSSLOT a transaction on a partitioned table or database must use only one partition; to keep \
-     string keys together, put the same hash tag, such as {tag}, in each key name",
+    "CROSSSLOT a transaction cannot use a partition together with other rows on the Redis Cluster port, or if a table \
+     is local or eventual; replicate local tables with T.PLACE, or put the same hash tag, such as {tag}, in each key",
 );
 
 /// The version token of each watched key, by database and key.
@@ -32,21 +34,34 @@ pub(crate) type Tokens = BTreeMap<(usize, Vec<u8>), Vec<u8>>;
 
 /// The first partition or table that a transaction uses.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Site(Option<Destination>);
+pub(crate) struct Site {
+    first: Option<Destination>,
+    speaks_cluster: bool,
+}
 
 impl Site {
+    pub(crate) fn new(speaks_cluster: bool) -> Self {
+        Self { first: None, speaks_cluster }
+    }
+
     /// Forgets a partition or table whose layout has changed. `EXEC` checks all commands against the new one.
     pub(crate) fn forget_outdated(&mut self, catalog: &Catalog) {
-        self.0.take_if(|first| matches!(catalog.locate(first), Location::Outdated));
+        self.first.take_if(|first| matches!(catalog.locate(first), Location::Outdated));
     }
 
     /// Adds a partition or table to the transaction.
     ///
     /// # Errors
-    /// `CROSSSLOT` if the transaction would use a partition and anything else.
-    pub(crate) fn add(&mut self, to: &Destination) -> Result<(), Answer> {
-        let first = self.0.get_or_insert_with(|| to.clone());
-        if first != to && (first.is_partition() || to.is_partition()) { Err(CROSS_SLOT) } else { Ok(()) }
+    /// `CROSSSLOT` if the transaction would use a partition and anything else, and cannot use two-phase commit.
+    pub(crate) fn add(&mut self, catalog: &Catalog, to: &Destination) -> Result<(), Answer> {
+        let first = self.first.get_or_insert_with(|| to.clone());
+        let can_span =
+            || !self.speaks_cluster && [&*first, to].iter().all(|to| catalog.is_transactional(to.table()));
+        if first != to && (first.is_partition() || to.is_partition()) && !can_span() {
+            Err(CROSS_SLOT)
+        } else {
+            Ok(())
+        }
     }
 
     /// Adds the partition or database of a watched key, and returns it.
@@ -63,14 +78,14 @@ impl Site {
             Some(of) => of.destination(of.of_key(key)),
             None => Destination::whole(format!("db{database}")),
         };
-        self.add(&to).map(|()| to)
+        self.add(catalog, &to).map(|()| to)
     }
 }
 
-/// The partition or the tables that a command uses in a transaction.
+/// The partitions or tables that a command uses in a transaction.
 ///
 /// # Errors
-/// `CROSSSLOT` if it uses several partitions; the error for an invalid key, record or search.
+/// `CROSSSLOT` if it cannot use partitions in a transaction; the error for an invalid key, record or search.
 pub(crate) fn destinations(
     catalog: &Catalog,
     command: &Command,
@@ -78,16 +93,38 @@ pub(crate) fn destinations(
     database: usize,
 ) -> Result<Vec<Destination>, Answer> {
     if let Some(of) = partitioning(catalog, command, args, database) {
-        let partition = only_partition(&of, command, &slots(catalog, command, args)?);
-        return Ok(vec![of.destination(partition.ok_or(CROSS_SLOT)?)]);
+        let slots = slots(catalog, command, args)?;
+        let partitions =
+            slots.iter().map(|slot| of.of_slot(*slot)).chain(only_partition(&of, command, &slots));
+        let used =
+            Vec::from_iter(BTreeSet::from_iter(partitions).into_iter().map(|index| of.destination(index)));
+        return match used.is_empty() {
+            true if command.has_keys() || command.splitting == Splitting::Never => Err(WHOLE_TABLE),
+            true => Ok(of.destinations().collect()),
+            false => Ok(used),
+        };
     }
-    let destination = |name: String| {
-        let Some(of) = catalog.partitions_of(&name) else { return Ok(Destination::whole(name)) };
-        let table = catalog.table_as_whole(&name).map_err(|refused| Answer::refused(&refused))?;
-        let search = search_of(command.splitting, &table, args).ok_or(CROSS_SLOT)??;
-        Ok(of.destination(table.partition_of_search(&of, &search).ok_or(CROSS_SLOT)?))
-    };
-    tables_to_reach(command, args, database).into_iter().map(destination).collect()
+    let mut used = Vec::new();
+    for name in tables_to_reach(command, args, database) {
+        match catalog.partitions_of(&name) {
+            None => used.push(Destination::whole(name)),
+            // A transfer uses a second database, so it does not matter which of these partitions it needs.
+            Some(of) if matches!(command.splitting, Splitting::Transfer | Splitting::Clear) => {
+                used.extend(of.destinations())
+            }
+            Some(of) => {
+                let table = catalog.table_as_whole(&name).map_err(|refused| Answer::refused(&refused))?;
+                match table.partition_of_search(
+                    &of,
+                    &search_of(command.splitting, &table, args).ok_or(WHOLE_TABLE)??,
+                ) {
+                    Some(only) => used.push(of.destination(only)),
+                    None => used.extend(of.destinations()),
+                }
+            }
+        }
+    }
+    Ok(used)
 }
 
 fn words<'a>(name: &'a str, rest: impl IntoIterator<Item = &'a [u8]>) -> ArgsBuf {
@@ -105,27 +142,40 @@ fn select(database: usize) -> ArgsBuf {
 pub(crate) async fn watch(caller: &Caller, keys: Args<'_>) -> Result<Tokens, Answer> {
     let (catalog, database) = (&caller.host.catalog, caller.database);
     let split = || {
-        let mut site = Site::default();
-        keys.iter().try_for_each(|key| site.add_key(catalog, database, key).map(drop))?;
-        let request = words("WATCH", keys.iter().flat_map(|key| [key, &[]]));
-        let call = site.0.map(|to| CommandCall::new(caller.clone(), to, vec![request], true));
-        Ok::<_, Answer>((Vec::from_iter(call), ()))
+        let (mut site, mut parts) = (Site::new(caller.speaks_cluster), BTreeMap::<_, Vec<&[u8]>>::new());
+        for key in keys.iter() {
+            parts.entry(site.add_key(catalog, database, key)?).or_default().push(key);
+        }
+        let calls = parts.iter().map(|(to, keys)| {
+            let request = words("WATCH", keys.iter().flat_map(|key| [*key, &[]]));
+            CommandCall::new(caller.clone(), to.clone(), vec![request], true)
+        });
+        Ok::<_, Answer>((calls.collect(), parts))
     };
-    let answer = catalog.router().route(split).await?.0.pop().map_or(Answer::OK, |(_, answer)| answer);
-    let Reply::Array(tokens) = decoded(&answer) else { return Err(answer) };
-    let token = |(key, token): (&[u8], Reply)| match token {
-        Reply::Bulk(token) => Some(((database, key.to_vec()), token)),
-        _ => None,
-    };
-    Ok(keys.iter().zip(tokens).filter_map(token).collect())
+    let ((replies, parts), mut all) = (catalog.router().route(split).await?, Tokens::new());
+    for ((_, answer), keys) in replies.into_iter().zip(parts.into_values()) {
+        let Reply::Array(tokens) = decoded(&answer) else { return Err(answer) };
+        let token = |(key, token): (&[u8], Reply)| match token {
+            Reply::Bulk(token) => Some(((database, key.to_vec()), token)),
+            _ => None,
+        };
+        all.extend(keys.into_iter().zip(tokens).filter_map(token));
+    }
+    Ok(all)
+}
+
+/// Decodes the token of a key: its table's ID, its version and its group's commit clock.
+pub(crate) fn watched_key(key: &[u8], token: &[u8]) -> Option<WatchedKey> {
+    let [table, version, clock] = <[[u8; 8]; 3]>::try_from(token.as_chunks().0).ok()?.map(u64::from_le_bytes);
+    Some(WatchedKey { table: TableId(table.try_into().ok()?), key: key.to_vec(), version, clock })
 }
 
 /// The commands of a transaction that run on a replica.
 pub(crate) struct RoutedTransaction {
-    caller: Caller,
-    watches: Tokens,
+    pub(super) caller: Caller,
+    pub(super) watches: Tokens,
     /// Each command with the database that is selected for it.
-    commands: Vec<(&'static Command, ArgsBuf, usize)>,
+    pub(super) commands: Vec<(&'static Command, ArgsBuf, usize)>,
 }
 
 impl RoutedTransaction {
@@ -142,9 +192,9 @@ impl RoutedTransaction {
     ///
     /// # Errors
     /// The reply to `EXEC`, if the transaction was not applied or its outcome is unknown.
-    pub(crate) async fn run(&self) -> Result<Vec<Answer>, Answer> {
+    pub(crate) async fn run(self) -> Result<Vec<Answer>, Answer> {
         let (mut replies, is_clients) = self.caller.host.catalog.router().route(|| self.call()).await?;
-        let answer = replies.pop().map_or(Answer::NULL, |(_, answer)| answer);
+        let Some((_, answer)) = replies.pop() else { return self.run_across_groups().await };
         let Some(answers) = elements(&answer, &self.caller) else { return Err(answer) };
         Ok(answers
             .into_iter()
@@ -153,14 +203,15 @@ impl RoutedTransaction {
             .collect())
     }
 
-    /// Builds the call. Also returns, for each command between `MULTI` and `EXEC`, whether it is the client's or
+    /// Builds the call, unless the transaction needs two-phase commit. Also returns, for each command between `MULTI` and `EXEC`, whether it is the client's or
     /// an added `SELECT`.
     fn call(&self) -> Result<(Vec<CommandCall>, Vec<bool>), Answer> {
         let catalog = &self.caller.host.catalog;
-        let (mut site, mut tables, mut commands) = (Site::default(), Vec::new(), Vec::new());
+        let (mut site, mut tables, mut commands) =
+            (Site::new(self.caller.speaks_cluster), BTreeSet::new(), Vec::new());
         let mut selection = Selection::default();
         for ((database, key), token) in &self.watches {
-            tables.push(site.add_key(catalog, *database, key)?);
+            tables.insert(site.add_key(catalog, *database, key)?);
             commands.extend(selection.switch_to(*database));
             commands.push(words("WATCH", [&key[..], &token[..]]));
         }
@@ -168,7 +219,7 @@ impl RoutedTransaction {
         let mut is_clients = Vec::new();
         for (command, args, database) in &self.commands {
             let used = destinations(catalog, command, args.as_args(), *database)?;
-            used.iter().try_for_each(|to| site.add(to))?;
+            used.iter().try_for_each(|to| site.add(catalog, to))?;
             if command.family != Family::Table
                 && !used.is_empty()
                 && let Some(select) = selection.switch_to(*database)
@@ -186,10 +237,13 @@ impl RoutedTransaction {
             tables.extend(used);
         }
         commands.push(words("EXEC", []));
-        check_tables(catalog, tables).map_err(|refused| Answer::refused(&refused))?;
+        let is_split = check_tables(catalog, &tables).and_then(|()| needs_two_phase_commit(catalog, &tables));
+        if is_split.map_err(|refused| Answer::refused(&refused))? {
+            return Ok(Default::default());
+        }
         let caller =
             Caller { database: selection.first.unwrap_or(self.caller.database), ..self.caller.clone() };
-        let to = match site.0 {
+        let to = match site.first {
             Some(to) => to,
             // The transaction uses no rows, so any partition can run it.
             None => Site::default().add_key(catalog, caller.database, b"")?,
@@ -198,18 +252,12 @@ impl RoutedTransaction {
     }
 }
 
-/// Checks that the unpartitioned tables of a transaction exist, and that one replica can have them all.
-fn check_tables(catalog: &Catalog, mut used: Vec<Destination>) -> Result<(), TableError> {
-    used.dedup();
-    let tables: Vec<String> =
-        used.iter().filter(|to| !to.is_partition()).map(|to| to.name().to_owned()).collect();
-    match tables
-        .iter()
-        .find_map(|name| catalog.table(name).err().filter(|_| catalog.remote_group(name).is_none()))
-    {
-        Some(missing) => Err(missing),
-        None => check_same_group(catalog, &tables),
-    }
+/// Checks that the unpartitioned tables of a transaction exist.
+fn check_tables(catalog: &Catalog, used: &BTreeSet<Destination>) -> Result<(), TableError> {
+    let missing = |to: &Destination| {
+        catalog.table(to.name()).err().filter(|_| catalog.remote_group(to.name()).is_none())
+    };
+    used.iter().filter(|to| !to.is_partition()).find_map(missing).map_or(Ok(()), Err)
 }
 
 /// The database in which a call starts, and the one that its commands have selected so far.

@@ -10,6 +10,7 @@ use mnemon_store::{
 use mnemon_table::{Catalog, Contender, Table, TableError};
 use smallvec::SmallVec;
 
+use super::cross_group_rows::CrossGroupRows;
 use super::workspace::NOT_ALLOWED;
 use crate::answer::Answer;
 use crate::command::{Decision, FinishMany, Plan, TableKey, Target};
@@ -31,6 +32,10 @@ pub(super) struct PendingCommit {
     now_ms: u64,
     /// Whether rows may come from a replica that has not caught up.
     may_be_stale: bool,
+    /// A table whose rows a command needed, but that are outside the script's partition or node.
+    pub(super) out_of_reach: Option<String>,
+    /// Replaces the overlay in a transaction over several partitions or groups.
+    pub(super) cross_group: Option<Box<CrossGroupRows>>,
 }
 
 impl PendingCommit {
@@ -41,6 +46,8 @@ impl PendingCommit {
             swapped: SmallVec::new(),
             now_ms,
             may_be_stale: false,
+            out_of_reach: None,
+            cross_group: None,
         }
     }
 
@@ -82,26 +89,13 @@ impl PendingCommit {
             if self.swapped.iter().all(|(known, _)| *known != table) {
                 self.swapped.push((table, origin.swapped()));
             }
+            // The log delays the validation until a prepared transaction is resolved.
+            self.may_be_stale |= origin.is_locked_by_writer(Some(key));
             // Fails if the table is loading, damaged or remote.
             let row = origin.row(key).map_err(|error| error_reply::from_table_error(&error))?;
             self.overlay.load(table, key, row);
         }
         Ok(self.overlay.row(table, key).flatten())
-    }
-
-    /// How many rows a table has after the operations so far.
-    fn count(&self, origin: &Table) -> i64 {
-        let is_cleared = self.overlay.is_cleared(origin.id());
-        let mut count = if is_cleared { 0 } else { i64::try_from(origin.size()).unwrap_or(i64::MAX) };
-        for (entry, row) in self.overlay.writes().filter(|(entry, _)| entry.table == origin.id()) {
-            let was_there = match entry.seen {
-                _ if is_cleared => false,
-                Some(version) => version != 0,
-                None => origin.get(entry.key()).is_some(),
-            };
-            count += i64::from(row.is_some()) - i64::from(was_there);
-        }
-        count
     }
 }
 
@@ -187,9 +181,13 @@ impl Executor<'_> {
         }
         let mut outcomes = Vec::with_capacity(ops.len());
         for TableOp { table, op } in ops {
-            let of = if table == home.id() { Some(home) } else { self.catalog.database_of(table) };
+            let of = match &self.commit.cross_group {
+                _ if table == home.id() => Some(Cow::Borrowed(home)),
+                Some(rows) => rows.attempt.table(table).cloned().map(Cow::Owned),
+                None => self.catalog.database_of(table).map(Cow::Borrowed),
+            };
             let Some(of) = of else { return NOT_ALLOWED };
-            match self.apply(of, op) {
+            match self.apply(&of, op) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(refusal) => return refusal,
             }
@@ -198,17 +196,24 @@ impl Executor<'_> {
     }
 
     /// Rejects a key from another partition.
-    fn check_partition(&self, key: &[u8]) -> Result<(), Answer> {
+    fn check_partition(&mut self, key: &[u8]) -> Result<(), Answer> {
         let Some(partition) = self.partition else { return Ok(()) };
         let of = self.catalog.whole_of(partition).and_then(|database| self.catalog.partitions_of(database));
         // The layout may have changed while the script was running.
         let of = of.ok_or_else(|| Answer::refused(&TableError::Transforming(partition.to_owned())))?;
         let is_here = of.names().get(of.of_key(key)).is_some_and(|name| **name == *partition);
-        if is_here { Ok(()) } else { Err(CROSS_PARTITION) }
+        if !is_here {
+            self.commit.out_of_reach = Some(partition.to_owned());
+            return Err(CROSS_PARTITION);
+        }
+        Ok(())
     }
 
     /// The row at a key, including the effects of the commands so far.
     pub(super) fn row(&mut self, table: &Arc<Table>, key: &[u8]) -> Result<Option<Row>, Answer> {
+        if let Some(rows) = &mut self.commit.cross_group {
+            return rows.row(table, key);
+        }
         self.check_partition(key)?;
         let origin = origin(self.catalog, &self.commit.overlay, table);
         Ok(self.commit.load(origin, key)?.cloned())
@@ -219,6 +224,9 @@ impl Executor<'_> {
         table: &Arc<Table>,
         op: Op<'_>,
     ) -> Result<Result<Outcome, OpError>, Answer> {
+        if let Some(rows) = &mut self.commit.cross_group {
+            return rows.apply(table, op);
+        }
         // Read the ID first. If the rows move after this, the commit names the old ones and is rejected.
         let target = table.id();
         let origin = origin(self.catalog, &self.commit.overlay, table);
@@ -226,9 +234,9 @@ impl Executor<'_> {
         origin.check_open().map_err(|error| error_reply::from_table_error(&error))?;
         let outcome = match &op {
             Op::Get { key } => Ok(Outcome::Row(self.row(table, key)?)),
-            Op::Count => Ok(Outcome::Int(self.commit.count(origin))),
+            Op::Count => Ok(Outcome::Int(origin.size_with(&self.commit.overlay))),
             Op::Clear => {
-                let count = self.commit.count(origin);
+                let count = origin.size_with(&self.commit.overlay);
                 self.commit.overlay.clear(id);
                 Ok(Outcome::Int(count))
             }
@@ -253,7 +261,7 @@ impl Executor<'_> {
 }
 
 /// Whether an operation is a blind write, independent of the existing row.
-fn replaces(op: &Op<'_>) -> bool {
+pub(super) fn replaces(op: &Op<'_>) -> bool {
     match op {
         Op::Put { when, over_bytes_only, expiry, .. } => {
             *when == When::Always && !over_bytes_only && *expiry != Expiry::Keep

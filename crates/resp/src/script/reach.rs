@@ -4,31 +4,28 @@
 
 use mnemon_table::{Catalog, TableError, database_number};
 
+use super::cross_group_rows::WHOLE_TABLE;
 use crate::answer::Answer;
 use crate::command::{Command, Run};
 use crate::protocol::Args;
 use crate::session::{ScriptContext, tables_of};
 
-const WHOLE_DATABASE: Answer = Answer::error(
-    "CROSSSLOT the command needs all partitions of the database, but a script runs on only one; run the \
-     command outside the script",
-);
 const OTHER_DATABASE: Answer = Answer::error(
-    "CROSSSLOT a script cannot use a partitioned database together with another database; use a separate \
-     script for each database",
+    "CROSSSLOT a script can use a partitioned database only together with strong replicated databases; \
+     replicate a local one with T.PLACE, or use a separate script",
 );
 
 /// Checks the databases that a command uses while `selected` is the selected one. Its keys are checked as they
 /// are accessed.
 ///
 /// # Errors
-/// `CROSSSLOT` or `CROSSGROUP`.
+/// `CROSSSLOT` or `CROSSGROUP`, with the database if a transaction over several groups may reach it.
 pub(super) fn check(
     catalog: &Catalog,
     base: &ScriptContext<'_>,
     (command, args): (&Command, Args<'_>),
     selected: usize,
-) -> Result<(), Answer> {
+) -> Result<(), (Answer, Option<String>)> {
     let uses_rows = matches!(command.run, Run::Data(_) | Run::Stepwise(_));
     let is_on_own_keys =
         selected == base.number && command.has_keys() && !matches!(command.name, "move" | "copy");
@@ -40,14 +37,15 @@ pub(super) fn check(
         // The command itself reports an invalid database number.
         let Some(number) = database_number(&name) else { continue };
         let partitions = catalog.partitioned(number).map(|of| of.names().len());
+        let reachable = Some(name.clone()).filter(|_| !matches!(command.name, "flushall" | "swapdb"));
         if number == base.number {
             if !command.has_keys() && partitions.is_some_and(|count| count > 1) {
-                return Err(WHOLE_DATABASE);
+                return Err((WHOLE_TABLE, reachable));
             }
         } else if base.reach.is_some() || partitions.is_some() {
-            return Err(OTHER_DATABASE);
+            return Err((OTHER_DATABASE, reachable));
         } else if catalog.remote_group(&name).is_some() {
-            return Err(Answer::refused(&TableError::CrossGroup(name)));
+            return Err((Answer::refused(&TableError::CrossGroup(name)), reachable));
         }
     }
     Ok(())

@@ -13,10 +13,12 @@ use smallvec::SmallVec;
 use super::workspace::{Messages, Workspace};
 use super::{Scripts, reply};
 use crate::answer::Answer;
+use crate::command::find;
 use crate::command::script::ScriptCall;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
+use crate::routing::run_across_groups;
 use crate::session::{PendingReply, ScriptContext, TOO_MANY_CONFLICTS};
 
 /// Maximum run time of a script.
@@ -104,23 +106,6 @@ pub(crate) fn run_in(
     answer
 }
 
-/// Awaits a commit, publishes its messages and returns the reply. Returns `None` on a conflict.
-async fn settled(
-    host: &Host,
-    submitted: CommitResult<Result<Applied, TableError>>,
-    answer: Answer,
-    messages: Messages,
-) -> Option<Answer> {
-    match submitted.await {
-        Ok(_) => {
-            messages.publish(host);
-            Some(answer)
-        }
-        Err(TableError::Conflict) => None,
-        Err(error) => Some(error_reply::from_table_error(&error)),
-    }
-}
-
 impl Run<'_> {
     /// Runs the script or command once. `lost` is the number of earlier attempts that conflicted. Without a
     /// `contender`, the attempt runs on an I/O thread and has a short time limit.
@@ -179,7 +164,9 @@ impl Run<'_> {
                         return Ok(answer);
                     }
                     Attempt::Submitted(CommitResult::Ready(Err(TableError::Conflict)), ..) => {}
-                    Attempt::Submitted(CommitResult::Ready(Err(error)), ..) => {
+                    Attempt::Submitted(CommitResult::Ready(Err(error)), ..)
+                        if !matches!(error, TableError::CrossGroup(_)) =>
+                    {
                         return Ok(error_reply::from_table_error(&error));
                     }
                     later @ Attempt::Submitted(..) => {
@@ -197,35 +184,50 @@ impl Run<'_> {
 }
 
 impl Run<'static> {
+    /// Awaits a commit, publishes its messages and returns the reply. Returns `None` on a conflict.
+    async fn settle(&self, request: &ArgsBuf, attempt: Attempt) -> Option<Answer> {
+        let (submitted, answer, messages) = match attempt {
+            Attempt::Answered(answer) => return Some(answer),
+            Attempt::Submitted(submitted, answer, messages) => (submitted, answer, messages),
+            Attempt::TooLong => return None,
+        };
+        match submitted.await {
+            Ok(_) => {
+                messages.publish(&self.host);
+                Some(answer)
+            }
+            Err(TableError::Conflict) => None,
+            Err(TableError::CrossGroup(_)) if self.base.may_cross_groups(&self.host) => {
+                let command = find(request.as_args().name())?;
+                Some(run_across_groups(self.base.caller(&self.host), command, request.as_args()).await)
+            }
+            Err(error) => Some(error_reply::from_table_error(&error)),
+        }
+    }
+
     /// Runs the script on blocking threads until it completes. `first` is an attempt that is already in
     /// flight.
     async fn finish(self, request: ArgsBuf, first: Option<Attempt>) -> Answer {
-        if let Some(Attempt::Submitted(submitted, answer, messages)) = first
-            && let Some(answer) = settled(&self.host, submitted, answer, messages).await
+        if let Some(first) = first
+            && let Some(answer) = self.settle(&request, first).await
         {
             return answer;
         }
         let (run, request) = (Arc::new(self), Arc::new(request));
         let mut contender = Contender::new(run.host.catalog.clone(), MAX_RUN_TIME);
         for lost in 0..ATTEMPTS {
-            let (own, request) = (run.clone(), request.clone());
+            let (own, args) = (run.clone(), request.clone());
             let running = mnemon_platform::spawn_blocking(move || {
                 let now_ms = own.base.database.now_ms();
-                (own.attempt(request.as_args(), Some(&mut contender), lost, now_ms), contender)
+                (own.attempt(args.as_args(), Some(&mut contender), lost, now_ms), contender)
             });
             let attempt;
             (attempt, contender) = match running.await {
                 Ok(ended) => ended,
                 Err(stopped) => return Answer::failure(format!("ERR the script was aborted: {stopped}")),
             };
-            match attempt {
-                Attempt::Answered(answer) => return answer,
-                Attempt::Submitted(submitted, answer, messages) => {
-                    if let Some(answer) = settled(&run.host, submitted, answer, messages).await {
-                        return answer;
-                    }
-                }
-                Attempt::TooLong => {}
+            if let Some(answer) = run.settle(&request, attempt).await {
+                return answer;
             }
             contender.conflicted().await;
         }

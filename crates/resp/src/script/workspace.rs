@@ -7,19 +7,24 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_channels::Kind;
+use mnemon_script::ScriptError;
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
 use mnemon_table::{Contender, Table, TableError};
 use tokio::runtime::Handle;
 
+use super::cross_group_rows::CrossGroupRows;
 use super::pending_commit::{Executor, PendingCommit};
+use super::run::{MAX_RUN_TIME, refused, run_in};
 use super::{reach, reply};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::entry::fits;
-use crate::command::{Command, Family, Run, find, flag};
+use crate::command::script::parse_script_call;
+use crate::command::{Command, Context, Family, Plan, Run, find, flag};
 use crate::error_reply;
 use crate::host::Host;
-use crate::protocol::{Args, Version};
+use crate::protocol::{Args, ArgsBuf, Version};
+use crate::routing::{Caller, Delegation};
 use crate::session::{ScriptContext, Session, blocking_timeout, context};
 
 pub(super) const NOT_ALLOWED: Answer = Answer::error("ERR This Redis command is not allowed from script");
@@ -40,6 +45,8 @@ pub(crate) struct Workspace<'h> {
     commit: PendingCommit,
     /// Messages to publish once the commit succeeds.
     messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
+    /// The protocol version of the current command's reply.
+    version: Version,
     /// Total size of the write commands.
     bytes: usize,
     /// Whether the commands come from a script, in which some are not allowed.
@@ -60,12 +67,24 @@ impl<'h> Workspace<'h> {
             database: Cow::Borrowed(&base.database),
             session: None,
             messages: Vec::new(),
+            version: base.version,
             bytes: 0,
             is_script: false,
             may_write: true,
             is_on_io_thread: false,
             needs_blocking_thread: false,
         }
+    }
+
+    /// Makes the commands use `rows` instead of this node's replicas.
+    pub(crate) fn with_rows(mut self, rows: Box<CrossGroupRows>) -> Self {
+        self.commit.cross_group = Some(rows);
+        self
+    }
+
+    /// Returns the rows that were passed to [`with_rows`](Self::with_rows).
+    pub(crate) fn take_rows(&mut self) -> Box<CrossGroupRows> {
+        self.commit.cross_group.take().expect("`with_rows` was called")
     }
 
     fn session(&mut self) -> &mut Session {
@@ -90,6 +109,8 @@ impl<'h> Workspace<'h> {
         self.database = if self.selected() == self.base.number {
             // This may be a partition, which a lookup by number does not find.
             Cow::Owned(Arc::clone(&self.base.database))
+        } else if self.commit.cross_group.is_some() {
+            Cow::Owned(self.host.catalog.cross_group_database(self.selected()))
         } else {
             Cow::Owned(self.session().database().clone())
         };
@@ -105,8 +126,12 @@ impl<'h> Workspace<'h> {
 
     /// The read barrier of a command such as `KEYS`, whose reply the commit cannot validate.
     fn catch_up_with_selected(&mut self) -> Result<(), Answer> {
-        if self.may_lag() && self.may_take_long() {
-            mnemon_platform::block_on(&Handle::current(), self.database.caught_up())
+        if (self.may_lag() || self.database.is_locked_by_writer(None)) && self.may_take_long() {
+            let barrier = async {
+                self.database.caught_up().await?;
+                self.database.await_writers(None).await
+            };
+            mnemon_platform::block_on(&Handle::current(), barrier)
                 .map_err(|error| error_reply::from_table_error(&error))?;
         }
         Ok(())
@@ -136,16 +161,21 @@ impl<'h> Workspace<'h> {
                 Some(_) => {}
             }
         }
-        if let Some(refusal) = self.forbidden(command, args) {
-            return refusal;
-        }
+        self.forbidden(command, args).unwrap_or_else(|| self.run_allowed(command, args))
+    }
+
+    /// Runs a command whose arity and permissions have been checked.
+    pub(crate) fn run_allowed(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
         if let Err(refusal) = blocking_timeout(command, args) {
             return refusal;
         }
         if self.host.catalog.has_remote_tables()
-            && let Err(refusal) =
+            && self.commit.cross_group.is_none()
+            && let Err((refusal, table)) =
                 reach::check(&self.host.catalog, self.base, (command, args), self.selected())
         {
+            let reachable = table.filter(|table| self.host.catalog.is_transactional(table));
+            self.commit.out_of_reach = self.commit.out_of_reach.take().or(reachable);
             return refusal;
         }
         if command.has(flag::WRITE) {
@@ -155,6 +185,9 @@ impl<'h> Workspace<'h> {
             }
         }
         match command.run {
+            Run::Data(plan) if self.commit.cross_group.is_some() => {
+                self.run_on_fetched_rows(command, plan, args)
+            }
             Run::Data(_)
                 if !command.has_keys()
                     && let Err(refusal) = self.catch_up_with_selected() =>
@@ -185,9 +218,71 @@ impl<'h> Workspace<'h> {
             Run::Host(run) if !self.is_script || matches!(command.name, "time" | "lolwut") => {
                 run(self.host, args)
             }
+            Run::Session(run) if !self.is_script => run(self.session(), args),
+            // This is `WAIT`, which does not block inside a transaction.
+            Run::Schema(change) if !self.is_script => {
+                change(&context(self.host, &self.database), args).err().unwrap_or(Answer::ZERO)
+            }
             Run::Stepwise(run) => run(self, args),
             _ => NOT_ALLOWED,
         }
+    }
+
+    fn run_on_fetched_rows<'a>(
+        &mut self,
+        command: &'static Command,
+        plan: fn(&Context<'_>, Args<'a>) -> Plan<'a>,
+        args: Args<'a>,
+    ) -> Answer {
+        let caller =
+            Caller { database: self.selected(), version: self.version, ..self.base.caller(self.host) };
+        let mut rows = self.take_rows();
+        let context = Context { is_cross_group: true, ..context(self.host, &self.database) };
+        let delegated = rows.delegate_if_large(&caller, &context, command, args);
+        let plan = match (delegated, plan(&context, args)) {
+            (Delegation::ByKey, _) => None,
+            (Delegation::Done(answer), _) => Some(answer.into()),
+            (Delegation::NotNeeded, Plan::Query(request)) => {
+                Some(rows.query(&caller, *request, command, args).into())
+            }
+            (Delegation::NotNeeded, plan) => Some(plan),
+        };
+        self.commit.cross_group = Some(rows);
+        match plan {
+            Some(plan) => self.executor().run_plan(plan, args),
+            None => self.sum_by_key(command, args),
+        }
+    }
+
+    /// Runs a command such as `DEL` on each of its keys, and adds up the replies.
+    fn sum_by_key(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
+        let mut sum = 0;
+        for key in args.skip(1).iter() {
+            let answer = self.run_allowed(command, ArgsBuf::from_iter([args.name(), key]).as_args());
+            let mnemon_script::Value::Int(count) = reply::value_of(answer.clone(), self.version) else {
+                return answer;
+            };
+            sum += count;
+        }
+        Answer::Int(sum)
+    }
+
+    /// Runs a script among other commands.
+    ///
+    /// # Errors
+    /// The reply for a script that was stopped. Its writes are incomplete, so the transaction must not commit.
+    pub(crate) fn run_script(&mut self, args: Args<'_>) -> Result<Answer, Answer> {
+        let call = match parse_script_call(self.host, args) {
+            Ok(call) => call,
+            Err(refusal) => return Ok(refusal),
+        };
+        let selected = self.selected();
+        let answer = run_in(&self.host.scripts, &call, args, MAX_RUN_TIME, self);
+        let is_whole = matches!(answer, Ok(_) | Err(ScriptError::Raised(_)));
+        let answer = answer.map_or_else(refused, reply::answer_of);
+        (self.is_script, self.may_write, self.version) = (false, true, self.base.version);
+        self.return_to(selected);
+        if is_whole { Ok(answer) } else { Err(answer) }
     }
 
     /// Whether a slow command may continue. If not, it is restarted on a blocking thread.
@@ -245,6 +340,12 @@ impl<'h> Workspace<'h> {
         if self.base.database.is_remote() {
             return CommitResult::Ready(Err(TableError::Transforming(self.base.database.name())));
         }
+        if let Some(table) = self.commit.out_of_reach.take()
+            && self.base.may_cross_groups(self.host)
+            && self.host.catalog.is_transactional(&table)
+        {
+            return CommitResult::Ready(Err(TableError::CrossGroup(table)));
+        }
         self.commit.submit(&self.host.catalog, contender, further)
     }
 
@@ -268,6 +369,7 @@ impl Messages {
 impl mnemon_script::Calls for Workspace<'_> {
     fn call(&mut self, words: &mnemon_script::Words, version: u8) -> mnemon_script::Value {
         let version = if version == 3 { Version::Resp3 } else { Version::Resp2 };
+        self.version = version;
         let (bytes, ends) = words.parts();
         reply::value_of(Args::between(bytes, ends, |args| self.run(args)), version)
     }

@@ -1,7 +1,8 @@
 //! The first attempt of a blocking command, which must not overtake the clients that are already blocked.
 //!
 //! Only the replica that has the queue knows those clients, so the attempt runs there. If the command must queue,
-//! the attempt replies with null, as if it had found no element.
+//! the attempt replies with null, as if it had found no element. A command on several partitions has no single queue,
+//! so its first attempt may overtake.
 
 use mnemon_store::{Awaited, Demand};
 use mnemon_table::Table;
@@ -34,6 +35,11 @@ pub(super) fn awaited_by(command: &Command, args: Args<'_>) -> Awaited {
     Awaited { keys, demand }
 }
 
+/// Whether a blocking command is marked as a forwarded first attempt.
+pub(crate) fn is_first_attempt(command: &Command, args: Args<'_>) -> bool {
+    timeout_index(command, args).is_some_and(|place| arg(args, place) == FIRST_ATTEMPT)
+}
+
 impl Session {
     /// Runs a blocking command once, unless it must wait for its turn.
     pub(super) fn first_attempt(
@@ -42,7 +48,8 @@ impl Session {
         args: Args<'_>,
         awaited: &Awaited,
     ) -> Execution {
-        if let Some(key) = awaited.keys.first().filter(|_| awaited.demand.is_exclusive()) {
+        let is_queued = awaited.demand.is_exclusive() && self.is_in_one_partition(command, args);
+        if let Some(key) = awaited.keys.first().filter(|_| is_queued) {
             let Some(replica) = self.database.queue_replica(key) else {
                 return self.forward_first_attempt(command, args);
             };
@@ -71,7 +78,7 @@ impl Session {
     #[cold]
     pub(super) fn defers_forwarded(&self, command: &'static Command, args: Args<'_>) -> bool {
         self.serves_node
-            && timeout_index(command, args).is_some_and(|place| arg(args, place) == FIRST_ATTEMPT)
+            && is_first_attempt(command, args)
             && self.must_queue(&self.database, command, args, &awaited_by(command, args))
     }
 
@@ -86,9 +93,12 @@ impl Session {
         let Run::Data(plan) = command.run else { return false };
         replica.must_queue(awaited)
             && !matches!(plan(&context(&self.host, &self.database), args), Plan::Answered(_))
-            && partitioning(&self.host.catalog, command, args, self.number).is_none_or(|of| {
-                slots(&self.host.catalog, command, args)
-                    .is_ok_and(|slots| only_partition(&of, command, &slots).is_some())
-            })
+    }
+
+    fn is_in_one_partition(&self, command: &Command, args: Args<'_>) -> bool {
+        partitioning(&self.host.catalog, command, args, self.number).is_none_or(|of| {
+            slots(&self.host.catalog, command, args)
+                .is_ok_and(|slots| only_partition(&of, command, &slots).is_some())
+        })
     }
 }

@@ -165,6 +165,9 @@ impl Session {
         }
         // Session commands must run on the session's thread.
         if queue.commands.len() >= LONG && !queue.has_session_commands() {
+            if self.may_cross_groups() && self.uses_several_groups(&queue, &watches) {
+                return self.exec_routed(queue, &watches);
+            }
             return self.exec_on_blocking_thread(queue, watches);
         }
         for left in (0..guard::MAX_ATTEMPTS).rev() {
@@ -182,6 +185,11 @@ impl Session {
                 }
                 CommitResult::Ready(Err(TableError::Conflict))
                     if is_guarded && matches!(planner.hold(&watches).ready(), Some(Ok(_))) => {}
+                CommitResult::Ready(Err(TableError::CrossGroup(_)))
+                    if self.may_cross_groups() && self.uses_several_groups(&queue, &watches) =>
+                {
+                    return self.exec_routed(queue, &watches);
+                }
                 CommitResult::Ready(Err(error)) => return Execution::Done(refused(&error)),
                 later => {
                     let (host, database) = (self.host.clone(), self.database.clone());

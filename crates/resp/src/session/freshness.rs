@@ -4,6 +4,7 @@
 //! This is checked once per group for all commands that arrived together. A database may move to another group
 //! during the check.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 
 use mnemon_store::CommitResult;
@@ -27,6 +28,11 @@ const TABLE_NAMES: Source = (None, true);
 pub(super) struct Freshness {
     running: Option<Source>,
     finished: Vec<(Source, Result<(), TableError>)>,
+    /// For each group, the log index up to which reads wait for prepared transactions. Later ones are concurrent
+    /// with the reads, and waiting for them too could starve a read.
+    prepared_until: BTreeMap<Source, u64>,
+    /// Set while a command waits for prepared transactions. An error concerns only that command.
+    lock_wait: Option<Result<(), TableError>>,
 }
 
 impl Freshness {
@@ -34,6 +40,7 @@ impl Freshness {
     /// would cost the remaining commands another timeout.
     pub(super) fn keep_only_outages(&mut self) {
         self.running = None;
+        self.prepared_until.clear();
         self.finished.retain(|(_, result)| matches!(result, Err(TableError::NoQuorum(_))));
     }
 
@@ -41,6 +48,7 @@ impl Freshness {
     /// another node since then.
     #[inline]
     pub(super) fn forget_table_names(&mut self) {
+        self.prepared_until.clear();
         self.finished.retain(|(source, result)| *source != TABLE_NAMES || result.is_err());
     }
 
@@ -63,12 +71,15 @@ impl Session {
     pub(crate) fn require_fresh_rows(&mut self) {
         self.freshness.running = None;
         self.freshness.finished.clear();
+        self.freshness.prepared_until.clear();
     }
 
     /// Records the result of waiting for [`Execution::Behind`]. The caller must then run the command again.
     pub fn caught_up(&mut self, answer: Result<(), TableError>) {
         if let Some(source) = self.freshness.running.take() {
             self.freshness.finished.push((source, answer));
+        } else if self.freshness.lock_wait.take().is_some() {
+            self.freshness.lock_wait = answer.err().map(Err);
         }
     }
 
@@ -92,6 +103,27 @@ impl Session {
             },
         };
         self.freshness.refusal(index)
+    }
+
+    /// Like `catch_up`, and also waits for the transactions that are prepared to write `keys`.
+    #[inline]
+    pub(crate) fn await_rows<'k>(
+        &mut self,
+        table: &Table,
+        keys: impl FnOnce() -> Vec<Option<&'k [u8]>>,
+    ) -> Option<Execution> {
+        if let Some(Err(error)) = self.freshness.lock_wait.take() {
+            return Some(Execution::Done(error_reply::from_table_error(&error)));
+        }
+        let behind = self.catch_up(table);
+        if behind.is_some() || !table.has_prepared_writes() || self.allows_stale_reads {
+            return behind;
+        }
+        let source = (table.id().group(), table.may_have_moved());
+        let until = *self.freshness.prepared_until.entry(source).or_insert_with(|| table.last_prepared());
+        let writers = table.writers_of(&keys(), until)?;
+        self.freshness.lock_wait = Some(Ok(()));
+        Some(Execution::Behind(writers))
     }
 
     /// The wait that a command needs before it reports a missing table; `None` if this node has already caught up.
@@ -119,7 +151,7 @@ mod tests {
         let outage = ((Some(1), false), Err(no_quorum));
         let loading = TableError::Loading { table: "t".to_owned(), percent: 0 };
         let finished = vec![((Some(2), false), Ok(())), outage.clone(), ((Some(3), false), Err(loading))];
-        let mut freshness = Freshness { running: None, finished };
+        let mut freshness = Freshness { finished, ..Freshness::default() };
         freshness.keep_only_outages();
         assert_eq!(freshness.finished, [outage]);
     }

@@ -8,9 +8,10 @@ use mnemon_store::{Applied, Check, CommitResult, Overlay, Row, TableId, TableOp}
 use mnemon_table::{Catalog, Table, TableError};
 
 use crate::answer::Answer;
-use crate::command::{Decide, DecideAcross, Decision, FinishMany, TableKey};
+use crate::command::{Decide, DecideAcross, Decision, FinishMany, TableKey, find};
 use crate::error_reply;
 use crate::protocol::Args;
+use crate::routing::run_across_groups;
 use crate::session::{Execution, Session};
 
 /// Number of attempts before a command starts yielding to other clients between attempts.
@@ -156,6 +157,12 @@ impl Session {
         for left in (MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD..MAX_ATTEMPTS).rev() {
             match attempt(&self.host.catalog, &self.database, places, decider, args) {
                 Attempt::Answered(answer) => return Execution::Done(answer),
+                Attempt::Submitted(CommitResult::Ready(Err(TableError::CrossGroup(_))), _)
+                    if self.may_cross_groups()
+                        && let Some(command) = find(args.name()) =>
+                {
+                    return Execution::Later(run_across_groups(self.caller(), command, args));
+                }
                 Attempt::Submitted(CommitResult::Ready(applied), finish) => {
                     if let Some(answer) = settle(&self.database, args, applied, finish) {
                         return Execution::Done(answer);

@@ -81,7 +81,13 @@ impl Session {
             return self.submit(plan, args, epoch);
         }
         let table = table.clone();
-        if let Some(execution) = self.catch_up(&table) {
+        let behind = match &plan {
+            Plan::Across(places, _) => {
+                places.iter().find_map(|(table, key)| self.await_rows(table, || vec![Some(key)]))
+            }
+            _ => self.await_rows(&table, || plan.keys()),
+        };
+        if let Some(execution) = behind {
             return Ok(execution);
         }
         match plan {
@@ -101,11 +107,11 @@ impl Session {
                 }))
             }
             Plan::Many(target, ops, finish) => {
-                let read = self.host.catalog.read_here(ops);
-                if let Ok(applied) = &read {
+                let read = self.host.catalog.read_here(ops, self.allows_stale_reads);
+                if let CommitResult::Ready(Ok(applied)) = &read {
                     self.lookups.note_all(&applied.outcomes);
                 }
-                Ok(settle_many(self.table_of(target), args, CommitResult::Ready(read), finish))
+                Ok(settle_many(self.table_of(target), args, read, finish))
             }
             other => Err(other),
         }

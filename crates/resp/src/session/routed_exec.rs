@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_table::TableError;
+use mnemon_table::router::Destination;
 use parking_lot::Mutex;
 
 use super::exec::Queue;
@@ -32,7 +32,7 @@ enum Step {
 
 impl Queue {
     /// The commands, each with the database that is selected for it.
-    fn with_databases(
+    pub(super) fn with_databases(
         &self,
         mut selected: usize,
     ) -> impl Iterator<Item = (&'static Command, Args<'_>, usize)> {
@@ -48,7 +48,7 @@ impl Queue {
 impl Session {
     /// The site of the keys that were watched through the router. Any one of them determines it.
     pub(super) fn watched_site(&self) -> Site {
-        let mut site = Site::default();
+        let mut site = Site::new(self.speaks_cluster);
         if let Some(watches) = &self.watches.routed
             && let Some((database, key)) = watches.tokens.lock().keys().next()
         {
@@ -90,21 +90,23 @@ impl Session {
     }
 
     fn watch_for_node(&mut self, args: Args<'_>) -> Execution {
-        if let Some(behind) = self.catch_up(&self.database.clone()) {
+        let keys = || args.skip(1).iter().step_by(2).map(Some).collect();
+        if let Some(behind) = self.await_rows(&self.database.clone(), keys) {
             return behind;
         }
         let watch = |place| Reply::Bulk(self.watch_as_of(arg(args, place), arg(args, place + 1)));
         Execution::Done(Reply::Array((1..args.len()).step_by(2).map(watch).collect()).into())
     }
 
-    /// The error for queuing a command that is not in the transaction's partition.
+    /// The error for queuing a command that cannot share a commit with the earlier ones.
     #[cold]
     pub(super) fn check_partition(&mut self, command: &Command, args: Args<'_>) -> Result<(), Answer> {
         let database = self.planned_database();
         let Some(queue) = self.queue.as_mut().filter(|_| !self.serves_node) else { return Ok(()) };
         queue.site.forget_outdated(&self.host.catalog);
-        match routing::destinations(&self.host.catalog, command, args, database) {
-            Ok(used) => used.iter().try_for_each(|to| queue.site.add(to)),
+        let used = routing::destinations(&self.host.catalog, command, args, database);
+        match used.and_then(|used| used.iter().try_for_each(|to| queue.site.add(&self.host.catalog, to))) {
+            Ok(()) => Ok(()),
             // As in Redis, the command is queued, and `EXEC` reports its error.
             Err(_) if routing::syntax_error(&self.host, command, args, database).is_some() => Ok(()),
             Err(refusal) => Err(refusal),
@@ -122,28 +124,35 @@ impl Session {
             || self.may_route() && !self.serves_node && queue.with_databases(self.number).any(needs_router)
     }
 
+    /// Whether a commit that this node's replicas reject with `CrossGroup` may run as a two-phase commit instead.
+    pub(super) fn may_cross_groups(&self) -> bool {
+        !self.serves_node && self.host.catalog.has_two_phase_commit()
+    }
+
+    /// Whether a transaction uses several Raft groups, and no other tables.
+    pub(super) fn uses_several_groups(&self, queue: &Queue, watches: &Watches) -> bool {
+        let catalog = &self.host.catalog;
+        let Ok(tokens) = watches.tokens(catalog) else { return false };
+        let watched = tokens.keys().map(|(database, _)| Destination::whole(format!("db{database}")));
+        let used = |(command, args, database)| routing::destinations(catalog, command, args, database);
+        let used = queue.with_databases(self.number).flat_map(used).flatten().chain(watched);
+        routing::needs_two_phase_commit(catalog, &used.collect()).unwrap_or(false)
+    }
+
     /// `EXEC` through the router.
     #[cold]
     pub(super) fn exec_routed(&mut self, queue: Box<Queue>, watches: &Watches) -> Execution {
-        if let Some(local) = watches.any_database() {
-            // If the database has moved off this node since `WATCH`, its keys count as changed.
-            let has_left = self.host.catalog.remote_group(&local).is_some();
-            let refusal = if has_left {
-                Reply::NullArray.into()
-            } else {
-                Answer::refused(&TableError::CrossGroup(local))
-            };
-            return Execution::Done(refusal);
-        }
-        let tokens = watches.routed.as_ref().map(|watches| std::mem::take(&mut *watches.tokens.lock()));
-        let mut transaction = RoutedTransaction::new(self.caller(), tokens.unwrap_or_default());
+        let mut transaction = match watches.tokens(&self.host.catalog) {
+            Ok(tokens) => RoutedTransaction::new(self.caller(), tokens),
+            Err(refusal) => return Execution::Done(refusal),
+        };
         let (host, is_refused) = (self.host.clone(), self.save_rollback_state(&queue));
         let last_script =
             queue.commands.iter().rposition(|(command, _)| matches!(command.run, Run::Script(_)));
         let mut steps = Vec::with_capacity(queue.commands.len());
         for (place, (command, args, database)) in queue.with_databases(self.number).enumerate() {
             let uses_tables = routing::destinations(&host.catalog, command, args, database);
-            if uses_tables.is_err()
+            if !uses_tables.as_ref().is_ok_and(|used| used.len() <= 1)
                 && let Some(error) = routing::syntax_error(&host, command, args, database)
             {
                 steps.push(Step::Answered(error));

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mnemon_script::ScriptError;
 use mnemon_store::{Applied, CommitResult};
 use mnemon_table::{Contender, Table, TableError};
 
@@ -12,13 +11,13 @@ use super::exec::Queue;
 use super::watching::Watches;
 use super::{Execution, Session, guard};
 use crate::answer::Answer;
-use crate::command::script::{ScriptCall, parse_script_call};
+use crate::command::script::ScriptCall;
 use crate::command::{self, Family};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
-use crate::script::reply;
-use crate::script::run::{MAX_RUN_TIME, Run, Work, refused, run_in};
+use crate::routing::{Caller, RoutedTransaction};
+use crate::script::run::{MAX_RUN_TIME, Run, Work};
 use crate::script::workspace::{Messages, Workspace};
 use crate::users::User;
 
@@ -30,13 +29,24 @@ pub(crate) struct ScriptContext<'s> {
     /// The partition to which keys are restricted.
     pub(crate) reach: Option<String>,
     pub(crate) version: Version,
+    pub(crate) speaks_cluster: bool,
 }
 
 impl ScriptContext<'_> {
+    pub(crate) fn caller(&self, host: &Arc<Host>) -> Caller {
+        let Self { number: database, version, speaks_cluster, .. } = *self;
+        Caller { host: host.clone(), user: Arc::clone(&self.user), database, version, speaks_cluster }
+    }
+
+    /// Whether commands that turn out to need other groups may run again as a transaction over all of them.
+    pub(crate) fn may_cross_groups(&self, host: &Host) -> bool {
+        !self.speaks_cluster && host.catalog.has_two_phase_commit()
+    }
+
     pub(crate) fn into_owned(self) -> ScriptContext<'static> {
-        let Self { user, number, database, reach, version } = self;
+        let Self { user, number, database, reach, version, speaks_cluster } = self;
         let (user, database) = (Cow::Owned(user.into_owned()), Cow::Owned(database.into_owned()));
-        ScriptContext { user, number, database, reach, version }
+        ScriptContext { user, number, database, reach, version, speaks_cluster }
     }
 }
 
@@ -53,6 +63,7 @@ impl Session {
                 .then(|| self.database.name())
                 .filter(|name| mnemon_table::partition_number(name).is_some()),
             version: self.version,
+            speaks_cluster: self.speaks_cluster,
         }
     }
 
@@ -175,14 +186,11 @@ impl ScriptTransaction {
             match submitted.await {
                 Ok(_) => {
                     messages.publish(&self.host);
-                    for ((answer, step), (_, args)) in
-                        answers.iter_mut().zip(&self.steps).zip(&self.queue.commands)
-                    {
-                        if let Step::AfterCommit(run) = step {
-                            *answer = run(&self.host, args.as_args());
-                        }
-                    }
-                    return Ok(Answer::All(answers));
+                    return Ok(self.after_commit(answers));
+                }
+                Err(TableError::CrossGroup(_)) if self.base.may_cross_groups(&self.host) => {
+                    self.run_across_groups(&mut answers).await?;
+                    return Ok(self.after_commit(answers));
                 }
                 Err(TableError::Conflict) if self.watches.hold(&self.host).await => {
                     contender.conflicted().await
@@ -209,7 +217,7 @@ impl ScriptTransaction {
                     own.clone()
                 }
                 Step::InWorkspace if matches!(command.run, command::Run::Script(_)) => {
-                    self.run_script(args, &mut workspace)?
+                    workspace.run_script(args)?
                 }
                 Step::InWorkspace => workspace.run(args),
             });
@@ -218,19 +226,29 @@ impl ScriptTransaction {
         Ok((submitted, answers, workspace.take_messages()))
     }
 
-    /// Runs a script among the other commands.
-    fn run_script(&self, args: Args<'_>, workspace: &mut Workspace<'_>) -> Result<Answer, Answer> {
-        let call = match parse_script_call(&self.host, args) {
-            Ok(call) => call,
-            Err(refusal) => return Ok(refusal),
-        };
-        let selected = workspace.selected();
-        let answer = run_in(&self.host.scripts, &call, args, MAX_RUN_TIME, workspace);
-        let is_whole = matches!(answer, Ok(_) | Err(ScriptError::Raised(_)));
-        let answer = answer.map_or_else(refused, reply::answer_of);
-        (workspace.is_script, workspace.may_write) = (false, true);
-        workspace.return_to(selected);
-        // A stopped script must abort the transaction, because its writes are incomplete.
-        if is_whole { Ok(answer) } else { Err(answer) }
+    /// Runs the workspace's commands again as a transaction over several groups, and replaces their replies.
+    async fn run_across_groups(&self, answers: &mut [Answer]) -> Result<(), Answer> {
+        let tokens = self.watches.tokens(&self.host.catalog)?;
+        let (mut transaction, mut places) =
+            (RoutedTransaction::new(self.base.caller(&self.host), tokens), Vec::new());
+        for (place, (command, args, database)) in self.queue.with_databases(self.base.number).enumerate() {
+            if matches!(self.steps[place], Step::InWorkspace) {
+                transaction.push(command, args, database);
+                places.push(place);
+            }
+        }
+        for (place, answer) in places.into_iter().zip(transaction.run_across_groups().await?) {
+            answers[place] = answer;
+        }
+        Ok(())
+    }
+
+    fn after_commit(&self, mut answers: Vec<Answer>) -> Answer {
+        for ((answer, step), (_, args)) in answers.iter_mut().zip(&self.steps).zip(&self.queue.commands) {
+            if let Step::AfterCommit(run) = step {
+                *answer = run(&self.host, args.as_args());
+            }
+        }
+        Answer::All(answers)
     }
 }

@@ -9,9 +9,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use mnemon_store::{Check, TableId};
-use mnemon_table::Table;
+use mnemon_table::{Catalog, Table, TableError, database_number, partition_number};
 
+use crate::answer::Answer;
 use crate::host::Host;
+use crate::routing::{Tokens, watched_key};
 use crate::session::Session;
 use crate::session::routed_exec::RoutedWatches;
 
@@ -28,6 +30,12 @@ struct Watch {
     clock: u64,
 }
 
+impl Watch {
+    fn token(&self, table: TableId) -> Vec<u8> {
+        [table.0.into(), self.version, self.clock].map(u64::to_le_bytes).concat()
+    }
+}
+
 /// A client's watched keys.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
@@ -41,9 +49,22 @@ impl Watches {
         self.keys.is_empty()
     }
 
-    /// The name of a database in which a key is watched.
-    pub(super) fn any_database(&self) -> Option<String> {
-        self.keys.values().next().map(|watch| watch.table.name())
+    /// The tokens of all watched keys, including the routed ones.
+    ///
+    /// # Errors
+    /// The reply to `EXEC` if a key is watched in a database that only this node has.
+    pub(super) fn tokens(&self, catalog: &Catalog) -> Result<Tokens, Answer> {
+        let mut tokens = self.routed.as_ref().map(|routed| routed.tokens.lock().clone()).unwrap_or_default();
+        for ((table, key), watch) in &self.keys {
+            let name = watch.table.name();
+            let number = database_number(&name).or_else(|| Some(partition_number(&name)?.0));
+            let Some(number) = number.filter(|number| catalog.is_transactional(&format!("db{number}")))
+            else {
+                return Err(Answer::refused(&TableError::CrossGroup(name)));
+            };
+            tokens.insert((number, key.to_vec()), watch.token(*table));
+        }
+        Ok(tokens)
     }
 
     /// Whether a key that was absent has existed since it was watched.
@@ -87,16 +108,13 @@ impl Session {
     /// empty token means the current version. Returns the token for the watched version.
     pub(super) fn watch_as_of(&mut self, key: &[u8], token: &[u8]) -> Vec<u8> {
         let watch = self.watch_of(key);
-        let table = u64::from(watch.table.id().0).to_le_bytes();
-        match token.as_chunks().0 {
-            [] => {}
-            [of, version, clock] if *of == table => {
-                (watch.version, watch.clock) = (u64::from_le_bytes(*version), u64::from_le_bytes(*clock));
-            }
+        match watched_key(key, token) {
+            _ if token.is_empty() => {}
+            Some(of) if of.table == watch.table.id() => (watch.version, watch.clock) = (of.version, of.clock),
             // The database or partition has moved to another group, where rows have other versions: the key counts as changed.
             _ => watch.version = u64::MAX,
         }
-        [table, watch.version.to_le_bytes(), watch.clock.to_le_bytes()].concat()
+        watch.token(watch.table.id())
     }
 
     pub(crate) fn unwatch(&mut self) {

@@ -33,7 +33,7 @@ pub(crate) fn on_three_nodes(directory: &str, replicates_all: bool, test: impl F
 }
 
 /// Runs the commands in a transaction and returns the reply to `EXEC`.
-fn exec(client: &mut Client, commands: &[&str]) -> Reply {
+pub(crate) fn exec(client: &mut Client, commands: &[&str]) -> Reply {
     assert_eq!(client.say("MULTI"), Reply::simple("OK"));
     for command in commands {
         assert_eq!(client.say(command), Reply::simple("QUEUED"), "{command}");

@@ -10,6 +10,7 @@
 mod client;
 mod clients;
 mod cluster;
+mod cross_group;
 mod differential;
 mod disc;
 mod protocol;

@@ -51,19 +51,19 @@ const UNSUPPORTED: &[&str] = &["ERR", "Unsupported", "unsupported"];
 pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Spans databases",
-        reason: "A command cannot use a partitioned database together with another database. Read the key from\n\
-                 one database and write it to the other.",
-        placements: PARTITIONED,
+        reason: "A command cannot use an eventual partitioned database together with another database. Read the key\n\
+                 from one database and write it to the other.",
+        placements: &[EventualPartitioned],
         is_on_all_nodes: true,
         errors: &["CROSSSLOT"],
-        features: &[(Redis, "`MOVE` and `COPY … DB`"), (Redis, "`SWAPDB`")],
+        features: &[(Redis, "`MOVE` and `COPY … DB`")],
     },
     Limitation {
         title: "Local databases only",
         reason: "`SWAPDB` exchanges the rows of two databases on one node, and is not replicated.",
-        placements: &[AllNodes, SomeNodes, Ram, Eventual],
+        placements: &[AllNodes, SomeNodes, Ram, Partitioned, Eventual, EventualPartitioned],
         is_on_all_nodes: true,
-        errors: UNSUPPORTED,
+        errors: &["ERR", "CROSSSLOT"],
         features: &[(Redis, "`SWAPDB`")],
     },
     Limitation {
@@ -154,10 +154,10 @@ pub const ALL: &[Limitation] = &[
     },
     Limitation {
         title: "Spans partitions",
-        reason: "A commit or a snapshot covers one partition. Put the same `{tag}` in keys that must change\n\
+        reason: "A commit on an eventual table covers one partition. Put the same `{tag}` in keys that must change\n\
                  together. Otherwise commands fail with `CROSSSLOT`, and Rust calls with `Unsupported`.\n\
                  Run `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY` and `FLUSHDB` outside transactions and scripts.",
-        placements: PARTITIONED,
+        placements: &[EventualPartitioned],
         is_on_all_nodes: true,
         errors: &["CROSSSLOT", "Unsupported"],
         features: &[
@@ -166,9 +166,16 @@ pub const ALL: &[Limitation] = &[
             (Redis, "Whole-database commands in scripts"),
             (Tables, "`MULTI` with a search"),
             (Rust, "Read-only transactions with a search"),
-            (Rust, "`snapshot`"),
-            (Rust, "`write_all` of an untyped table"),
         ],
+    },
+    Limitation {
+        title: "One log position",
+        reason: "A `snapshot` belongs to one position in one log, and `write_all` is one log entry. On a strong table,\n\
+                 use a transaction instead.",
+        placements: PARTITIONED,
+        is_on_all_nodes: true,
+        errors: &["Unsupported"],
+        features: &[(Rust, "`snapshot`"), (Rust, "`write_all` of an untyped table")],
     },
     Limitation {
         title: "Reads local rows",

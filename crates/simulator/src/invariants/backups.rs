@@ -6,14 +6,17 @@ use std::path::Path;
 
 use mnemon_backup::{BackupReader, Entry, Part, table_of_label, traverse};
 use mnemon_disc::volume::Volume;
+use mnemon_store::Value;
 use mnemon_table::schema::Placement;
 use mnemon_term::TermRef;
 
 use super::Invariant;
+use super::balances::Audit;
 use super::durability::must_exist;
 use crate::cluster::Cluster;
 use crate::history::{Action, Call};
 use crate::timeline::{self, Moment};
+use crate::workloads::bank::Bank;
 
 /// The contents of a cluster backup.
 pub(crate) struct Backup {
@@ -47,6 +50,7 @@ impl Backup {
                 keys.insert(table.name().to_owned(), BTreeSet::new());
             }
         }
+        let mut totals = BTreeMap::<Bank, i64>::new();
         let traversed =
             traverse(BackupReader::open(&name, rows).expect("the backup is intact"), |table, entry| {
                 let key = match entry {
@@ -56,6 +60,9 @@ impl Backup {
                     }
                     _ => unreachable!("all keys are strings"),
                 };
+                if let Some(bank) = Bank::of_key(&String::from_utf8_lossy(key)) {
+                    *totals.entry(bank).or_default() += balance(&entry).expect("an account has a balance");
+                }
                 let is_new = keys
                     .get_mut(table.name())
                     .is_none_or(|keys| keys.insert(String::from_utf8_lossy(key).into_owned()));
@@ -63,6 +70,11 @@ impl Backup {
                 Ok(())
             });
         traversed.expect("the rows match their schemas");
+        totals.retain(|bank, _| {
+            bank.0.iter().all(|(table, _)| keys.contains_key(&cluster.tables[*table].name))
+        });
+        let audit = |(bank, total)| Audit { bank, auditor: name.clone(), total, end: timeline::now() };
+        cluster.history.audits.borrow_mut().extend(totals.into_iter().map(audit));
         Some(Self { name, began, ended: timeline::now(), keys })
     }
 
@@ -72,6 +84,14 @@ impl Backup {
             .get(&call.table)
             .filter(|_| call.action == Action::Insert)
             .map(|keys| keys.contains(&call.key))
+    }
+}
+
+fn balance(account: &Entry<'_>) -> Option<i64> {
+    match account {
+        Entry::Value { value: Value::Bytes(text), .. } => std::str::from_utf8(text).ok()?.parse().ok(),
+        Entry::Record { record, .. } => record.get(1)?.as_int(),
+        _ => None,
     }
 }
 

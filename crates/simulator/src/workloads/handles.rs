@@ -6,6 +6,7 @@ use std::time::Duration;
 use mnemon_table::{Catalog, Load, Object, Prepared, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
+use super::lists::list_key;
 use super::{Pending, TableClient};
 use crate::client::{Failure, embedded};
 use crate::history::{Action, ListAccess};
@@ -42,7 +43,7 @@ async fn attempt(
 ) -> Result<Vec<ListAccess>, TableError> {
     for access in &mut accesses {
         let (ListAccess::Append(list, _) | ListAccess::Read(list, _)) = *access;
-        let key = Term::from(format!("{{{tag}}}{list}"));
+        let key = Term::from(list_key(&tag, list));
         let mut values = transaction.read(&table, &key).await?.as_ref().map(list_in).unwrap_or_default();
         match access {
             ListAccess::Read(_, read) => *read = values,
@@ -57,7 +58,7 @@ async fn attempt(
 }
 
 impl TableClient {
-    async fn with_handle<T, F, A>(&self, work: F) -> Result<T, Failure>
+    pub(super) async fn with_handle<T, F, A>(&self, work: F) -> Result<T, Failure>
     where
         T: Send + 'static,
         F: FnOnce(Arc<Catalog>, Arc<Table>) -> A + Send + 'static,

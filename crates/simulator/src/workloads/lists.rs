@@ -9,7 +9,7 @@ use crate::client::{Failure, text};
 use crate::history::{Action, ListAccess};
 use crate::timeline;
 
-/// The number of lists that share a hash tag.
+/// The number of lists in a set.
 const LISTS: usize = 3;
 /// How often transactions move on to new lists, which bounds the size of their reads.
 const ROTATE_MS: u64 = 4_000;
@@ -25,15 +25,33 @@ fn numbers(reply: &Reply) -> Vec<u64> {
     elements.iter().filter_map(|element| text(element)?.parse().ok()).collect()
 }
 
+/// The key of a list. The lists of a set share a hash tag, unless they are spread over partitions.
+pub(super) fn list_key(set: &str, list: usize) -> String {
+    if set.contains("spread") { format!("{set}.{list}") } else { format!("{{{set}}}{list}") }
+}
+
 impl TableClient {
     pub(super) async fn random_transaction(&mut self, is_script: bool) -> Result<(), Failure> {
         let call = self.begin(&format!("lists{}", timeline::now().ms / ROTATE_MS));
+        let accesses = self.random_accesses(3);
+        self.transaction(call, accesses, is_script).await
+    }
+
+    pub(super) async fn spread_transaction(&mut self) -> Result<(), Failure> {
+        // The final read of the lists needs two-phase commit, which an old version lacks.
+        let set = if self.cluster.scenario.settings.start_on_old_version { "lists" } else { "spread" };
+        let call = self.begin(&format!("{set}{}", timeline::now().ms / ROTATE_MS));
+        let (count, is_script) = (self.random.pick(&[1, 2, 3]), self.random.chance(30));
+        let accesses = self.random_accesses(count);
+        self.transaction(call, accesses, is_script).await
+    }
+
+    fn random_accesses(&mut self, count: usize) -> Vec<ListAccess> {
         let access = |_| match (self.random.index(LISTS), self.random.chance(50)) {
             (list, true) => ListAccess::Append(list, self.cluster.history.new_value()),
             (list, false) => ListAccess::Read(list, Vec::new()),
         };
-        let accesses = (0..3).map(access).collect();
-        self.transaction(call, accesses, is_script).await
+        (0..count).map(access).collect()
     }
 
     async fn transaction(
@@ -51,7 +69,7 @@ impl TableClient {
                 ListAccess::Append(list, value) => (list, *value),
                 ListAccess::Read(list, _) => (list, 0),
             })
-            .map(|(list, value)| (format!("{{{}}}{list}", call.key), value.to_string()))
+            .map(|(list, value)| (list_key(&call.key, *list), value.to_string()))
             .unzip();
         let result = if is_script {
             let count = keys.len().to_string();
@@ -64,7 +82,10 @@ impl TableClient {
                 "0" => format!("LRANGE {key} 0 -1"),
                 _ => format!("RPUSH {key} {value}"),
             };
-            self.client.transaction(&keys.iter().zip(&values).map(command).collect::<Vec<_>>()).await
+            match &keys.iter().zip(&values).map(command).collect::<Vec<_>>()[..] {
+                [only] => self.client.call(only).await.map(|reply| vec![reply]),
+                commands => self.client.transaction(commands).await,
+            }
         };
         let action = |replies: Vec<Reply>| {
             for (access, reply) in accesses.iter_mut().zip(&replies) {

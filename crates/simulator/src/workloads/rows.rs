@@ -29,6 +29,11 @@ pub(super) fn number_in(reply: &Reply) -> Option<u64> {
     }
 }
 
+/// The signed number in a string or a record, if the reply has one.
+pub(super) fn balance_in(reply: &Reply) -> Option<i64> {
+    text(reply).map_or_else(|| records(reply).next()?["n"].as_i64(), |text| text.parse().ok())
+}
+
 impl TableClient {
     async fn set(&mut self, key: &str, value: u64, bytes: usize, ttl_ms: Option<u64>) -> Result<(), Failure> {
         let (table, padding) = (self.table(), "x".repeat(bytes));

@@ -26,7 +26,11 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
         && commit.checks.iter().all(|check| {
             let of_row = match check {
                 Check::Key { key: read, .. } => **read == *key,
-                Check::Schema { .. } | Check::Swapped { .. } | Check::SchemaEpoch { .. } => true,
+                Check::Schema { .. }
+                | Check::Swapped { .. }
+                | Check::SchemaEpoch { .. }
+                | Check::Definition { .. }
+                | Check::Locked { .. } => true,
                 Check::Scan { .. } => false,
             };
             of_row && check.table() == op.table
@@ -39,6 +43,8 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
         Check::Key { version, .. } => live.map_or(0, Row::version) == *version,
         Check::Schema { version, .. } => copy.schema_version() == *version,
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
+        Check::Definition { digest, .. } => copy.definition_digest() == *digest,
+        Check::Locked { .. } => true,
         // [`Check::check_epoch`] handles this check separately, because it fails with a different error.
         Check::SchemaEpoch { .. } => true,
         Check::Scan { .. } => false,

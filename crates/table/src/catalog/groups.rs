@@ -32,7 +32,9 @@ impl CatalogSchemaWatcher {
     fn with_catalog(&self, follow: impl FnOnce(&Catalog)) {
         if let Some(catalog) = self.0.upgrade() {
             let _following = catalog.following.lock();
+            catalog.router.schema_changes.fetch_add(1, Ordering::SeqCst);
             follow(&catalog);
+            catalog.router.schema_changes.fetch_add(1, Ordering::SeqCst);
         }
     }
 }
@@ -217,17 +219,28 @@ impl Catalog {
         !table.is_shared() && (is_database_of_all() || self.name_of_moved(table).is_some())
     }
 
-    /// Runs read-only operations atomically on this node's current state, without contacting other nodes.
+    /// Runs read-only operations atomically on this node's current state. If a transaction is prepared to write their
+    /// rows, they go through the log instead, unless `may_be_stale` is set.
     ///
     /// # Errors
-    /// `CrossGroup`, `Loading`, `Damaged`.
-    pub fn read_here(&self, ops: Vec<TableOp<'_>>) -> Result<Applied, TableError> {
-        let commit = Commit { time_ms: self.now_ms(), checks: Vec::new(), ops, with_before: false };
-        let read = self.replica_for(&commit).and_then(|group| {
-            let store = group.as_ref().unwrap_or(&self.replica).store();
-            store.commit(&Commit { time_ms: store.now_ms(), ..commit })
-        });
-        read.map_err(|refused| self.explain(refused))
+    /// `CrossGroup`, `Loading`, `Damaged`, `NoQuorum`.
+    pub fn read_here(
+        &self,
+        ops: Vec<TableOp<'_>>,
+        may_be_stale: bool,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        let mut commit = Commit { ops, ..Commit::default() };
+        let group = match self.replica_for(&commit) {
+            Ok(group) => group,
+            Err(refused) => return CommitResult::Ready(Err(self.explain(refused))),
+        };
+        let replica = group.as_ref().unwrap_or(&self.replica);
+        commit.time_ms = replica.store().now_ms();
+        let pending = replica.store().pending.read();
+        let is_locked = !may_be_stale && commit.ops.iter().any(|op| pending.covers(op.table, op.op.key()));
+        let read = (!is_locked).then(|| replica.store().commit(&commit));
+        drop(pending);
+        self.with_table_errors(&commit, read.map_or_else(|| replica.commit(&commit), CommitResult::Ready))
     }
 
     /// Updates the catalog to match a table in a group's store.

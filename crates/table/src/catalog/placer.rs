@@ -42,6 +42,15 @@ pub trait Placer: Send + Sync {
     /// This node's replica of the main group, while it is running.
     fn job_log(&self) -> Option<Arc<dyn JobLog>>;
 
+    /// This node's replica of a Raft group, once it has the group's state.
+    fn replica(&self, group: u32) -> Option<Arc<dyn Group>>;
+
+    /// The numbers of the Raft groups that have a replica on this node.
+    fn groups_here(&self) -> Vec<u32>;
+
+    /// How a Raft group is stored. A group that is lost or unknown has no copies. `None` if this node is stopping.
+    fn redundancy(&self, group: u32) -> Option<Redundancy>;
+
     /// The cluster's format level, as far as this node knows.
     fn format_level(&self) -> FormatLevel;
 
@@ -75,6 +84,15 @@ pub trait Placer: Send + Sync {
 
     /// Whether this node is assigned a replica of the group.
     fn is_to_be_here(&self, group: u32) -> bool;
+}
+
+/// How a group is stored. A greater value survives more failures.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Redundancy {
+    /// Whether its log is on disk.
+    pub is_on_disc: bool,
+    /// The number of nodes that are assigned a replica.
+    pub copies: usize,
 }
 
 /// A group's number and local replica.

@@ -91,7 +91,7 @@ impl Catalog {
     }
 
     /// Returns the main group.
-    pub(super) fn main_group(&self, table: &str) -> Result<Arc<dyn Group>, TableError> {
+    pub(crate) fn main_group(&self, table: &str) -> Result<Arc<dyn Group>, TableError> {
         self.groups.load().first().cloned().ok_or_else(|| {
             let cause =
                 "this node is not in a cluster; start it with `NodeBuilder::cluster` (flag: --cluster), or create the table without copies";

@@ -46,6 +46,16 @@ impl Catalog {
         Ok(Table::remote(remote, Schema::clone(&own.schema()), (copy, replica), self.shared(), None))
     }
 
+    /// Returns a database's handle for a [`CrossGroupAttempt`](crate::cross_group::CrossGroupAttempt). It has no
+    /// rows, but the cluster's time and the same ID on every node.
+    #[must_use]
+    pub fn cross_group_database(&self, number: usize) -> Arc<Table> {
+        let own = self.database(number).first_version();
+        let main = self.groups.load().first().map_or_else(|| own.replica().clone(), |main| main.clone());
+        let (remote, schema) = (Remote::new(PARTITIONS, None), Schema::clone(&own.schema()));
+        Table::remote(remote, schema, (own.shared_copy().clone(), main), self.shared(), None)
+    }
+
     /// Like `table_as_whole`, but also returns a handle while this node's replica is still arriving.
     pub(super) fn routed_table(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let _following = self.following.lock();

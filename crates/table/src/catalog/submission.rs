@@ -56,9 +56,20 @@ impl Catalog {
         match self.replica_for(commit) {
             Ok(None) => self.submit_to(&*self.replica, commit),
             Ok(Some(group)) => self.submit_to(&*group, commit),
-            Err(StoreError::CrossGroup(_)) if clears_tables(commit) => self.clear_by_groups(commit),
+            Err(StoreError::CrossGroup(_)) if clears_tables(commit) && !self.can_clear_atomically(commit) => {
+                self.clear_by_groups(commit)
+            }
             Err(refused) => CommitResult::Ready(Err(refused)),
         }
+    }
+
+    /// Whether the caller can repeat these clears with two-phase commit. `FLUSHALL` never does.
+    fn can_clear_atomically(&self, commit: &Commit<'_>) -> bool {
+        let is_transactional = |table: Arc<Table>| self.is_transactional(&table.name());
+        let is_cleared = |id| commit.ops.iter().any(|op| op.table == id);
+        self.has_two_phase_commit()
+            && commit.ops.iter().all(|op| self.table_with_id(op.table).is_some_and(is_transactional))
+            && !self.databases().all(|(_, database)| is_cleared(database.id()))
     }
 
     /// Clears tables in several groups, with one commit per group.

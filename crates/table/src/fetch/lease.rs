@@ -29,6 +29,7 @@ impl KeyLease {
         // The caller's read may have been served by another replica.
         let version = table.caught_up_version().await?;
         if !version.is_remote() {
+            version.await_writers(Some(key)).await?;
             return Ok(version.lease_if_absent(key)?.map(Self::Here));
         }
         let schema = Arc::clone(&version.schema());
@@ -97,7 +98,7 @@ impl TableVersion {
 
     /// Replies with the key's record, or opens a session that holds its lease.
     pub(crate) async fn open_lease(&self, key: &Term) -> Result<Reply, TableError> {
-        self.read_barrier().await?;
+        self.row_barrier(Some(key)).await?;
         match self.lease_if_absent(key)? {
             Ok(lease) => self.open_session(lease, IDLE_LIMIT).map(Reply::opened),
             Err(found) => Reply::of_objects(&[found]),
@@ -106,7 +107,7 @@ impl TableVersion {
 
     pub(crate) async fn check_lease(&self, session: u64) -> Result<Reply, TableError> {
         let Some(lease) = self.session::<Lease>(session) else { return Ok(Reply::NoSession) };
-        self.read_barrier().await.map(|()| Reply::Flag(lease.holds()))
+        self.row_barrier(None).await.map(|()| Reply::Flag(lease.holds()))
     }
 
     /// Stores the record that the holder of a lease has loaded.

@@ -34,7 +34,7 @@ impl TableVersion {
 
     /// Replies with a negative count if the key does not expire.
     pub(crate) async fn time_to_live_here(&self, key: &Term) -> Result<Reply, TableError> {
-        self.read_barrier().await?;
+        self.row_barrier(Some(key)).await?;
         let expires_at = self.row(&self.key(key))?.and_then(|row| row.expires_at());
         Ok(expires_at.map_or(Reply::Count(-1), |at_ms| Reply::of_count(at_ms.saturating_sub(self.now_ms()))))
     }

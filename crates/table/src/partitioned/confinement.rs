@@ -1,5 +1,5 @@
-//! Finds the one partition that holds every record that a search can return. Only such a search can be part of
-//! a transaction.
+//! Finds the one partition that holds every record that a search can return. In a transaction, such a search
+//! conflicts only with the writers of that partition.
 
 use std::ops::Bound;
 
@@ -13,19 +13,14 @@ use crate::remote::Read;
 use crate::search::Search;
 use crate::table_version::TableVersion;
 
-const NOT_CONFINED: &str = "a search in a transaction must stay within one partition; restrict the key to values \
+const NOT_CONFINED: &str = "a search of an eventual table in a transaction must stay within one partition; restrict the key to values \
     or to a range that begin with the same hash tag, such as {user1}, or search outside the transaction";
 
 impl TableVersion {
     /// The partition to which a search is confined, if there is one.
     #[must_use]
     pub fn partition_of_search(&self, of: &Partitioned, search: &Search) -> Option<usize> {
-        let read = match search.clone() {
-            Search::Range(range) => Read::Range(range),
-            Search::Index { attribute, value } => Read::Index { attribute, value },
-            Search::Select(query) => Read::Select(query),
-        };
-        self.partition_of_read(of, &read).ok()
+        self.partition_of_read(of, &search.clone().into()).ok()
     }
 
     /// The partition to which a read is confined.

@@ -16,6 +16,9 @@ impl TableVersion {
     pub(crate) async fn lookup_here(&self, key: &Term) -> Option<Result<Vec<Object>, TableError>> {
         let partition = self.partition_here(key)?;
         let found = match partition.caught_up_version().await {
+            Ok(rows) if rows.has_prepared_writes() && rows.is_locked_by_writer(Some(&self.key(key))) => {
+                return None;
+            }
             Ok(rows) => rows.dirty_lookup(key),
             // This call has already waited for a quorum, so do not fall back to a request that would wait
             // again.

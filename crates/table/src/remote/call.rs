@@ -23,8 +23,8 @@ pub(crate) enum Node {
 /// The replica that ran a call, and therefore holds any session that the call opened.
 #[derive(Clone, Debug)]
 pub(crate) struct Holder {
-    pub(super) to: Destination,
-    pub(super) node: Node,
+    pub(crate) to: Destination,
+    pub(crate) node: Node,
 }
 
 /// A request for one partition of a table.

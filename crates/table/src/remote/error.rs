@@ -23,20 +23,28 @@ impl TableError {
 
     /// Makes the error of a partition name the whole table.
     pub(crate) fn with_table(mut self, name: String) -> Self {
-        if let Self::NoTable(table)
-        | Self::ReadOnly(table)
-        | Self::Transforming(table)
-        | Self::NoCopy { table, .. }
-        | Self::BadRecord { table, .. }
-        | Self::Loading { table, .. }
-        | Self::Damaged { table, .. }
-        | Self::NoIndex { table, .. }
-        | Self::Unsupported { table, .. }
-        | Self::Refused { table, .. } = &mut self
-        {
+        if let Some(table) = self.table_mut() {
             *table = name;
         }
         self
+    }
+
+    /// The name of the table that the error is about.
+    pub(crate) fn table_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::NoTable(table)
+            | Self::ReadOnly(table)
+            | Self::Transforming(table)
+            | Self::NoCopy { table, .. }
+            | Self::BadRecord { table, .. }
+            | Self::Loading { table, .. }
+            | Self::Damaged { table, .. }
+            | Self::Duplicate { table, .. }
+            | Self::NoIndex { table, .. }
+            | Self::Unsupported { table, .. }
+            | Self::Refused { table, .. } => Some(table),
+            _ => None,
+        }
     }
 }
 

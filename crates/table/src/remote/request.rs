@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::RemoteError;
 use crate::catalog::{FencePurpose, StagingStep};
+use crate::cross_group::ReadState;
 use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Pattern, Query};
@@ -14,7 +15,7 @@ use crate::remote_events::EventImage;
 use crate::router::Address;
 use crate::schema::{AccessMode, Placement};
 use crate::table_version::TableInfo;
-use crate::transaction::{TransactionStep, TurnRequest};
+use crate::transaction::TransactionStep;
 use crate::transform::Column;
 
 /// A request as it travels to another node.
@@ -78,8 +79,6 @@ pub(crate) enum Request {
     },
     /// One step of a transaction: see `transaction/remote.rs`.
     Transaction(TransactionStep),
-    /// Blocks other writers of a transaction's rows: see `transaction/remote_turn.rs`.
-    TakeTurn(TurnRequest),
     /// Resets a session's idle time.
     KeepAlive {
         session: u64,
@@ -101,10 +100,12 @@ pub(crate) enum Request {
         key: Term,
         ttl_ms: Option<u64>,
     },
+    /// A search or, without one, a count: see `cross_group/read_states.rs`.
+    ReadIn(ReadState, Option<Read>),
 }
 
 /// A read of records or keys.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Read {
     Lookup(Term),
     Range(KeyRange),
@@ -167,6 +168,7 @@ impl Request {
             | Self::Size
             | Self::Info
             | Self::Read(_)
+            | Self::ReadIn(..)
             | Self::TimeToLive(_)
             | Self::Fence(..)
             | Self::Definition
@@ -176,7 +178,6 @@ impl Request {
             | Self::TakeLease(_)
             | Self::CheckLease { .. }
             | Self::JoinQueue(_)
-            | Self::TakeTurn(_)
             | Self::KeepAlive { .. }
             | Self::ApplySettings
             | Self::Close { .. } => true,
@@ -190,6 +191,7 @@ impl Request {
             Self::Size
                 | Self::Info
                 | Self::Read(_)
+                | Self::ReadIn(..)
                 | Self::Write(_)
                 | Self::Commit(_)
                 | Self::TimeToLive(_)
@@ -208,7 +210,6 @@ impl Request {
                 | Self::CheckLease { .. }
                 | Self::JoinQueue(_)
                 | Self::AwaitElement { .. }
-                | Self::TakeTurn(_)
                 | Self::KeepAlive { .. }
                 | Self::ApplySettings
                 | Self::OpenStaging(_)
@@ -266,6 +267,10 @@ pub(crate) enum Reply {
         since: u64,
     },
     Refused(RemoteError),
+    /// A step of a transaction has moved its attempt to a later state, and had this reply.
+    Advanced(Box<Reply>),
+    /// An encoded [`mnemon_store::Commit`].
+    Commit(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
 /// The wire form of [`TableInfo`].
@@ -282,7 +287,7 @@ struct InfoImage {
 }
 
 /// The error for a malformed reply, which leaves the outcome of the request unknown.
-pub(super) fn undecodable() -> TableError {
+pub(crate) fn undecodable() -> TableError {
     let cause =
         "cannot decode the reply of the node that has the table; it may run a different version of Mnemon";
     StoreError::OutcomeUnknown(cause.to_owned()).into()
@@ -301,7 +306,7 @@ impl Reply {
     /// Whether the reply has records, which only their schema can decode.
     pub(super) fn has_records(&self) -> bool {
         match self {
-            Self::Session { reply, .. } => reply.has_records(),
+            Self::Session { reply, .. } | Self::Advanced(reply) => reply.has_records(),
             other => matches!(other, Self::Records(_) | Self::Events(_)),
         }
     }
@@ -309,7 +314,7 @@ impl Reply {
     /// Adds to the versions of the records. Version 0 stays, because it marks a transaction's own write.
     pub(super) fn offset_versions(&mut self, offset: u64) {
         match self {
-            Self::Session { reply, .. } => reply.offset_versions(offset),
+            Self::Session { reply, .. } | Self::Advanced(reply) => reply.offset_versions(offset),
             Self::Records(records) if offset > 0 => {
                 records
                     .iter_mut()

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use mnemon_term::{Record, RecordRef, from_record, to_record};
+use mnemon_term::{Record, RecordRef, Term, from_record, to_record};
 
 use super::request::Envelope;
 use super::{Read, RemoteError, Reply, Request};
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::operations::READ_DEADLINE_MS;
 use crate::reading;
 use crate::schema::partition_of;
 use crate::table::Table;
@@ -93,16 +94,18 @@ impl TableVersion {
     async fn execute(&self, request: &Request, epoch: u64) -> Result<Reply, TableError> {
         match request {
             Request::Schema => Ok(Reply::Flag(true)),
-            Request::Size => self.read_barrier().await.map(|()| Reply::of_count(self.size() as u64)),
+            Request::Size => self.row_barrier(None).await.map(|()| Reply::of_count(self.size() as u64)),
             Request::Info => self.read_barrier().await.map(|()| Reply::Info(self.info())),
             Request::Read(read @ (Read::Lookup(_) | Read::Step(..))) => {
-                self.read_barrier().await?;
+                self.row_barrier(read.key()).await?;
                 read.run(&mut CurrentView(self.store()), self)
             }
             Request::Read(read) => {
                 self.read_barrier().await?;
-                read.run(&mut SnapshotView::new(self.store(), &self.snapshot()?), self)
+                let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
+                read.run(&mut SnapshotView::new(self.store(), &snapshot), self)
             }
+            Request::ReadIn(state, read) => Box::pin(self.read_here_in(state, read.as_ref())).await,
             Request::Write(write) => self.write_here(write, epoch).await,
             Request::TimeToLive(key) => self.time_to_live_here(key).await,
             Request::Expire { key, ttl_ms } => self.expire_here(key, *ttl_ms).await,
@@ -125,7 +128,6 @@ impl TableVersion {
             Request::JoinQueue(awaited) => self.join_queue(awaited).await,
             Request::AwaitElement { session } => self.await_element(*session).await,
             Request::Transaction(step) => self.run_transaction_step(step, epoch).await,
-            Request::TakeTurn(turn) => self.catalog()?.open_turn(self, turn).await,
             Request::ApplySettings => Box::pin(self.apply_table_settings()).await,
             Request::OpenStaging(schema) => Box::pin(self.open_staging(schema)).await,
             Request::Stage { session, step } => Box::pin(self.stage(*session, step)).await,
@@ -144,6 +146,15 @@ impl TableVersion {
         if self.has_left().await? { Err(TableError::Transforming(self.name())) } else { self.check_exists() }
     }
 
+    /// Like `read_barrier`, and also waits for the prepared writers of a key or, without one, of any key.
+    pub(crate) async fn row_barrier(&self, key: Option<&Term>) -> Result<(), TableError> {
+        if self.has_left_before_read(key).await? {
+            Err(TableError::Transforming(self.name()))
+        } else {
+            self.check_exists()
+        }
+    }
+
     /// The catalog of a table in a cluster.
     pub(crate) fn catalog(&self) -> Result<Arc<Catalog>, TableError> {
         self.router.catalog().ok_or_else(|| mnemon_store::StoreError::Closed.into())
@@ -151,6 +162,11 @@ impl TableVersion {
 }
 
 impl Read {
+    /// The key, unless this is a search.
+    pub(crate) fn key(&self) -> Option<&Term> {
+        if let Self::Lookup(key) = self { Some(key) } else { None }
+    }
+
     /// Runs the read against a state of the table.
     pub(crate) fn run(&self, view: &mut impl View, table: &TableVersion) -> Result<Reply, TableError> {
         Reply::of_objects(&match self {

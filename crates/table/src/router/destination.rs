@@ -14,14 +14,14 @@ use crate::schema::PARTITION;
 use crate::table::Table;
 
 /// An unpartitioned table, or one partition of a table or database.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Destination {
     name: String,
     layout: Layout,
 }
 
 /// The layout that the caller assumes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Layout {
     Unpartitioned,
     Partition {

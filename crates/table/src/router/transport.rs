@@ -18,6 +18,8 @@ pub enum Protocol {
     Cut,
     /// A request to the node's [`BackupHandler`](crate::BackupHandler).
     Backup,
+    /// A step of a transaction over several groups. See [`Catalog::serve_group`](crate::Catalog::serve_group).
+    Group,
 }
 
 /// Finds the nodes of a replication group and sends requests to them.

@@ -16,8 +16,9 @@ use smallvec::SmallVec;
 use crate::error::TableError;
 use crate::table_version::TableVersion;
 use crate::transaction::consistent::AttemptView;
-use crate::transaction::remote::{Mark, RemoteAttempt};
+use crate::transaction::remote::RemoteAttempt;
 use crate::transaction::retry_queues::ContestedRow;
+use crate::transaction::serve::Mark;
 use crate::view::View;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -54,11 +55,9 @@ pub(super) struct ReadSchema {
 
 /// The state to roll back to if a nested transaction fails.
 #[derive(Clone, Copy)]
-pub(crate) struct Savepoint {
+pub(super) struct Savepoint {
     overlay: usize,
     bag_ops: usize,
-    /// The number of enclosing nested transactions.
-    depth: usize,
 }
 
 /// The state of one attempt of a transaction.
@@ -82,8 +81,12 @@ pub(crate) struct Attempt {
     pub(super) snapshot: Option<Snapshot>,
     /// The row that caused the conflict.
     pub(crate) conflicted_on: ConflictedOn,
-    /// The number of nested transactions that are running.
-    pub(super) depth: usize,
+    /// The nested transactions that are running, outermost first.
+    pub(super) savepoints: Vec<Savepoint>,
+    /// The tables to which transactions were prepared to write when the snapshot was opened.
+    unsettled: Vec<TableId>,
+    /// Whether this is one group's part of an attempt, which another [`Attempt`] coordinates.
+    pub(super) is_served: bool,
     /// Set if the attempt runs on another node or in a partition. It then has no read set or writes here.
     pub(super) remote: Option<Box<RemoteAttempt>>,
 }
@@ -98,7 +101,9 @@ impl Attempt {
         // same value when the attempt started.
         self.clock = store.recent_clock();
         if read_only {
-            self.snapshot = Some(store.snapshot(deadline_ms));
+            let pending = store.pending.read();
+            (self.snapshot, self.unsettled) =
+                (Some(store.snapshot(deadline_ms)), pending.tables().into_vec());
         }
     }
 
@@ -131,6 +136,7 @@ impl Attempt {
             None if self.schemas.iter().any(|noted| noted.lasting == table.lasting_id()) => {
                 Err(self.mark_conflict(table.id(), None))
             }
+            None if self.unsettled.contains(&table.id()) => Err(self.mark_conflict(table.id(), None)),
             None => {
                 // Read the write-lock flag after the schema version. `Store::set_schema_version` locks the
                 // table before it sets the version, so this order cannot see the lock's version but miss the
@@ -157,24 +163,25 @@ impl Attempt {
         TableError::Conflict
     }
 
-    pub(crate) fn savepoint(&mut self) -> Savepoint {
-        let depth = self.depth;
-        self.depth += 1;
+    /// Begins a nested transaction, and returns the number of those that enclose it.
+    pub(crate) fn savepoint(&mut self) -> usize {
         if let Some(remote) = &mut self.remote {
             remote.marks.push(Mark::Begin);
         }
-        Savepoint { overlay: self.overlay.savepoint(), bag_ops: self.bag_ops.len(), depth }
+        self.savepoints.push(Savepoint { overlay: self.overlay.savepoint(), bag_ops: self.bag_ops.len() });
+        self.savepoints.len() - 1
     }
 
-    /// Ends a nested transaction, and rolls back its writes if `rolls_back` is set.
-    pub(crate) fn leave(&mut self, savepoint: Savepoint, rolls_back: bool) {
-        self.depth = self.depth.min(savepoint.depth);
+    /// Ends the nested transactions beyond `depth`, and rolls back their writes if `rolls_back` is set.
+    pub(crate) fn leave(&mut self, depth: usize, rolls_back: bool) {
         if let Some(remote) = &mut self.remote {
-            remote.marks.push(Mark::End { depth: savepoint.depth, rolls_back });
+            remote.marks.push(Mark::End { depth, rolls_back });
         }
-        self.overlay.close_savepoint(savepoint.overlay, rolls_back);
-        if rolls_back {
-            self.bag_ops.truncate(savepoint.bag_ops);
+        for savepoint in self.savepoints.drain(depth.min(self.savepoints.len())..).rev() {
+            self.overlay.close_savepoint(savepoint.overlay, rolls_back);
+            if rolls_back {
+                self.bag_ops.truncate(savepoint.bag_ops);
+            }
         }
     }
 
@@ -250,6 +257,9 @@ impl Attempt {
 
     /// The rows that the attempt has read or written, and the tables that it has scanned.
     pub(super) fn touched(&self) -> Vec<ContestedRow> {
+        if self.is_read_only() {
+            return self.schemas.iter().map(|noted| (noted.table, None)).collect();
+        }
         let rows = self.overlay.entries().iter().map(|entry| (entry.table, Some(Box::from(entry.key()))));
         rows.chain(self.scans.iter().map(|scan| (scan.table, None))).collect()
     }

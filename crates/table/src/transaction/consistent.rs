@@ -5,6 +5,8 @@
 //! something was removed later, the whole read set is revalidated. If it is unchanged, the attempt's clock
 //! advances to the present; otherwise the attempt conflicts. A closure therefore never sees a partial commit,
 //! even in an attempt that is later rejected.
+//!
+//! A row that a prepared transaction writes counts as changed. That is checked before the row is read.
 
 use std::ops::Bound;
 
@@ -28,8 +30,17 @@ pub(crate) struct AttemptView<'a> {
 }
 
 impl AttemptView<'_> {
-    /// Advances the attempt's clock to the present if its read set is unchanged.
-    fn revalidate(&mut self) -> Result<(), TableError> {
+    /// Checks that the read set has not changed since the attempt's clock, which stays the same.
+    pub(super) fn validate(&mut self) -> Result<(), TableError> {
+        self.validate_tables()?;
+        let (store, clock) = (self.store, self.attempt.clock);
+        // Another group may already accept writes to a fenced table.
+        let is_locked = |noted: &ReadSchema| store.copy(noted.table).is_ok_and(|copy| copy.is_write_locked());
+        let is_valid = !self.attempt.schemas.iter().any(is_locked) && self.is_read_set_valid_at(clock)?;
+        if is_valid { Ok(()) } else { Err(TableError::Conflict) }
+    }
+
+    fn validate_tables(&mut self) -> Result<(), TableError> {
         for place in 0..self.attempt.schemas.len() {
             let ReadSchema { table, version, .. } = self.attempt.schemas[place];
             // A table whose rows have moved is no longer in the store.
@@ -43,6 +54,12 @@ impl AttemptView<'_> {
                 return Err(self.attempt.mark_conflict(table, None));
             }
         }
+        Ok(())
+    }
+
+    /// Advances the attempt's clock to the present if its read set is unchanged.
+    fn revalidate(&mut self) -> Result<(), TableError> {
+        self.validate_tables()?;
         for _ in 0..MAX_READ_RETRIES {
             // Read the clock first, so that any later change is newer and is detected when it is read.
             let clock = self.store.clock();
@@ -67,12 +84,15 @@ impl AttemptView<'_> {
                 let table = entry.table;
                 return Err(self.attempt.mark_conflict(table, None));
             };
+            let is_locked = self.store.pending.covers(entry.table, Some(entry.key()));
             let (row, last_removal) = self.store.get_versioned(&copy, entry.key())?;
-            if row.as_ref().map_or(0, Row::version) != seen {
+            if is_locked || row.as_ref().map_or(0, Row::version) != seen {
                 let (table, key) = (entry.table, entry.key().to_vec());
                 return Err(self.attempt.mark_conflict(table, Some(&key)));
             }
-            held &= row.is_some() || last_removal <= clock;
+            held &= row.is_some()
+                || last_removal <= clock
+                || !self.store.may_have_been(&copy, entry.key(), clock);
         }
         for place in 0..self.attempt.scans.len() {
             let scan = &self.attempt.scans[place];
@@ -90,6 +110,9 @@ impl AttemptView<'_> {
     /// Repeats a scan. Returns the clock of the last removal in its range, or `None` if the results differ.
     fn latest_removal_in_scan(&self, read: &ScanRead) -> Result<Option<u64>, TableError> {
         let Ok(copy) = self.store.copy(read.table) else { return Ok(None) };
+        if self.store.pending.covers(read.table, None) {
+            return Ok(None);
+        }
         let source = read.index.map_or(Source::Rows, Source::Index);
         let bound = |bound: &Bound<Box<[u8]>>| bound.as_ref().map(|bytes| bytes.to_vec());
         let span = Span { source, from: bound(&read.from), to: bound(&read.to), reverse: false };
@@ -149,6 +172,9 @@ impl AttemptView<'_> {
         let mut chases = 0;
         let mut pages = 0;
         loop {
+            if self.store.pending.covers(table.id(), None) {
+                return Err(self.attempt.mark_conflict(table.id(), None));
+            }
             let mut ahead: Scan = scan.clone();
             let page = match ahead.next_page(self.store, table.copy(), None) {
                 Ok(Some(page)) => page,
@@ -248,6 +274,9 @@ impl View for AttemptView<'_> {
         }
         let seen = touched.and_then(|entry| entry.seen);
         for _ in 0..MAX_READ_RETRIES {
+            if self.store.pending.covers(table.id(), Some(key)) {
+                break;
+            }
             let found = self.store.get_versioned(table.copy(), key);
             let (row, last_removal) = found.map_err(|cause| self.refused(table, cause))?;
             let version = row.as_ref().map_or(0, Row::version);

@@ -2,7 +2,7 @@
 //!
 //! After its first conflict, a contender queues for the rows that changed. After the second it *closes* those
 //! rows, which makes other writers on this node wait. If the conflicts keep moving to other rows, it queues
-//! for the whole tables.
+//! for the whole tables. From the third conflict on, it also locks replicated rows against the writers of all nodes.
 //!
 //! A contender never waits for a row while it has closed another.
 
@@ -14,6 +14,7 @@ use std::time::Duration;
 use mnemon_store::{Applied, Check, Commit, CommitResult, TableId, TableOp};
 
 use crate::catalog::Catalog;
+use crate::cross_group::Contention;
 use crate::error::TableError;
 use crate::table::Table;
 use crate::transaction::retry::ROWS_MAX;
@@ -22,8 +23,10 @@ use crate::transaction::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 /// The conflict counts, modulo [`BLOCKING_CYCLE`], at which a contender blocks other writers of its rows.
 const BLOCKING_CONFLICTS: Range<u32> = 2..8;
 /// The length, in conflicts, of the cycle in which a contender first blocks other writers and then stops
-/// blocking them. It stops because blocking may not help: writers on other nodes are unaffected.
+/// blocking them. It stops because blocking may not help: the queue holds only writers on this node.
 const BLOCKING_CYCLE: u32 = 32;
+/// The number of conflicts after which a contender locks the replicated rows that it reads.
+const CONFLICTS_BEFORE_LOCKING: u32 = 3;
 /// After this many conflicts on previously uncontested rows, a contender queues for whole tables.
 const MAX_ROW_SET_EXTENSIONS: u32 = 3;
 
@@ -38,6 +41,7 @@ pub struct Contender {
     turn: Option<RetryTurn>,
     conflicts: u32,
     widenings: u32,
+    contention: Contention,
 }
 
 impl Contender {
@@ -45,11 +49,20 @@ impl Contender {
     #[must_use]
     pub fn new(catalog: Arc<Catalog>, longest_attempt: Duration) -> Self {
         let (reads, rows) = (Vec::new(), BTreeSet::new());
-        Self { catalog, longest_attempt, reads, rows, turn: None, conflicts: 0, widenings: 0 }
+        Self {
+            catalog,
+            longest_attempt,
+            reads,
+            rows,
+            turn: None,
+            conflicts: 0,
+            widenings: 0,
+            contention: Contention::default(),
+        }
     }
 
     /// Like [`Catalog::submit`], but does not wait for rows on which this contender itself blocks other
-    /// writers.
+    /// writers. The result may lack the outcomes.
     ///
     /// # Errors
     /// Same as [`Catalog::submit`]. After `Conflict`, call [`Contender::conflicted`].
@@ -63,17 +76,24 @@ impl Contender {
             _ => None,
         };
         self.reads = checks.iter().filter_map(read).collect();
-        if self.turn.is_none() || self.writes_rows_blocked_by_others(&ops) {
-            self.turn = None;
-            return self.catalog.submit(checks, ops);
-        }
         let commit = Commit { time_ms: self.catalog.store().now_ms(), checks, ops, with_before: false };
+        if let Some(committed) = self.contention.take_locks().and_then(|locks| locks.commit_local(&commit)) {
+            return CommitResult::Later(Box::pin(
+                async move { committed.await.map(|()| Applied::default()) },
+            ));
+        }
+        if self.turn.is_none() || self.writes_rows_blocked_by_others(&commit.ops) {
+            self.turn = None;
+            return self.catalog.submit(commit.checks, commit.ops);
+        }
         self.catalog.with_table_errors(&commit, self.catalog.submit_commit(&commit))
     }
 
     /// Records that the last commit conflicted, and waits until the next attempt should start.
     pub async fn conflicted(&mut self) {
         self.conflicts += 1;
+        let reads = Vec::from_iter(self.reads.iter().map(|(table, key, _)| (*table, Some(key.clone()))));
+        self.contention.record(self.catalog.row_locks(&reads));
         let closes = BLOCKING_CONFLICTS.contains(&(self.conflicts % BLOCKING_CYCLE));
         if self.add_changed_rows() || !closes || self.turn.is_none() {
             // Release the current rows first. This lets waiting writers proceed and preserves the lock order.
@@ -82,6 +102,9 @@ impl Contender {
         }
         if closes && let Some(turn) = &mut self.turn {
             turn.block_writers_for(self.longest_attempt);
+        }
+        if self.conflicts >= CONFLICTS_BEFORE_LOCKING {
+            self.contention.lock(&self.catalog, self.longest_attempt).await;
         }
     }
 

@@ -4,13 +4,13 @@ use mnemon_store::{Kind, Row};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 use super::Transaction;
-use super::remote::Action;
+use super::serve::Action;
 use crate::error::TableError;
 use crate::object::{Object, objects};
 use crate::prepared::Prepared;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
-use crate::remote::{Read, Write};
+use crate::remote::{Read, Reply, Write};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -291,6 +291,14 @@ impl Transaction {
             return reply.objects();
         }
         self.reading(table, |view, table| reading::select(view, table, query))
+    }
+
+    /// Runs a read that is given as data.
+    pub(crate) async fn run_read(&self, table: &Table, read: &Read) -> Result<Reply, TableError> {
+        match self.run_elsewhere(table, &|| Ok(Action::Read(read.clone()).into())).await? {
+            Some(reply) => Ok(reply),
+            None => self.reading(table, |view, table| read.run(view, table)),
+        }
     }
 
     /// Folds all records.

@@ -2,14 +2,13 @@
 //! contending transactions, and finally it blocks all other writers of its rows.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
+use crate::catalog::Catalog;
+use crate::cross_group::{Contention, RowLock};
 use crate::error::TableError;
-use crate::remote::RemoteSession;
 use crate::transaction::Attempt;
-use crate::transaction::remote_turn::AttemptSite;
-use crate::transaction::retry_queues::{ContestedRow, RetryQueues, RetryTurn, with_timeout};
+use crate::transaction::retry_queues::{ContestedRow, RetryTurn, with_timeout};
 
 /// Number of conflicts after which a transaction queues for the rows it conflicted on.
 const CONFLICTS_BEFORE_QUEUEING: u32 = 2;
@@ -21,7 +20,7 @@ pub(super) const ROWS_MAX: usize = 64;
 
 /// The retry state of one transaction.
 pub(super) struct Retry<'c> {
-    retry_queues: &'c Arc<RetryQueues>,
+    catalog: &'c Catalog,
     deadline_ms: u64,
     /// The time of the first conflict. The clock is not read earlier, because that has a noticeable cost and
     /// most transactions never conflict.
@@ -30,43 +29,25 @@ pub(super) struct Retry<'c> {
     conflicts: u32,
     rows: BTreeSet<ContestedRow>,
     turn: Option<RetryTurn>,
-    /// The turn on the node that runs the attempts of a remote transaction. It is held only together with `turn`.
-    remote_turn: Option<Box<RemoteSession>>,
+    /// The locks in the replicated groups. They are released before any wait for `turn`.
+    pub(super) contention: Contention,
 }
 
 impl<'c> Retry<'c> {
     #[inline]
-    pub(super) fn new(retry_queues: &'c Arc<RetryQueues>, deadline_ms: u64) -> Self {
-        let (first_ms, rows, turn) = (None, BTreeSet::new(), None);
-        Self {
-            retry_queues,
-            deadline_ms,
-            first_ms,
-            waited_ms: 0,
-            conflicts: 0,
-            rows,
-            turn,
-            remote_turn: None,
-        }
+    pub(super) fn new(catalog: &'c Catalog, deadline_ms: u64) -> Self {
+        let (first_ms, rows, turn, contention) = Default::default();
+        Self { catalog, deadline_ms, first_ms, waited_ms: 0, conflicts: 0, rows, turn, contention }
     }
 
-    /// Whether this transaction is at the head of the retry queues of its rows.
+    /// Whether other writers may be waiting for this transaction.
+    #[inline]
     pub(super) fn has_turn(&self) -> bool {
-        self.turn.is_some()
-    }
-
-    /// The session that holds the turn of a remote transaction.
-    pub(super) fn remote_turn(&self) -> Option<u64> {
-        self.remote_turn.as_ref().map(|session| session.id)
-    }
-
-    /// Records that a session holds this transaction's turn on `rows`.
-    pub(super) fn assume_turn(&mut self, rows: BTreeSet<ContestedRow>) {
-        (self.rows, self.turn) = (rows, Some(RetryTurn::default()));
+        self.turn.is_some() || self.contention.has_locks()
     }
 
     fn release_turn(&mut self) {
-        (self.remote_turn, self.turn) = (None, None);
+        drop((self.contention.take_locks(), self.turn.take()));
     }
 
     /// Runs one attempt to completion. If the deadline passes first, the transaction gives up its turn in
@@ -82,11 +63,12 @@ impl<'c> Retry<'c> {
         }
     }
 
-    /// Handles a conflict, and returns when the next attempt should start.
+    /// Counts a conflict, and records the replicated rows of its attempt.
     ///
     /// # Errors
     /// `Aborted` when the deadline has passed.
-    pub(super) async fn conflicted(&mut self, now_ms: u64, touched: Touched) -> Result<(), TableError> {
+    pub(super) fn record_conflict(&mut self, touched: &mut Touched) -> Result<(), TableError> {
+        let now_ms = self.catalog.store().monotonic_ms();
         self.conflicts += 1;
         let conflicts = self.conflicts;
         self.waited_ms = now_ms.saturating_sub(*self.first_ms.get_or_insert(now_ms));
@@ -96,6 +78,21 @@ impl<'c> Retry<'c> {
                 format!("it conflicted with other writers {conflicts} times in {waited_ms} ms; retry it");
             return Err(TableError::Aborted(cause));
         }
+        let rows = touched.remote.as_mut().map(std::mem::take).unwrap_or_else(|| {
+            touched.all.extend(touched.conflicted_on.clone());
+            self.catalog.row_locks(&touched.all)
+        });
+        self.contention.record(rows);
+        Ok(())
+    }
+
+    /// Handles a conflict, and returns when the next attempt should start.
+    ///
+    /// # Errors
+    /// Same as `record_conflict`.
+    pub(super) async fn conflicted(&mut self, mut touched: Touched) -> Result<(), TableError> {
+        self.record_conflict(&mut touched)?;
+        let conflicts = self.conflicts;
         if conflicts < CONFLICTS_BEFORE_QUEUEING {
             tokio::task::yield_now().await;
             return Ok(());
@@ -116,10 +113,13 @@ impl<'c> Retry<'c> {
             && let Some(turn) = &mut self.turn
         {
             turn.close();
-            if let Some(site) = touched.site {
-                let (held, wait) = (self.remote_turn.take(), self.left());
-                self.remote_turn = site.take_turn(held, &self.rows, wait).await;
-            }
+        }
+        // An attempt in sessions costs about as much as its locks, so it takes them sooner.
+        if (conflicts >= CONFLICTS_BEFORE_BLOCKING || touched.remote.is_some())
+            && let Some(catalog) = self.catalog.router.catalog()
+        {
+            let left = self.left();
+            self.contention.lock(&catalog, left).await;
         }
         Ok(())
     }
@@ -135,7 +135,7 @@ impl<'c> Retry<'c> {
             self.rows = self.rows.iter().map(|(table, _)| (*table, None)).collect();
         }
         if !self.rows.is_empty() {
-            self.turn = with_timeout(self.left(), self.retry_queues.take(&self.rows)).await;
+            self.turn = with_timeout(self.left(), self.catalog.retry_queues.take(&self.rows)).await;
         }
     }
 
@@ -146,7 +146,7 @@ impl<'c> Retry<'c> {
     /// The rows that the attempt writes and on which other transactions block writers.
     pub(super) fn rows_blocked_for(&self, attempt: &Attempt) -> BTreeSet<ContestedRow> {
         let written = attempt.written();
-        let mut closed = self.retry_queues.blocked_among(&written);
+        let mut closed = self.catalog.retry_queues.blocked_among(&written);
         if self.turn.is_some() {
             closed.retain(|row| !self.rows.contains(row));
         }
@@ -161,8 +161,8 @@ pub(super) struct Touched {
     pub(super) conflicted_on: Option<ContestedRow>,
     /// Everything that the attempt read or wrote.
     pub(super) all: Vec<ContestedRow>,
-    /// Set if the attempt was remote.
-    pub(super) site: Option<AttemptSite>,
+    /// The same rows by partition, if the attempt ran in sessions.
+    pub(super) remote: Option<Vec<RowLock>>,
 }
 
 #[cfg(test)]
@@ -171,24 +171,24 @@ mod tests {
     use mnemon_store::SystemClock;
 
     use super::*;
-    use crate::catalog::Catalog;
 
     #[tokio::test(start_paused = true)]
     async fn a_transaction_over_many_rows_keeps_its_turn_after_a_conflict() {
-        let table = Catalog::local(Box::new(SystemClock)).database(0).id();
+        let catalog = Catalog::local(Box::new(SystemClock));
+        let table = catalog.database(0).id();
         let row =
             |key: usize| -> ContestedRow { (table, Some(key.to_le_bytes().to_vec().into_boxed_slice())) };
         let touched =
-            || Touched { conflicted_on: Some(row(0)), all: (0..=ROWS_MAX).map(row).collect(), site: None };
-        let queues = Arc::new(RetryQueues::default());
-        let mut retry = Retry::new(&queues, 1_000);
+            || Touched { conflicted_on: Some(row(0)), all: (0..=ROWS_MAX).map(row).collect(), remote: None };
+        let queues = &catalog.retry_queues;
+        let mut retry = Retry::new(&catalog, 60_000);
         for _ in 0..CONFLICTS_BEFORE_BLOCKING {
-            retry.conflicted(0, touched()).await.unwrap();
+            retry.conflicted(touched()).await.unwrap();
         }
         let blocked = queues.blocked_among(&[(table, None)]);
         let mut writer = std::pin::pin!(queues.take(&blocked));
         assert!(writer.as_mut().now_or_never().is_none());
-        retry.conflicted(0, touched()).await.unwrap();
+        retry.conflicted(touched()).await.unwrap();
         assert!(retry.has_turn() && writer.now_or_never().is_none());
     }
 }

@@ -9,7 +9,6 @@ use mnemon_store::{Applied, CommitResult, StoreError};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
-use crate::transaction::remote_turn::HeldTurn;
 use crate::transaction::retry::Retry;
 use crate::transaction::retry_queues::ContestedRow;
 use crate::transaction::{Phase, Transaction};
@@ -23,8 +22,8 @@ pub struct TransactionOptions {
     /// How long to keep retrying after the first conflict before failing with `Aborted`, in milliseconds.
     /// Default: 5,000.
     pub deadline_ms: u64,
-    /// A read-only transaction runs on a snapshot and never conflicts. It is repeated only if the node that has
-    /// the snapshot fails. Default: `false`.
+    /// A read-only transaction runs on a snapshot. In a cluster it is repeated if it needs snapshots of further
+    /// groups, or if a node that has one fails. Default: `false`.
     pub read_only: bool,
 }
 
@@ -69,15 +68,15 @@ impl Catalog {
         A: Future<Output = Result<T, E>>,
         E: From<TableError>,
     {
-        let mut retry = Retry::new(&self.retry_queues, options.deadline_ms);
+        let mut retry = Retry::new(self, options.deadline_ms);
+        let mut handle = Transaction::begin(self.store(), options.read_only, options.deadline_ms);
         loop {
-            let handle = Transaction::begin(self.store(), options.read_only, options.deadline_ms);
             // The guard ends the attempt even if this future is dropped while the closure is running.
             let mut attempt = EndOnDrop { handle: handle.clone(), ended: false };
             let answer =
                 if retry.has_turn() { Box::pin(retry.run(body(handle))).await } else { body(handle).await };
             attempt.ended = true;
-            let is_done = match self.end_attempt(&attempt.handle, answer.is_ok(), &retry) {
+            let is_done = match self.end_attempt(&attempt.handle, answer.is_ok(), &mut retry) {
                 AttemptEnd::Done => true,
                 AttemptEnd::Conflicted => false,
                 AttemptEnd::Open(submitted) => {
@@ -90,43 +89,56 @@ impl Catalog {
             // Drop the result before waiting, because it may hold a lock that a transaction ahead in the
             // queue needs.
             drop(answer);
-            self.conflicts.fetch_add(1, Ordering::Relaxed);
-            let (now_ms, touched) = (self.store().monotonic_ms(), attempt.handle.touched());
-            Box::pin(retry.conflicted(now_ms, touched)).await?;
+            handle = self.next_attempt(&attempt.handle, &mut retry).await?;
         }
     }
 
-    /// Commits an attempt that this node has run for another node. Returns `false` if it must be retried.
-    /// `turn` is the session that holds the transaction's turn.
-    pub(super) async fn commit_attempt(
-        &self,
-        handle: &Transaction,
-        turn: Option<u64>,
-    ) -> Result<bool, TableError> {
-        let mut retry = Retry::new(&self.retry_queues, handle.0.deadline_ms);
-        if let Some(held) = turn.and_then(|turn| self.router.sessions.get::<HeldTurn>(turn)) {
-            retry.assume_turn(held.rows.clone());
-        }
-        match self.end_attempt(handle, true, &retry) {
+    /// Waits until a transaction should run again after a conflict.
+    #[cold]
+    fn next_attempt<'f>(&'f self, last: &'f Transaction, retry: &'f mut Retry<'_>) -> Boxed<'f, Transaction> {
+        Box::pin(async move {
+            self.conflicts.fetch_add(1, Ordering::Relaxed);
+            let begin = || Transaction::begin(self.store(), last.0.read_only, last.0.deadline_ms);
+            let mut touched = last.touched();
+            let Some(catalog) =
+                self.router.catalog().filter(|_| last.0.read_only && self.has_two_phase_commit())
+            else {
+                return retry.conflicted(touched).await.map(|()| begin());
+            };
+            loop {
+                retry.record_conflict(&mut touched)?;
+                let (next, mut tables) = (begin(), retry.contention.tables());
+                tables.retain(|name| self.is_transactional(name));
+                if tables.is_empty() {
+                    return Ok(next);
+                }
+                match next.open_snapshots(catalog.clone(), tables).await {
+                    Err(TableError::Conflict | TableError::Transforming(_)) => {
+                        tokio::time::sleep(TRANSFORMATION_PAUSE).await
+                    }
+                    opened => return opened.map(|()| next),
+                }
+            }
+        })
+    }
+
+    /// Commits an attempt that this node has run in a session. Returns `false` if it must be retried.
+    pub(super) async fn commit_attempt(&self, handle: &Transaction) -> Result<bool, TableError> {
+        let mut retry = Retry::new(self, handle.0.deadline_ms);
+        match self.end_attempt(handle, true, &mut retry) {
             AttemptEnd::Done => Ok(true),
             AttemptEnd::Conflicted => Ok(false),
-            AttemptEnd::Open(submitted) => {
-                // Waiting for other rows while holding these could deadlock.
-                if let (Submitted::Closed(_), Some(turn)) = (&*submitted, turn) {
-                    self.router.sessions.close(turn);
-                }
-                self.settle(handle, *submitted, &mut retry).await
-            }
+            AttemptEnd::Open(submitted) => self.settle(handle, *submitted, &mut retry).await,
         }
     }
 
     /// Submits an attempt's writes, unless it conflicted or its closure failed.
-    fn end_attempt(&self, handle: &Transaction, has_succeeded: bool, retry: &Retry<'_>) -> AttemptEnd {
+    fn end_attempt(&self, handle: &Transaction, has_succeeded: bool, retry: &mut Retry<'_>) -> AttemptEnd {
         let mut attempt = handle.0.attempt.lock();
         let has_conflicted = std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Conflicted;
         let open = |submitted| AttemptEnd::Open(Box::new(submitted));
         if let Some(remote) = &mut attempt.remote
-            && let Some(commit) = remote.end(has_succeeded && !has_conflicted, retry.remote_turn())
+            && let Some(commit) = remote.end(has_succeeded && !has_conflicted, retry.contention.take_locks())
         {
             return open(Submitted::Elsewhere(commit));
         }
@@ -140,6 +152,11 @@ impl Catalog {
         let commit = attempt.commit(self.store().now_ms());
         if attempt.writes_to_locked_table() {
             return open(Submitted::WriteLocked);
+        }
+        if let Some(locks) = retry.contention.take_locks()
+            && let Some(committed) = locks.commit_local(&commit)
+        {
+            return open(Submitted::Elsewhere(committed));
         }
         if self.retry_queues.has_blocked_rows() {
             let closed = retry.rows_blocked_for(&attempt);
@@ -161,7 +178,14 @@ impl Catalog {
         retry: &mut Retry<'_>,
     ) -> Result<bool, TableError> {
         let result = match submitted {
-            Submitted::Elsewhere(committed) => return committed.await,
+            Submitted::Elsewhere(committed) => {
+                match committed.await {
+                    Err(TableError::Transforming(_)) => tokio::time::sleep(TRANSFORMATION_PAUSE).await,
+                    Err(TableError::Conflict) => {}
+                    committed => return committed.map(|()| true),
+                }
+                return Ok(false);
+            }
             Submitted::Committed(result) => result,
             Submitted::WriteLocked => {
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
@@ -195,8 +219,8 @@ impl Catalog {
 /// The submission state of an attempt whose closure succeeded.
 enum Submitted {
     Committed(CommitResult<Result<Applied, StoreError>>),
-    /// The commit runs on the node that has the attempt. The result is whether it was applied.
-    Elsewhere(Boxed<'static, bool>),
+    /// A session or a coordinator runs the commit.
+    Elsewhere(Boxed<'static, ()>),
     /// The attempt writes to a table that is currently write-locked.
     WriteLocked,
     /// The attempt writes rows on which other transactions block writers.

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::Transaction;
-use super::attempt::Savepoint;
-use super::remote::{Action, Mark, StepSession, TransactionStep};
+use crate::cross_group::with_definitions;
 use crate::error::TableError;
 use crate::prepared::Prepared;
-use crate::remote::{Reply, Write};
+use crate::remote::{Read, Reply, Write};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -17,11 +16,53 @@ use crate::table_version::TableVersion;
 /// of a read-only attempt keeps it alive.
 pub(super) const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// The session of an attempt.
-struct ServedAttempt {
-    transaction: Transaction,
-    /// The nested transactions that are running, outermost first.
-    savepoints: Mutex<Vec<Savepoint>>,
+/// One request of an attempt.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TransactionStep {
+    pub(super) session: StepSession,
+    /// The nested transactions that have begun or ended since the last step.
+    pub(super) marks: Vec<Mark>,
+    pub(super) action: Action,
+}
+
+impl TransactionStep {
+    /// Whether the step is safe to repeat: it opens a new session each time, or it only reads.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        matches!(self.session, StepSession::New { .. })
+            || matches!((self.session, &self.action), (StepSession::Open(_), Action::Read(_)))
+                && self.marks.is_empty()
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum StepSession {
+    New {
+        read_only: bool,
+        deadline_ms: u64,
+    },
+    Open(u64),
+    /// Like `Open`, for an attempt with several sessions. The reply may be [`Reply::Advanced`].
+    OneOfSeveral(u64),
+}
+
+/// The start or end of a nested transaction.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Mark {
+    Begin,
+    End { depth: usize, rolls_back: bool },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Action {
+    Read(Read),
+    Write(Write),
+    Commit {},
+    /// Checks, after a read barrier, that the reads so far are still current.
+    Validate,
+    /// Closes the session, and returns its commit instead of submitting it.
+    Export,
+    /// Only opens the session.
+    Open,
 }
 
 impl TableVersion {
@@ -34,76 +75,85 @@ impl TableVersion {
     ) -> Result<Reply, TableError> {
         let (catalog, table) = (self.catalog()?, self.owner());
         let id = match step.session {
-            StepSession::Open(id) => id,
+            StepSession::Open(id) | StepSession::OneOfSeveral(id) => id,
             StepSession::New { read_only, deadline_ms } => {
                 let transaction = Transaction::begin(catalog.store(), read_only, deadline_ms);
+                transaction.0.attempt.lock().is_served = true;
                 transaction.join_group(&table).await?;
                 self.check_exists()?;
-                self.open_session(ServedAttempt { transaction, savepoints: Mutex::default() }, IDLE_LIMIT)?
+                self.open_session(transaction, IDLE_LIMIT)?
             }
         };
         // The step may be for another table of the group than the one that opened the session.
-        let Some(served) = self.router.sessions.get::<ServedAttempt>(id) else { return Ok(Reply::NoSession) };
-        if table.may_have_moved() && matches!(step.action, Action::Read(_)) {
-            served.transaction.join_group(&table).await?;
+        let Some(served) = self.router.sessions.get::<Transaction>(id) else { return Ok(Reply::NoSession) };
+        match &step.action {
+            Action::Read(_) if table.may_have_moved() => served.join_group(&table).await?,
+            Action::Validate => self.read_barrier().await?,
+            Action::Commit {} | Action::Export if !self.router.sessions.close(id) => {
+                return Ok(Reply::NoSession);
+            }
+            _ => {}
         }
         served.mark(&step.marks);
+        let clock = served.0.attempt.lock().clock;
         let answer = match &step.action {
-            Action::Read(read) => served.transaction.reading(&table, |view, table| read.run(view, table)),
-            Action::Write(write) => served.write(&table, write, epoch).await,
-            Action::Commit { turn } if self.router.sessions.close(id) => {
-                return catalog.commit_attempt(&served.transaction, *turn).await.map(Reply::Flag);
+            Action::Read(read) => served.serve_read(&table, read).await,
+            Action::Write(write) => served.serve_write(&table, write, epoch).await,
+            Action::Commit {} => return catalog.commit_attempt(&served).await.map(Reply::Flag),
+            Action::Validate => served.reading(&table, |view, _| view.validate()).map(|()| Reply::Flag(true)),
+            Action::Export => {
+                return served.reading(&table, |view, _| {
+                    Ok(Reply::Commit(with_definitions(view.attempt.commit(0), view.store)?.encode()?))
+                });
             }
-            Action::Commit { .. } => return Ok(Reply::NoSession),
+            Action::Open => served.reading(&table, |_, _| Ok(Reply::Flag(true))),
         };
-        let reply = match answer {
-            // The caller has checked the group, so a table has moved during the attempt.
-            Err(TableError::CrossGroup(_)) => Reply::Refused(TableError::Conflict.into()),
-            answer => answer.unwrap_or_else(|refused| Reply::Refused(refused.into())),
-        };
+        let mut reply = answer.unwrap_or_else(|refused| Reply::Refused(refused.into()));
+        if matches!(step.session, StepSession::OneOfSeveral(_)) && served.0.attempt.lock().clock != clock {
+            reply = Reply::Advanced(Box::new(reply));
+        }
         Ok(Reply::Session { id, reply: Box::new(reply) })
     }
 }
 
-impl ServedAttempt {
+impl Transaction {
     fn mark(&self, marks: &[Mark]) {
-        let (mut savepoints, mut attempt) = (self.savepoints.lock(), self.transaction.0.attempt.lock());
+        let mut attempt = self.0.attempt.lock();
         for mark in marks {
             match *mark {
-                Mark::Begin => savepoints.push(attempt.savepoint()),
-                Mark::End { depth, rolls_back } => {
-                    while savepoints.len() > depth
-                        && let Some(savepoint) = savepoints.pop()
-                    {
-                        attempt.leave(savepoint, rolls_back);
-                    }
-                }
+                Mark::Begin => _ = attempt.savepoint(),
+                Mark::End { depth, rolls_back } => attempt.leave(depth, rolls_back),
             }
         }
     }
 
-    async fn write(&self, table: &Table, write: &Write, epoch: u64) -> Result<Reply, TableError> {
-        let (transaction, done) = (&self.transaction, |()| Reply::Flag(true));
+    async fn serve_read(&self, table: &Table, read: &Read) -> Result<Reply, TableError> {
+        if !self.0.read_only {
+            table.await_writers(read.key()).await?;
+        }
+        self.reading(table, |view, table| read.run(view, table))
+    }
+
+    async fn serve_write(&self, table: &Table, write: &Write, epoch: u64) -> Result<Reply, TableError> {
+        let done = |()| Reply::Flag(true);
         match write {
-            Write::Put { record, ttl_ms } => transaction
-                .write_with_ttl(table, Prepared::new(epoch, record.as_ref()), *ttl_ms)
-                .await
-                .map(done),
+            Write::Put { record, ttl_ms } => {
+                self.write_with_ttl(table, Prepared::new(epoch, record.as_ref()), *ttl_ms).await.map(done)
+            }
             Write::PutIf { .. } => Err(TableError::Unsupported {
                 table: table.name(),
                 cause: "a transaction has no conditional writes",
             }),
             Write::InsertNew(record) => {
-                transaction.insert_new(table, Prepared::new(epoch, record.as_ref())).await.map(Reply::Flag)
+                self.insert_new(table, Prepared::new(epoch, record.as_ref())).await.map(Reply::Flag)
             }
-            Write::Delete(key) => transaction.delete(table, key).await.map(done),
+            Write::Delete(key) => self.delete(table, key).await.map(done),
             Write::DeleteObject(record) => {
-                transaction.delete_object(table, Prepared::new(epoch, record.as_ref())).await.map(done)
+                self.delete_object(table, Prepared::new(epoch, record.as_ref())).await.map(done)
             }
-            Write::Count { key, attribute, by } => transaction
-                .update_counter(table, key, Prepared::new(epoch, *attribute), *by)
-                .await
-                .map(Reply::Count),
+            Write::Count { key, attribute, by } => {
+                self.update_counter(table, key, Prepared::new(epoch, *attribute), *by).await.map(Reply::Count)
+            }
         }
     }
 }

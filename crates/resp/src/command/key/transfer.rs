@@ -105,7 +105,7 @@ fn replaces(args: Args<'_>) -> bool {
 }
 
 /// Whether the destination key exists. A row outside the source's group is ignored, because its replica
-/// may be stale. The commit then fails with `CROSSGROUP`.
+/// may be stale. The commit is then rejected, and the command runs as a transaction over both groups if it can.
 fn is_occupied(from: &Table, to: &Table, destination: Option<&Row>) -> bool {
     destination.is_some() && from.id().group() == to.id().group()
 }

@@ -14,7 +14,7 @@ pub(super) fn is_documented(placement: Placement, commands: &[&Command], reply: 
     let any = |condition: fn(&Command) -> bool| commands.iter().copied().any(condition);
     let is_unsupported = text.starts_with("ERR operation not supported on table");
     let is_cross_slot = text.starts_with("CROSSSLOT ");
-    if is_cross_slot && spans_partitions(placement, commands) {
+    if is_cross_slot && placement == Placement::EventualPartitioned && spans_partitions(placement, commands) {
         return true;
     }
     if placement.is_eventual() && text.starts_with("TOOLARGE ") {
@@ -33,7 +33,7 @@ pub(super) fn is_documented(placement: Placement, commands: &[&Command], reply: 
     let is_across = is_cross_slot && placement.is_partitioned() || text.starts_with("CROSSGROUP ");
     (is_unsupported || is_across)
         && (placement != Placement::Local && any(swaps)
-            || placement.is_partitioned() && any(uses_two_databases))
+            || placement == Placement::EventualPartitioned && any(uses_two_databases))
 }
 
 fn name(command: &Command) -> String {
@@ -110,12 +110,12 @@ fn a_refusal_is_expected_only_for_its_placement_and_commands() {
     const CROSS_SLOT: &str = "CROSSSLOT the command's keys are in different partitions";
     const AGREEMENT: &str = "ERR operation not supported on table \"db2\": it is eventually consistent";
     for (placement, commands, error, is_expected) in [
-        (Placement::Partitioned, "MSET k{a} 1 k{b} 2", CROSS_SLOT, true),
-        (Placement::Partitioned, "MSET k{a} 1 j{a} 2", CROSS_SLOT, false),
-        (Placement::Partitioned, "MGET k{a} k{b}", CROSS_SLOT, false),
-        (Placement::Ram, "MSET k{a} 1 k{b} 2", CROSS_SLOT, false),
-        (Placement::Partitioned, "MULTI;GET k{a};GET k{b}", CROSS_SLOT, true),
-        (Placement::Partitioned, "MULTI;GET k{a};PING", CROSS_SLOT, false),
+        (Placement::EventualPartitioned, "MSET k{a} 1 k{b} 2", CROSS_SLOT, true),
+        (Placement::EventualPartitioned, "MSET k{a} 1 j{a} 2", CROSS_SLOT, false),
+        (Placement::EventualPartitioned, "MGET k{a} k{b}", CROSS_SLOT, false),
+        (Placement::Partitioned, "MSET k{a} 1 k{b} 2", CROSS_SLOT, false),
+        (Placement::EventualPartitioned, "MULTI;GET k{a};GET k{b}", CROSS_SLOT, true),
+        (Placement::EventualPartitioned, "MULTI;GET k{a};PING", CROSS_SLOT, false),
         (Placement::Eventual, "SET k 1 NX", AGREEMENT, true),
         (Placement::Eventual, "SET k 1", AGREEMENT, false),
         (Placement::AllNodes, "SET k 1 NX", AGREEMENT, false),

@@ -64,8 +64,7 @@ impl Placement {
     pub(super) fn min_compared_percent(self) -> usize {
         match self {
             Self::Local => 100,
-            Self::AllNodes | Self::SomeNodes => 85,
-            Self::Ram | Self::Partitioned => 55,
+            Self::AllNodes | Self::SomeNodes | Self::Ram | Self::Partitioned => 85,
             Self::Eventual => 35,
             Self::EventualPartitioned => 25,
         }
@@ -108,11 +107,11 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
             }
         });
         check_refused_script_command_writes_nothing(client);
-        check_scripts_stay_in_their_partition(client);
+        check_scripts_reach_only_strong_databases(client);
         check_syntax_errors_precede_cross_slot(client);
         check_refused_watch_selects_no_partition(client);
         for (addr, _) in members {
-            check_keys_stay_in_their_group(&mut Client::connect(*addr));
+            check_keys_move_between_strong_databases(&mut Client::connect(*addr));
         }
         check_flushall_clears_every_placement(client);
     });
@@ -174,7 +173,8 @@ fn replica_state(catalog: &Catalog, database: usize) -> Option<bool> {
 
 /// Also checks that the two hash tags are in different partitions.
 fn check_refused_script_command_writes_nothing(client: &mut Client) {
-    let (_, database, _) = PLACEMENTS.into_iter().find(|entry| entry.0 == Placement::Partitioned).unwrap();
+    let (_, database, _) =
+        PLACEMENTS.into_iter().find(|entry| entry.0 == Placement::EventualPartitioned).unwrap();
     assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
     check_error(client, "EVAL return(redis.pcall(unpack(ARGV))) 1 {a} MSET new{a} 1 new{b} 2", "CROSSSLOT ");
     assert_eq!(client.say("EXISTS new{a} new{b}"), Reply::Int(0));
@@ -187,16 +187,16 @@ fn check_error(client: &mut Client, command: &str, start: &str) {
 }
 
 /// Database 8 has two partitions, database 6 has one, and database 15 is local.
-fn check_scripts_stay_in_their_partition(client: &mut Client) {
+fn check_scripts_reach_only_strong_databases(client: &mut Client) {
     let script = |command: &str| format!("EVAL return(redis.pcall(unpack(ARGV))) 1 {{a}} {command}");
     assert_eq!(client.say("SELECT 8"), Reply::OK);
     assert_eq!(client.say("SET kept{a} v"), Reply::OK);
-    let on_all_keys = ["DBSIZE", "KEYS *", "SCAN 0", "RANDOMKEY", "FLUSHDB", "FLUSHALL"];
-    let on_two_databases = ["SWAPDB 8 9", "MOVE kept{a} 9", "MOVE kept{a} 15", "COPY kept{a} copy{a} DB 9"];
-    for command in on_all_keys.into_iter().chain(on_two_databases) {
+    for command in ["FLUSHALL", "SWAPDB 8 9", "MOVE kept{a} 15"] {
         check_error(client, &script(command), "CROSSSLOT ");
     }
     assert_eq!(client.say(&script("COPY kept{a} copy{a} DB 8")), Reply::Int(1));
+    assert_eq!(client.say(&script("COPY kept{a} copy{b} DB 9")), Reply::Int(1));
+    assert_eq!(client.say(&script("KEYS kept*")), Reply::Array(vec![Reply::bulk("kept{a}")]));
     let reselecting = "EVAL redis.call(ARGV[1],8)return(redis.call(ARGV[2],KEYS[1])) 1 kept{a} SELECT GET";
     assert_eq!(client.say(reselecting), Reply::bulk("v"));
 
@@ -210,7 +210,7 @@ fn check_scripts_stay_in_their_partition(client: &mut Client) {
 
 /// Database 2 is on all nodes, 4 is on two, 8 and 9 are partitioned, and 15 is local. The refusal must not depend on
 /// whether the destination key exists.
-fn check_keys_stay_in_their_group(client: &mut Client) {
+fn check_keys_move_between_strong_databases(client: &mut Client) {
     let databases = [2, 4, 8, 9, 15];
     for database in databases {
         assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
@@ -219,6 +219,11 @@ fn check_keys_stay_in_their_group(client: &mut Client) {
     for from in databases {
         assert_eq!(client.say(&format!("SELECT {from}")), Reply::OK);
         for to in databases.into_iter().filter(|to| *to != from) {
+            if from != 15 && to != 15 {
+                assert_eq!(client.say(&format!("MOVE stays {to}")), Reply::Int(0));
+                assert_eq!(client.say(&format!("COPY stays stays DB {to} REPLACE")), Reply::Int(1));
+                continue;
+            }
             let is_partitioned = matches!((from, to), (8 | 9, _) | (_, 8 | 9));
             let code = if is_partitioned { "CROSSSLOT " } else { "CROSSGROUP " };
             check_error(client, &format!("COPY stays stays DB {to}"), code);

@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use mnemon_store::group::WriteHold;
 use mnemon_store::{Group, Snapshot, StoreError};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::message::{Captured, CapturedPiece, Page, Reply, Request, Step, Wanted, decode, encode};
@@ -26,6 +27,8 @@ const WAIT_LIMIT: Duration = Duration::from_secs(5);
 struct Session {
     /// The groups that this node leads, until they are released.
     led: Vec<LedGroup>,
+    /// Delays this node's commits over several groups, until the release.
+    _paused: Option<oneshot::Sender<()>>,
     /// The eventual and local tables, until the release.
     unheld: Vec<Candidate>,
     /// The captured pieces. Each is dropped after its last page, which frees its snapshot.
@@ -91,7 +94,7 @@ impl Catalog {
 
     async fn open_cut_session(&self, Wanted { pieces, local }: Wanted) -> Result<Reply, TableError> {
         self.router.moves.agreed().await?;
-        let mut session = Session::default();
+        let mut session = Session { _paused: self.router.coordinators.pause().await, ..Session::default() };
         let shared = pieces.iter().flat_map(|name| self.table(name)).map(|table| table.newest_handle());
         for table in shared.filter(|table| table.is_shared() && !table.is_remote()) {
             let Some(group) = self.group_of_store(table.store()) else { continue };

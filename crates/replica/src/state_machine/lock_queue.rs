@@ -1,0 +1,187 @@
+//! The proposals that wait for the locks of two-phase commits.
+//!
+//! The queue is part of the replicated state, so all nodes are served in log order, and a caller sees only a delay.
+//! Invariants: a proposal never overtakes an earlier one that conflicts with it. A node's commits on one table keep
+//! their order, as pipelines require.
+
+use std::collections::BTreeSet;
+
+use mnemon_store::two_phase::{Claim, Claims, Stage, Step, TransactionId, Unfinished};
+use mnemon_store::{Commit, GuardedChange, StoreError, TableId};
+use serde::{Deserialize, Serialize};
+
+use super::lock_table::LockTable;
+use super::transactions::Transactions;
+use super::{Effects, StateMachine};
+use crate::entry::{Body, DecodedBody, ProposalHead, Proposer, decode, encode};
+use crate::proposals::Answer;
+
+const MAX_PROPOSALS: usize = 1 << 16;
+/// Snapshots hold the queue in their metadata. One proposal may exceed this.
+const MAX_BYTES: usize = 8 << 20;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LockQueue {
+    waiting: Vec<Waiting>,
+    #[serde(skip)]
+    claims: LockTable,
+    /// The proposers that have a commit waiting, by table.
+    #[serde(skip)]
+    pipelines: BTreeSet<(TableId, Proposer)>,
+    #[serde(skip)]
+    bytes: usize,
+    /// Whether the current proposal may have ended a wait.
+    #[serde(skip)]
+    has_changed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Waiting {
+    head: ProposalHead,
+    /// The log index of the proposal, or of its latest renewal.
+    index: u64,
+    claims: Claims,
+    /// The transaction, if the proposal is a [`Step::Lock`].
+    lock: Option<TransactionId>,
+    is_cancelled: bool,
+    /// The encoded [`Body`].
+    #[serde(with = "serde_bytes")]
+    body: Vec<u8>,
+}
+
+impl LockQueue {
+    fn push(&mut self, waiting: Waiting) {
+        self.claims.insert(&waiting.claims);
+        if waiting.lock.is_none() {
+            self.pipelines
+                .extend(waiting.claims.tables().into_iter().map(|table| (table, waiting.head.proposer)));
+        }
+        self.bytes += waiting.body.len();
+        self.waiting.push(waiting);
+    }
+
+    fn must_wait(&self, held: &LockTable, new: &Waiting) -> bool {
+        let is_in_pipeline = |claim: &Claim| self.pipelines.contains(&(claim.table, new.head.proposer));
+        held.conflict(&new.claims).or_else(|| self.conflict(&new.claims)).is_some()
+            || new.lock.is_none() && new.claims.iter().any(is_in_pipeline)
+    }
+
+    /// Restores the fields that snapshots omit.
+    pub(super) fn rebuild(&mut self) {
+        std::mem::take(self).waiting.into_iter().for_each(|waiting| self.push(waiting));
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The first of `claims` that a waiting proposal needs.
+    pub(super) fn conflict<'c>(&self, claims: &'c Claims) -> Option<&'c Claim> {
+        self.claims.conflict(claims)
+    }
+
+    pub(super) fn note_release(&mut self, claims: &Claims) {
+        self.has_changed |= self.conflict(claims).is_some();
+    }
+
+    pub(super) fn renew(&mut self, id: TransactionId, index: u64) {
+        self.waiting.iter_mut().filter(|of| of.lock == Some(id)).for_each(|waiting| waiting.index = index);
+    }
+
+    /// Cancels a transaction's lock request or, without one, the commits up to log index `until`.
+    pub(super) fn cancel(&mut self, lock: Option<TransactionId>, until: u64) {
+        for waiting in self.waiting.iter_mut().filter(|of| of.lock == lock && of.index <= until) {
+            (waiting.is_cancelled, self.has_changed) = (true, true);
+        }
+    }
+
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = Unfinished> {
+        let entries = self.waiting.chunk_by(|one, next| (one.index, one.lock) == (next.index, next.lock));
+        entries.map(|of| Unfinished {
+            index: of[0].index,
+            stage: of[0].lock.map_or(Stage::Queued, Stage::Locked),
+        })
+    }
+}
+
+impl Transactions {
+    /// Queues a proposal that needs locked rows. Returns `None` if it can be applied now.
+    #[inline]
+    pub(super) fn queue_if_locked(
+        &mut self,
+        index: u64,
+        head: &ProposalHead,
+        body: &DecodedBody<'_>,
+    ) -> Result<Option<Answer>, StoreError> {
+        match body {
+            // Without locks, the queue is empty too.
+            _ if !self.has_locks() => Ok(None),
+            DecodedBody::Other(body) => self.queue_body(index, *head, body),
+            DecodedBody::Write(write) => self.queue_body(
+                index,
+                *head,
+                &Body::Commit(Commit { ops: vec![write.clone()], ..Commit::default() }),
+            ),
+        }
+    }
+
+    fn queue_body(
+        &mut self,
+        index: u64,
+        head: ProposalHead,
+        body: &Body<'_>,
+    ) -> Result<Option<Answer>, StoreError> {
+        let (claims, lock) = match body {
+            Body::Commit(commit) | Body::Fill(commit) => (Claims::of(commit), None),
+            Body::Transaction(Step::Lock(id, claims)) => (claims.clone(), Some(*id)),
+            // A new unique index could reject a prepared write.
+            Body::Guarded(GuardedChange::Redefine { table, .. }) => {
+                (Claims::from_iter([Claim::new(*table, None, true)]), None)
+            }
+            _ => return Ok(None),
+        };
+        let waiting = Waiting { head, index, claims, lock, is_cancelled: false, body: Vec::new() };
+        if !self.queue.must_wait(&self.locks, &waiting) {
+            return Ok(None);
+        }
+        if self.queue.waiting.len() >= MAX_PROPOSALS || self.queue.bytes >= MAX_BYTES {
+            return Ok(Some(Answer::Failed(StoreError::lock_timeout())));
+        }
+        self.queue.push(Waiting { body: encode(body)?, ..waiting });
+        Ok(Some(Answer::Queued))
+    }
+}
+
+impl StateMachine {
+    /// Applies the queued proposals whose locks have been released, and appends the results of those from `own`.
+    pub(super) fn run_queued(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        own: Proposer,
+        results: &mut Vec<(u64, Answer)>,
+    ) -> Result<(), StoreError> {
+        if !self.transactions.queue.has_changed {
+            return Ok(());
+        }
+        for waiting in std::mem::take(&mut self.transactions.queue).waiting {
+            let is_own = waiting.head.proposer == own;
+            let is_replaced = |table: &TableId| self.guards.creation_index(*table) > waiting.index;
+            let must_wait = self.transactions.queue.must_wait(&self.transactions.locks, &waiting);
+            let answer = if waiting.is_cancelled && (must_wait || waiting.lock.is_some()) {
+                Answer::Failed(StoreError::lock_timeout())
+            } else if let Some(table) = waiting.claims.tables().into_iter().find(is_replaced) {
+                Answer::Failed(StoreError::NoTable(table))
+            } else if must_wait {
+                self.transactions.queue.push(waiting);
+                continue;
+            } else {
+                // A lock keeps its age, so that a failed coordinator's requests expire together.
+                let index = if waiting.lock.is_some() { waiting.index } else { index };
+                self.apply_proposal(to, index, (&waiting.head, decode(&waiting.body)?), is_own)?
+            };
+            results.extend(is_own.then_some((waiting.head.number, answer)));
+        }
+        Ok(())
+    }
+}

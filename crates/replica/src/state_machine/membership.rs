@@ -1,0 +1,77 @@
+//! Applies membership changes, and releases what a former member has held.
+
+use mnemon_store::{SchemaChange, StoreError, TableId};
+
+use super::{Effects, StateMachine, WriteLock};
+use crate::entry::Proposer;
+use crate::members::MemberChange;
+
+impl StateMachine {
+    /// Releases the reservations, write locks, global names and jobs of a member that has restarted or was removed.
+    pub(super) fn release_all(&mut self, to: &Effects<'_>, member: u64) -> Result<(), StoreError> {
+        let ended: Vec<TableId> = self
+            .reserved
+            .iter()
+            .filter_map(|(table, reservation)| (reservation.by.member == member).then_some(*table))
+            .collect();
+        let by = Proposer { member, start: 0 };
+        for table in ended {
+            self.change_schema(to, 0, &SchemaChange::Drop { table }, by)?;
+        }
+        let mut locks = self.write_locks();
+        locks.retain(|lock| lock.by.member == member && lock.ends_with_owner());
+        for WriteLock { table, .. } in locks {
+            let version = to.store.copy(table)?.schema_version() + 1;
+            self.change_schema(to, 0, &SchemaChange::Version { table, version, sealed: false }, by)?;
+        }
+        self.claims.release_member_names(member, to.names);
+        let Some(node) = self.members.get(&member).map(|member| member.name.clone()) else { return Ok(()) };
+        self.change_jobs(to, (0, by), |jobs| jobs.node_lost(&node))
+    }
+
+    /// Applies a membership change.
+    ///
+    /// # Errors
+    /// A store error, which is the same on all replicas.
+    pub(crate) fn change_members(
+        &mut self,
+        to: &Effects<'_>,
+        change: &MemberChange,
+    ) -> Result<(), StoreError> {
+        if let MemberChange::Add { replaces: Some(gone), .. } | MemberChange::Remove(gone) = change {
+            self.release_all(to, *gone)?;
+            self.zones.remove(gone);
+        }
+        match change {
+            MemberChange::Add { member, replaces } => {
+                let replaced = replaces.and_then(|replaced| self.members.remove(&replaced));
+                self.last_member = self.last_member.max(member.number);
+                self.members.insert(member.number, member.clone());
+                match replaced {
+                    Some(replaced) => {
+                        self.groups.replace(replaced.node, Some(member.node), &self.members);
+                        self.groups.forget_node(replaced.node);
+                    }
+                    None => self.groups.fill(&self.members),
+                }
+            }
+            MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
+            MemberChange::Recover(survivors) => {
+                let voter = survivors.voter.number;
+                self.last_member = self.last_member.max(survivors.last_member);
+                self.members.entry(voter).or_insert_with(|| survivors.voter.clone());
+                let others = self.members.keys().copied().filter(|number| *number != voter);
+                for lost in others.filter(|number| !survivors.learners.contains(number)).collect::<Vec<_>>() {
+                    self.change_members(to, &MemberChange::Remove(lost))?;
+                }
+            }
+            MemberChange::Remove(number) => {
+                if let Some(gone) = self.members.remove(number) {
+                    self.groups.replace(gone.node, None, &self.members);
+                    self.groups.forget_node(gone.node);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,277 @@
+//! Applies the [`Step`]s of two-phase commits.
+//!
+//! Invariants: a prepared commit cannot fail, because its rows stay locked and it keeps the time of its validation.
+//! Only `Resolve` releases those locks. A transaction without a decision counts as aborted, so once a group has
+//! reported that it has none, it never makes one.
+
+use std::collections::BTreeMap;
+
+use mnemon_store::two_phase::{Claim, Claims, Groups, Stage, Step, TableIds, TransactionId, Unfinished};
+use mnemon_store::{Check, Commit, Store, StoreError, TableId};
+use postcard::ser_flavors::Size;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::lock_queue::LockQueue;
+use super::lock_table::LockTable;
+use super::{Effects, StateMachine};
+
+/// The number of coordinators whose aborted transactions are remembered.
+const MAX_ABORTED_COORDINATORS: usize = 4096;
+/// The size of the deferred commits that take about a millisecond to apply.
+const SMALL_BYTES: usize = 128 << 10;
+const SNAPSHOT_BYTES: usize = 16 << 20;
+
+/// A group's part in two-phase commits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Transactions {
+    holders: BTreeMap<TransactionId, Holder>,
+    decisions: BTreeMap<TransactionId, Decision>,
+    /// For each coordinator, its last aborted transaction. The earlier ones can no longer commit either, so one
+    /// number replaces a record for each. The most recent abort is last.
+    aborted: Vec<TransactionId>,
+    pub(super) queue: LockQueue,
+    /// The claims of `holders`.
+    #[serde(skip)]
+    pub(super) locks: LockTable,
+}
+
+/// A transaction that holds locks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Holder {
+    renewed_at: u64,
+    claims: Claims,
+    prepared: Option<Prepared>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Prepared {
+    index: u64,
+    time_ms: u64,
+    primary: u32,
+    tables: TableIds,
+    commit: ByteBuf,
+}
+
+/// A committed transaction for which this group is the primary.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Decision {
+    index: u64,
+    prepared: Groups,
+    tables: TableIds,
+}
+
+impl Transactions {
+    pub(super) fn has_locks(&self) -> bool {
+        !self.holders.is_empty()
+    }
+
+    pub(crate) fn is_prepared(&self, id: TransactionId) -> bool {
+        self.holders.get(&id).is_some_and(|holder| holder.prepared.is_some())
+    }
+
+    /// Whether all prepared and queued commits together are quick to apply.
+    pub(crate) fn is_small(&self) -> bool {
+        let prepared = self.holders.values().filter_map(|holder| holder.prepared.as_ref());
+        prepared.map(|prepared| prepared.commit.len()).sum::<usize>() + self.queue.bytes() <= SMALL_BYTES
+    }
+
+    /// Whether a snapshot's metadata, whose size is limited, has room for this state.
+    pub(crate) fn fits_in_snapshot(&self) -> bool {
+        postcard::serialize_with_flavor(self, Size::default())
+            .is_ok_and(|bytes: usize| bytes <= SNAPSHOT_BYTES)
+    }
+
+    /// Restores the fields that snapshots omit.
+    pub(crate) fn rebuild_locks(&mut self) {
+        self.holders.values().for_each(|holder| self.locks.insert(&holder.claims));
+        self.queue.rebuild();
+    }
+
+    /// Makes the readers of a store wait for the prepared transactions.
+    pub(crate) fn announce_writes(&self, store: &Store) {
+        for (id, holder) in &self.holders {
+            if let Some(prepared) = &holder.prepared {
+                store.pending.insert(*id, prepared.index, &holder.claims);
+            }
+        }
+    }
+
+    /// Replaces the contents of `list` with the unfinished work, and the tables that cannot move until it ends.
+    pub(crate) fn list_unfinished(&self, list: &mut Vec<(Unfinished, TableIds)>) {
+        list.clear();
+        for (id, holder) in &self.holders {
+            let (stage, tables) = match &holder.prepared {
+                Some(prepared) => (Stage::Prepared(*id, prepared.primary), prepared.tables.clone()),
+                None => (Stage::Locked(*id), TableIds::new()),
+            };
+            list.push((Unfinished { index: holder.renewed_at, stage }, tables));
+        }
+        for (id, Decision { index, prepared, tables }) in &self.decisions {
+            list.push((
+                Unfinished { index: *index, stage: Stage::Decided(*id, prepared.clone()) },
+                tables.clone(),
+            ));
+        }
+        list.extend(self.queue.unfinished().map(|waiting| (waiting, TableIds::new())));
+    }
+
+    fn hold(&mut self, id: TransactionId, holder: Holder) {
+        self.holders.entry(id).or_insert_with(|| {
+            self.locks.insert(&holder.claims);
+            holder
+        });
+    }
+
+    fn release(&mut self, id: TransactionId) -> Option<Holder> {
+        let holder = self.holders.remove(&id)?;
+        self.locks.remove(&holder.claims);
+        self.queue.note_release(&holder.claims);
+        Some(holder)
+    }
+
+    fn unlock(&mut self, id: TransactionId) -> bool {
+        !self.is_prepared(id) && self.release(id).is_some()
+    }
+
+    fn is_aborted(&self, id: TransactionId) -> bool {
+        self.aborted.iter().any(|last| last.coordinator == id.coordinator && id <= *last)
+    }
+
+    fn inquire(&mut self, id: TransactionId) -> bool {
+        let is_committed = self.decisions.contains_key(&id);
+        if !is_committed && !self.is_aborted(id) {
+            self.aborted.retain(|last| last.coordinator != id.coordinator);
+            self.aborted.push(id);
+            self.aborted.drain(..self.aborted.len().saturating_sub(MAX_ABORTED_COORDINATORS));
+        }
+        is_committed
+    }
+}
+
+impl StateMachine {
+    pub(super) fn transact(&mut self, to: &Effects<'_>, index: u64, step: Step) -> Result<bool, StoreError> {
+        let all = &mut self.transactions;
+        match step {
+            Step::Lock(id, claims) => all.hold(id, Holder { renewed_at: index, claims, prepared: None }),
+            Step::Unlock(id) => {
+                all.queue.cancel(Some(id), index);
+                return Ok(all.unlock(id));
+            }
+            Step::Prepare { id, primary, commit } => self.prepare(to.store, index, id, primary, commit)?,
+            Step::Decide { id, prepared, commit } => self.decide(to.store, index, id, prepared, &commit)?,
+            Step::Inquire(id) => return Ok(all.inquire(id)),
+            Step::Resolve { id, is_committed } => {
+                let prepared = all.release(id).and_then(|holder| holder.prepared).filter(|_| is_committed);
+                let applied =
+                    prepared.map_or(Ok(()), |prepared| self.apply_prepared(to.store, index, &prepared));
+                to.store.pending.remove(id);
+                applied
+                    .inspect_err(|cause| tracing::error!(%cause, "cannot apply a committed transaction"))?;
+            }
+            Step::Forget(id) => drop(all.decisions.remove(&id)),
+            Step::Renew(id) => match all.holders.get_mut(&id) {
+                Some(holder) => holder.renewed_at = index,
+                None => all.queue.renew(id, index),
+            },
+            Step::Expire(until) => all.queue.cancel(None, until),
+        }
+        Ok(true)
+    }
+
+    /// Releases the transaction's own locks, and checks that it could lock `claims` without waiting. Returns the
+    /// commit's tables.
+    fn admit(
+        &mut self,
+        id: TransactionId,
+        commit: &Commit<'_>,
+        claims: &Claims,
+    ) -> Result<TableIds, StoreError> {
+        let all = &mut self.transactions;
+        for check in &commit.checks {
+            if let Check::Locked { table } = *check
+                && !all.holders.get(&id).is_some_and(|holder| holder.claims.has_table(table))
+            {
+                return Err(StoreError::Conflict { table, key: None });
+            }
+        }
+        // A transaction that has waited for locks goes ahead of the queue.
+        let queued = if all.unlock(id) { None } else { all.queue.conflict(claims) };
+        if let Some(claim) = queued.or_else(|| all.locks.conflict(claims)) {
+            return Err(StoreError::Conflict { table: claim.table, key: claim.key().map(Into::into) });
+        }
+        let tables: TableIds = commit.tables().into_iter().collect();
+        let sealed = tables.iter().copied().find(|table| self.is_sealed(*table));
+        sealed.map_or(Ok(tables), |table| Err(StoreError::WriteLocked(table)))
+    }
+
+    fn prepare(
+        &mut self,
+        store: &Store,
+        index: u64,
+        id: TransactionId,
+        primary: u32,
+        encoded: ByteBuf,
+    ) -> Result<(), StoreError> {
+        let commit = Commit { time_ms: self.time_ms, ..Commit::decode(&encoded)? };
+        let claims = with_unique_tables(store, Claims::of(&commit));
+        let tables = self.admit(id, &commit, &claims)?;
+        store.dry_run(&commit)?;
+        store.pending.insert(id, index, &claims);
+        let prepared = Prepared { index, time_ms: self.time_ms, primary, tables, commit: encoded };
+        self.transactions.hold(id, Holder { renewed_at: index, claims, prepared: Some(prepared) });
+        Ok(())
+    }
+
+    fn decide(
+        &mut self,
+        store: &Store,
+        index: u64,
+        id: TransactionId,
+        prepared: Groups,
+        encoded: &[u8],
+    ) -> Result<(), StoreError> {
+        let commit = Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? };
+        let claims = Claims::of(&commit);
+        let tables = self.admit(id, &commit, &claims)?;
+        if !prepared.is_empty() && self.transactions.is_aborted(id) {
+            return Err(StoreError::Cancelled);
+        }
+        store.commit_agreed(&commit)?;
+        self.recent_writes.record(&commit.ops, index);
+        if !prepared.is_empty() {
+            self.transactions.decisions.insert(id, Decision { index, prepared, tables });
+        }
+        Ok(())
+    }
+
+    /// Applies the writes of a prepared commit, except those on tables that have been dropped since.
+    fn apply_prepared(&mut self, store: &Store, index: u64, prepared: &Prepared) -> Result<(), StoreError> {
+        // A commit that checks the schema version passes a fence.
+        let pass = |&table: &TableId| {
+            let version = store.copy(table).ok()?.schema_version();
+            (self.guards.creation_index(table) <= prepared.index).then_some(Check::Schema { table, version })
+        };
+        let checks: Vec<_> = prepared.tables.iter().filter_map(pass).collect();
+        let mut ops = Commit::decode(&prepared.commit)?.ops;
+        ops.retain(|op| checks.iter().any(|check| check.table() == op.table));
+        self.recent_writes.record(&ops, index);
+        store.commit_agreed(&Commit { time_ms: prepared.time_ms, checks, ops, with_before: false }).map(drop)
+    }
+}
+
+/// Adds a shared claim on each written table with a unique index, so that no other commit takes the same values.
+fn with_unique_tables(store: &Store, claims: Claims) -> Claims {
+    let mut tables = claims.tables();
+    tables.retain(|table| {
+        store.copy(*table).is_ok_and(|copy| copy.indexed().iter().any(|index| index.is_unique()))
+            && claims.writes(*table, None)
+    });
+    if tables.is_empty() {
+        return claims;
+    }
+    claims.iter().cloned().chain(tables.into_iter().map(|table| Claim::new(table, None, false))).collect()
+}
+
+#[cfg(test)]
+mod tests;

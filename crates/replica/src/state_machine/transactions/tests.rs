@@ -1,0 +1,164 @@
+//! The steps of two-phase commits in awkward orders, applied to one state machine.
+
+use mnemon_store::{
+    Fence, GuardedChange, Kind, ManualClock, NewTable, Op, StoreConfig, TableOp, TableOptions,
+};
+
+use super::*;
+use crate::entry::{Body, DecodedBody, DecodedEntry, ProposalHead, decode, encode};
+use crate::proposals::Answer;
+use crate::shared::Shared;
+
+const TABLE: TableId = TableId::of_group(1, 1);
+
+fn id(number: u64) -> TransactionId {
+    TransactionId { coordinator: 7, number }
+}
+
+fn append(key: &'static str, tail: &'static str) -> Commit<'static> {
+    let op = Op::Append { key: key.as_bytes().into(), tail: tail.as_bytes().into() };
+    Commit { ops: vec![TableOp { table: TABLE, op }], ..Commit::default() }
+}
+
+fn prepare(number: u64, commit: &Commit<'_>) -> Step {
+    Step::Prepare { id: id(number), primary: 2, commit: commit.encode().unwrap().into() }
+}
+
+fn decide(number: u64, commit: &Commit<'_>) -> Step {
+    Step::Decide {
+        id: id(number),
+        prepared: Groups::from_slice(&[2]),
+        commit: commit.encode().unwrap().into(),
+    }
+}
+
+fn resolve(number: u64, is_committed: bool) -> Step {
+    Step::Resolve { id: id(number), is_committed }
+}
+
+fn lock_table(number: u64) -> Step {
+    Step::Lock(id(number), Claims::from_iter([Claim::new(TABLE, None, true)]))
+}
+
+struct Group {
+    machine: StateMachine,
+    shared: Shared,
+    /// The log index, which is also the number of the last proposal.
+    index: u64,
+    answers: BTreeMap<u64, Answer>,
+}
+
+impl Group {
+    fn new() -> Self {
+        let shared = Shared::new(Store::new(StoreConfig::new(Box::new(ManualClock::at(1)))), 9);
+        let mut group =
+            Self { machine: StateMachine::with_members(1, &[]), shared, index: 0, answers: BTreeMap::new() };
+        let (name, spec) = ("db1".to_owned(), TableOptions::new(Kind::Set));
+        group.propose(Body::Table(NewTable {
+            name,
+            number: Some(1),
+            version: 1,
+            spec,
+            indexes: Vec::new(),
+            definition: Vec::new(),
+        }));
+        group.propose(Body::Guarded(GuardedChange::Open(TABLE)));
+        group
+    }
+
+    /// Returns the proposal's number.
+    fn propose(&mut self, body: Body<'_>) -> u64 {
+        self.index += 1;
+        let head = ProposalHead {
+            proposer: self.shared.proposals.lock().proposer(),
+            number: self.index,
+            made_at: self.index,
+        };
+        let (entry, mut results) =
+            (DecodedEntry { time_ms: 1, proposals: vec![(head, DecodedBody::Other(body))] }, Vec::new());
+        self.machine.apply(&self.shared.effects(None), self.index, entry, &mut results).unwrap();
+        self.answers.extend(results);
+        self.index
+    }
+
+    fn step(&mut self, step: Step) -> Result<bool, StoreError> {
+        let number = self.propose(Body::Transaction(step));
+        let Answer::Step(answer) = &self.answers[&number] else { panic!("{:?}", self.answers[&number]) };
+        answer.clone()
+    }
+
+    fn value(&self, key: &str) -> String {
+        let row = self.shared.store.get(&self.shared.store.copy(TABLE).unwrap(), key.as_bytes());
+        row.map(|row| String::from_utf8_lossy(row.body()).into_owned()).unwrap_or_default()
+    }
+}
+
+#[test]
+fn commits_wait_for_a_prepared_row_in_order_even_across_a_snapshot() {
+    let mut group = Group::new();
+    group.step(prepare(1, &append("k", "a"))).unwrap();
+    let waiting = [append("k", "b"), append("j", "b")].map(|commit| group.propose(Body::Commit(commit)));
+    group.machine.transactions = decode(&encode(&group.machine.transactions).unwrap()).unwrap();
+    group.machine.transactions.rebuild_locks();
+    group.propose(Body::Commit(append("k", "c")));
+    assert!(matches!(group.step(prepare(2, &append("j", "x"))), Err(StoreError::Conflict { .. })));
+    assert!(group.shared.store.pending.covers(TABLE, Some(b"k")));
+    assert_eq!([group.value("k"), group.value("j")], ["", ""]);
+
+    assert_eq!(group.step(Step::Unlock(id(1))), Ok(false));
+    group.step(resolve(1, true)).unwrap();
+    group.step(resolve(1, true)).unwrap();
+    assert_eq!([group.value("k"), group.value("j")], ["abc", "b"]);
+    assert!(waiting.iter().all(|number| matches!(group.answers[number], Answer::Commit(Ok(_)))));
+    assert!(group.shared.store.pending.is_empty() && group.machine.transactions == Transactions::default());
+}
+
+#[test]
+fn a_decision_is_refused_after_an_inquiry_and_reported_before_one() {
+    let mut group = Group::new();
+    group.step(decide(1, &append("k", "a"))).unwrap();
+    assert_eq!(group.step(Step::Inquire(id(2))), Ok(false));
+    assert_eq!(group.step(Step::Inquire(id(1))), Ok(true));
+    assert_eq!(group.step(decide(2, &append("k", "b"))), Err(StoreError::Cancelled));
+    group.step(decide(3, &append("k", "c"))).unwrap();
+    assert_eq!(group.value("k"), "ac");
+}
+
+#[test]
+fn a_fence_refuses_new_transactions_and_lets_prepared_ones_finish() {
+    let mut group = Group::new();
+    group.step(prepare(1, &append("k", "a"))).unwrap();
+    group.propose(Body::Guarded(GuardedChange::Fence {
+        table: TABLE,
+        fence: Fence { id: 1, placeholder: None },
+    }));
+    assert_eq!(group.step(prepare(2, &append("j", "a"))), Err(StoreError::WriteLocked(TABLE)));
+    assert_eq!(group.step(decide(3, &append("j", "a"))), Err(StoreError::WriteLocked(TABLE)));
+    group.step(resolve(1, true)).unwrap();
+    assert_eq!(group.value("k"), "a");
+}
+
+#[test]
+fn an_expired_commit_is_never_applied_and_no_longer_delays_others() {
+    let mut group = Group::new();
+    group.step(prepare(1, &append("k", "a"))).unwrap();
+    let [blocked, behind] =
+        [append("k", "b"), append("j", "b")].map(|commit| group.propose(Body::Commit(commit)));
+    group.step(Step::Expire(behind)).unwrap();
+    group.step(resolve(1, false)).unwrap();
+    assert!(matches!(group.answers[&blocked], Answer::Failed(StoreError::NoQuorum(_))));
+    assert_eq!([group.value("k"), group.value("j")], ["", "b"]);
+}
+
+#[test]
+fn a_commit_that_depends_on_a_lock_goes_first_but_fails_once_the_lock_is_lost() {
+    let mut group = Group::new();
+    let dependent = Commit { checks: vec![Check::Locked { table: TABLE }], ..append("k", "a") };
+    group.step(lock_table(1)).unwrap();
+    group.propose(Body::Commit(append("k", "b")));
+    group.propose(Body::Transaction(lock_table(2)));
+    group.step(decide(1, &dependent)).unwrap();
+    assert_eq!(group.step(Step::Unlock(id(2))), Ok(true));
+    assert!(matches!(group.step(decide(2, &dependent)), Err(StoreError::Conflict { .. })));
+    assert_eq!(group.value("k"), "ab");
+}

@@ -1,0 +1,58 @@
+//! Transactions over several replication groups. `docs/internals/transactions.md` describes the protocol.
+//!
+//! The node that runs a transaction is its coordinator, and stores nothing. If it fails, the groups' leaders finish its
+//! transactions (`recovery.rs`).
+
+mod attempt;
+mod call;
+mod contention;
+mod coordinator;
+mod read_states;
+mod readers;
+mod recovery;
+mod rows;
+mod validation;
+
+pub use attempt::{CrossGroupAttempt, Effects};
+pub use contention::Contention;
+pub(crate) use contention::RowLock;
+pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};
+pub(crate) use read_states::ReadState;
+pub use rows::Extent;
+pub use validation::WatchedKey;
+
+use mnemon_control::FormatLevel;
+use mnemon_store::group::EVENTUAL_GROUP;
+
+use crate::catalog::Catalog;
+use crate::router::{Destination, Location};
+use crate::schema::Consistency;
+
+impl Catalog {
+    /// Whether a table or database is strong and replicated, so that it can share a transaction with other groups.
+    #[must_use]
+    pub fn is_transactional(&self, name: &str) -> bool {
+        match self.partitions_of(name) {
+            Some(of) => of.partition_layout.consistency != Consistency::Eventual,
+            None => self.raft_group(&Destination::whole(name)).is_some(),
+        }
+    }
+
+    /// Whether this node is in a cluster whose nodes all support transactions over several groups.
+    #[must_use]
+    pub fn has_two_phase_commit(&self) -> bool {
+        self.router.placer().is_some() && self.router.has_level(FormatLevel::TWO_PHASE_COMMIT)
+    }
+
+    /// The Raft group that has a destination's rows. `None` if they are local or eventual, or cannot be found.
+    #[must_use]
+    pub fn raft_group(&self, to: &Destination) -> Option<u32> {
+        self.router.placer()?;
+        let group = match self.locate(to) {
+            Location::Here { group, .. } => group?,
+            Location::Remote { group } => group,
+            Location::Missing(_) | Location::Outdated => return None,
+        };
+        (group != EVENTUAL_GROUP && self.eventual_partition(group).is_none()).then_some(group)
+    }
+}

@@ -1,0 +1,188 @@
+//! The router's call for a request to a group as a whole. Locks and decisions stay in their group if a table moves.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use mnemon_store::two_phase::{Claim, Step, TransactionId};
+use mnemon_store::{Group, StoreError};
+use serde::{Deserialize, Serialize};
+
+use super::RowLock;
+use super::rows::{FoundRows, WantedRows};
+use super::validation::ReadSet;
+use crate::boxed::Boxed;
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::remote::{RemoteError, undecodable};
+use crate::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol, Rejected};
+use crate::table::Table;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    Step(Step),
+    /// A [`Step::Lock`] whose table IDs the replica fills in.
+    Lock(TransactionId, Vec<RowLock>),
+    Read(Vec<WantedRows>),
+    Validate(ReadSet),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Reply {
+    Flag(bool),
+    Rows(Vec<FoundRows>),
+}
+
+/// The error comes with the name of its table.
+type WireReply = Result<Reply, (RemoteError, String)>;
+
+impl Request {
+    fn destinations(&self) -> Vec<&Destination> {
+        match self {
+            Self::Lock(_, rows) => rows.iter().map(|row| &row.to).collect(),
+            Self::Read(wanted) => wanted.iter().map(|rows| &rows.to).collect(),
+            Self::Step(_) | Self::Validate(_) => Vec::new(),
+        }
+    }
+}
+
+impl Catalog {
+    /// Runs a request on a replica of a group, preferably this node's.
+    pub(super) fn ask_group(&self, group: u32, request: Request) -> Boxed<'_, Reply> {
+        Box::pin(async move {
+            match self.run_in_group(group, &request).await {
+                None | Some(Err(TableError::Store(StoreError::Closed) | TableError::Loading { .. })) => {}
+                Some(reply) => return reply,
+            }
+            let to =
+                request.destinations().first().map_or_else(|| Destination::whole(""), |to| (*to).clone());
+            self.router.call(GroupCall { catalog: self, group, to, request }).await?.1
+        })
+    }
+
+    /// Appends a step to a group's log, and returns its result.
+    pub(super) async fn step(&self, group: u32, step: Step) -> Result<bool, TableError> {
+        match self.ask_group(group, Request::Step(step)).await? {
+            Reply::Flag(flag) => Ok(flag),
+            Reply::Rows(_) => Err(undecodable()),
+        }
+    }
+
+    /// Runs a request from the coordinator of a transaction, and returns the encoded reply. Returns `None`, without
+    /// any effect, if this node has no replica.
+    pub fn serve_group<'f>(&'f self, request: &'f [u8], max_bytes: usize) -> BoxFuture<'f, Option<Vec<u8>>> {
+        Box::pin(async move {
+            let (group, request) = postcard::from_bytes(request).ok()?;
+            let reply = self.router.limit_wait(self.run_in_group(group, &request)).await;
+            let encoded = encode(reply.unwrap_or_else(|stalled| Some(Err(stalled)))?);
+            Some(match encoded.len() {
+                bytes if bytes > max_bytes => {
+                    encode(Err(StoreError::TooLarge { bytes, limit: max_bytes }.into()))
+                }
+                _ => encoded,
+            })
+        })
+    }
+
+    /// Returns `None` if this node has no replica, or disagrees about the location of a table.
+    async fn run_in_group(&self, number: u32, request: &Request) -> Option<Result<Reply, TableError>> {
+        let group = self.router.placer()?.replica(number)?;
+        let tables: Option<Vec<_>> =
+            request.destinations().into_iter().map(|to| self.admit(to, number)).collect();
+        Some(run(&*group, tables?, request).await.map_err(|cause| {
+            match cause {
+                // The transaction was aborted, or the next attempt finds out what has happened to the table.
+                StoreError::Cancelled | StoreError::NoTable(_) | StoreError::NoIndex { .. } => {
+                    TableError::Conflict
+                }
+                StoreError::WriteLocked(table) => self
+                    .table_with_id(table)
+                    .map_or(TableError::Conflict, |table| TableError::Transforming(table.name())),
+                cause => self.explain(cause),
+            }
+        }))
+    }
+}
+
+async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> Result<Reply, StoreError> {
+    match request {
+        Request::Step(step) => group.transact(step.clone()).await.map(Reply::Flag),
+        Request::Lock(id, rows) => {
+            let claims = rows.iter().zip(&tables).map(|(row, table)| Claim {
+                table: table.first_version().id(),
+                key: row.key.clone(),
+                is_exclusive: row.is_exclusive,
+            });
+            group.transact(Step::Lock(*id, claims.collect())).await.map(Reply::Flag)
+        }
+        Request::Read(wanted) => FoundRows::read(group, &tables, wanted).await.map(Reply::Rows),
+        Request::Validate(reads) => reads.validate(group).await.map(|()| Reply::Flag(true)),
+    }
+}
+
+fn encode(reply: Result<Reply, TableError>) -> Vec<u8> {
+    let reply: WireReply = reply.map_err(|mut error| {
+        let table = error.table_mut().cloned().unwrap_or_default();
+        (error.into(), table)
+    });
+    // The caller treats an empty reply as an unknown outcome.
+    postcard::to_stdvec(&reply).unwrap_or_default()
+}
+
+struct GroupCall<'c> {
+    catalog: &'c Catalog,
+    group: u32,
+    /// Names a table in error messages.
+    to: Destination,
+    request: Request,
+}
+
+impl GroupCall<'_> {
+    async fn send(&self, peer: Peer) -> Result<Option<Reply>, TableError> {
+        let request = postcard::to_stdvec(&(self.group, &self.request));
+        let request = request.map_err(|cause| StoreError::Encoding(cause.to_string()))?;
+        let Some(reply) = peer.send(Protocol::Group, request).await? else { return Ok(None) };
+        let reply: WireReply = postcard::from_bytes(&reply).map_err(|_| undecodable())?;
+        reply.map(Some).map_err(|(error, table)| self.catalog.router.restore_error(error, &table))
+    }
+}
+
+impl Call for GroupCall<'_> {
+    type Reply = Result<Reply, TableError>;
+
+    fn destination(&self) -> &Destination {
+        &self.to
+    }
+
+    fn locate(&self) -> Location {
+        let is_in_group = |to| self.catalog.raft_group(to) == Some(self.group);
+        if self.request.destinations().into_iter().all(is_in_group) {
+            Location::Remote { group: self.group }
+        } else {
+            Location::Outdated
+        }
+    }
+
+    fn only_reads(&self) -> bool {
+        !matches!(self.request, Request::Lock(..) | Request::Step(Step::Prepare { .. } | Step::Decide { .. }))
+    }
+
+    fn run_here(&self, _: Arc<Table>) -> Attempting<'_, Self::Reply> {
+        unreachable!("`locate` never returns a local replica")
+    }
+
+    fn run_on(&self, peer: Peer, _: Address) -> Attempting<'_, Option<Self::Reply>> {
+        Box::pin(async move { self.send(peer).await.transpose() })
+    }
+
+    fn failed(error: TableError) -> Self::Reply {
+        Err(error)
+    }
+
+    fn outcome(reply: &Self::Reply) -> Outcome {
+        match reply.as_ref().map_err(Outcome::of) {
+            // After a move, the whole transaction must run again.
+            Ok(_) | Err(Outcome::Rejected(Rejected::Locked)) => Outcome::Done,
+            Err(outcome) => outcome,
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Locks the rows of a transaction that keeps conflicting, so that writers on all nodes wait for it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Coordinator;
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::router::Destination;
+
+/// How long new attempts are started after the first has failed.
+const RETRY_FOR: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The number of locked attempts that may each conflict on a new row before whole tables are locked.
+const MAX_ROW_ATTEMPTS: u32 = 3;
+/// The number of rows above which whole tables are locked.
+const MAX_ROWS: usize = 1024;
+
+/// A row, table or partition that an attempt has used.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct RowLock {
+    pub(crate) to: Destination,
+    pub(super) key: Option<ByteBuf>,
+    pub(super) is_exclusive: bool,
+}
+
+impl RowLock {
+    /// The lock for a row or a scan. A row that was only read is locked for writing too, because the attempt may
+    /// have ended before its write.
+    pub(crate) fn new(to: Destination, key: Option<&[u8]>) -> Self {
+        Self { to, key: key.map(ByteBuf::from), is_exclusive: key.is_some() }
+    }
+}
+
+/// The rows that the failed attempts of a transaction have used, and the locks of its current attempt.
+#[derive(Default)]
+pub struct Contention {
+    rows: BTreeSet<RowLock>,
+    /// The number of attempts that had their locks.
+    locked_attempts: u32,
+    locks: Option<Box<Coordinator>>,
+}
+
+impl Contention {
+    /// Adds the rows of a failed attempt, and releases its locks.
+    pub(crate) fn record(&mut self, rows: impl IntoIterator<Item = RowLock>) {
+        self.locks = None;
+        self.rows.extend(rows);
+        if self.rows.len() > MAX_ROWS || self.locked_attempts >= MAX_ROW_ATTEMPTS {
+            self.rows =
+                std::mem::take(&mut self.rows).into_iter().map(|row| RowLock { key: None, ..row }).collect();
+        }
+    }
+
+    /// Waits for the locks of the next attempt. If that fails, the attempt runs without them and reports any
+    /// lasting error.
+    pub(crate) async fn lock(&mut self, catalog: &Arc<Catalog>, within: Duration) {
+        self.rows.retain(|row| catalog.raft_group(&row.to).is_some());
+        if !self.rows.is_empty() && catalog.has_two_phase_commit() {
+            let locking = Coordinator::lock(catalog.clone(), self.rows.iter().cloned().collect());
+            self.locks = timeout(within, locking).await.ok().and_then(Result::ok).map(Box::new);
+            self.locked_attempts += u32::from(self.has_locks());
+        }
+    }
+
+    /// Waits until a transaction should run again after `cause`. Its first attempt has failed at `since`.
+    ///
+    /// # Errors
+    /// `cause` if it is final or has lasted too long, but `Aborted` instead of `Conflict`.
+    pub async fn await_retry(
+        &mut self,
+        catalog: &Arc<Catalog>,
+        cause: TableError,
+        since: Instant,
+    ) -> Result<(), TableError> {
+        let left = RETRY_FOR.saturating_sub(since.elapsed());
+        match cause {
+            TableError::Conflict if left.is_zero() => {
+                return Err(TableError::Aborted(
+                    "other writers kept changing or locking its rows; retry it".to_owned(),
+                ));
+            }
+            TableError::Conflict => self.lock(catalog, left).await,
+            TableError::Transforming(_) | TableError::Loading { .. } if !left.is_zero() => {}
+            cause => return Err(cause),
+        }
+        if !self.has_locks() {
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_locks(&self) -> bool {
+        self.locks.is_some()
+    }
+
+    /// The coordinator that has the locks. Any other commit of the attempt would wait for them.
+    pub(crate) fn take_locks(&mut self) -> Option<Coordinator> {
+        self.locks.take().map(|coordinator| *coordinator)
+    }
+
+    /// The names of the tables that the attempts have used.
+    pub(crate) fn tables(&self) -> BTreeSet<&str> {
+        self.rows.iter().map(|row| row.to.table()).collect()
+    }
+}

@@ -1,0 +1,255 @@
+//! Locks rows and runs two-phase commit for one attempt of a transaction.
+//!
+//! Invariant: prepared groups are told to abort only if the decision certainly was not, and will not be, made.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use mnemon_store::two_phase::{Groups, Step, TransactionId};
+use mnemon_store::{Check, Commit, Store, StoreError, TableId};
+use parking_lot::Mutex;
+use serde_bytes::ByteBuf;
+use tokio::runtime::Handle;
+use tokio::sync::{RwLock, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::RowLock;
+use super::call::Request;
+use crate::boxed::Boxed;
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::row_transfer::random_number;
+
+const RENEW_EVERY: Duration = Duration::from_millis(300);
+/// How long the reply waits for the prepared groups to apply their parts, which lets the caller's dirty reads see them.
+const RESOLVE_WITHIN: Duration = Duration::from_millis(250);
+/// How long the coordinator tries to find out whether an unconfirmed decision was made.
+const INQUIRE_WITHIN: Duration = Duration::from_secs(2);
+/// How long a cut waits for running commits, and then delays new ones.
+const PAUSE_FOR: Duration = Duration::from_secs(1);
+
+/// The state that the coordinators of a node share.
+pub(crate) struct Coordinators {
+    id: u64,
+    attempts: AtomicU64,
+    /// Each commit over several groups holds this for reading.
+    running: Arc<RwLock<()>>,
+}
+
+impl Default for Coordinators {
+    fn default() -> Self {
+        Self { id: random_number(), attempts: AtomicU64::default(), running: Arc::default() }
+    }
+}
+
+impl Coordinators {
+    /// Waits for this node's commits over several groups, and delays new ones until the result is dropped. Both
+    /// waits are limited, so a cut must still check that nothing is prepared.
+    pub(crate) async fn pause(&self) -> Option<oneshot::Sender<()>> {
+        let paused = timeout(PAUSE_FOR, self.running.clone().write_owned()).await.ok()?;
+        let (resume, resumed) = oneshot::channel();
+        tokio::spawn(async move { drop((timeout(PAUSE_FOR, resumed).await, paused)) });
+        Some(resume)
+    }
+}
+
+/// Dropping a coordinator releases the locks that it has not committed with.
+pub(crate) struct Coordinator {
+    catalog: Arc<Catalog>,
+    id: TransactionId,
+    /// The groups in which the transaction may hold locks.
+    groups: Arc<Mutex<BTreeSet<u32>>>,
+    renewal: Option<JoinHandle<()>>,
+}
+
+impl Coordinator {
+    pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
+        let all = &catalog.router.coordinators;
+        let id = TransactionId { coordinator: all.id, number: all.attempts.fetch_add(1, Ordering::Relaxed) };
+        Self { catalog, id, groups: Arc::default(), renewal: None }
+    }
+
+    /// Waits for locks, group by group in ascending order, which prevents deadlocks. Skips rows that no longer exist.
+    pub(crate) async fn lock(catalog: Arc<Catalog>, rows: Vec<RowLock>) -> Result<Self, TableError> {
+        let (mut this, mut by_group) = (Self::new(catalog), BTreeMap::<u32, Vec<RowLock>>::new());
+        for row in rows {
+            if let Some(group) = this.catalog.raft_group(&row.to) {
+                by_group.entry(group).or_default().push(row);
+            }
+        }
+        if by_group.len() > 1 && by_group.values().flatten().any(|row| row.key.is_none()) {
+            // Do not block the writers of whole tables while waiting for a group that has no quorum.
+            let barriers = Vec::from_iter(
+                by_group.keys().map(|group| this.catalog.ask_group(*group, Request::Read(Vec::new()))),
+            );
+            try_join_all(barriers).await.map_err(before_decision)?;
+        }
+        for (group, rows) in by_group {
+            this.involve(group);
+            this.catalog.ask_group(group, Request::Lock(this.id, rows)).await.map_err(before_decision)?;
+        }
+        Ok(this)
+    }
+
+    /// Releases the locks, and returns whether all of them were still held.
+    pub(crate) async fn unlock(self) -> bool {
+        let groups = std::mem::take(&mut *self.groups.lock());
+        self.catalog.broadcast(groups, Step::Unlock(self.id)).await
+    }
+
+    fn involve(&mut self, group: u32) {
+        self.groups.lock().insert(group);
+        self.renewal.get_or_insert_with(|| {
+            let (catalog, id, groups) = (self.catalog.clone(), self.id, self.groups.clone());
+            tokio::spawn(async move {
+                sleep(RENEW_EVERY).await;
+                loop {
+                    let renewed = catalog.broadcast(groups.lock().clone(), Step::Renew(id));
+                    let _ = tokio::join!(timeout(RENEW_EVERY, renewed), sleep(RENEW_EVERY));
+                }
+            })
+        });
+    }
+
+    /// Applies a commit atomically in the groups of its tables. It continues if the result is dropped.
+    ///
+    /// # Errors
+    /// `Conflict` or `Transforming` if the transaction must run again. Only after `OutcomeUnknown` may it have been applied.
+    pub(crate) fn commit(self, commit: Commit<'_>) -> Boxed<'static, ()> {
+        let (reply, result) = oneshot::channel();
+        match split(commit) {
+            Ok(parts) => drop(tokio::spawn(self.run(parts, reply))),
+            Err(cause) => drop(reply.send(Err(self.catalog.explain(cause)))),
+        }
+        let stopped =
+            |_| Err(StoreError::OutcomeUnknown("the node stopped during the commit".to_owned()).into());
+        Box::pin(async move { result.await.unwrap_or_else(stopped) })
+    }
+
+    /// Like `commit`, for a commit on this node's replica of one group. Returns `None` if the tables are not in a
+    /// Raft group, in which case the commit needs no coordinator.
+    pub(crate) fn commit_local(self, commit: &Commit<'_>) -> Option<Boxed<'static, ()>> {
+        let replica = self.catalog.replica_for(commit).ok()?.filter(|replica| !replica.answers_at_once())?;
+        Some(self.commit(with_definitions(commit.clone(), replica.store()).ok()?))
+    }
+
+    async fn run(
+        mut self,
+        mut parts: BTreeMap<u32, ByteBuf>,
+        reply: oneshot::Sender<Result<(), TableError>>,
+    ) {
+        let (catalog, id) = (self.catalog.clone(), self.id);
+        let Some(primary) = self.choose_primary(&parts).and_then(|primary| parts.remove_entry(&primary))
+        else {
+            return drop(reply.send(Ok(())));
+        };
+        if parts.is_empty() {
+            return drop(reply.send(self.decide(primary, Groups::new()).await));
+        }
+        let (running, decider) = (catalog.router.coordinators.running.read().await, primary.0);
+        let prepared: Groups = parts.keys().copied().collect();
+        let result = match self.prepare(parts, decider).await {
+            Ok(()) => self.decide(primary, prepared.clone()).await,
+            Err(cause) => Err(before_decision(cause)),
+        };
+        self.groups.lock().retain(|group| !prepared.contains(group));
+        drop(self);
+        if matches!(result, Err(TableError::OutcomeUnknown(_))) {
+            return drop(reply.send(result));
+        }
+        let is_committed = result.is_ok();
+        let mut resolving = std::pin::pin!(catalog.broadcast(prepared, Step::Resolve { id, is_committed }));
+        let resolved = timeout(RESOLVE_WITHIN, &mut resolving).await;
+        drop(reply.send(result));
+        let is_resolved = if let Ok(is_resolved) = resolved { is_resolved } else { resolving.await };
+        drop(running);
+        if is_resolved && is_committed {
+            drop(catalog.step(decider, Step::Forget(id)).await);
+        }
+    }
+
+    /// The group that is least likely to lose the decision and, among equals, one with a replica on this node.
+    fn choose_primary(&self, parts: &BTreeMap<u32, ByteBuf>) -> Option<u32> {
+        let placer = self.catalog.router.placer().filter(|_| parts.len() > 1);
+        let rank =
+            |group: &u32| placer.as_ref().map(|of| (of.redundancy(*group), of.replica(*group).is_some()));
+        parts.keys().copied().max_by_key(rank)
+    }
+
+    async fn prepare(&mut self, parts: BTreeMap<u32, ByteBuf>, primary: u32) -> Result<(), TableError> {
+        parts.keys().for_each(|group| self.involve(*group));
+        let prepare =
+            |(group, commit)| self.catalog.step(group, Step::Prepare { id: self.id, primary, commit });
+        join_all(parts.into_iter().map(prepare)).await.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    async fn decide(&self, (primary, commit): (u32, ByteBuf), prepared: Groups) -> Result<(), TableError> {
+        let is_recorded = !prepared.is_empty();
+        match self.catalog.step(primary, Step::Decide { id: self.id, prepared, commit }).await {
+            Ok(_) => _ = self.groups.lock().remove(&primary),
+            // A missing decision proves nothing here: the primary may have finished the transaction and forgotten it.
+            Err(unknown @ TableError::OutcomeUnknown(_)) if is_recorded => {
+                let inquiry =
+                    timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id))).await;
+                return if matches!(inquiry, Ok(Ok(true))) { Ok(()) } else { Err(unknown) };
+            }
+            Err(cause) => return Err(cause),
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Coordinator {
+    fn drop(&mut self) {
+        self.renewal.iter().for_each(JoinHandle::abort);
+        let groups = std::mem::take(&mut *self.groups.lock());
+        // If this fails, the locks expire.
+        if !groups.is_empty()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let (catalog, id) = (self.catalog.clone(), self.id);
+            runtime.spawn(async move { catalog.broadcast(groups, Step::Unlock(id)).await });
+        }
+    }
+}
+
+impl Catalog {
+    /// Sends a step to several groups, and returns whether each has replied `true`.
+    async fn broadcast(&self, groups: impl IntoIterator<Item = u32>, step: Step) -> bool {
+        let replies = join_all(groups.into_iter().map(|group| self.step(group, step.clone()))).await;
+        replies.iter().all(|reply| matches!(reply, Ok(true)))
+    }
+}
+
+/// Until the decision, an unconfirmed step cannot apply the transaction, which may therefore run again.
+pub(super) fn before_decision(error: TableError) -> TableError {
+    if matches!(error, TableError::OutcomeUnknown(_)) { TableError::Conflict } else { error }
+}
+
+/// Adds the checks that let any replica propose a commit that was prepared on `store`.
+pub(crate) fn with_definitions<'c>(mut commit: Commit<'c>, store: &Store) -> Result<Commit<'c>, TableError> {
+    for table in BTreeSet::from_iter(
+        commit.checks.iter().map(Check::table).chain(commit.ops.iter().map(|op| op.table)),
+    ) {
+        let digest = store.copy(table).map_err(|_| TableError::Conflict)?.definition_digest();
+        commit.checks.push(Check::Definition { table, digest });
+    }
+    Ok(commit)
+}
+
+/// Encodes each group's part of a commit.
+pub(super) fn split(commit: Commit<'_>) -> Result<BTreeMap<u32, ByteBuf>, StoreError> {
+    let mut parts = BTreeMap::<u32, Commit<'_>>::new();
+    let group = |table: TableId| table.group().ok_or(StoreError::CrossGroup(table));
+    for check in commit.checks {
+        parts.entry(group(check.table())?).or_default().checks.push(check);
+    }
+    for op in commit.ops {
+        parts.entry(group(op.table)?).or_default().ops.push(op);
+    }
+    parts.into_iter().map(|(group, part)| Ok((group, part.encode()?.into()))).collect()
+}

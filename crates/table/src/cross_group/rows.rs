@@ -1,0 +1,132 @@
+//! Reads stored rows for a coordinator. The replica keeps no state for it.
+
+use std::sync::Arc;
+
+use mnemon_store::{Check, Group, Row, StoreError, TableId, row_image};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_bytes::ByteBuf;
+
+use super::readers::await_writers;
+use crate::router::Destination;
+use crate::schema::AccessMode;
+use crate::table::Table;
+
+/// The size above which it is cheaper to send a command to a collection than to fetch it.
+const LARGE_COLLECTION_BYTES: usize = 16 << 10;
+/// The same for a string, which most commands need in full.
+const LARGE_STRING_BYTES: usize = 1 << 20;
+/// The size at which a reply omits its remaining values.
+const REPLY_BYTES: usize = 8 << 20;
+
+/// How much of a row is needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Extent {
+    /// Only its location, because it will be overwritten.
+    Location,
+    /// Its value, unless that is large and on another node.
+    Small,
+    /// Its value.
+    Whole,
+}
+
+/// Keys of one table or partition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct WantedRows {
+    pub(super) to: Destination,
+    pub(super) keys: Vec<(ByteBuf, Extent)>,
+}
+
+/// The identity of a table or partition in its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Piece {
+    pub(super) table: TableId,
+    pub(super) schema_version: u64,
+    pub(super) is_read_only: bool,
+    digest: u64,
+    swapped: u64,
+}
+
+impl Piece {
+    pub(super) fn checks(&self) -> [Check<'_>; 2] {
+        let Self { table, digest, swapped, .. } = *self;
+        [Check::Definition { table, digest }, Check::Swapped { table, clock: swapped }]
+    }
+}
+
+/// The reply to [`WantedRows`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct FoundRows {
+    pub(super) piece: Piece,
+    /// The group's commit clock before the rows were read.
+    pub(super) clock: u64,
+    pub(super) rows: Vec<Found>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Found {
+    Absent,
+    Row(#[serde(serialize_with = "encode_row", deserialize_with = "decode_row")] Row),
+    Large {
+        version: u64,
+        bytes: usize,
+    },
+    /// The value was not wanted, or did not fit in the reply.
+    Omitted,
+}
+
+impl FoundRows {
+    /// Reads from `tables`, which are the replicas of the wanted destinations.
+    pub(super) async fn read(
+        group: &dyn Group,
+        tables: &[Arc<Table>],
+        wanted: &[WantedRows],
+    ) -> Result<Vec<Self>, StoreError> {
+        group.read().await?;
+        let (store, mut bytes, mut found) = (group.store(), 0, Vec::new());
+        for (table, WantedRows { keys, .. }) in tables.iter().zip(wanted) {
+            let table = table.first_version();
+            let rows = Vec::from_iter(keys.iter().map(|(key, _)| (table.id(), Some(key.as_slice()))));
+            await_writers(store, &rows).await?;
+            let (copy, clock) = (table.copy(), store.clock());
+            let (digest, swapped) = (copy.definition_digest(), copy.swapped());
+            let piece = Piece {
+                table: copy.id(),
+                schema_version: table.schema().version(),
+                is_read_only: table.schema().access() == AccessMode::ReadOnly,
+                digest,
+                swapped,
+            };
+            let mut rows = Vec::with_capacity(keys.len());
+            for (key, extent) in keys {
+                rows.push(Found::new(store.read(copy, key)?, *extent, &mut bytes));
+            }
+            found.push(Self { piece, clock, rows });
+        }
+        Ok(found)
+    }
+}
+
+impl Found {
+    /// `used` is the size of the reply so far.
+    fn new(row: Option<Row>, extent: Extent, used: &mut usize) -> Self {
+        let Some(row) = row else { return Self::Absent };
+        let bytes = row.memory();
+        let limit = if row.as_collection().is_some() { LARGE_COLLECTION_BYTES } else { LARGE_STRING_BYTES };
+        if extent == Extent::Small && bytes > limit {
+            return Self::Large { version: row.version(), bytes };
+        }
+        if extent == Extent::Location || *used > 0 && *used + bytes > REPLY_BYTES {
+            return Self::Omitted;
+        }
+        *used += bytes;
+        Self::Row(row)
+    }
+}
+
+fn encode_row<S: Serializer>(row: &Row, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_bytes(&row_image::encode(row, Vec::new()).map_err(serde::ser::Error::custom)?)
+}
+
+fn decode_row<'de, D: Deserializer<'de>>(from: D) -> Result<Row, D::Error> {
+    row_image::decode(Deserialize::deserialize(from)?).map_err(serde::de::Error::custom)
+}

@@ -1,0 +1,312 @@
+//! The sessions of an attempt, one for each replication group.
+//!
+//! Invariant: there is one instant at which all reads so far were current. A step that opens a session or meets a
+//! newer row moves that instant forward, so the other sessions are validated before its result is returned. A
+//! read-only attempt cannot move it: its snapshots are opened together, under a lock.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::{join_all, try_join_all};
+use mnemon_control::FormatLevel;
+use mnemon_store::{Commit, TableId};
+
+use super::run::TRANSFORMATION_PAUSE;
+use super::serve::{Action, IDLE_LIMIT, Mark, StepSession, TransactionStep};
+use crate::catalog::Catalog;
+use crate::cross_group::{Coordinator, RowLock};
+use crate::error::TableError;
+use crate::prepared::Prepared;
+use crate::remote::{Holder, Node, RemoteSession, Reply, Request};
+use crate::router::Destination;
+use crate::table::Table;
+use crate::table_version::TableVersion;
+
+type Replies = Vec<(Destination, Result<Reply, TableError>)>;
+
+pub(super) struct Sites {
+    catalog: Arc<Catalog>,
+    settings: Settings,
+    sites: Vec<Site>,
+    /// The position in `sites` of each table or partition.
+    homes: BTreeMap<Destination, usize>,
+    /// The ID of each table's handle, which changes if the table moves or is repartitioned.
+    handles: BTreeMap<String, TableId>,
+    /// Whether a step is running. It stays set if the closure drops the step's future.
+    is_in_flight: bool,
+}
+
+/// The values that the steps of all sessions need.
+struct Settings {
+    read_only: bool,
+    deadline_ms: u64,
+    has_several_sites: bool,
+    /// All starts and ends of nested transactions.
+    marks: Vec<Mark>,
+}
+
+#[derive(Default)]
+struct Site {
+    /// `None` for an eventual partition.
+    group: Option<u32>,
+    session: Option<RemoteSession>,
+    /// The router's count of schema changes before the session's latest read barrier. A partition that has arrived
+    /// since then may still lack rows on the session's replica.
+    schema_changes: Option<u64>,
+    sent_marks: usize,
+    /// Whether the current step has read a later state.
+    has_advanced: bool,
+}
+
+impl Sites {
+    /// `depth` is the number of nested transactions that are running.
+    pub(super) fn new(catalog: Arc<Catalog>, read_only: bool, deadline_ms: u64, depth: usize) -> Self {
+        // Requests encode numbers as `i64`.
+        let (deadline_ms, marks) = (deadline_ms.min(u64::MAX >> 2), vec![Mark::Begin; depth]);
+        let settings = Settings { read_only, deadline_ms, has_several_sites: false, marks };
+        let (sites, homes, handles) = Default::default();
+        Self { catalog, settings, sites, homes, handles, is_in_flight: false }
+    }
+
+    /// Adds the first session, which is on this node and has already used `tables`.
+    pub(super) fn adopt(&mut self, tables: &[Arc<Table>], session: u64) {
+        let first = tables[0].first_version();
+        let holder = Holder { to: Destination::whole(first.name()), node: Node::Own };
+        let (session, sent_marks) =
+            (Some(RemoteSession::new(first, holder, session)), self.settings.marks.len());
+        self.sites.push(Site { group: first.id().group(), session, sent_marks, ..Site::default() });
+        for table in tables {
+            self.homes.insert(Destination::whole(table.name()), 0);
+            self.handles.insert(table.name(), table.first_version().id());
+        }
+    }
+
+    fn schema_changes(&self) -> Option<u64> {
+        Some(self.catalog.router.schema_changes.load(Ordering::SeqCst))
+    }
+
+    /// Assigns a destination to a site, and returns the site's position.
+    fn bind(&mut self, table: &TableVersion, to: &Destination) -> Result<usize, TableError> {
+        let group = self.catalog.raft_group(to);
+        if table.is_transactional() && group.is_none() {
+            return Err(TableError::Transforming(table.name()));
+        }
+        if self.sites.first().is_some_and(|first| first.group.and(group).is_none()) {
+            return Err(TableError::CrossPartition(table.name()));
+        }
+        let site = self.sites.iter().position(|site| site.group == group).unwrap_or_else(|| {
+            self.sites.push(Site { group, schema_changes: self.schema_changes(), ..Site::default() });
+            self.sites.len() - 1
+        });
+        self.settings.has_several_sites = self.sites.len() > 1;
+        self.homes.insert(to.clone(), site);
+        Ok(site)
+    }
+
+    /// Runs the parts of one read or write, and returns their replies in the same order.
+    pub(super) async fn run(
+        &mut self,
+        table: &TableVersion,
+        parts: Prepared<Vec<(Destination, Action)>>,
+        marks: Vec<Mark>,
+    ) -> Result<Replies, TableError> {
+        self.settings.marks.extend(marks);
+        let has_moved = *self.handles.entry(table.name()).or_insert(table.id()) != table.id();
+        if std::mem::replace(&mut self.is_in_flight, true) || has_moved {
+            return Err(TableError::Conflict);
+        }
+        let mut replies = self.run_and_validate(table, parts).await;
+        if matches!(replies, Err(TableError::Transforming(_))) {
+            tokio::time::sleep(TRANSFORMATION_PAUSE).await;
+            replies = Err(TableError::Conflict);
+        }
+        self.is_in_flight = matches!(replies, Err(TableError::Conflict));
+        replies
+    }
+
+    async fn run_and_validate(
+        &mut self,
+        table: &TableVersion,
+        parts: Prepared<Vec<(Destination, Action)>>,
+    ) -> Result<Replies, TableError> {
+        let (mut has_new_home, mut may_lack_rows) = (false, false);
+        for (to, _) in &parts.value {
+            if !self.homes.contains_key(to) {
+                let site = self.bind(table, to)?;
+                has_new_home = true;
+                may_lack_rows |= self.sites[site].session.is_some()
+                    && self.sites[site].schema_changes != self.schema_changes();
+            }
+        }
+        if may_lack_rows && !self.catalog.has_two_phase_commit() {
+            return Err(TableError::Conflict);
+        }
+        if self.settings.has_several_sites || may_lack_rows {
+            self.catalog.router.require_level(FormatLevel::TWO_PHASE_COMMIT).await?;
+            if self.settings.read_only && has_new_home {
+                return Err(TableError::Conflict);
+            }
+        }
+        if may_lack_rows {
+            self.validate(None).await?;
+        }
+        let replies = self.send(table, parts).await?;
+        let mut advanced = (0..self.sites.len()).filter(|site| self.sites[*site].has_advanced);
+        if let Some(first) = advanced.next() {
+            self.validate(advanced.next().is_none().then_some(first)).await?;
+        }
+        Ok(replies)
+    }
+
+    /// Sends actions to their sites concurrently, and to each site in order.
+    async fn send(
+        &mut self,
+        table: &TableVersion,
+        parts: Prepared<Vec<(Destination, Action)>>,
+    ) -> Result<Replies, TableError> {
+        let mut queues = Vec::from_iter(self.sites.iter().map(|_| Vec::new()));
+        for (position, (to, action)) in parts.value.into_iter().enumerate() {
+            queues[self.homes[&to]].push((position, to, Prepared::new(parts.schema_epoch, action)));
+        }
+        let (settings, mut running) = (&self.settings, Vec::new());
+        for (site, queue) in self.sites.iter_mut().zip(queues).filter(|(_, queue)| !queue.is_empty()) {
+            running.push(async move {
+                let mut replies = Vec::new();
+                for (position, to, action) in queue {
+                    let reply = site.step(settings, table, to.clone(), action).await;
+                    let has_failed = reply.is_err();
+                    replies.push((position, (to, reply)));
+                    if has_failed {
+                        break;
+                    }
+                }
+                replies
+            });
+        }
+        let replies: BTreeMap<_, _> = join_all(running).await.into_iter().flatten().collect();
+        let checked = |(to, reply)| match reply {
+            Err(retry @ (TableError::Conflict | TableError::Transforming(_))) => Err(retry),
+            reply => Ok((to, reply)),
+        };
+        replies.into_values().map(checked).collect()
+    }
+
+    /// Checks that the reads of all sessions but `except` are still current.
+    async fn validate(&mut self, except: Option<usize>) -> Result<(), TableError> {
+        let (mut asked, schema_changes) = (Vec::new(), self.schema_changes());
+        for (position, site) in self.sites.iter_mut().enumerate() {
+            site.has_advanced = false;
+            if let Some(session) = site.session.as_ref().filter(|_| Some(position) != except) {
+                site.schema_changes = schema_changes;
+                asked.push(session.ask(step(StepSession::Open(session.id), &[], Action::Validate)));
+            }
+        }
+        let is_valid =
+            |reply| matches!(reply, Ok(Reply::Session { reply, .. }) if matches!(*reply, Reply::Flag(true)));
+        if join_all(asked).await.into_iter().all(is_valid) { Ok(()) } else { Err(TableError::Conflict) }
+    }
+
+    /// Opens a snapshot in each group of these tables, while their writers wait.
+    pub(super) async fn open_together(&mut self, tables: &[Arc<Table>]) -> Result<(), TableError> {
+        let mut firsts = BTreeMap::new();
+        for table in tables.iter().filter(|table| table.is_transactional()) {
+            let version: &TableVersion = table;
+            self.handles.insert(version.name(), version.id());
+            for to in version.destinations() {
+                firsts.entry(self.bind(version, &to)?).or_insert((version, to));
+            }
+        }
+        let locks = self.homes.keys().map(|to| RowLock::new(to.clone(), None)).collect();
+        let (locked, mut opening) = (Coordinator::lock(self.catalog.clone(), locks).await?, Vec::new());
+        for (site, (table, to)) in self.sites.iter_mut().zip(firsts.into_values()) {
+            opening.push(site.step(&self.settings, table, to, Action::Open.into()));
+        }
+        try_join_all(opening).await?;
+        self.sites.iter_mut().for_each(|site| site.has_advanced = false);
+        let has_moved =
+            self.homes.iter().any(|(to, site)| self.catalog.raft_group(to) != self.sites[*site].group);
+        if locked.unlock().await && !has_moved { Ok(()) } else { Err(TableError::Conflict) }
+    }
+
+    /// Commits the writes of all sessions. `locks` is the coordinator that has locked the attempt's rows.
+    pub(super) async fn commit(
+        mut self,
+        marks: Vec<Mark>,
+        locks: Option<Coordinator>,
+    ) -> Result<(), TableError> {
+        if self.is_in_flight {
+            return Err(TableError::Conflict);
+        }
+        self.settings.marks.extend(marks);
+        self.sites.retain(|site| site.session.is_some());
+        let (is_direct, mut asked) = (self.sites.len() == 1 && locks.is_none(), Vec::new());
+        for Site { session, sent_marks, .. } in self.sites {
+            let action = if is_direct { Action::Commit {} } else { Action::Export };
+            asked.extend(session.map(|session| {
+                let step = step(StepSession::Open(session.id), &self.settings.marks[sent_marks..], action);
+                session.finish(step)
+            }));
+        }
+        let (replies, mut commit) = (join_all(asked).await, Commit::default());
+        for reply in &replies {
+            let part = match reply {
+                Ok(Reply::Commit(part)) => Commit::decode(part)?,
+                Ok(Reply::Flag(true)) if is_direct => return Ok(()),
+                // The next attempt finds out whether the table was dropped or has moved.
+                Ok(Reply::Flag(false) | Reply::NoSession | Reply::OtherSchema { .. })
+                | Err(TableError::NoTable(_)) => return Err(TableError::Conflict),
+                Err(TableError::OutcomeUnknown(_)) if !is_direct => return Err(TableError::Conflict),
+                Ok(other) => return Err(other.unexpected()),
+                Err(error) => return Err(error.clone()),
+            };
+            commit.checks.extend(part.checks);
+            commit.ops.extend(part.ops);
+        }
+        locks.unwrap_or_else(|| Coordinator::new(self.catalog)).commit(commit).await
+    }
+}
+
+fn step(session: StepSession, marks: &[Mark], action: Action) -> Request {
+    Request::Transaction(TransactionStep { session, marks: marks.to_vec(), action })
+}
+
+impl Site {
+    /// Runs one action, and opens the session if it is the first.
+    async fn step(
+        &mut self,
+        settings: &Settings,
+        table: &TableVersion,
+        to: Destination,
+        action: Prepared<Action>,
+    ) -> Result<Reply, TableError> {
+        table.copy().check_epoch(action.schema_epoch).map_err(|_| TableError::Conflict)?;
+        let session = match &self.session {
+            None => StepSession::New { read_only: settings.read_only, deadline_ms: settings.deadline_ms },
+            Some(session) if settings.has_several_sites => StepSession::OneOfSeveral(session.id),
+            Some(session) => StepSession::Open(session.id),
+        };
+        let request = step(session, &settings.marks[self.sent_marks..], action.value);
+        let (holder, id, mut reply) = match table
+            .ask_holder(to, self.session.as_ref().map(RemoteSession::node), request)
+            .await
+        {
+            Ok((holder, Reply::Session { id, reply })) => (holder, id, *reply),
+            Ok(_) | Err(TableError::OutcomeUnknown(_)) => return Err(TableError::Transforming(table.name())),
+            Err(rejected) => return Err(rejected),
+        };
+        self.sent_marks = settings.marks.len();
+        self.session.get_or_insert_with(|| {
+            self.has_advanced = true;
+            let session = RemoteSession::new(table, holder, id);
+            if settings.read_only { session.kept_alive(IDLE_LIMIT) } else { session }
+        });
+        if let Reply::Advanced(inner) = reply {
+            (self.has_advanced, reply) = (true, *inner);
+        }
+        match reply {
+            Reply::Refused(refusal) => Err(refusal.into_error(table.name(), &table.router.causes)),
+            reply => Ok(reply),
+        }
+    }
+}
