@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use mnemon_store::When;
 use mnemon_table::schema::{FieldOrder, keep_unknown_fields};
-use mnemon_table::{Object, Prepared, TableError};
+use mnemon_table::{Object, Prepared, TableError, TableVersion};
 use mnemon_term::fields::{has_maps, may_drop_fields};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 use serde::Serialize;
@@ -36,8 +37,16 @@ impl Merger {
         is_needed.then(|| Self { order: order.cloned(), merge: keep_unknown_fields::<T> })
     }
 
+    /// The condition under which a single write to `table` keeps all unknown fields, if there is one.
+    pub(crate) fn condition(&self, table: &TableVersion) -> Option<When> {
+        if !self.has_unknown_attributes() {
+            return table.can_check_fields().then_some(When::KeepsFields);
+        }
+        self.order.as_ref()?.unknown_tail().filter(|_| table.can_keep_attributes()).map(When::KeepsAttributes)
+    }
+
     /// Whether the type lacks whole attributes, and not just possibly some nested fields.
-    pub(crate) fn has_unknown_attributes(&self) -> bool {
+    fn has_unknown_attributes(&self) -> bool {
         has_unknown(self.order.as_deref())
     }
 }

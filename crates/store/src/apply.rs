@@ -65,7 +65,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
 
 pub(crate) fn condition_holds(when: When, present: bool) -> bool {
     match when {
-        When::Always | When::KeepsFields => true,
+        When::Always | When::KeepsFields | When::KeepsAttributes(_) => true,
         When::Absent => !present,
         When::Present => present,
     }

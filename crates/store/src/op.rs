@@ -48,6 +48,8 @@ pub enum When {
     Present,
     /// Write a record unless it [may drop fields](mnemon_term::fields::may_drop_fields) of the stored one.
     KeepsFields,
+    /// Like `KeepsFields`, for the record with the stored attributes from this position on.
+    KeepsAttributes(u8),
 }
 
 /// The condition for setting an expiry, as in Redis's `EXPIRE`. A row without an expiry counts as expiring

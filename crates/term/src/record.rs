@@ -238,19 +238,32 @@ impl<'a> RecordRef<'a> {
         if index >= arity {
             return Err(Error::NoSuchAttribute { index, arity });
         }
-        let offset_after = |mut at: usize, count: usize| -> Result<usize> {
-            for _ in 0..count {
-                at += self.0.get(at..).and_then(wire::span).ok_or_else(malformed_view_error)?;
-            }
-            Ok(at)
-        };
-        let start = offset_after(1, index)?;
-        let end = offset_after(start, 1)?;
+        let start = self.offset_after(1, index)?;
+        let end = self.offset_after(start, 1)?;
         let mut encoder = Encoder::with_capacity(self.0.len() + 16);
         encoder.raw(self.0.get(..start).ok_or_else(malformed_view_error)?);
         encoder.term(term.into())?;
         encoder.raw(self.0.get(end..).ok_or_else(malformed_view_error)?);
         Ok(Record(encoder.into_bytes()))
+    }
+
+    /// Returns a copy whose attributes from position `first` on are those of `other`.
+    ///
+    /// # Errors
+    /// If either record has fewer than `first` attributes.
+    pub fn with_tail_of(self, first: usize, other: RecordRef<'_>) -> Result<Record> {
+        let (head, tail) =
+            (self.0.get(1..self.offset_after(1, first)?), other.0.get(other.offset_after(1, first)?..));
+        let ((arity, head), tail) = other.0.get(..1).zip(head).zip(tail).ok_or_else(malformed_view_error)?;
+        Ok(Record([arity, head, tail].concat()))
+    }
+
+    /// The offset after `count` attributes that start at offset `at`.
+    fn offset_after(self, mut at: usize, count: usize) -> Result<usize> {
+        for _ in 0..count {
+            at += self.0.get(at..).and_then(wire::span).ok_or_else(malformed_view_error)?;
+        }
+        Ok(at)
     }
 }
 

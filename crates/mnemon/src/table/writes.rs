@@ -1,7 +1,7 @@
 //! Single-key writes.
 //!
-//! A write keeps the stored fields that its type does not know. If the type lacks attributes, that takes a
-//! transaction. Otherwise the replica checks that no nested field can be lost, and only a failed check takes one.
+//! A write keeps the stored fields that its type does not know. The replica keeps unknown attributes at the end of
+//! the record, and checks that no nested field can be lost. Only the other cases take a transaction.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -182,11 +182,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             let Some(merger) = merger else {
                 return version.write_if(encoded.prepared(), ttl_ms, when).await;
             };
-            let is_checkable = !merger.has_unknown_attributes() && version.can_check_fields();
-            if !(is_checkable && version.write_if(encoded.prepared(), ttl_ms, When::KeepsFields).await?) {
-                merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms).await?;
+            if let Some(when) = merger.condition(version)
+                && version.write_if(encoded.prepared(), ttl_ms, when).await?
+            {
+                return Ok(true);
             }
-            Ok(true)
+            merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms).await.map(|()| true)
         };
         let work = pin!(self.table.with_current_schema(put));
         self.traced("write", work).await

@@ -32,6 +32,14 @@ pub(super) fn put(
     if over_bytes_only && present.is_some_and(|row| row.as_collection().is_some()) {
         return Err(OpError::WrongType);
     }
+    let merged;
+    let (body, when) = match (when, present.map(Row::value)) {
+        (When::KeepsAttributes(first), Some(Value::Bytes(old))) => {
+            merged = RecordRef::trusted(body).with_tail_of(first.into(), RecordRef::trusted(old));
+            (merged.as_ref().map_err(|_| OpError::WrongType)?.as_bytes(), When::KeepsFields)
+        }
+        _ => (body, when),
+    };
     let drops_fields = |row: &Row| matches!(row.value(), Value::Bytes(old) if may_drop_fields(RecordRef::trusted(old), RecordRef::trusted(body)));
     if !condition_holds(when, present.is_some())
         || when == When::KeepsFields && present.is_some_and(drops_fields)

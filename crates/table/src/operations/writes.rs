@@ -163,6 +163,13 @@ impl TableVersion {
         self.router.has_level(FormatLevel::RECORD_OPTIONS)
     }
 
+    /// Whether this table and all nodes support `When::KeepsAttributes`. The replicas of an eventual table may have
+    /// different attributes.
+    #[must_use]
+    pub fn can_keep_attributes(&self) -> bool {
+        self.router.has_level(FormatLevel::KEPT_ATTRIBUTES) && !self.schema().is_eventual()
+    }
+
     #[inline]
     fn expiry(&self, ttl_ms: Option<u64>) -> Expiry {
         ttl_ms.map_or_else(|| self.default_expiry(), |ttl_ms| self.expiry_in(ttl_ms))
@@ -224,7 +231,9 @@ impl TableVersion {
     /// # Errors
     /// `ReadOnly`, `NoTable`.
     pub async fn clear(&self) -> Result<u64, TableError> {
-        let cleared = if self.is_remote() {
+        let cleared = if let Some(catalog) = self.cross_group_catalog() {
+            catalog.clear_partitions(self.owner()).await
+        } else if self.is_remote() {
             self.ask(Request::Clear).await?.count()
         } else {
             self.follow(self.clear_here().await, || Ok(Request::Clear), Reply::count).await

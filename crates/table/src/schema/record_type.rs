@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use mnemon_term::{Record, RecordRef, Term, TermRef, from_named_record, from_record, to_record};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use smallvec::SmallVec;
 
 use crate::TableError;
 use crate::schema::{Schema, keep_unknown_fields};
@@ -52,6 +53,13 @@ impl FieldOrder {
     pub fn unknown(&self) -> impl Iterator<Item = usize> {
         (0..self.places.len()).filter(|place| matches!(self.places[*place], FieldSource::Unknown(_)))
     }
+
+    /// The position of the first unknown attribute, if all later ones are unknown too.
+    #[must_use]
+    pub fn unknown_tail(&self) -> Option<u8> {
+        let first = self.unknown().next()?;
+        u8::try_from(first).ok().filter(|_| first + self.unknown().count() == self.places.len())
+    }
 }
 
 /// Decodes a record as a `T`.
@@ -77,13 +85,13 @@ pub fn read_as<T: DeserializeOwned>(
 pub fn write_as<T: Serialize>(value: &T, order: Option<&FieldOrder>) -> Result<Record, mnemon_term::Error> {
     let record = to_record(value)?;
     let Some(order) = order else { return Ok(record) };
-    let fields: Vec<TermRef<'_>> = record.as_ref().iter().collect();
+    let fields: SmallVec<[TermRef<'_>; 8]> = record.as_ref().iter().collect();
     let (index, arity) = (order.places.len(), fields.len());
     let in_order = order.places.iter().map(|source| match source {
         FieldSource::Field(place) => fields.get(*place).copied(),
         FieldSource::Unknown(default) => Some(default.view()),
     });
-    let in_order = in_order.collect::<Option<Vec<_>>>();
+    let in_order = in_order.collect::<Option<SmallVec<[_; 8]>>>();
     Record::new(in_order.ok_or(mnemon_term::Error::Arity { expected: index, found: arity })?)
 }
 
