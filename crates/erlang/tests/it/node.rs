@@ -33,8 +33,7 @@ impl Epmd {
             let port = listener.local_addr().expect("it listens").port();
             drop(listener);
             let mut epmd = Self::start_at(port).await?;
-            // EPMD exits if another program took the port first.
-            if epmd.process.try_wait().expect("it can be asked").is_none() {
+            if !epmd.has_exited() {
                 return Some(epmd);
             }
         }
@@ -49,9 +48,14 @@ impl Epmd {
             assert!(!is_required, "Erlang is required, and epmd is missing");
             return None;
         };
-        let epmd = Self { process, address };
-        wait_until(async || tokio::net::TcpStream::connect(address).await.is_ok()).await;
+        let mut epmd = Self { process, address };
+        wait_until(async || epmd.has_exited() || tokio::net::TcpStream::connect(address).await.is_ok()).await;
         Some(epmd)
+    }
+
+    /// EPMD exits if another socket has taken its port, and that socket may not be listening.
+    fn has_exited(&mut self) -> bool {
+        self.process.try_wait().expect("it can be asked").is_some()
     }
 }
 
