@@ -53,10 +53,7 @@ impl Engine {
         }
         let need = voters.len() / 2 + 1;
         if silent.is_empty() {
-            return format!(
-                "timed out waiting for a quorum ({need} of {} voting nodes); retry",
-                voters.len()
-            );
+            return format!("timed out waiting for a quorum ({need} of {} voting nodes)", voters.len());
         }
         let have = voters.len() - silent.len();
         let silent = silent.join(", ");
