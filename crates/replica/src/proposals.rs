@@ -29,10 +29,10 @@ pub(crate) enum Answer {
     Group(Result<u32, StoreError>),
     Name(Option<(Claim, bool)>),
     Job(JobReply),
-    Step(Result<bool, StoreError>),
+    Step(bool),
     /// The proposal waits for locks, and a later entry has its result.
     Queued,
-    /// The proposal timed out or its result is unknown.
+    /// The proposal was rejected or timed out, or its result is unknown.
     Failed(StoreError),
 }
 

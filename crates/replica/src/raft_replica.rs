@@ -401,7 +401,11 @@ impl RaftReplica {
             }
         }
         commit.checks.retain(|check| !matches!(check, Check::SchemaEpoch { .. }));
-        match self.propose(made_at, &Body::Commit(commit)) {
+        self.submit(made_at, &Body::Commit(commit))
+    }
+
+    pub(crate) fn submit(&self, made_at: u64, body: &Body<'_>) -> CommitResult<Result<Applied, StoreError>> {
+        match self.propose(made_at, body) {
             Ok(answer) => CommitResult::Later(Box::pin(async move {
                 match answer.await {
                     Ok(Answer::Commit(answer)) => answer,

@@ -10,7 +10,8 @@ use mnemon_platform::channel::Sender;
 use mnemon_store::group::WriteHold;
 use mnemon_store::two_phase::{Step, Unfinished};
 use mnemon_store::{
-    CommitResult, Fence, Group, GuardedChange, Holders, NewTable, Occupied, Replica, StoreError, TableId,
+    Applied, CommitResult, Fence, Group, GuardedChange, Holders, NewTable, Occupied, Replica, StoreError,
+    TableId,
 };
 
 use crate::acknowledgements::copied;
@@ -146,6 +147,10 @@ impl Group for RaftReplica {
         let members = self.status().borrow().members.iter().map(|member| member.number).collect::<Vec<_>>();
         let others = members.into_iter().filter(|member| *member != own).collect();
         Box::pin(copied(self.links.clone(), others, wanted, within))
+    }
+
+    fn decide(&self, step: Step) -> CommitResult<Result<Applied, StoreError>> {
+        self.submit(self.applied(), &Body::Transaction(step))
     }
 
     fn transact(&self, step: Step) -> CommitResult<Result<bool, StoreError>> {

@@ -309,7 +309,7 @@ impl StateMachine {
                 )
             }
             Body::JobStep(attempt, step) => self.apply_step(to, (index, proposal.proposer), attempt, step),
-            Body::Transaction(step) => Answer::Step(self.transact(to, index, step)),
+            Body::Transaction(step) => self.transact(to, index, step).unwrap_or_else(Answer::Failed),
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
     }

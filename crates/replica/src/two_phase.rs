@@ -19,7 +19,8 @@ impl RaftReplica {
         let proposed = self.propose(self.applied(), &Body::Transaction(step));
         CommitResult::Later(Box::pin(async move {
             match proposed?.await {
-                Ok(Answer::Step(answer)) => answer,
+                Ok(Answer::Step(flag)) => Ok(flag),
+                Ok(Answer::Commit(applied)) => applied.map(|_| true),
                 Ok(Answer::Failed(cause)) => Err(cause),
                 _ => Err(ended()),
             }

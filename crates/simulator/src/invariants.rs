@@ -20,6 +20,7 @@ pub(crate) mod readiness;
 mod serializability;
 pub(crate) mod settings;
 pub(crate) mod termination;
+pub(crate) mod uniqueness;
 pub(crate) mod upgrades;
 
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,8 @@ pub enum Invariant {
     Backups,
     /// No transaction, attempt or backup sees a part of a transfer between two tables.
     Balances,
+    /// No two rows have the same value in a unique index.
+    Uniqueness,
 }
 
 /// The result of a check, with the evidence of a violation.

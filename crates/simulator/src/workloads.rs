@@ -6,6 +6,7 @@ mod handles;
 mod lists;
 mod rows;
 pub(crate) mod subscriptions;
+mod tickets;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -53,6 +54,8 @@ pub enum Workload {
     SpreadLists,
     /// Transfers amounts between the accounts of two tables, and adds up the balances.
     Bank,
+    /// Gives the tables a unique index, and makes rows compete for a few of its values.
+    Tickets,
 }
 
 impl Workload {
@@ -70,6 +73,7 @@ impl Workload {
         Self::Fetches,
         Self::SpreadLists,
         Self::Bank,
+        Self::Tickets,
     ];
 
     /// Whether a [`TableClient`] can run this on the table.
@@ -80,7 +84,7 @@ impl Workload {
                 table.database().is_some() && !table.is_eventual()
             }
             Self::HandleRegisters | Self::Fetches => table.database().is_none(),
-            Self::ClosureTransactions => table.database().is_none() && !table.is_eventual(),
+            Self::ClosureTransactions | Self::Tickets => table.database().is_none() && !table.is_eventual(),
             Self::SpreadLists | Self::Bank => !table.is_eventual(),
             Self::Subscriptions => false,
         }
@@ -164,6 +168,7 @@ impl TableClient {
             Workload::Transactions | Workload::ClosureTransactions => self.random_transaction(false).await,
             Workload::Scripts => self.random_transaction(true).await,
             Workload::SpreadLists => self.spread_transaction().await,
+            Workload::Tickets => self.take_tickets().await,
             Workload::Bank => self.use_bank(is_write).await,
             Workload::BlockingPops if is_write => self.push().await,
             Workload::BlockingPops => self.pop().await,

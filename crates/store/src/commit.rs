@@ -79,6 +79,16 @@ pub enum Check<'a> {
         /// The table.
         table: TableId,
     },
+    /// No row has any of these values in a unique index, apart from the rows that the commit writes. Otherwise the
+    /// commit is rejected with `Duplicate`.
+    Unused {
+        /// The table, which is a partition.
+        table: TableId,
+        /// The index.
+        index: IndexId,
+        /// Results of [`IndexId::occupied_values`].
+        values: Vec<Vec<u8>>,
+    },
 }
 
 impl Check<'_> {
@@ -91,6 +101,7 @@ impl Check<'_> {
             | Self::Schema { table, .. }
             | Self::Swapped { table, .. }
             | Self::Locked { table }
+            | Self::Unused { table, .. }
             | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,
         }
@@ -133,6 +144,14 @@ pub struct Commit<'a> {
 }
 
 impl<'a> Commit<'a> {
+    /// The commit of one operation that was prepared in a schema epoch.
+    #[must_use]
+    pub fn of_op(table: TableId, epoch: u64, time_ms: u64, op: &Op<'a>) -> Self {
+        let (checks, ops) =
+            (vec![Check::SchemaEpoch { table, epoch }], vec![TableOp { table, op: op.clone() }]);
+        Self { time_ms, checks, ops, with_before: false }
+    }
+
     /// The tables of the checks and operations.
     #[must_use]
     pub fn tables(&self) -> BTreeSet<TableId> {

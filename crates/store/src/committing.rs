@@ -288,6 +288,7 @@ impl<'c> RowLocations<'c> {
                 | Check::Swapped { .. }
                 | Check::Definition { .. }
                 | Check::Locked { .. }
+                | Check::Unused { .. }
                 | Check::SchemaEpoch { .. } => {}
             }
         }

@@ -207,6 +207,11 @@ pub trait Group: Replica {
         None
     }
 
+    /// Like `transact` for a [`Step::Decide`], but returns the result of its commit.
+    fn decide(&self, _step: Step) -> CommitResult<Result<crate::Applied, StoreError>> {
+        CommitResult::Ready(Err(StoreError::Closed))
+    }
+
     /// Proposes a step of a two-phase commit. The result is `true`, unless the step defines another one.
     fn transact(&self, _step: Step) -> CommitResult<Result<bool, StoreError>> {
         CommitResult::Ready(Err(StoreError::Closed))

@@ -34,7 +34,7 @@ impl Catalog {
 
     /// Like [`Catalog::submit`], for pipelined commits, which are applied in call order. Returns `None`
     /// without submitting if any transaction is blocking writers, because the commit might have to queue
-    /// behind it.
+    /// behind it, or if the commit must claim unique values in other partitions.
     pub fn submit_in_order<'a>(
         &self,
         checks: Vec<Check<'a>>,
@@ -44,7 +44,10 @@ impl Catalog {
             return None;
         }
         let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
-        Some(self.with_table_errors(&commit, self.submit_commit(&commit)))
+        let group = self.replica_for(&commit).ok().flatten();
+        let is_transaction =
+            group.is_some_and(|group| self.unique_partition(group.store(), &commit).is_some());
+        (!is_transaction).then(|| self.with_table_errors(&commit, self.submit_commit(&commit)))
     }
 
     /// Returns the current schema epoch, a counter used to reject writes that were prepared for an outdated

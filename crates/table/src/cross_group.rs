@@ -11,6 +11,7 @@ mod read_states;
 mod readers;
 mod recovery;
 mod rows;
+mod unique_partition;
 mod validation;
 
 pub use attempt::{CrossGroupAttempt, Effects};
@@ -19,6 +20,7 @@ pub(crate) use contention::RowLock;
 pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};
 pub(crate) use read_states::ReadState;
 pub use rows::Extent;
+pub(crate) use unique_partition::UniquePartition;
 pub use validation::WatchedKey;
 
 use mnemon_control::FormatLevel;

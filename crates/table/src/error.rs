@@ -251,6 +251,12 @@ pub(crate) const NEEDS_CONSENSUS: &str = "it is eventually consistent and each n
     conditional writes, reads in transactions and transformations are unavailable; use a table with consistency strong";
 
 impl TableError {
+    /// The first error among the parts of a commit. `Duplicate` comes last, because a retry may remove its cause.
+    pub(crate) fn first_of<T>(parts: Vec<Result<T, Self>>) -> Result<(), Self> {
+        let errors = parts.into_iter().filter_map(Result::err);
+        errors.min_by_key(|error| matches!(error, Self::Duplicate { .. })).map_or(Ok(()), Err)
+    }
+
     /// The error for an operation that needs consensus on an eventual table.
     #[doc(hidden)]
     #[must_use]

@@ -15,6 +15,7 @@ use mnemon_term::{RecordRef, Term};
 use parking_lot::Mutex;
 
 use crate::catalog::database_number;
+use crate::cross_group::UniquePartition;
 use crate::error::TableError;
 use crate::feed::Feed;
 use crate::fetch::Loads;
@@ -41,6 +42,8 @@ const NO_TTL: u64 = u64::MAX;
 pub struct TableVersion {
     copy: Arc<TableReplica>,
     replica: Arc<dyn Replica>,
+    /// The same as `replica`, if this is a partition with a unique index.
+    pub(crate) unique: Option<Arc<UniquePartition>>,
     /// The handle that owns this version.
     table: Weak<Table>,
     schema: ArcSwap<Schema>,
@@ -110,12 +113,14 @@ impl TableVersion {
         (feed, retry_queues, router): Shared,
         table: Weak<Table>,
     ) -> Self {
+        let unique = UniquePartition::new(&schema, copy.id(), &replica, &router);
         let current = Self {
             lasting_id: copy.id(),
             // The handle of a remote database has the ID of its placeholder, so the name decides.
             is_database: database_number(schema.name()).is_some() || schema.is_database_partition(),
             copy,
-            replica,
+            replica: unique.clone().map_or(replica, |unique| unique),
+            unique,
             table,
             schema: ArcSwap::from_pointee(schema.clone()),
             schema_history: SchemaHistory::new(schema.clone()),

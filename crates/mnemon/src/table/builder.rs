@@ -180,8 +180,8 @@ impl<T> TableBuilder<T> {
     }
 
     /// Like [`index`](Self::index), but a write or transaction that would give two records the same values fails
-    /// with [`Error::Duplicate`]. Records with `None` in one of the attributes are exempt. Bags, partitioned tables and
-    /// eventual tables cannot have a unique index.
+    /// with [`Error::Duplicate`]. Records with `None` in one of the attributes are exempt. Bags and eventual tables
+    /// cannot have a unique index. On a partitioned table, a write that takes a new value involves all partitions.
     pub fn unique(self, attribute: &str) -> Self {
         self.with(|schema| schema.unique(attribute))
     }

@@ -152,6 +152,51 @@ async fn values_stay_unique_through_all_nodes_while_the_table_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn values_are_unique_across_partitions() {
+    let mut cluster = TestCluster::start(3).await.unwrap();
+    let mut tables = Vec::new();
+    for node in 0..3 {
+        tables.push(
+            cluster[node].define::<Seat>("seats").copies(Placement::Count(2)).partitioned(12).await.unwrap(),
+        );
+    }
+    for ticket in 100..110 {
+        let claims =
+            (0..9).map(async |id| tables[id % 3].write(&seat(ticket * 10 + id as i64, ticket)).await);
+        let refused = Vec::from_iter(join_all(claims).await.into_iter().filter(Result::is_err));
+        assert_eq!(refused.len(), 8);
+        refused.into_iter().for_each(|refused| assert_duplicate(refused, "ticket"));
+    }
+    for (node, seats) in tables.iter().enumerate().map(|(node, seats)| (&cluster[node], seats)) {
+        seats.clear().await.unwrap();
+        write_all(node, seats, &[seat(1, 10), seat(2, 20), seat(3, None), seat(4, None)]).await.unwrap();
+        seats.write(&seat(1, 10)).await.unwrap();
+        assert_eq!(seats.insert_new(&seat(1, 20)).await, Ok(false));
+        assert_duplicate(seats.insert_new(&seat(5, 10)).await, "ticket");
+        assert_duplicate(seats.update_counter(&1, "ticket", 10).await, "ticket");
+        for id in 6..12 {
+            assert_duplicate(write_all(node, seats, &[seat(5, 50), seat(id, 50)]).await, "ticket");
+            assert_duplicate(write_all(node, seats, &[seat(5, 50), seat(id, 20)]).await, "ticket");
+        }
+        write_all(node, seats, &[seat(1, 20), seat(2, 10)]).await.unwrap();
+        assert_eq!(seats.update_counter(&1, "ticket", 1).await, Ok(21));
+        seats.write(&seat(3, 20)).await.unwrap();
+    }
+    let (node, seats) = (&cluster[0], &tables[1]);
+    assert_duplicate(give_all_the_same_ticket(node).await, "ticket");
+    assert_duplicate(node.add_unique_index("seats", "hall").await, "hall");
+    node.add_unique_index("seats", "hall+number").await.unwrap();
+    node.drop_index("seats", "ticket").await.unwrap();
+    seats.write(&seat(7, 20)).await.unwrap();
+
+    cluster.restart_all().await.unwrap();
+    let seats = cluster[2].open_or_create::<Seat>("seats").await.unwrap();
+    assert_duplicate(seats.write(&Seat { id: 5, ..seat(1, 50) }).await, "hall+number");
+    assert_eq!(seats.count().await, Ok(5));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn indexes_that_several_nodes_add_at_once_all_exist() {
     let cluster = TestCluster::start(3).await.unwrap();
     let seats = cluster[0].open_or_create::<Seat>("seats").copies(Placement::All).await.unwrap();

@@ -21,17 +21,20 @@ struct TableLocks {
 struct Counts {
     shared: i32,
     exclusive: i32,
+    /// The shared claims that are on index values.
+    values: i32,
 }
 
 impl Counts {
     /// Returns whether no claim is left.
     fn add(&mut self, claim: &Claim, amount: i32) -> bool {
         *if claim.is_exclusive { &mut self.exclusive } else { &mut self.shared } += amount;
+        self.values += if claim.is_value { amount } else { 0 };
         *self == Self::default()
     }
 
     fn excludes(self, claim: &Claim) -> bool {
-        self.exclusive > 0 || claim.is_exclusive && self.shared > 0
+        self.exclusive > 0 || claim.is_exclusive && self.shared > 0 || claim.is_value && self.values > 0
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use mnemon_store::two_phase::{Claim, Claims, Groups, Stage, Step, TableIds, TransactionId, Unfinished};
-use mnemon_store::{Check, Commit, Store, StoreError, TableId};
+use mnemon_store::{Applied, Check, Commit, Store, StoreError, TableId};
 use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -15,6 +15,7 @@ use serde_bytes::ByteBuf;
 use super::lock_queue::LockQueue;
 use super::lock_table::LockTable;
 use super::{Effects, StateMachine};
+use crate::proposals::Answer;
 
 /// The number of coordinators whose aborted transactions are remembered.
 const MAX_ABORTED_COORDINATORS: usize = 4096;
@@ -150,17 +151,24 @@ impl Transactions {
 }
 
 impl StateMachine {
-    pub(super) fn transact(&mut self, to: &Effects<'_>, index: u64, step: Step) -> Result<bool, StoreError> {
+    pub(super) fn transact(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        step: Step,
+    ) -> Result<Answer, StoreError> {
         let all = &mut self.transactions;
         match step {
             Step::Lock(id, claims) => all.hold(id, Holder { renewed_at: index, claims, prepared: None }),
             Step::Unlock(id) => {
                 all.queue.cancel(Some(id), index);
-                return Ok(all.unlock(id));
+                return Ok(Answer::Step(all.unlock(id)));
             }
             Step::Prepare { id, primary, commit } => self.prepare(to.store, index, id, primary, commit)?,
-            Step::Decide { id, prepared, commit } => self.decide(to.store, index, id, prepared, &commit)?,
-            Step::Inquire(id) => return Ok(all.inquire(id)),
+            Step::Decide { id, prepared, commit } => {
+                return Ok(Answer::Commit(self.decide(to.store, index, id, prepared, &commit)));
+            }
+            Step::Inquire(id) => return Ok(Answer::Step(all.inquire(id))),
             Step::Resolve { id, is_committed } => {
                 let prepared = all.release(id).and_then(|holder| holder.prepared).filter(|_| is_committed);
                 let applied =
@@ -176,7 +184,7 @@ impl StateMachine {
             },
             Step::Expire(until) => all.queue.cancel(None, until),
         }
-        Ok(true)
+        Ok(Answer::Step(true))
     }
 
     /// Releases the transaction's own locks, and checks that it could lock `claims` without waiting. Returns the
@@ -230,19 +238,19 @@ impl StateMachine {
         id: TransactionId,
         prepared: Groups,
         encoded: &[u8],
-    ) -> Result<(), StoreError> {
+    ) -> Result<Applied, StoreError> {
         let commit = Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? };
         let claims = Claims::of(&commit);
         let tables = self.admit(id, &commit, &claims)?;
         if !prepared.is_empty() && self.transactions.is_aborted(id) {
             return Err(StoreError::Cancelled);
         }
-        store.commit_agreed(&commit)?;
+        let applied = store.commit_agreed(&commit)?;
         self.recent_writes.record(&commit.ops, index);
         if !prepared.is_empty() {
             self.transactions.decisions.insert(id, Decision { index, prepared, tables });
         }
-        Ok(())
+        Ok(applied)
     }
 
     /// Applies the writes of a prepared commit, except those on tables that have been dropped since.
@@ -261,11 +269,13 @@ impl StateMachine {
 }
 
 /// Adds a shared claim on each written table with a unique index, so that no other commit takes the same values.
+/// A partition needs none, because all its writers claim their values.
 fn with_unique_tables(store: &Store, claims: Claims) -> Claims {
     let mut tables = claims.tables();
     tables.retain(|table| {
-        store.copy(*table).is_ok_and(|copy| copy.indexed().iter().any(|index| index.is_unique()))
+        store.copy(*table).is_ok_and(|copy| copy.has_unique_index())
             && claims.writes(*table, None)
+            && !claims.iter().any(|claim| claim.table == *table && claim.is_value)
     });
     if tables.is_empty() {
         return claims;

@@ -14,6 +14,7 @@ fn transactions_span_partitions_and_groups() {
             "T.PLACE db1 COPIES n1",
             "T.PLACE db2 COPIES n1,n2",
             "T.CREATE users ATTRS id:int,email UNIQUE email COPIES n1 STORAGE ram",
+            "T.CREATE seats ATTRS id:int,ticket UNIQUE ticket PARTITIONS 6 COPIES 1 STORAGE ram",
             "T.CREATE orders ATTRS id:int,n:int INDEX n PARTITIONS 3 COPIES 2",
         ] {
             assert_eq!(connect(0).say(command), Reply::OK, "{command}");
@@ -22,6 +23,7 @@ fn transactions_span_partitions_and_groups() {
         for node in 0..3 {
             commands_on_large_collections_see_earlier_writes(&mut connect(node));
             a_duplicate_in_one_group_rejects_all_writes(&mut connect(node));
+            values_are_unique_across_partitions(&mut connect(node));
             a_watch_in_another_group_aborts(&mut connect(node), &mut connect(node + 1));
             a_blocked_client_is_woken_by_any_partition(&mut connect(node), &mut connect(node + 1));
         }
@@ -77,6 +79,18 @@ fn a_duplicate_in_one_group_rejects_all_writes(client: &mut Client) {
     let refused = exec(client, &["T.WRITE orders [2,5]", "T.WRITE users [2,7]"]);
     assert!(matches!(&refused, Reply::Error(text) if text.starts_with("DUPLICATE ")), "{refused:?}");
     assert_eq!(client.say("T.READ orders 2"), bulks([]));
+}
+
+fn values_are_unique_across_partitions(client: &mut Client) {
+    assert!(!exec(client, &["T.CLEAR seats", "T.WRITE seats [0,7]"]).is_error());
+    for id in 1..8 {
+        let write = format!("T.WRITE seats [{id},7]");
+        for reply in [client.say(&write), exec(client, &[&write]), exec(client, &["SET k v", &write])] {
+            assert!(matches!(&reply, Reply::Error(text) if text.starts_with("DUPLICATE ")), "{reply:?}");
+        }
+        assert!(!exec(client, &[&write, &format!("T.DELETE seats {}", id - 1)]).is_error());
+    }
+    assert_eq!(client.say("T.INDEXREAD seats ticket 7"), bulks([r#"{"id":7,"ticket":7}"#]));
 }
 
 fn a_watch_in_another_group_aborts(client: &mut Client, other: &mut Client) {

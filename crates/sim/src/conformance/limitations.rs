@@ -95,9 +95,9 @@ pub const ALL: &[Limitation] = &[
     },
     Limitation {
         title: "No single log",
-        reason: "Each partition, and each replica of an eventual table, accepts writes on its own, so none of them\n\
-                 can enforce uniqueness. Use a strong, unpartitioned table, or make the unique value the key.",
-        placements: &[Partitioned, Eventual, EventualPartitioned],
+        reason: "Each replica of an eventual table accepts writes on its own, so none of them can enforce\n\
+                 uniqueness. Use a strong table, or make the unique value the key.",
+        placements: &[Eventual, EventualPartitioned],
         is_on_all_nodes: true,
         errors: &["BADSCHEMA", "BadSchema"],
         features: &[(Tables, "Unique indexes"), (Rust, "Unique indexes")],

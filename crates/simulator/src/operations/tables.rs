@@ -10,7 +10,7 @@ use crate::machine;
 use crate::scenario::{Copies, Placement, Storage};
 use crate::tables::{Effect, REPLICATED_WITHIN_MS, Table};
 use crate::timeline::{self, Moment};
-use crate::workloads::ATTRIBUTES;
+use crate::workloads::{ATTRIBUTES, Workload};
 
 /// `T.COPY` replies after ten seconds even if the new replica does not have the rows yet.
 const COPY_CONFIRMED_WITHIN_MS: u64 = 9_000;
@@ -70,7 +70,12 @@ pub(super) async fn run(
 /// Creates a table, or places a database, with its most recently requested placement.
 pub(crate) async fn create(cluster: &Rc<Cluster>, table: &Table, via: usize) -> Done {
     let (name, placement) = (&table.name, table.placement());
+    let has_tickets = cluster.scenario.workloads.contains(&Workload::Tickets)
+        && !cluster.scenario.settings.start_on_old_version;
     let text = match (table.database(), &placement) {
+        (None, Placement { is_eventual: false, .. }) if has_tickets => {
+            format!("T.CREATE {name} ATTRS {ATTRIBUTES} UNIQUE ticket {placement}")
+        }
         (None, _) => format!("T.CREATE {name} ATTRS {ATTRIBUTES} {placement}"),
         (_, Placement { copies: Copies::Local(_), .. }) => return Ok(()),
         (_, Placement { partitions: None, is_eventual: true, .. }) => {

@@ -11,12 +11,12 @@ use crate::history::Action;
 use crate::timeline;
 
 /// The attributes of every table of records.
-pub(crate) const ATTRIBUTES: &str = "id:string,n:int,padding";
+pub(crate) const ATTRIBUTES: &str = "id:string,n:int,padding,ticket";
 /// The number of registers, and of counters.
 pub(super) const KEYS: u64 = 2;
 
 /// The records in a reply.
-fn records(reply: &Reply) -> impl Iterator<Item = Value> {
+pub(super) fn records(reply: &Reply) -> impl Iterator<Item = Value> {
     let records = if let Reply::Array(records) = reply { records.as_slice() } else { &[] };
     records.iter().filter_map(text).map(|json| serde_json::from_str(&json).expect("a record is JSON"))
 }
@@ -41,7 +41,11 @@ impl TableClient {
             Some(_) if bytes > 0 => (format!("SET {key} {padding}"), "PX"),
             Some(_) => (format!("SET {key} {value}"), "PX"),
             None => (
-                format!("T.WRITE {} {}", table.name, json!({"id": key, "n": value, "padding": padding})),
+                format!(
+                    "T.WRITE {} {}",
+                    table.name,
+                    json!({"id": key, "n": value, "padding": padding, "ticket": key})
+                ),
                 "TTL",
             ),
         };

@@ -31,7 +31,7 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
                 | Check::SchemaEpoch { .. }
                 | Check::Definition { .. }
                 | Check::Locked { .. } => true,
-                Check::Scan { .. } => false,
+                Check::Scan { .. } | Check::Unused { .. } => false,
             };
             of_row && check.table() == op.table
         })
@@ -45,8 +45,8 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
         Check::Definition { digest, .. } => copy.definition_digest() == *digest,
         Check::Locked { .. } => true,
-        // [`Check::check_epoch`] handles this check separately, because it fails with a different error.
-        Check::SchemaEpoch { .. } => true,
+        // These are evaluated separately, because they fail with other errors.
+        Check::SchemaEpoch { .. } | Check::Unused { .. } => true,
         Check::Scan { .. } => false,
     }
 }
@@ -129,7 +129,7 @@ impl Store {
         let mut indexes = lock_indexes(indexes.as_deref());
         if unique::has_unique(&indexes) {
             let live = shard.get(at).filter(|row| !row.is_expired(time_ms));
-            unique::check_writes(copy, &indexes, std::iter::once((op, live)), time_ms)?;
+            unique::check_writes(copy, &indexes, std::iter::once((op, live)), &[], time_ms)?;
         }
         let subscribed = copy.is_subscribed();
         let sequence = self.sequence(subscribed);

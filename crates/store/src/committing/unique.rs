@@ -10,7 +10,7 @@ use mnemon_term::{RecordRef, TermRef, key};
 
 use super::scanned::walk;
 use super::{LockSet, RowLocation};
-use crate::commit::Commit;
+use crate::commit::{Check, Commit};
 use crate::copy::{TableReplica, borrowed};
 use crate::error::StoreError;
 use crate::index_id::IndexId;
@@ -25,14 +25,18 @@ pub(super) fn has_unique(indexes: &[LockedIndex<'_>]) -> bool {
     indexes.iter().any(|(index, _)| index.id.is_unique())
 }
 
-/// The encoded values that a row occupies in a unique index. As in SQL, a row with a `nil` among them occupies none.
-fn occupied_values(row: &Row, index: IndexId) -> Option<Vec<u8>> {
-    let Value::Bytes(body) = row.value() else { return None };
-    let (record, mut values) = (RecordRef::trusted(body), Vec::new());
-    if index.positions().any(|position| matches!(record.get(position.into()), Some(TermRef::Atom("nil")))) {
-        return None;
+impl IndexId {
+    /// The encoded values that a row occupies in a unique index. As in SQL, a row with a `nil` among them occupies none.
+    #[must_use]
+    pub fn occupied_values(self, row: &Row) -> Option<Vec<u8>> {
+        let Value::Bytes(body) = row.value() else { return None };
+        let (record, mut values) = (RecordRef::trusted(body), Vec::new());
+        if self.positions().any(|position| matches!(record.get(position.into()), Some(TermRef::Atom("nil"))))
+        {
+            return None;
+        }
+        self.encode_values(record, &mut values).map(|()| values)
     }
-    index.encode_values(record, &mut values).map(|()| values)
 }
 
 /// Checks a commit's operations on one table. Each comes with the live row that its key had before the commit.
@@ -40,6 +44,7 @@ pub(super) fn check_writes<'w>(
     copy: &TableReplica,
     indexes: &[LockedIndex<'_>],
     writes: impl Iterator<Item = (&'w Op<'w>, Option<&'w Row>)>,
+    checks: &[Check<'_>],
     now_ms: u64,
 ) -> Result<(), StoreError> {
     let (table, mut after) = (copy.id(), Overlay::default());
@@ -56,16 +61,29 @@ pub(super) fn check_writes<'w>(
     }
     for (index, entries) in indexes.iter().filter(|(index, _)| index.id.is_unique()) {
         let mut written = HashSet::new();
-        for values in after.written_rows(table).filter_map(|row| occupied_values(row, index.id)) {
+        if !after
+            .written_rows(table)
+            .filter_map(|row| index.id.occupied_values(row))
+            .all(|values| written.insert(values))
+        {
+            return Err(StoreError::Duplicate { table, index: index.id });
+        }
+        let claimed = checks.iter().flat_map(|check| match check {
+            Check::Unused { table: of, index: id, values } if (*of, *id) == (table, index.id) => {
+                values.as_slice()
+            }
+            _ => &[],
+        });
+        for values in written.iter().chain(claimed) {
             let to =
-                key::successor_of_prefix(&values).map_or(Bound::Unbounded, |to| Bound::Excluded(to.into()));
+                key::successor_of_prefix(values).map_or(Bound::Unbounded, |to| Bound::Excluded(to.into()));
             let mut is_free = true;
             walk(entries, &Bound::Included(values.as_slice().into()), &to, |other| {
                 is_free = other.is_expired(now_ms) || after.row(table, other.key()).is_some();
                 is_free
             })
             .map_err(|cause| copy.read_failed(&cause))?;
-            if !is_free || !written.insert(values) {
+            if !is_free {
                 return Err(StoreError::Duplicate { table, index: index.id });
             }
         }
@@ -84,13 +102,19 @@ impl LockSet<'_, '_> {
             let writes = ops.filter(|(op, location)| location.copy == place && !op.is_read());
             let writes =
                 writes.map(|(op, at)| (op, op.key().and_then(|key| self.live(*at, key, commit.time_ms))));
-            check_writes(self.copies[place], indexes, writes, commit.time_ms)?;
+            check_writes(self.copies[place], indexes, writes, &commit.checks, commit.time_ms)?;
         }
         Ok(())
     }
 }
 
 impl TableReplica {
+    /// Whether any complete index is unique.
+    #[must_use]
+    pub fn has_unique_index(&self) -> bool {
+        self.has_indexes() && self.indexed().iter().any(|index| index.is_unique())
+    }
+
     /// Checks the rows that existed before a unique index was built. Takes one lock per page.
     pub(crate) fn check_existing_rows(&self, id: IndexId, now_ms: u64) -> Result<(), StoreError> {
         let Some(index) = self.index(id).filter(|_| id.is_unique()) else { return Ok(()) };
@@ -100,7 +124,7 @@ impl TableReplica {
             let page = index.entries.read().page(span, usize::MAX, None);
             let page = page.map_err(|cause| self.read_failed(&cause))?;
             for row in page.rows.into_iter().filter(|row| !row.is_expired(now_ms)) {
-                let Some(values) = occupied_values(&row, id) else { continue };
+                let Some(values) = id.occupied_values(&row) else { continue };
                 // The previous row may have given up its values between two pages.
                 if let Some((_, previous)) = last.filter(|(last, _)| *last == values)
                     && self.get(previous.key())?.0.is_some_and(|now| now.version() == previous.version())

@@ -16,13 +16,15 @@ pub struct Claim {
     pub key: Option<ByteBuf>,
     /// Whether the lock is for writing. Locks for reading can be shared.
     pub is_exclusive: bool,
+    /// Whether `key` holds the values of a unique index. Such a claim excludes others on these values, but no readers.
+    pub is_value: bool,
 }
 
 impl Claim {
     /// Copies the key.
     #[must_use]
     pub fn new(table: TableId, key: Option<&[u8]>, is_exclusive: bool) -> Self {
-        Self { table, key: key.map(ByteBuf::from), is_exclusive }
+        Self { table, key: key.map(ByteBuf::from), is_exclusive, is_value: false }
     }
 
     /// The row's key, or `None` for the whole table.
@@ -47,7 +49,13 @@ impl Claims {
         let reads = reads.map(|check| Claim::new(check.table(), check.key(), false));
         let ops = commit.ops.iter().map(|TableOp { table, op }| Claim::new(*table, op.key(), !op.is_read()));
         let swapped = commit.ops.iter().filter_map(|op| Some(Claim::new(op.op.other_table()?, None, true)));
-        reads.chain(ops).chain(swapped).collect()
+        let values = commit.checks.iter().flat_map(|check| {
+            let values = if let Check::Unused { values, .. } = check { values.as_slice() } else { &[] };
+            values
+                .iter()
+                .map(|value| Claim { is_value: true, ..Claim::new(check.table(), Some(value), false) })
+        });
+        reads.chain(ops).chain(swapped).chain(values).collect()
     }
 
     /// The claims, by table and key.
@@ -90,6 +98,7 @@ impl FromIterator<Claim> for Claims {
         claims.dedup_by(|next, kept| {
             let is_same_row = next.table == kept.table && next.key == kept.key;
             kept.is_exclusive |= is_same_row && next.is_exclusive;
+            kept.is_value |= is_same_row && next.is_value;
             is_same_row
         });
         Self(claims)

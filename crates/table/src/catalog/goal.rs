@@ -101,6 +101,10 @@ impl Catalog {
             || self.table_anywhere(name).err().unwrap_or_else(|| TableError::Transforming(name.to_owned()));
         let goal = self.goal(name).ok_or_else(interfered)?;
         let schema = change(goal.schema())?;
+        if !schema.unique_indexes().eq(goal.schema().unique_indexes()) {
+            // The caller has seen another schema, or it would have copied the table instead.
+            return Err(interfered());
+        }
         let wanted = schema.clone();
         let is_wanted =
             |of: &Schema| (of.settings(), of.attributes()) == (wanted.settings(), wanted.attributes());

@@ -210,7 +210,7 @@ impl Catalog {
             Some(other) if !other.is_shared() || groups.iter().any(|group| has(group, other)) => {
                 Err(StoreError::CrossGroup(other))
             }
-            _ => Ok(Some(group.clone())),
+            _ => Ok(self.unique_partition(group.store(), commit).or_else(|| Some(group.clone()))),
         }
     }
 

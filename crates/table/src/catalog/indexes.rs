@@ -33,6 +33,13 @@ impl Catalog {
             if !index.is_plain() && self.is_replicated(name) {
                 self.router.require_level(FormatLevel::INDEX_KINDS).await?;
             }
+            let is_missing = |schema: &Schema| !schema.has_index(&index);
+            if index.is_unique
+                && let Some(source) = self.partitioned_schema(name).await?.filter(is_missing)
+            {
+                let schema = source.alter().unindex(&index.name).index_spec(index).build()?;
+                return self.change_unique_indexes(source, schema).await;
+            }
             let alteration = if index.is_unique { Alteration::AddUniqueIndex } else { Alteration::AddIndex };
             let alteration = alteration(index.name.clone());
             self.alter_anywhere(name, alteration, Box::pin(self.add_index_in_background(name, index))).await
@@ -75,8 +82,31 @@ impl Catalog {
     /// # Errors
     /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
     pub fn del_table_index<'f>(&'f self, name: &'f str, index: &'f str) -> Boxed<'f, ()> {
-        let here = Box::pin(self.remove_index(name, index));
-        Box::pin(self.alter_anywhere(name, Alteration::DropIndex(index.to_owned()), here))
+        Box::pin(async move {
+            let is_unique = |schema: &Schema| schema.has_index(&IndexSpec::new(index, true));
+            if let Some(source) = self.partitioned_schema(name).await?.filter(is_unique) {
+                let schema = source.alter().unindex(index).build()?;
+                return self.change_unique_indexes(source, schema).await;
+            }
+            let here = Box::pin(self.remove_index(name, index));
+            self.alter_anywhere(name, Alteration::DropIndex(index.to_owned()), here).await
+        })
+    }
+
+    /// The current schema of a table, if it is partitioned.
+    async fn partitioned_schema(&self, name: &str) -> Result<Option<Schema>, TableError> {
+        if self.partitioned_table(name).is_none() {
+            return Ok(None);
+        }
+        self.router.moves.agreed().await?;
+        let (schema, _) = self.current_schema(&*self.routed_table(name)?).await?;
+        Ok(schema.partitions().is_some().then_some(schema))
+    }
+
+    /// Copies a table to new partitions. All writers of a partition must agree on its unique indexes, so these cannot
+    /// change in place.
+    async fn change_unique_indexes(&self, source: Schema, schema: Schema) -> Result<(), TableError> {
+        self.transform_replicated(source, schema, Box::new(|row| Ok(row.clone()))).await.map(drop)
     }
 
     pub(super) async fn remove_index(&self, name: &str, index: &str) -> Result<(), TableError> {

@@ -10,6 +10,7 @@
 //! fences and deletes whichever rows are no longer needed.
 
 mod attempt;
+mod duplicates;
 mod plan;
 mod restoring;
 mod rewriting;
@@ -30,6 +31,7 @@ use crate::error::TableError;
 use crate::row_stream::{RowChange, RowStream};
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
+pub(super) use duplicates::Duplicates;
 pub use plan::LayoutChange;
 pub use restoring::{RestoreInto, RowReplacement};
 pub(crate) use staging::StagingStep;
@@ -206,7 +208,9 @@ impl<'m> Copying<'m> {
     /// Writes the deferred rows once all others are final, so a duplicate is an error.
     async fn write_deferred(&mut self, source: &Table) -> Result<(), TableError> {
         let deferred = self.take_deferred();
-        self.target.write(source, &deferred).await
+        self.target.write(source, &deferred).await?;
+        let Target::Partitions(partitions) = &self.target else { return Ok(()) };
+        partitions.duplicates.check(source.now_ms())
     }
 
     fn take_deferred(&mut self) -> Vec<RowChange> {

@@ -70,8 +70,7 @@ impl Catalog {
         keeps_rows: bool,
     ) -> Boxed<'f, Option<BulkLoad<'f>>> {
         Box::pin(async move {
-            if self.is_replicated(schema.name()) || !schema.index_ids().iter().any(|index| index.is_unique())
-            {
+            if self.is_replicated(schema.name()) || !schema.has_unique_index() {
                 return Ok(None);
             }
             let changing = self.changing.lock().await;

@@ -11,6 +11,7 @@ use mnemon_control::Verdict;
 use mnemon_store::{SchemaChange, StoreError, TableId};
 
 use super::jobs::IfBusy;
+use super::migration::Duplicates;
 use super::partitions::{parent_of, spread};
 use super::placeholders::{Located, PARTITIONS, table_named};
 use super::reservation::{Claim, ReservedName};
@@ -28,6 +29,7 @@ pub(super) struct NewPartitions {
     pub(super) reserved: ReservedName,
     pub(super) of: Partitioned,
     pub(super) destinations: Vec<Destination>,
+    pub(super) duplicates: Box<Duplicates>,
 }
 
 impl Catalog {
@@ -127,7 +129,12 @@ impl Catalog {
             creations.push(self.create_partition(of.schema(schema, index, placement)?, &reserved));
         }
         let destinations = stream::iter(creations).buffered(CONCURRENT_CREATIONS).try_collect().await?;
-        Ok(NewPartitions { reserved, of, destinations })
+        Ok(NewPartitions {
+            reserved,
+            of,
+            destinations,
+            duplicates: Box::new(Duplicates::new(schema.clone())),
+        })
     }
 
     async fn create_partition(

@@ -3,6 +3,7 @@
 //! The rows are read at different times, so they are known to be consistent only once the attempt has committed.
 //! Until then, operations have the IDs of table handles, not those of the stored tables or partitions.
 
+mod unique_values;
 mod whole_tables;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,8 @@ pub struct CrossGroupAttempt {
     pieces: BTreeMap<Destination, Piece>,
     overlay: Overlay,
     ops: Vec<TableOp<'static>>,
+    /// The unique values that the commit has claimed.
+    value_locks: Vec<RowLock>,
 }
 
 /// A table as it was when the attempt first used it.
@@ -79,8 +82,17 @@ impl CrossGroupAttempt {
     pub async fn begin(catalog: Arc<Catalog>, contention: &Contention) -> Result<Self, TableError> {
         catalog.router.require_level(FormatLevel::TWO_PHASE_COMMIT).await?;
         let now_ms = catalog.main_group("")?.store().now_ms();
-        let (tables, pieces, overlay, ops) = Default::default();
-        Ok(Self { catalog, now_ms, has_locks: contention.has_locks(), tables, pieces, overlay, ops })
+        let (tables, pieces, overlay, ops, value_locks) = Default::default();
+        Ok(Self {
+            catalog,
+            now_ms,
+            has_locks: contention.has_locks(),
+            tables,
+            pieces,
+            overlay,
+            ops,
+            value_locks,
+        })
     }
 
     /// Adds a table. A table of records must be added before its schema is used.
@@ -350,7 +362,7 @@ impl CrossGroupAttempt {
     pub fn abandon(&self, contention: &mut Contention) {
         let rows = self.tables.values().flat_map(|used| &used.rows);
         let whole = self.tables.values().filter(|used| used.is_used_whole).flat_map(UsedTable::destinations);
-        let whole = whole.map(|to| RowLock { to, key: None, is_exclusive: true });
+        let whole = whole.map(|to| RowLock::whole(to, true)).chain(self.value_locks.iter().cloned());
         contention.record(rows.map(|(key, row)| RowLock::new(row.to.clone(), Some(key))).chain(whole));
     }
 
@@ -389,7 +401,14 @@ impl CrossGroupAttempt {
             None if ops.is_empty() => reads.validate(&self.catalog),
             locks => {
                 let coordinator = locks.unwrap_or_else(|| Coordinator::new(self.catalog.clone()));
-                coordinator.commit(Commit { checks: reads.checks, ops, ..Commit::default() })
+                let mut commit = Commit { checks: reads.checks, ops, ..Commit::default() };
+                let (catalog, tables, value_locks) = (&self.catalog, &self.tables, &mut self.value_locks);
+                Box::pin(async move {
+                    for used in tables.values() {
+                        value_locks.extend(catalog.claim_unique_values(&used.handle, &mut commit).await?);
+                    }
+                    coordinator.commit(commit).await
+                })
             }
         }
     }

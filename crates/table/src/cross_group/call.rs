@@ -88,18 +88,20 @@ impl Catalog {
         let group = self.router.placer()?.replica(number)?;
         let tables: Option<Vec<_>> =
             request.destinations().into_iter().map(|to| self.admit(to, number)).collect();
-        Some(run(&*group, tables?, request).await.map_err(|cause| {
-            match cause {
-                // The transaction was aborted, or the next attempt finds out what has happened to the table.
-                StoreError::Cancelled | StoreError::NoTable(_) | StoreError::NoIndex { .. } => {
-                    TableError::Conflict
-                }
-                StoreError::WriteLocked(table) => self
-                    .table_with_id(table)
-                    .map_or(TableError::Conflict, |table| TableError::Transforming(table.name())),
-                cause => self.explain(cause),
+        Some(run(&*group, tables?, request).await.map_err(|cause| self.explain_step(cause)))
+    }
+
+    pub(super) fn explain_step(&self, cause: StoreError) -> TableError {
+        match cause {
+            // The transaction was aborted, or the next attempt finds out what has happened to the table.
+            StoreError::Cancelled | StoreError::NoTable(_) | StoreError::NoIndex { .. } => {
+                TableError::Conflict
             }
-        }))
+            StoreError::WriteLocked(table) => self
+                .table_with_id(table)
+                .map_or(TableError::Conflict, |table| TableError::Transforming(table.name())),
+            cause => self.explain(cause),
+        }
     }
 }
 
@@ -111,6 +113,7 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
                 table: table.first_version().id(),
                 key: row.key.clone(),
                 is_exclusive: row.is_exclusive,
+                is_value: row.is_value,
             });
             group.transact(Step::Lock(*id, claims.collect())).await.map(Reply::Flag)
         }

@@ -18,6 +18,9 @@ const RETRY_FOR: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The number of locked attempts that may each conflict on a new row before whole tables are locked.
 const MAX_ROW_ATTEMPTS: u32 = 3;
+/// The number of failed attempts after which each starts with a pause. The cause is then one that locks do not
+/// remove, such as a table that is fenced for a move.
+const FAILURES_BEFORE_PAUSE: u32 = 6;
 /// The number of rows above which whole tables are locked.
 const MAX_ROWS: usize = 1024;
 
@@ -27,13 +30,23 @@ pub(crate) struct RowLock {
     pub(crate) to: Destination,
     pub(super) key: Option<ByteBuf>,
     pub(super) is_exclusive: bool,
+    /// Whether `key` holds the values of a unique index.
+    pub(super) is_value: bool,
 }
 
 impl RowLock {
     /// The lock for a row or a scan. A row that was only read is locked for writing too, because the attempt may
     /// have ended before its write.
     pub(crate) fn new(to: Destination, key: Option<&[u8]>) -> Self {
-        Self { to, key: key.map(ByteBuf::from), is_exclusive: key.is_some() }
+        Self { to, key: key.map(ByteBuf::from), is_exclusive: key.is_some(), is_value: false }
+    }
+
+    pub(super) fn whole(to: Destination, is_exclusive: bool) -> Self {
+        Self { to, key: None, is_exclusive, is_value: false }
+    }
+
+    pub(super) fn value(to: Destination, value: &[u8]) -> Self {
+        Self { to, key: Some(ByteBuf::from(value)), is_exclusive: false, is_value: true }
     }
 }
 
@@ -41,6 +54,7 @@ impl RowLock {
 #[derive(Default)]
 pub struct Contention {
     rows: BTreeSet<RowLock>,
+    failures: u32,
     /// The number of attempts that had their locks.
     locked_attempts: u32,
     locks: Option<Box<Coordinator>>,
@@ -50,21 +64,41 @@ impl Contention {
     /// Adds the rows of a failed attempt, and releases its locks.
     pub(crate) fn record(&mut self, rows: impl IntoIterator<Item = RowLock>) {
         self.locks = None;
+        self.failures += 1;
         self.rows.extend(rows);
         if self.rows.len() > MAX_ROWS || self.locked_attempts >= MAX_ROW_ATTEMPTS {
-            self.rows =
-                std::mem::take(&mut self.rows).into_iter().map(|row| RowLock { key: None, ..row }).collect();
+            self.rows = std::mem::take(&mut self.rows)
+                .into_iter()
+                .map(|row| RowLock::whole(row.to, row.is_exclusive))
+                .collect();
         }
     }
 
     /// Waits for the locks of the next attempt. If that fails, the attempt runs without them and reports any
     /// lasting error.
     pub(crate) async fn lock(&mut self, catalog: &Arc<Catalog>, within: Duration) {
+        if self.failures >= FAILURES_BEFORE_PAUSE && !self.rows.is_empty() {
+            sleep(RETRY_PAUSE).await;
+        }
+        self.widen_for_unique_indexes(catalog);
         self.rows.retain(|row| catalog.raft_group(&row.to).is_some());
         if !self.rows.is_empty() && catalog.has_two_phase_commit() {
             let locking = Coordinator::lock(catalog.clone(), self.rows.iter().cloned().collect());
             self.locks = timeout(within, locking).await.ok().and_then(Result::ok).map(Box::new);
             self.locked_attempts += u32::from(self.has_locks());
+        }
+    }
+
+    /// Extends a write lock on one partition of a table with a unique index to all partitions. Otherwise, the holders
+    /// of two partitions would keep rejecting each other's value claims.
+    fn widen_for_unique_indexes(&mut self, catalog: &Catalog) {
+        let whole =
+            self.rows.iter().filter(|row| row.key.is_none() && row.is_exclusive && row.to.is_partition());
+        let names = BTreeSet::from_iter(whole.map(|row| row.to.table().to_owned()));
+        for table in names.iter().flat_map(|name| catalog.table_as_whole(name)) {
+            if table.schema().has_unique_index() {
+                self.rows.extend(table.destinations().into_iter().map(|to| RowLock::whole(to, true)));
+            }
         }
     }
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{TryFutureExt as _, join_all, try_join_all};
 use mnemon_store::two_phase::{Groups, Step, TransactionId};
-use mnemon_store::{Check, Commit, Store, StoreError, TableId};
+use mnemon_store::{Applied, Check, Commit, Store, StoreError, TableId};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use tokio::runtime::Handle;
@@ -64,13 +64,15 @@ pub(crate) struct Coordinator {
     /// The groups in which the transaction may hold locks.
     groups: Arc<Mutex<BTreeSet<u32>>>,
     renewal: Option<JoinHandle<()>>,
+    /// The primary, if its replica on this node must report the results of the operations.
+    own_primary: Option<u32>,
 }
 
 impl Coordinator {
     pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
         let all = &catalog.router.coordinators;
         let id = TransactionId { coordinator: all.id, number: all.attempts.fetch_add(1, Ordering::Relaxed) };
-        Self { catalog, id, groups: Arc::default(), renewal: None }
+        Self { catalog, id, groups: Arc::default(), renewal: None, own_primary: None }
     }
 
     /// Waits for locks, group by group in ascending order, which prevents deadlocks. Skips rows that no longer exist.
@@ -120,6 +122,16 @@ impl Coordinator {
     /// # Errors
     /// `Conflict` or `Transforming` if the transaction must run again. Only after `OutcomeUnknown` may it have been applied.
     pub(crate) fn commit(self, commit: Commit<'_>) -> Boxed<'static, ()> {
+        Box::pin(self.start(commit).map_ok(drop))
+    }
+
+    /// Like `commit`, for operations that are all in one group on this node. Returns their results.
+    pub(super) fn commit_with_results(mut self, commit: Commit<'_>) -> Boxed<'static, Applied> {
+        self.own_primary = commit.ops.first().and_then(|op| op.table.group());
+        Box::pin(self.start(commit))
+    }
+
+    fn start(self, commit: Commit<'_>) -> impl Future<Output = Result<Applied, TableError>> + use<> {
         let (reply, result) = oneshot::channel();
         match split(commit) {
             Ok(parts) => drop(tokio::spawn(self.run(parts, reply))),
@@ -127,33 +139,39 @@ impl Coordinator {
         }
         let stopped =
             |_| Err(StoreError::OutcomeUnknown("the node stopped during the commit".to_owned()).into());
-        Box::pin(async move { result.await.unwrap_or_else(stopped) })
+        async move { result.await.unwrap_or_else(stopped) }
     }
 
     /// Like `commit`, for a commit on this node's replica of one group. Returns `None` if the tables are not in a
-    /// Raft group, in which case the commit needs no coordinator.
+    /// Raft group, or if their replica coordinates the commit itself.
     pub(crate) fn commit_local(self, commit: &Commit<'_>) -> Option<Boxed<'static, ()>> {
         let replica = self.catalog.replica_for(commit).ok()?.filter(|replica| !replica.answers_at_once())?;
+        self.catalog.unique_partition(replica.store(), commit).is_none().then_some(())?;
         Some(self.commit(with_definitions(commit.clone(), replica.store()).ok()?))
     }
 
     async fn run(
         mut self,
         mut parts: BTreeMap<u32, ByteBuf>,
-        reply: oneshot::Sender<Result<(), TableError>>,
+        reply: oneshot::Sender<Result<Applied, TableError>>,
     ) {
         let (catalog, id) = (self.catalog.clone(), self.id);
         let Some(primary) = self.choose_primary(&parts).and_then(|primary| parts.remove_entry(&primary))
         else {
-            return drop(reply.send(Ok(())));
+            return drop(reply.send(Ok(Applied::default())));
         };
         if parts.is_empty() {
             return drop(reply.send(self.decide(primary, Groups::new()).await));
         }
         let (running, decider) = (catalog.router.coordinators.running.read().await, primary.0);
-        let prepared: Groups = parts.keys().copied().collect();
+        let mut prepared: Groups = parts.keys().copied().collect();
         let result = match self.prepare(parts, decider).await {
             Ok(()) => self.decide(primary, prepared.clone()).await,
+            // A duplicate is final only if the reads in the primary are still valid too.
+            Err(duplicate @ TableError::Duplicate { .. }) => {
+                prepared.push(decider);
+                self.prepare([primary].into(), decider).await.map_err(before_decision).and(Err(duplicate))
+            }
             Err(cause) => Err(before_decision(cause)),
         };
         self.groups.lock().retain(|group| !prepared.contains(group));
@@ -177,29 +195,46 @@ impl Coordinator {
         let placer = self.catalog.router.placer().filter(|_| parts.len() > 1);
         let rank =
             |group: &u32| placer.as_ref().map(|of| (of.redundancy(*group), of.replica(*group).is_some()));
-        parts.keys().copied().max_by_key(rank)
+        self.own_primary.or_else(|| parts.keys().copied().max_by_key(rank))
     }
 
     async fn prepare(&mut self, parts: BTreeMap<u32, ByteBuf>, primary: u32) -> Result<(), TableError> {
         parts.keys().for_each(|group| self.involve(*group));
         let prepare =
             |(group, commit)| self.catalog.step(group, Step::Prepare { id: self.id, primary, commit });
-        join_all(parts.into_iter().map(prepare)).await.into_iter().try_for_each(|result| result.map(drop))
+        TableError::first_of(join_all(parts.into_iter().map(prepare)).await)
     }
 
-    async fn decide(&self, (primary, commit): (u32, ByteBuf), prepared: Groups) -> Result<(), TableError> {
-        let is_recorded = !prepared.is_empty();
-        match self.catalog.step(primary, Step::Decide { id: self.id, prepared, commit }).await {
-            Ok(_) => _ = self.groups.lock().remove(&primary),
-            // A missing decision proves nothing here: the primary may have finished the transaction and forgotten it.
-            Err(unknown @ TableError::OutcomeUnknown(_)) if is_recorded => {
-                let inquiry =
-                    timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id))).await;
-                return if matches!(inquiry, Ok(Ok(true))) { Ok(()) } else { Err(unknown) };
+    async fn decide(
+        &self,
+        (primary, commit): (u32, ByteBuf),
+        prepared: Groups,
+    ) -> Result<Applied, TableError> {
+        let (is_recorded, step) = (!prepared.is_empty(), Step::Decide { id: self.id, prepared, commit });
+        let decided = if self.own_primary.is_some() {
+            let group = self.catalog.router.placer().and_then(|placer| placer.replica(primary));
+            group
+                .ok_or(StoreError::Closed)?
+                .decide(step)
+                .await
+                .map_err(|cause| self.catalog.explain_step(cause))
+        } else {
+            match self.catalog.step(primary, step).await {
+                Err(TableError::OutcomeUnknown(_)) if is_recorded && self.has_decided(primary).await => {
+                    Ok(Applied::default())
+                }
+                decided => decided.map(|_| Applied::default()),
             }
-            Err(cause) => return Err(cause),
-        }
-        Ok(())
+        };
+        decided.inspect(|_| _ = self.groups.lock().remove(&primary))
+    }
+
+    /// `false` proves nothing: the primary may have finished the transaction and forgotten it.
+    async fn has_decided(&self, primary: u32) -> bool {
+        matches!(
+            timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id))).await,
+            Ok(Ok(true))
+        )
     }
 }
 
@@ -249,7 +284,9 @@ pub(super) fn split(commit: Commit<'_>) -> Result<BTreeMap<u32, ByteBuf>, StoreE
         parts.entry(group(check.table())?).or_default().checks.push(check);
     }
     for op in commit.ops {
-        parts.entry(group(op.table)?).or_default().ops.push(op);
+        let part = parts.entry(group(op.table)?).or_default();
+        part.with_before = commit.with_before;
+        part.ops.push(op);
     }
     parts.into_iter().map(|(group, part)| Ok((group, part.encode()?.into()))).collect()
 }

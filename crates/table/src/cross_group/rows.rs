@@ -47,7 +47,7 @@ pub(super) struct Piece {
 }
 
 impl Piece {
-    pub(super) fn checks(&self) -> [Check<'_>; 2] {
+    pub(super) fn checks<'c>(&self) -> [Check<'c>; 2] {
         let Self { table, digest, swapped, .. } = *self;
         [Check::Definition { table, digest }, Check::Swapped { table, clock: swapped }]
     }

@@ -244,7 +244,7 @@ impl SchemaBuilder {
     /// `BadSchema` if a name has characters other than `A-Z a-z 0-9 _ . -` (table names also allow `:`),
     /// begins with `-` or is longer than 255 bytes; if there are more than
     /// [`MAX_ARITY`](mnemon_term::MAX_ARITY) attributes or duplicate names; if an index is on the key, on an
-    /// unknown attribute or duplicated; if a bag, or a partitioned or eventual table has a unique index; or if a
+    /// unknown attribute or duplicated; if a bag or an eventual table has a unique index; or if a
     /// limit is 0.
     pub fn build(self) -> Result<Schema, TableError> {
         let Self { mut definition, indexes, has_storage, default_placement, is_existing_table } = self;

@@ -252,7 +252,7 @@ mod tests {
         assert!(unique().index("b+a").index("a").placement(Placement::Count(2)).build().is_ok());
         assert!(refusal(unique().kind(Kind::Bag)).contains("a bag"));
         assert!(refusal(unique().consistency(Consistency::Eventual)).contains("eventual"));
-        assert!(refusal(unique().placement(Placement::Count(2)).partitioned(4)).contains("each partition"));
+        assert!(unique().placement(Placement::Count(2)).partitioned(4).build().is_ok());
         for (name, cause) in
             [("a+b", "two indexes"), ("a+a", "twice"), ("a+id", "is the key"), ("a+", "not an")]
         {

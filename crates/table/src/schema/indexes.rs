@@ -7,6 +7,7 @@ use mnemon_store::{IndexId, Kind};
 use super::definition::{Definition, bad};
 use super::{Attribute, Consistency, Schema};
 use crate::TableError;
+use crate::catalog::table_of_partition;
 
 const SEPARATOR: &str = "+";
 
@@ -89,10 +90,6 @@ pub(super) fn normalise(definition: &mut Definition) -> Result<(), TableError> {
 fn obstacle_to_uniqueness(definition: &Definition) -> Option<&'static str> {
     if definition.consistency == Consistency::Eventual {
         Some("each replica of an eventual table accepts writes on its own; use consistency strong")
-    } else if definition.partitions > 0 {
-        Some(
-            "each partition accepts writes on its own; use an unpartitioned table, or make the value the key",
-        )
     } else {
         (definition.kind == Kind::Bag)
             .then_some("a bag has several records per key; use a set or an ordered_set")
@@ -120,6 +117,14 @@ impl Schema {
         &self.0.indexes
     }
 
+    pub(crate) fn unique_indexes(&self) -> impl Iterator<Item = IndexId> {
+        self.0.indexes.iter().copied().filter(|index| index.is_unique())
+    }
+
+    pub(crate) fn has_unique_index(&self) -> bool {
+        self.unique_indexes().next().is_some()
+    }
+
     pub(crate) fn index_named(&self, name: &str) -> Option<IndexId> {
         let positions = || name.split(SEPARATOR).map(|attribute| self.place_of(attribute));
         self.0.indexes.iter().copied().find(|id| id.positions().map(Some).eq(positions()))
@@ -132,6 +137,7 @@ impl Schema {
     }
 
     pub(crate) fn duplicate_error(&self, id: IndexId) -> TableError {
-        TableError::Duplicate { table: self.name().to_owned(), index: IndexSpec::of(&self.0, id).name }
+        let table = table_of_partition(self.name()).unwrap_or(self.name()).to_owned();
+        TableError::Duplicate { table, index: IndexSpec::of(&self.0, id).name }
     }
 }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use mnemon_store::{
-    Check, Commit, CommitResult, Expiry, Lease, Op, OpError, Outcome, Precondition, StoreError, TableOp,
-    Unsynced, When,
+    Commit, CommitResult, Expiry, Lease, Op, OpError, Outcome, Precondition, StoreError, Unsynced, When,
 };
 use mnemon_term::RecordRef;
 
@@ -90,9 +89,9 @@ impl TableVersion {
     }
 
     /// Like `submit_prepared`, for pipelined operations, which are applied in call order. Returns `None`
-    /// without submitting if the operation might have to queue behind a transaction.
+    /// without submitting if the operation might have to queue behind a transaction, or to become one.
     pub fn submit_in_order(&self, schema_epoch: u64, time_ms: u64, op: &Op<'_>) -> Option<Submitted> {
-        if self.retry_queues.has_blocked_rows() {
+        if self.retry_queues.has_blocked_rows() || self.unique.is_some() {
             return None;
         }
         if let Err(error) = self.allows(op) {
@@ -118,10 +117,7 @@ impl TableVersion {
         op: &Op<'_>,
     ) -> Option<CommitResult<Answer>> {
         self.allows(op).ok()?;
-        let table = self.id();
-        let checks = vec![Check::SchemaEpoch { table, epoch }];
-        let ops = vec![TableOp { table, op: op.clone() }];
-        let commit = Commit { time_ms, checks, ops, with_before: false };
+        let commit = Commit::of_op(self.id(), epoch, time_ms, op);
         let committed = self.retry_queues.submit_after(&self.replica, &commit)?;
         let current = self.kept();
         Some(CommitResult::Later(Box::pin(async move {
@@ -174,6 +170,13 @@ impl TableVersion {
         }
         let (key, body) = ((&*key).into(), record.as_bytes().into());
         let put = Op::Put { key, body, expiry, when: When::Always, over_bytes_only: false };
+        if let Some(unique) = &self.unique {
+            self.allows(&put)?;
+            let filled =
+                Box::pin(unique.run(Commit::of_op(self.id(), schema_epoch, 0, &put), Some(lease))).await;
+            self.evict_if_over_limit(put.key());
+            return filled.map(drop).map_err(|error| self.explain(error));
+        }
         let given = Precondition { schema_epoch, lease: Some(lease) };
         let result = self.submit_with_precondition(given, self.store().now_ms(), &put);
         self.flatten_op_error(result).await.map(drop)

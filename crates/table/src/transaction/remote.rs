@@ -275,7 +275,7 @@ impl Catalog {
     }
 
     /// The locks for rows of this node's replicas.
-    pub(super) fn row_locks(&self, rows: &[ContestedRow]) -> Vec<RowLock> {
+    pub(crate) fn row_locks(&self, rows: &[ContestedRow]) -> Vec<RowLock> {
         let mut names = BTreeMap::new();
         let lock = |(table, key): &ContestedRow| {
             let name =

@@ -263,6 +263,9 @@ impl Sites {
             commit.checks.extend(part.checks);
             commit.ops.extend(part.ops);
         }
+        for name in self.handles.keys().filter(|name| self.catalog.partitioned_table(name).is_some()) {
+            self.catalog.claim_unique_values(&self.catalog.table_as_whole(name)?, &mut commit).await?;
+        }
         locks.unwrap_or_else(|| Coordinator::new(self.catalog)).commit(commit).await
     }
 }

@@ -83,8 +83,12 @@ impl Group {
 
     fn step(&mut self, step: Step) -> Result<bool, StoreError> {
         let number = self.propose(Body::Transaction(step));
-        let Answer::Step(answer) = &self.answers[&number] else { panic!("{:?}", self.answers[&number]) };
-        answer.clone()
+        match &self.answers[&number] {
+            Answer::Step(flag) => Ok(*flag),
+            Answer::Commit(Ok(_)) => Ok(true),
+            Answer::Commit(Err(cause)) | Answer::Failed(cause) => Err(cause.clone()),
+            other => panic!("{other:?}"),
+        }
     }
 
     fn value(&self, key: &str) -> String {

@@ -82,6 +82,9 @@ impl Catalog {
         if schema.index_specs().iter().any(|index| !index.is_plain()) {
             self.router.require_level(FormatLevel::INDEX_KINDS).await?;
         }
+        if schema.partitions().is_some() && schema.has_unique_index() {
+            self.router.require_level(FormatLevel::TWO_PHASE_COMMIT).await?;
+        }
         if !schema.migrations().is_empty() {
             self.router.require_level(FormatLevel::MIGRATIONS).await?;
         }

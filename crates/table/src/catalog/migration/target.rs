@@ -1,6 +1,6 @@
 //! Writes rows to the target of a migration, in commits of bounded size.
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use mnemon_store::collection::End;
 use mnemon_store::op::ListStep;
 use mnemon_store::{Cause, Commit, Expiry, Op, Row, TableOp, When, row_image};
@@ -33,6 +33,9 @@ pub(in crate::catalog) enum Target<'c> {
 impl Target<'_> {
     /// Applies changes, each of which has another key.
     pub(super) async fn write(&mut self, source: &Table, changes: &[RowChange]) -> Result<(), TableError> {
+        if let Self::Partitions(partitions) = self {
+            changes.iter().for_each(|change| partitions.duplicates.record(change));
+        }
         let (mut ops, mut bytes) = (Vec::new(), 0);
         for change in changes {
             let (op, size) = match change {
@@ -95,7 +98,8 @@ impl Target<'_> {
             Self::Partitions(NewPartitions { of, destinations, .. }) => {
                 let parts = split_commit(of, Commit { ops: on(source.id()), ..Commit::default() })?;
                 let send = |(index, commit): (usize, _)| source.ask_at(destinations[index].clone(), commit);
-                try_join_all(Vec::from_iter(parts.into_iter().map(send))).await.map(drop)
+                // After a `Duplicate`, the rows are written again, so no part may still be running.
+                TableError::first_of(join_all(Vec::from_iter(parts.into_iter().map(send))).await)
             }
         }
     }
@@ -103,6 +107,7 @@ impl Target<'_> {
     /// Deletes all rows.
     pub(super) async fn clear(&mut self, source: &Table) -> Result<(), TableError> {
         let Self::Partitions(partitions) = self else { return self.commit(source, vec![Op::Clear]).await };
+        partitions.duplicates.clear();
         // Unlike `Request::Clear`, a commit also works on a read-only table.
         let clear = Commit { ops: vec![TableOp { table: source.id(), op: Op::Clear }], ..Commit::default() }
             .encode()?;

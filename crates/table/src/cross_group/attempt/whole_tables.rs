@@ -41,7 +41,7 @@ impl CrossGroupAttempt {
         })
     }
 
-    async fn locate_pieces(&mut self, table: TableId) -> Result<(), TableError> {
+    pub(super) async fn locate_pieces(&mut self, table: TableId) -> Result<(), TableError> {
         let mut missing = self.tables[&table].destinations();
         missing.retain(|to| !self.pieces.contains_key(to));
         self.send(self.by_group(missing.into_iter().map(|to| ((table, to), Vec::new())).collect())?).await

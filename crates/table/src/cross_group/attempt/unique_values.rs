@@ -1,0 +1,135 @@
+//! Enforces the unique indexes of partitioned tables.
+//!
+//! Invariant: a commit that gives a row a new value claims that value in every partition. Two commits that want the
+//! same value therefore conflict, and the later one sees the row of the earlier.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mnemon_store::{Check, Commit, IndexId, Op, Overlay, Row, TableId, TableOp};
+
+use super::CrossGroupAttempt;
+use crate::boxed::Boxed;
+use crate::catalog::Catalog;
+use crate::cross_group::rows::Piece;
+use crate::cross_group::{Contention, Extent, RowLock};
+use crate::error::TableError;
+use crate::table::Table;
+
+/// A row before and after a commit.
+struct Change {
+    partition: TableId,
+    before: Option<Row>,
+    after: Option<Row>,
+}
+
+impl Catalog {
+    /// Adds the checks that keep a table's values unique across its partitions. Returns the locks for a retry.
+    ///
+    /// # Errors
+    /// `Duplicate` if the commit repeats a value; as [`CrossGroupAttempt::fetch`].
+    pub(crate) async fn claim_unique_values(
+        self: &Arc<Self>,
+        handle: &Arc<Table>,
+        commit: &mut Commit<'_>,
+    ) -> Result<Vec<RowLock>, TableError> {
+        if handle.partitions().is_none() || !handle.schema().has_unique_index() {
+            return Ok(Vec::new());
+        }
+        let mut attempt = CrossGroupAttempt::begin(self.clone(), &Contention::default()).await?;
+        let checks = attempt.value_checks(handle, commit).await?;
+        commit.checks.extend(checks);
+        Ok(attempt.value_locks)
+    }
+}
+
+impl CrossGroupAttempt {
+    fn value_checks<'f>(
+        &'f mut self,
+        handle: &'f Arc<Table>,
+        commit: &'f Commit<'_>,
+    ) -> Boxed<'f, Vec<Check<'static>>> {
+        Box::pin(async move {
+            let table = self.add_table(handle)?;
+            let (changes, mut checks) = (self.changes(table, commit).await?, Vec::new());
+            for (key, Change { partition, .. }) in &changes {
+                let version = self.used_row(table, key).seen.map_or(0, |(version, _)| version);
+                checks.push(Check::Key { table: *partition, key: key.to_vec().into(), version });
+            }
+            for index in Vec::from_iter(handle.schema().unique_indexes()) {
+                let taken =
+                    new_values(index, &changes).ok_or_else(|| handle.schema().duplicate_error(index))?;
+                if !taken.is_empty() {
+                    self.locate_pieces(table).await?;
+                }
+                for (to, piece) in &self.pieces {
+                    // Claiming the old values too prevents a `Duplicate` for one that is being released.
+                    let own = changes.values().filter(|change| change.partition == piece.table);
+                    let old = own.filter_map(|change| index.occupied_values(change.before.as_ref()?));
+                    let values = Vec::from_iter(old.chain(taken.iter().cloned()));
+                    self.value_locks.extend(values.iter().map(|value| RowLock::value(to.clone(), value)));
+                    checks.push(Check::Unused { table: piece.table, index, values });
+                }
+            }
+            checks.extend(self.pieces.values().flat_map(Piece::checks));
+            Ok(checks)
+        })
+    }
+
+    /// Fetches the table's rows that a commit writes, and applies its operations to them. Operations on a partition
+    /// that has moved are skipped, because its fence rejects them.
+    async fn changes<'c>(
+        &mut self,
+        table: TableId,
+        commit: &'c Commit<'_>,
+    ) -> Result<BTreeMap<&'c [u8], Change>, TableError> {
+        let mut writes = Vec::new();
+        for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
+            let to = op.op.key().map(|key| self.used_row(table, key).to.clone());
+            let group = |to| self.catalog.raft_group(to).ok_or(TableError::Conflict);
+            if to.as_ref().map(group).transpose()?.is_none_or(|group| Some(group) == op.table.group()) {
+                writes.push((op, to));
+            }
+        }
+        let keys = writes.iter().filter_map(|(write, _)| write.op.key());
+        let wanted = keys.map(|key| (table, key.to_vec(), Extent::Whole)).collect();
+        self.fetch(wanted).await?;
+        let (kind, mut changes, mut after) =
+            (self.tables[&table].handle.kind(), BTreeMap::new(), Overlay::default());
+        for (TableOp { table: partition, op }, to) in writes {
+            match op.key().zip(to) {
+                Some((key, to)) if self.pieces[&to].table == *partition => {
+                    let before = self.row(table, key);
+                    if after.row(*partition, key).is_none() {
+                        after.load(*partition, key, before.clone());
+                    }
+                    // At time 0, a row counts as live however the clocks differ. The commit reports any error.
+                    drop(after.apply(*partition, kind, op, 0));
+                    changes.insert(key, Change { partition: *partition, before, after: None });
+                }
+                None if *op == Op::Clear => after.clear(*partition),
+                _ => {}
+            }
+        }
+        changes
+            .iter_mut()
+            .for_each(|(key, change)| change.after = after.row(change.partition, key).flatten().cloned());
+        Ok(changes)
+    }
+}
+
+/// The values that rows take in an index, or `None` if two rows end up with the same. A row that may expire before
+/// the commit is applied takes its value again.
+fn new_values(index: IndexId, changes: &BTreeMap<&[u8], Change>) -> Option<Vec<Vec<u8>>> {
+    let (mut all, mut taken) = (BTreeSet::new(), Vec::new());
+    for Change { before, after, .. } in changes.values() {
+        let Some(value) = after.as_ref().and_then(|row| index.occupied_values(row)) else { continue };
+        let kept = before
+            .as_ref()
+            .filter(|row| row.expires_at().is_none())
+            .and_then(|row| index.occupied_values(row));
+        taken.extend((kept.as_ref() != Some(&value)).then(|| value.clone()));
+        all.insert(value).then_some(())?;
+    }
+    Some(taken)
+}
