@@ -9,6 +9,7 @@ use std::sync::mpsc::channel;
 use redis::{Value, cmd, from_redis_value};
 
 use crate::crash::connect;
+use crate::full::unmount_below;
 use crate::process::{Client, DEADLINE, Running, binary, binary_on, finished};
 
 /// A fresh directory for a test. It is removed when the test ends.
@@ -19,7 +20,9 @@ pub(crate) fn place(name: &str) -> PathBuf {
 /// Like `place`, but the caller removes the directory, so that it can keep the files of a failed test.
 pub(crate) fn kept_place(name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
+    unmount_below(&path);
     drop(std::fs::remove_dir_all(&path));
+    assert!(!path.exists(), "cannot remove the files of an earlier run in {}", path.display());
     path
 }
 

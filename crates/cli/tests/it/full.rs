@@ -43,6 +43,13 @@ impl Drop for Mounted {
     }
 }
 
+/// Unmounts the file systems that a killed test has left in a directory.
+pub(crate) fn unmount_below(directory: &Path) {
+    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    let points = mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(PathBuf::from);
+    points.filter(|point| point.starts_with(directory)).map(Mounted).for_each(drop);
+}
+
 fn start(data: &Path) -> Running {
     let mut command = binary_on(data);
     Running::start(command.args([
