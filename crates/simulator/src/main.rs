@@ -47,6 +47,9 @@ enum Command {
         /// The first seed [default: a random one].
         #[arg(long)]
         from: Option<u64>,
+        /// Stops after this many seeds, even if time remains.
+        #[arg(long)]
+        seeds: Option<usize>,
         /// Skips the seeds that have none of these workloads.
         #[arg(long, value_enum)]
         workload: Vec<Workload>,
@@ -114,7 +117,7 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
         summary.add(scenario, report);
     };
     match command {
-        Command::Search { seconds, from, workload } => {
+        Command::Search { seconds, from, seeds, workload } => {
             let is_wanted =
                 |of: &Scenario| workload.is_empty() || workload.iter().any(|one| of.workloads.contains(one));
             let (from, until) =
@@ -122,6 +125,7 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
             println!("running the seeds from {from} for {seconds} s on {jobs} cores");
             runner.run_all(
                 (from..=u64::MAX)
+                    .take(seeds.unwrap_or(usize::MAX))
                     .take_while(|_| since_boot() < until)
                     .map(Scenario::from_seed)
                     .filter(is_wanted),

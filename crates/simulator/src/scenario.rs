@@ -125,12 +125,19 @@ pub enum Trigger {
         /// The number of steps since the fence.
         step: u64,
     },
+    /// A moment during a transfer of the bank workload. If no transfer begins soon, the fault starts anyway.
+    Transfer {
+        /// The transfer is the first after this time.
+        at_ms: u64,
+        /// The number of ticks since it began.
+        ticks: u64,
+    },
 }
 
 /// The nodes that a fault affects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
-    /// The node that received the most recent operation.
+    /// The node that received the most recent operation, or the transfer of a [`Trigger::Transfer`].
     Coordinator,
     /// The leader of the main group.
     Leader,

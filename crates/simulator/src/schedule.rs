@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, POLL};
 use crate::invariants::termination;
@@ -17,6 +17,8 @@ use crate::timeline::{self, note};
 
 /// How long an operation still counts as in progress after its reply, because nodes clean up afterwards.
 const TAIL: Duration = Duration::from_millis(500);
+/// How long a fault waits for a transfer.
+const TRANSFER_WITHIN: Duration = Duration::from_secs(1);
 /// How many times an operation that needs a calm cluster checks for one.
 const CALM_CHECKS: usize = 150;
 
@@ -96,11 +98,9 @@ impl Schedule {
 
     async fn disturb(self: Rc<Self>, PlannedFault { trigger, target, fault, for_ms }: PlannedFault) {
         let cluster = &self.cluster;
-        if !self.is_reached(trigger).await {
-            return;
-        }
+        let Some(coordinator) = self.wait_for(trigger).await else { return };
         let mut nodes = match target {
-            Target::Coordinator => vec![cluster.coordinator.get()],
+            Target::Coordinator => vec![coordinator],
             Target::Leader => vec![cluster.leader.get()],
             Target::Nodes(positions) => {
                 positions.into_iter().map(|position| cluster.member(position)).collect()
@@ -129,10 +129,19 @@ impl Schedule {
         cluster.stir();
     }
 
-    /// Waits for a trigger. Returns `false` if it will never occur.
-    async fn is_reached(&self, trigger: Trigger) -> bool {
+    /// Waits for a trigger, and returns the coordinator at that moment, or `None` if the trigger will never occur.
+    async fn wait_for(&self, trigger: Trigger) -> Option<usize> {
         let cluster = &self.cluster;
-        match trigger {
+        let is_reached = match trigger {
+            Trigger::Transfer { at_ms, ticks } => {
+                sleep(Duration::from_millis(at_ms)).await;
+                cluster.stir();
+                let mut transfers = cluster.transfers.subscribe();
+                drop(timeout(TRANSFER_WITHIN, transfers.changed()).await);
+                let node = *transfers.borrow();
+                sleep(Duration::from_millis(ticks.saturating_mul(cluster.scenario.settings.tick_ms))).await;
+                return Some(node);
+            }
             Trigger::At(at_ms) => {
                 let lead_ms = at_ms.min(cluster.scenario.settings.burst_ms / 2);
                 sleep(Duration::from_millis(at_ms - lead_ms)).await;
@@ -149,7 +158,8 @@ impl Schedule {
                 let fenced = cluster.steps.get();
                 self.during(operation, |_| cluster.steps.get() >= fenced + step).await
             }
-        }
+        };
+        is_reached.then(|| cluster.coordinator.get())
     }
 
     /// Waits until an operation is running and `condition` holds for the step at which it began. Returns `false` if

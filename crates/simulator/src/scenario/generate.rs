@@ -43,7 +43,23 @@ impl Scenario {
             scenario.faults.push(PlannedFault { trigger, target, fault, for_ms });
         }
         scenario.add_background_fault(random);
-        scenario.aim_at_fences(random)
+        scenario.aim_at_fences(random).aim_at_transfers(random)
+    }
+
+    /// Moves most timed faults into a transfer. Each phase of a two-phase commit lasts only a few ticks.
+    fn aim_at_transfers(mut self, random: &mut Random) -> Self {
+        for planned in self.faults.iter_mut().filter(|_| self.workloads.contains(&Workload::Bank)) {
+            if let Trigger::At(at_ms @ 1..) = planned.trigger
+                && random.chance(80)
+            {
+                let most_ticks = random.pick(&[10, 20, 60]);
+                planned.trigger = Trigger::Transfer { at_ms, ticks: random.below(most_ticks) };
+                if random.chance(60) {
+                    planned.target = Target::Coordinator;
+                }
+            }
+        }
+        self
     }
 
     /// Moves some faults to just after the fence of an operation that copies a table. The switch to the copy takes
@@ -87,7 +103,9 @@ impl Scenario {
             // Shortly after the previous fault, and often on the same nodes.
             (0..25, _, Some(previous)) => {
                 let trigger = match previous.trigger {
-                    Trigger::At(at_ms) => Trigger::At(at_ms + random.below(previous.for_ms + 1_000)),
+                    Trigger::At(at_ms) | Trigger::Transfer { at_ms, .. } => {
+                        Trigger::At(at_ms + random.below(previous.for_ms + 1_000))
+                    }
                     Trigger::Step { operation, step } | Trigger::Fenced { operation, step } => {
                         Trigger::Step { operation, step: step + random.below(20) }
                     }
