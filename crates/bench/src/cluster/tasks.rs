@@ -89,10 +89,12 @@ impl Embedded {
 
     /// Creates a partitioned table of accounts in RAM.
     pub(super) fn accounts(&self, partitions: u32, copies: u16) -> Result<Arc<Table>, Error> {
-        let schema = Schema::builder(format!("accounts{copies}")).attribute("key", AttributeType::Int);
+        let name = format!("accounts{copies}");
+        let schema = Schema::builder(name.as_str()).attribute("key", AttributeType::Int);
         let schema = schema.attribute("balance", AttributeType::Int).storage(Storage::Ram);
         let schema = schema.partitioned(partitions).placement(Placement::Count(copies)).build()?;
-        Ok(self.runtime.block_on(self.catalog.create(schema))?)
+        self.runtime.block_on(self.catalog.create_anywhere(schema))?;
+        Ok(self.runtime.block_on(self.catalog.open_anywhere(&name))?)
     }
 
     /// Transfers per second between random accounts.
