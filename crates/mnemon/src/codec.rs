@@ -3,6 +3,7 @@
 //! Keys and records are encoded and decoded directly, without an intermediate term tree. `mnemon_term`
 //! defines the encoding, and `layout` maps a type's fields to record positions.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
@@ -216,21 +217,21 @@ impl Codec {
     /// # Errors
     /// `BadRecord` if the value cannot be encoded, or if the table's Rust type could not read the result.
     #[inline]
-    pub(crate) fn encode<T>(&self, table: &Table, value: &T) -> Result<Encoded, TableError>
+    pub(crate) fn encode<T>(&self, table: &Table, value: &T) -> Result<Encoded<'_>, TableError>
     where
         T: Serialize + DeserializeOwned,
     {
         let (schema_epoch, shape) = (table.schema_epoch(), table.shape());
         let order = if Some(shape) == self.shape {
-            &self.order
+Cow::Borrowed(&self.order)
         } else {
-            &self.order_in::<T>(&table.schema(), &self.recent[1])?
+            Cow::Owned(self.order_in::<T>(&table.schema(), &self.recent[1])?)
         };
         let record = write_as(value, order.as_deref()).map_err(|cause| bad_record(table, &cause))?;
         if !self.is_typed {
             return Ok(Encoded { record: table.schema().admit(record)?, schema_epoch, shape, merger: None });
         }
-        let merger = Merger::if_needed::<T>(&record, order.as_ref());
+        let merger = Merger::if_needed::<T>(&record, order);
         Ok(Encoded { record, schema_epoch, shape, merger })
     }
 }

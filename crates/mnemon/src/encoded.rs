@@ -1,5 +1,6 @@
 //! An encoded value, and its merging with the stored fields that its type does not know.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_store::When;
@@ -11,30 +12,31 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// An encoded value.
-pub(crate) struct Encoded {
+pub(crate) struct Encoded<'c> {
     pub(crate) record: Record,
     pub(crate) schema_epoch: u64,
     /// The table's layout version before the value was encoded.
     pub(crate) shape: u32,
     /// Set if the record that this one replaces may have fields that the type does not know.
-    pub(crate) merger: Option<Merger>,
+    pub(crate) merger: Option<Merger<'c>>,
 }
 
 /// Adds the unknown fields of a stored record to its replacement.
-pub(crate) struct Merger {
-    order: Option<Arc<FieldOrder>>,
+pub(crate) struct Merger<'c> {
+    /// Usually borrowed from the codec, because writers would contend for the reference count.
+    order: Cow<'c, Option<Arc<FieldOrder>>>,
     merge: fn(RecordRef<'_>, Record, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
 }
 
-impl Merger {
+impl<'c> Merger<'c> {
     /// Returns `None` if an encoded `T` has no place for unknown fields.
     #[inline]
-    pub(crate) fn if_needed<T>(record: &Record, order: Option<&Arc<FieldOrder>>) -> Option<Self>
+    pub(crate) fn if_needed<T>(record: &Record, order: Cow<'c, Option<Arc<FieldOrder>>>) -> Option<Self>
     where
         T: Serialize + DeserializeOwned,
     {
-        let is_needed = has_unknown(order.map(Arc::as_ref)) || has_maps(record.as_ref());
-        is_needed.then(|| Self { order: order.cloned(), merge: keep_unknown_fields::<T> })
+        let is_needed = has_unknown(order.as_deref()) || has_maps(record.as_ref());
+        is_needed.then_some(Self { order, merge: keep_unknown_fields::<T> })
     }
 
     /// The condition under which a single write to `table` keeps all unknown fields, if there is one.
@@ -42,7 +44,11 @@ impl Merger {
         if !self.has_unknown_attributes() {
             return table.can_check_fields().then_some(When::KeepsFields);
         }
-        self.order.as_ref()?.unknown_tail().filter(|_| table.can_keep_attributes()).map(When::KeepsAttributes)
+        self.order
+            .as_deref()?
+            .unknown_tail()
+            .filter(|_| table.can_keep_attributes())
+            .map(When::KeepsAttributes)
     }
 
     /// Whether the type lacks whole attributes, and not just possibly some nested fields.
@@ -56,7 +62,7 @@ fn has_unknown(order: Option<&FieldOrder>) -> bool {
     order.is_some_and(|order| order.unknown().next().is_some())
 }
 
-impl Encoded {
+impl Encoded<'_> {
     #[inline]
     pub(crate) fn prepared(&self) -> Prepared<RecordRef<'_>> {
         Prepared::new(self.schema_epoch, self.record.as_ref())

@@ -253,7 +253,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     }
 
     #[inline]
-    pub(crate) fn encode(&self, record: &T) -> Result<Encoded, Error> {
+    pub(crate) fn encode(&self, record: &T) -> Result<Encoded<'_>, Error> {
         self.codec.encode(&self.table, record)
     }
 

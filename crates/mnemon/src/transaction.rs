@@ -104,7 +104,7 @@ impl Transaction {
     async fn keep_unknown_fields(
         &self,
         table: &mnemon_table::Table,
-        encoded: &mut Encoded,
+        encoded: &mut Encoded<'_>,
     ) -> Result<(), Error> {
         let stored = if table.kind() == Kind::Bag {
             None

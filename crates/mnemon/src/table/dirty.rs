@@ -44,14 +44,19 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         }
     }
 
-    /// See [`write`](Self::write). Fields that `T` does not know are copied from the stored record in a separate
+    /// See [`write`](Self::write). Fields that `T` does not know may be copied from the stored record in a separate
     /// step, so a concurrent change of them may be lost.
     ///
     /// # Errors
     /// Same as `write`.
     pub fn dirty_write(&self, record: &T) -> Result<(), Error> {
         let mut encoded = self.encode(record)?;
-        if encoded.merger.is_some() && self.table.kind() != Kind::Bag && !self.table.is_remote() {
+        if let Some(merger) = &encoded.merger && self.table.kind() != Kind::Bag && !self.table.is_remote() {
+            if let Some(when) = merger.condition(&self.table)
+                && self.table.dirty_write_if(encoded.prepared(), when)?
+            {
+                return Ok(());
+            }
             encoded.merge(self.table.dirty_read(&encoded.key()?)?.as_ref())?;
         }
         self.table.dirty_write(encoded.prepared())

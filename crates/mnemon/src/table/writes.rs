@@ -198,7 +198,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 fn merge_and_write<'w>(
     catalog: &Weak<Catalog>,
     table: &'w Arc<mnemon_table::Table>,
-    encoded: &'w Encoded,
+    encoded: &'w Encoded<'_>,
     ttl_ms: Option<u64>,
 ) -> BoxFuture<'w, Result<(), Error>> {
     // A transaction cannot read an eventual table, and an older node would ignore its time to live.
@@ -227,7 +227,7 @@ fn merge_and_write<'w>(
 }
 
 /// Deletes a record that equals `encoded`, apart from unknown fields.
-async fn delete_matching(table: &mnemon_table::TableVersion, encoded: &Encoded) -> Result<bool, Error> {
+async fn delete_matching(table: &mnemon_table::TableVersion, encoded: &Encoded<'_>) -> Result<bool, Error> {
     let mut any = table.delete_object(encoded.prepared()).await?;
     while !any && encoded.merger.is_some() {
         let stored = table.lookup(&encoded.key()?).await?;

@@ -30,7 +30,15 @@ impl TableVersion {
         &self,
         record: impl Into<Prepared<RecordRef<'r>>>,
     ) -> Result<bool, TableError> {
-        stored(self.put(Self::perform_now, record.into(), self.default_expiry(), When::Absent)?)
+        self.dirty_write_if(record.into(), When::Absent)
+    }
+
+    /// See [`TableVersion::write_if`].
+    ///
+    /// # Errors
+    /// Same as `dirty_write`.
+    pub fn dirty_write_if(&self, record: Prepared<RecordRef<'_>>, when: When) -> Result<bool, TableError> {
+        stored(self.put(Self::perform_now, record, self.default_expiry(), when)?)
     }
 
     /// See [`TableVersion::delete`].
