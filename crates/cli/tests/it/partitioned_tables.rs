@@ -78,8 +78,8 @@ fn a_partitioned_table_works_from_every_node_and_survives_a_kill() {
         // Unsupported operations return an error and have no visible effect.
         assert!(refusal(client, &["T.COPY", "ADD", "carts", "n1"]).contains("partitioned"));
         ask::<()>(client, &["MULTI"]).unwrap();
-        assert!(refusal(client, &["T.MATCH", "carts", "{}"]).contains("partitioned"));
-        ask::<()>(client, &["DISCARD"]).unwrap();
+        ask::<()>(client, &["T.MATCH", "carts", "{}"]).unwrap();
+        assert_eq!(ask::<Vec<Vec<String>>>(client, &["EXEC"]).unwrap()[0].len(), ROWS);
         // A transaction runs on one partition, on whichever node that is.
         ask::<()>(client, &["MULTI"]).unwrap();
         ask::<()>(client, &["T.COUNTER", "carts", "8", "seen", "1"]).unwrap();
@@ -88,7 +88,7 @@ fn a_partitioned_table_works_from_every_node_and_survives_a_kill() {
         assert!(read[0].contains(&format!(r#""seen":{seen}"#)), "{read:?}");
         ask::<()>(client, &["MULTI"]).unwrap();
         let queued = (0..12).all(|id| ask::<()>(client, &["T.READ", "carts", &id.to_string()]).is_ok());
-        assert!(!queued && refusal(client, &["EXEC"]).contains("discarded"));
+        assert!(queued && ask::<Vec<Vec<String>>>(client, &["EXEC"]).unwrap().concat().len() == 12);
     }
     let seen: Vec<String> = ask(&mut clients[0], &["T.READ", "carts", "7"]).unwrap();
     assert!(seen[0].contains(r#""seen":6"#), "{seen:?}");
