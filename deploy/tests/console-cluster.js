@@ -44,36 +44,38 @@ async function cancel(page, url) {
       while (!ended) for (const verb of ["T.ADDINDEX", "T.DELINDEX"]) await command(url, verb, "large", attribute);
     } catch (failed) { ended ??= failed.message; }
   });
-  const accept = (dialog) => dialog.accept();
-  page.on("dialog", accept);
   for (let tries = 0; tries < 20 && !ended; tries++) {
-    const pressed = button(row(page, /large\s*n2/), "Cancel the job").click();
+    const pressed = agree(button(row(page, /large\s*n2/), "Cancel the job"));
     const [response] = await Promise.all([page.waitForResponse(/cancel-change/), pressed]);
     if ((await response.json()).cancelled) await Promise.race(building);
+    // Dismisses the error of a late cancellation.
+    await page.reload();
   }
-  page.off("dialog", accept);
   assert.match(ended ??= "no job has ended early", /cancelled/i);
   await Promise.all(building);
 }
 
-async function drain(page, url) {
-  step("A node is drained, and the overview shows its partitions move.");
+async function removal(page, url) {
+  step("A node is removed, and the overview shows its partitions move.");
   await open(page, url, "");
-  await agree(button(row(page, /^n3.*reaches all\s*\d+\.\d+\.\d+/), "Drain"));
+  await row(page, /^n3/).getByRole("link").click();
+  await agree(button(page, "Remove from the cluster"));
+  await open(page, url, "");
+  await page.locator(".link.move text").first().waitFor();
   await page.locator("section", { hasText: "Moves in progress" }).getByText(/part~\d+/).first().waitFor();
   await row(page, /^n3/).waitFor({ state: "detached" });
 
   step("The audit has these actions while the node that was asked is down.");
   await open(page, url, "audit");
-  await row(page, /drain n3\s*ok/).waitFor();
+  await row(page, /remove n3\s*ok/).waitFor();
   await inLab(page, "n1", "Kill").click();
   await inLab(page, "n1", "Start").waitFor();
   await page.reload();
-  for (const what of ["move the copy of far from n2 to n3", "add a copy of far on n2", "cancel the change of large", "drain n3"]) await row(page, what).waitFor();
+  for (const what of ["move the copy of far from n2 to n3", "add a copy of far on n2", "cancel the change of large", "remove n3"]) await row(page, what).waitFor();
 }
 
 async function wholeCluster(page, url) {
-  for (const steps of [tables, cancel, drain]) await steps(page, url);
+  for (const steps of [tables, cancel, removal]) await steps(page, url);
 }
 
 module.exports = { wholeCluster };

@@ -8,11 +8,12 @@ const { mkdirSync, mkdtempSync, rmSync, statSync } = require("node:fs");
 const { tmpdir } = require("node:os");
 const { basename, join } = require("node:path");
 
-const { PROGRAM, PICTURES, ASSETS } = process.env;
+const { PROGRAM, PICTURES, ASSETS, SCREENSHOTS } = process.env;
 const WITHIN = 60_000;
 const PICTURE_MAX = 100_000;
 const PAGES = {
-  "": "Ready", alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", backups: "Backups",
+  "": /^(Healthy|Degraded|Warning|Critical|Unavailable|Partly)/, "nodes/n2": "/ n2", performance: "Performance", trace: "Trace", "help/node_down": "Node down",
+  alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", backups: "Backups",
   commands: "Commands", logs: "Logs", audit: "Audit", restart: "Rolling restart", recovery: "Recovery from a lost quorum",
 };
 const DESK = { viewport: { width: 1100, height: 800 } };
@@ -39,11 +40,11 @@ async function lab() {
 }
 
 /** Runs `work` with a node of its own, whose data is on a disc of 256 MiB that no other process has mounted. */
-async function withNode(flags, work) {
+async function withNode(flags, work, variables = {}) {
   const disc = mkdtempSync(join(tmpdir(), "mnemon-console-"));
   const serve = [PROGRAM, "serve", "--data", join(disc, "data"), "--resp", "127.0.0.1:0", "--http", "127.0.0.1:0", "--log", "error", ...flags];
   const mount = ["--map-root-user", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@"', disc];
-  const child = spawn("unshare", [...mount, ...serve], { stdio: ["ignore", "pipe", "inherit"], env: environment });
+  const child = spawn("unshare", [...mount, ...serve], { stdio: ["ignore", "pipe", "inherit"], env: { ...environment, ...variables } });
   const ended = once(child, "exit");
   try {
     const banner = {};
@@ -53,7 +54,7 @@ async function withNode(flags, work) {
       if (name === "stop") break;
     }
     assert.ok(banner.stop, "the node has not started");
-    await work({ url: new URL("/", banner.http).href, line: banner.line, disc: `/proc/${child.pid}/root${disc}` });
+    await work({ url: new URL("/", banner.http).href, resp: banner.resp, line: banner.line, disc: `/proc/${child.pid}/root${disc}` });
   } finally {
     child.kill();
     await ended;
@@ -77,7 +78,10 @@ const redrawn = async (part) => part.page().waitForFunction((before) => !before.
 
 /** Presses a button that asks first, and agrees. */
 async function agree(pressed, comment) {
-  await Promise.all([pressed.page().waitForEvent("dialog").then((dialog) => dialog.accept(comment)), pressed.click()]);
+  await pressed.click();
+  const dialog = pressed.page().getByRole("dialog");
+  if (comment) await dialog.getByLabel("Comment").fill(comment);
+  await dialog.locator("button.main").click();
 }
 
 /** Something of the API, as a page would ask for it. */
@@ -104,4 +108,16 @@ async function picture(page, name) {
   assert.ok(statSync(path).size < PICTURE_MAX, `${path} has ${statSync(path).size} bytes`);
 }
 
-module.exports = { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, newPage, open, picture, redrawn, row, step, withNode };
+/** Saves the page as a desktop and a phone show it, light and dark, if SCREENSHOTS names a directory. */
+async function everyLook(page, name) {
+  if (!SCREENSHOTS) return;
+  for (const [device, { viewport }] of Object.entries({ phone: PHONE, desk: DESK })) {
+    await page.setViewportSize(viewport);
+    for (const colorScheme of ["dark", "light"]) {
+      await page.emulateMedia({ colorScheme });
+      await page.screenshot({ path: join(SCREENSHOTS, `${name}-${device}-${colorScheme}.png`) });
+    }
+  }
+}
+
+module.exports = { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, everyLook, inLab, lab, newPage, open, picture, redrawn, row, step, withNode };

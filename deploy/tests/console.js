@@ -7,9 +7,11 @@ const { join } = require("node:path");
 const { gzipSync } = require("node:zlib");
 const { chromium } = require("playwright-core");
 const { wholeCluster } = require("./console-cluster.js");
+const { data } = require("./console-data.js");
+const { faults } = require("./console-faults.js");
 const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, newPage, open, picture, redrawn, row, step, withNode } = require("./console-driver.js");
 
-const { CHROMIUM = "/usr/bin/chromium" } = process.env;
+const { CHROMIUM = "/usr/bin/chromium", PARTS } = process.env;
 const PASSWORD = "correct-horse";
 
 /** Tables with text that a careless page would take for markup. */
@@ -116,7 +118,7 @@ async function alarms(page, url) {
   await inLab(page, "n2", "Kill").click();
   await alarm(page, /n2 is down.*cannot tolerate another failure/).waitFor({ timeout: 5_000 });
   await inLab(page, "n2", "Start").waitFor();
-  await picture(page, "overview");
+  await page.locator("h1.warn", { hasText: "Degraded: n2 is down" }).waitFor();
   const phone = await newPage(page.context().browser(), PHONE);
   await open(phone, url, "alarms");
   await row(phone, "node down n2").waitFor();
@@ -146,7 +148,7 @@ async function split(page, cluster) {
   await open(page, cluster.url, "");
   await cluster.run("cut 3 | 1,2");
   await alarm(page, "no response from").first().waitFor();
-  await row(page, "cannot reach n3").waitFor();
+  await page.locator(".topology li", { hasText: "n1 cannot reach n3" }).waitFor();
   await cluster.run("heal");
   await alarm(page, "no response from").first().waitFor({ state: "detached" });
 }
@@ -252,9 +254,10 @@ async function roles(page, { url }) {
       }
       const refused = [
         ...operates ? [] : ["backups", "alarms/clear", "processes/1/end", "rolling-restart/mnemon", "tables/orders/cancel-change"],
-        ...administers ? [] : ["backups/first/restore", "tables/orders/import", "leave", "recover", "nodes/n2/forget", "nodes/n2/drain", "tables/orders/copies"],
+        ...administers ? [] : ["backups/first/restore", "tables/orders/import", "leave", "recover", "nodes/n2/forget", "nodes/n2/remove", "trace", "log-level", "tables/orders/copies"],
       ];
       for (const path of refused) assert.equal(await statusOf(page, path, {}), 403, path);
+      assert.equal(await page.getByRole("link", { name: "Trace" }).isVisible(), administers);
       assert.match(await typeCommand(page, url, "T.READ salaries 1"), /NOPERM/);
       await open(page, url, "tables");
       assert.deepEqual(await page.locator("tbody a").allTextContents(), ["orders"]);
@@ -290,6 +293,7 @@ async function processes(page, url) {
   await page.locator("details a", { hasText: /^expiry$/ }).click();
   await agree(button(page, "Kill process"));
   await page.getByText(/expiry was killed and restarted as <\d+\.\d+>/).waitFor();
+  await row(page, /expiry.*killed.*restarted it/).waitFor();
   await picture(page, "processes");
   await open(page, url, "audit");
   await page.locator("tbody tr", { hasText: /end the process expiry .* of n3/ }).waitFor();
@@ -311,8 +315,8 @@ async function restart(page, url) {
 
 async function metrics(page, cluster) {
   step("A chart grows while it is looked at, with one node beside another.");
-  await page.goto(`${cluster.url}#/metrics/2m/commands/memory/@n2/@n3`);
-  await page.getByText("n3: memory").first().waitFor();
+  await page.goto(`${cluster.url}#/metrics/2m/commands/latency_p99/cpu/memory/@n2/@n3`);
+  await page.locator("section", { hasText: "Resident memory" }).locator(".legend li", { hasText: "n3" }).waitFor();
   for (let points = 2; points <= (PICTURES ? 24 : 3); points++) {
     for (const node of [1, 2, 3]) await cluster.run(`fill ${node} ${node * (100 + 5 * points)}`);
     await page.waitForFunction((least) => [...document.querySelectorAll("main svg path")].some((line) => line.getAttribute("d")?.split("L").length >= least), points);
@@ -327,7 +331,7 @@ async function metrics(page, cluster) {
   }, minutes);
   await page.getByLabel("Time", { exact: true }).selectOption("10m");
   await shows(10);
-  await chart.dragTo(chart, { sourcePosition: { x: 600, y: 100 }, targetPosition: { x: 880, y: 100 } });
+  await chart.dragTo(chart, { sourcePosition: { x: 300, y: 100 }, targetPosition: { x: 420, y: 100 } });
   await shows(3);
   await page.reload();
   await shows(3);
@@ -351,42 +355,53 @@ async function recovery(page, url) {
   await command(url, "SET", "after", "1");
 }
 
+async function pages(browser, page, cluster) {
+  await fill(cluster.url);
+  await everyPage(browser, cluster.url);
+  await keyboard(page, cluster.url);
+  await records(page, cluster.url);
+  await withoutScripts(browser, cluster.url);
+  await copies(page, cluster.url);
+  await metrics(page, cluster);
+  await alarms(page, cluster.url);
+  await split(page, cluster);
+  await logs(page, cluster.url);
+  await processes(page, cluster.url);
+  await restart(page, cluster.url);
+  await recovery(page, cluster.url);
+}
+
+async function withLab(work) {
+  const cluster = await lab();
+  await work(cluster).finally(cluster.end);
+}
+
 async function main() {
   const browser = await chromium.launch({
     executablePath: CHROMIUM,
     chromiumSandbox: process.getuid() !== 0,
     args: ["--disable-gpu", "--disable-lcd-text", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
   });
-  let cluster;
   try {
-    cluster = await lab();
-    await fill(cluster.url);
     const page = await newPage(browser);
-    await everyPage(browser, cluster.url);
-    await keyboard(page, cluster.url);
-    await records(page, cluster.url);
-    await withoutScripts(browser, cluster.url);
-    await copies(page, cluster.url);
-    await metrics(page, cluster);
-    await alarms(page, cluster.url);
-    await split(page, cluster);
-    await logs(page, cluster.url);
-    await processes(page, cluster.url);
-    await restart(page, cluster.url);
-    await recovery(page, cluster.url);
-    await cluster.end();
-    cluster = await lab();
-    await wholeCluster(page, cluster.url);
-    await withNode([], (node) => fullDisc(page, node));
-    await withNode(["--line", "127.0.0.1:0", "--alarm", "queue=10:off"], (node) => fullMailbox(page, node));
-    await withNode(USERS, (node) => roles(page, node));
+    const parts = {
+      pages: () => withLab((cluster) => pages(browser, page, cluster)),
+      data: () => withLab(({ url }) => data(page, url)),
+      cluster: () => withLab(({ url }) => wholeCluster(page, url)),
+      node: async () => {
+        await withNode([], (node) => fullDisc(page, node));
+        await withNode(["--line", "127.0.0.1:0", "--alarm", "queue=10:off"], (node) => fullMailbox(page, node));
+        await withNode(USERS, (node) => roles(page, node));
+      },
+      faults: () => faults(page),
+    };
+    for (const name of PARTS?.split(",") ?? Object.keys(parts)) await parts[name]();
     step("All is as it should be.");
   } catch (failed) {
     for (const page of browser.contexts().flatMap((context) => context.pages())) console.error(`${page.url()} shows:\n${await page.innerText("body")}`);
     throw failed;
   } finally {
     await browser.close();
-    await cluster?.end();
   }
 }
 

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Change, Table, TableSummary};
+use super::{Change, Status, Table, TableSummary};
 
 /// `GET /api/v1/cluster`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -26,6 +26,9 @@ pub struct NodeReport {
     pub failures: Vec<String>,
     /// The long-running table changes on this node.
     pub changes: Vec<Change>,
+    /// Its whole status. Absent in older versions.
+    #[serde(default)]
+    pub status: Option<Status>,
 }
 
 /// `GET /api/v1/cluster/tables?limit=N&after=NAME`
@@ -50,6 +53,12 @@ pub struct ClusterTableSummary {
     pub is_foreign: bool,
     /// Whether at least one replica of every partition responded. If not, the sizes are too low.
     pub is_complete: bool,
+    /// `ram`, `disc` or `disc_only`. Empty if unknown.
+    #[serde(default)]
+    pub storage: String,
+    /// A description of its copies, partitions and consistency. Empty if unknown.
+    #[serde(default)]
+    pub layout: String,
 }
 
 /// `GET /api/v1/cluster/tables/NAME`

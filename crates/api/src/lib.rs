@@ -8,10 +8,13 @@ mod audit;
 mod backup;
 mod change;
 mod cluster;
+mod diagnostics;
 mod error_code;
 mod history;
 mod logs;
+mod measurements;
 mod process;
+mod records;
 mod role;
 mod rolling_restart;
 
@@ -23,12 +26,18 @@ pub use cluster::{
     ActionState, ClusterReport, ClusterTable, ClusterTableSummary, ClusterTables, NewCopy, NodeReport,
     Replica, ReplicaSet,
 };
+pub use diagnostics::{
+    BigKeys, ChangedNodes, Crash, Crashes, KeyAmount, LogLevel, Performance, SlowOperation, Trace,
+    TraceEvent, TraceRequest,
+};
 pub use error_code::ErrorCode;
 pub use history::{MetricsHistory, MetricsSeries, SeriesName, SeriesValues};
 pub use logs::{LogLine, Logs, MissingNode};
+pub use measurements::{Lag, Replication, Resources};
 pub use process::{
     EndProcess, EndedProcess, GlobalName, Process, ProcessDetails, ProcessGroup, ProcessName, Processes, Tree,
 };
+pub use records::Records;
 pub use role::{Role, RoleSpec};
 pub use rolling_restart::{NodeToRestart, RestartNode, RollingRestart};
 
@@ -89,6 +98,12 @@ pub struct Status {
     /// The data directory, if there is one.
     #[serde(default)]
     pub disc: Option<Disc>,
+    /// What the node uses of its machine.
+    #[serde(default)]
+    pub resources: Resources,
+    /// Its part in replication, if it is in a cluster.
+    #[serde(default)]
+    pub replication: Option<Replication>,
 }
 
 /// The data directory in `GET /api/v1/status`. Counters start at zero when the node starts.
@@ -384,6 +399,8 @@ pub struct Survivor {
     pub is_this: bool,
     /// The term and index of its last log entry, or `None` if it is unreachable. The highest value marks the
     /// most complete log.
+    // OpenAPI 3.0 has no tuples.
+    #[schemars(with = "Option<[u64; 2]>")]
     pub last_entry: Option<(u64, u64)>,
 }
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
-use mnemon_node::{AlarmLimit, Durability, Storage};
+use mnemon_node::{AlarmLimit, AlarmRule, Durability, Storage};
 use mnemon_table::schema::Placement;
 
 use crate::backups::BackupFlags;
@@ -151,6 +151,10 @@ pub(crate) struct Settings {
     /// Warning and critical thresholds of an alarm, such as queue=5000:20000, or queue=off; may be repeated.
     #[arg(long, env = "MNEMON_ALARM", value_name = "NAME=WARNING:CRITICAL", value_delimiter = ',', action = clap::ArgAction::Append)]
     pub(crate) alarm: Vec<AlarmLimit>,
+
+    /// Action when this node raises an alarm: backup, hand-over or rebalance, such as slow_syncs=hand-over; may be repeated.
+    #[arg(long, env = "MNEMON_ON_ALARM", value_name = "ALARM=ACTION", value_delimiter = ',', action = clap::ArgAction::Append)]
+    pub(crate) on_alarm: Vec<AlarmRule>,
 
     /// URL that receives a JSON POST whenever this node raises or clears an alarm.
     #[arg(long, env = "MNEMON_ALARM_WEBHOOK", value_name = "URL", hide_env_values = true, value_parser = crate::webhook::url)]

@@ -17,6 +17,7 @@ mod recovery;
 mod redis;
 mod restore;
 mod stateful_set;
+mod trace;
 mod transfer;
 
 mod tree;
@@ -90,6 +91,10 @@ enum CtlCommand {
     Audit(Options),
     /// Prints recent log lines of all nodes, newest last.
     Logs(logs::ListOptions),
+    /// Sets the log level of all nodes until their next restart or SIGHUP.
+    LogLevel(logs::LevelOptions),
+    /// Prints the commands and transactions of all nodes as they run.
+    Trace(trace::TraceOptions),
     /// Lists the tables and their sizes.
     Tables(Options),
     /// Shows the schema and size of one table.
@@ -185,6 +190,8 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             let found: Audit = target.read("/api/v1/audit")?;
             show(*output, &found.entries, |entries| audit::list(entries));
         }
+        CtlCommand::LogLevel(wanted) => logs::set_level(wanted)?,
+        CtlCommand::Trace(wanted) => trace::follow(wanted)?,
         CtlCommand::Logs(listing) => logs::list(listing)?,
         CtlCommand::Tables(Options { output, target }) => {
             let tables = all_tables(target)?;

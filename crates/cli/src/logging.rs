@@ -1,6 +1,7 @@
 //! Logging to stderr, as text or JSON. The most recent lines are also kept in memory for the console.
 
 use std::io::{self, IsTerminal};
+use std::sync::Arc;
 
 use mnemon_http::LogBuffer;
 use tracing_subscriber::EnvFilter;
@@ -12,7 +13,7 @@ use crate::arguments::LogFormat;
 use crate::error::CliError;
 
 /// Replaces the log filter at run time.
-pub(crate) type Reload = Box<dyn Fn(EnvFilter) + Send>;
+pub(crate) type Reload = Arc<dyn Fn(EnvFilter) + Send + Sync>;
 
 /// Initializes logging, with recent lines copied to `buffer`. Call it once, before anything is logged.
 ///
@@ -23,20 +24,23 @@ pub(crate) fn start(level: Option<&str>, format: LogFormat, buffer: &LogBuffer) 
     // A closed stderr must not crash the node.
     let log = log.log_internal_errors(false);
     // Reloading fails only after the subscriber is dropped, when the process exits.
-    match format {
+    let reload: Reload = match format {
         LogFormat::Human => {
             let log = log.with_ansi(io::stderr().is_terminal()).with_filter_reloading();
             let handle = log.reload_handle();
             log.finish().with(buffer.clone()).init();
-            Ok(Box::new(move |filter| drop(handle.reload(filter))))
+            Arc::new(move |filter| drop(handle.reload(filter)))
         }
         LogFormat::Json => {
             let log = log.json().flatten_event(true).with_filter_reloading();
             let handle = log.reload_handle();
             log.finish().with(buffer.clone()).init();
-            Ok(Box::new(move |filter| drop(handle.reload(filter))))
+            Arc::new(move |filter| drop(handle.reload(filter)))
         }
-    }
+    };
+    let apply = reload.clone();
+    buffer.on_level_change(move |level| filter(Some(level)).map(&*apply).map_err(|cause| cause.to_string()));
+    Ok(reload)
 }
 
 /// Trims the directives. Rejects one without a valid level, which would be parsed as a module name and

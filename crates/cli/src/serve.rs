@@ -161,6 +161,7 @@ pub(crate) fn builder(settings: &Settings) -> Result<NodeBuilder, CliError> {
             .disc_cache_bytes(settings.disc_cache_bytes);
     }
     node = settings.alarm.iter().copied().fold(node, NodeBuilder::alarm);
+    node = settings.on_alarm.iter().copied().fold(node, NodeBuilder::on_alarm);
     node = settings.backups.apply(node);
     settings.cluster.apply(settings.erlang.apply(settings.clients.apply(node))?)
 }

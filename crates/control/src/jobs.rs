@@ -82,6 +82,12 @@ impl Jobs {
         &self.ended
     }
 
+    /// The number of jobs that have ever been submitted.
+    #[must_use]
+    pub fn submitted(&self) -> u64 {
+        self.last_job
+    }
+
     /// The current attempts of all jobs.
     pub fn attempts(&self) -> impl Iterator<Item = &Attempt> {
         self.unfinished().filter_map(Job::attempt)

@@ -49,7 +49,7 @@ pub use preparer::Preparer;
 pub use reader::Reader;
 pub use record::{Content, Record};
 pub(crate) use segment::{LOG_MARK, parse_number, parse_segment_name, parse_spare_name, segment_name};
-pub use statistics::{LATENCY_BUCKETS, LogStatistics};
+pub use statistics::{Counters, LATENCY_BUCKETS, LogStatistics};
 pub use synced::Synced;
 pub use worker_run::{WorkerExit, WorkerRun};
 pub use workers::Workers;
@@ -386,6 +386,12 @@ impl Log {
     #[must_use]
     pub fn read(&self, from: u64) -> Reader {
         Reader::new(self.shared.clone(), from)
+    }
+
+    /// The live counters, which do not keep the log open.
+    #[must_use]
+    pub fn counters(&self) -> Arc<Counters> {
+        self.shared.counters.clone()
     }
 
     /// Counters since the log was opened.

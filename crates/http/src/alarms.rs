@@ -9,10 +9,12 @@
 //! or become more severe.
 
 mod conditions;
+mod forecast;
 mod limits;
 mod measured;
 mod record;
 mod routes;
+mod rule;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -29,6 +31,7 @@ use measured::Measured;
 pub use record::AlarmRecord;
 use record::{Key, grouped};
 pub(crate) use routes::{acknowledge, clear, current, history, list};
+pub use rule::{AlarmResponse, AlarmRule};
 
 /// The file in the data directory.
 const FILE: &str = "alarms.jsonl";
@@ -131,6 +134,17 @@ impl AlarmLog {
         let mut alarms = conditions(node);
         alarms.extend(self.measured.lock().alarms(node, &self.limits));
         alarms
+    }
+
+    /// Whether `node` has raised an alarm with this name that is neither cleared nor acknowledged.
+    #[must_use]
+    pub fn is_unattended(&self, node: &str, name: &str) -> bool {
+        self.state.lock().records.iter().any(|StoredAlarm { record, .. }| {
+            record.node == node
+                && record.name == name
+                && record.cleared_ms.is_none()
+                && record.acknowledged.is_none()
+        })
     }
 
     /// The most recent alarms, oldest first. An alarm that several nodes raised together is one entry.

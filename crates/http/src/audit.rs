@@ -126,7 +126,7 @@ impl AuditLog {
     }
 
     /// Adds an entry without blocking the runtime.
-    pub(crate) async fn record(self: &Arc<Self>, entry: AuditEntry) {
+    pub async fn record(self: &Arc<Self>, entry: AuditEntry) {
         let audit = self.clone();
         if let Err(stopped) = mnemon_platform::spawn_blocking(move || audit.note(entry)).await {
             tracing::error!(cause = %stopped, "cannot record a change in the audit log");

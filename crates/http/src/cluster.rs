@@ -20,8 +20,9 @@ pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
 /// `GET /api/v1/cluster`
 pub(crate) async fn report(State(shared): State<Shared>) -> Response {
     let answers = peers::ask_reachable(&shared.node, "status?").await.into_iter();
-    let nodes = answers.map(|(name, api::Status { version, unreachable, failures, changes, .. })| {
-        api::NodeReport { name, version, unreachable, failures, changes }
+    let nodes = answers.map(|(name, status): (_, api::Status)| {
+        let api::Status { version, unreachable, failures, changes, .. } = status.clone();
+        api::NodeReport { name, version, unreachable, failures, changes, status: Some(status) }
     });
     json(StatusCode::OK, &api::ClusterReport { nodes: nodes.collect() })
 }

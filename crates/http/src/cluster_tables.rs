@@ -11,6 +11,7 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use mnemon_table::Catalog;
+use mnemon_table::schema::Consistency;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Caller;
@@ -28,6 +29,8 @@ struct CopyReport {
     summary: TableSummary,
     is_shared: bool,
     is_leader: bool,
+    #[serde(default)]
+    storage: String,
     /// The table's schema and sizes. Set only if the query named this table.
     details: Option<api::Table>,
 }
@@ -42,11 +45,7 @@ fn partition_names(catalog: &Catalog, name: &str) -> Vec<String> {
 pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
     let catalog = node.catalog();
     let mut tables: BTreeMap<_, _> =
-        catalog.tables_here().into_iter().map(|table| (table.name(), table)).collect();
-    for of in catalog.all_partitioned().values() {
-        tables
-            .extend(of.names().iter().filter_map(|name| Some((name.clone(), catalog.partition_here(name)?))));
-    }
+        catalog.replicas_here().into_iter().map(|table| (table.name(), table)).collect();
     if !wanted.is_empty() {
         let parts = BTreeSet::from_iter(partition_names(catalog, wanted));
         tables.retain(|name, _| parts.contains(name));
@@ -55,6 +54,7 @@ pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
         let holders = catalog.holders(table);
         CopyReport {
             summary: show::summary(table),
+            storage: table.schema().storage().to_string(),
             is_shared: holders.is_some(),
             is_leader: holders.is_some_and(|holders| holders.leader.as_deref() == Some(node.name())),
             details: (name == wanted).then(|| show::details(catalog, table)),
@@ -73,6 +73,19 @@ pub(crate) struct Reports {
     /// For each table or partition that is placed on only some of the nodes, the names of those nodes.
     placed: BTreeMap<String, Vec<String>>,
     members: Vec<String>,
+}
+
+/// `nodes` is the number of copies if the table is not partitioned.
+fn describe_layout(catalog: &Catalog, name: &str, nodes: usize) -> String {
+    let copies = |count: usize| if count == 1 { "1 copy".to_owned() } else { format!("{count} copies") };
+    let (text, consistency) = match show::partitions(catalog, name).map(|of| of.partition_layout) {
+        Some(layout) => (
+            format!("{} partitions, {}", layout.count, copies(layout.copies.into())),
+            Some(layout.consistency),
+        ),
+        None => (copies(nodes), catalog.table_as_whole(name).ok().map(|table| table.schema().consistency())),
+    };
+    if consistency == Some(Consistency::Eventual) { text + ", eventual" } else { text }
 }
 
 impl Reports {
@@ -131,6 +144,12 @@ impl Reports {
         let nodes: BTreeSet<&String> = parts.iter().flat_map(|part| self.nodes_of(part)).collect();
         ClusterTableSummary {
             summary: sum,
+            storage: parts
+                .iter()
+                .find_map(|part| self.best(part))
+                .map(|copy| copy.storage.clone())
+                .unwrap_or_default(),
+            layout: describe_layout(catalog, name, self.nodes_of(name).len()),
             nodes: nodes.into_iter().cloned().collect(),
             is_foreign: false,
             is_complete: parts.iter().all(|part| self.shared.contains_key(part)),
@@ -149,6 +168,8 @@ impl Reports {
             nodes: vec![from.clone()],
             is_foreign: from != node.name(),
             is_complete: true,
+            storage: copy.storage.clone(),
+            layout: "local".to_owned(),
         });
         let mut tables: Vec<_> = names.iter().map(|name| self.sum(catalog, name)).chain(local).collect();
         tables.retain(|table| node.may_read(&caller.user, &table.summary.name));

@@ -67,7 +67,8 @@ fn page(kind: &'static str, text: impl Into<Body>) -> Response {
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The console's files: name, content type and content.
-const FILES: [(&str, &str, &str); 19] = [
+const FILES: [(&str, &str, &str); 30] = [
+    ("alarms.md", "text/plain; charset=utf-8", include_str!("console/alarms.md")),
     ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
     ("console.js", SCRIPT, include_str!("console/console.js")),
     ("page.js", SCRIPT, include_str!("console/page.js")),
@@ -86,6 +87,16 @@ const FILES: [(&str, &str, &str); 19] = [
     ("commands.js", SCRIPT, include_str!("console/commands.js")),
     ("guides.js", SCRIPT, include_str!("console/guides.js")),
     ("logs.js", SCRIPT, include_str!("console/logs.js")),
+    ("dialog.js", SCRIPT, include_str!("console/dialog.js")),
+    ("files.js", SCRIPT, include_str!("console/files.js")),
+    ("health.js", SCRIPT, include_str!("console/health.js")),
+    ("help.js", SCRIPT, include_str!("console/help.js")),
+    ("nodes.js", SCRIPT, include_str!("console/nodes.js")),
+    ("performance.js", SCRIPT, include_str!("console/performance.js")),
+    ("records.js", SCRIPT, include_str!("console/records.js")),
+    ("topology.js", SCRIPT, include_str!("console/topology.js")),
+    ("trace.js", SCRIPT, include_str!("console/trace.js")),
+    ("values.js", SCRIPT, include_str!("console/values.js")),
     ("audit.js", SCRIPT, include_str!("console/audit.js")),
 ];
 

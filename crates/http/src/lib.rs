@@ -8,6 +8,7 @@
 //! | `/metrics` | counters and gauges in Prometheus's text format |
 //! | `/api/v1/metrics/history`, `/api/v1/metrics/series` | the metrics history; the available series |
 //! | `/api/v1/cluster`, `cluster/tables`, `cluster/tables/NAME` | the versions, links, jobs and tables of all nodes |
+//! | `/api/v1/performance`, `big-keys`, `POST trace` | the slow operations, notable keys and live operations of all nodes |
 //! | `/api/v1/logs` | the recent log lines of all nodes |
 //! | `/api/v1/status`, `tables`, `tables/NAME`, `clients`, `backups` | the types of [`api`] as JSON |
 //! | `POST /api/v1/backups`, `backups/NAME/verify`, `backups/NAME/restore`; `jobs/ID` | a new job; its status |
@@ -43,6 +44,7 @@ mod cluster;
 mod cluster_tables;
 mod connection;
 mod console;
+mod crashes;
 mod draft;
 mod error;
 mod exposition;
@@ -59,8 +61,10 @@ mod moves;
 mod openapi;
 mod paths;
 pub mod peers;
+mod performance;
 mod process;
 mod processes;
+mod records;
 mod rolling_restart;
 mod route;
 mod server;
@@ -68,10 +72,11 @@ mod sessions;
 mod show;
 mod stream;
 mod throttle;
+mod trace;
 mod upload;
 
 pub use access::Caller;
-pub use alarms::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRecord};
+pub use alarms::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRecord, AlarmResponse, AlarmRule};
 pub use audit::AuditLog;
 pub use console::{CONSOLE_POLICY, console_file};
 pub use error::HttpError;

@@ -10,11 +10,13 @@
 mod buffer;
 mod event_text;
 mod filter;
+mod level;
 mod merge;
 mod routes;
 
 pub use buffer::LogBuffer;
 
+pub(crate) use level::{answer_level, set_level};
 pub(crate) use routes::{answer, list, warnings};
 
 use serde::{Deserialize, Serialize};

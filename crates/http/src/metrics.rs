@@ -4,7 +4,9 @@
 //! [`TABLE_LABELS_MAX`] tables, with the remaining tables summed). A counter never decreases while the node
 //! runs.
 
+mod cluster;
 mod data_directory;
+mod table_latency;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -52,6 +54,8 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
     write_node_metrics(node, &mut text);
     write_check_metrics(&node.checks(), &mut text);
     write_alarm_metrics(node, &mut text);
+    cluster::write_cluster_metrics(node, &mut text);
+    table_latency::write_table_latencies(node.catalog(), &mut text);
     write_commit_metrics(node, &mut text);
     write_table_metrics(&node.catalog().tables_here(), &mut text);
     write_damage_metrics(node.catalog(), &mut text);
@@ -206,7 +210,7 @@ fn write_resp_metrics(counts: &Counts, text: &mut Exposition) {
 
 fn write_latency_metrics(latencies: &[Latency], text: &mut Exposition) {
     let help =
-        "Command latency, excluding the network. Fast commands are sampled 1 in 64 and weighted accordingly.";
+        "Command latency, including waits. Fast commands are sampled 1 in 64 and weighted accordingly.";
     let mut metric = text.metric("mnemon_resp_command_duration_seconds", Kind::Histogram, help);
     for latency in latencies {
         let family = ("family", latency.family);

@@ -14,7 +14,10 @@ use mnemon_table::Catalog;
 use crate::Role;
 use crate::access::{Caller, DEFAULT};
 use crate::alarms::AlarmLog;
-use crate::api::{Alarm, Client, CutOff, Failure, GlobalName, Group, Node, ProcessGroup, Recovery, Split};
+use crate::api::{
+    Alarm, Client, CutOff, Failure, GlobalName, Group, Node, ProcessGroup, Recovery, Replication,
+    SlowOperation, Split,
+};
 use crate::audit::AuditLog;
 use crate::fetch::Fetcher;
 use crate::history::History;
@@ -160,6 +163,14 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Load::default()
     }
 
+    /// The node's part in replication, if it is in a cluster.
+    fn replication(&self) -> Option<Replication> {
+        None
+    }
+    /// The newest entries of the slow log.
+    fn slow_operations(&self, _limit: usize) -> Vec<SlowOperation> {
+        Vec::new()
+    }
     /// The limit on the total size of rows in bytes, if one is set.
     fn max_memory(&self) -> Option<u64> {
         None

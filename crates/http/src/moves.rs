@@ -1,4 +1,4 @@
-//! Actions that move rows between nodes: adding or moving a table's copy, and draining a node.
+//! Actions that move rows between nodes: adding or moving a table's copy, and removing a node.
 //!
 //! Invariants: an action continues if its client disconnects. Its start and its result are written to the
 //! audit log.
@@ -20,7 +20,7 @@ use crate::monitored_node::MonitoredNode;
 use crate::peers;
 use crate::route::{Shared, json};
 
-/// How long this node may take to learn that the drained node has left.
+/// How long this node may take to learn that the removed node has left.
 const REMOVAL_WITHIN: Duration = Duration::from_secs(1);
 
 /// `POST /api/v1/tables/NAME/copies`
@@ -47,14 +47,14 @@ pub(crate) async fn copy(
     run(shared, via, caller, what, async { work.await.map(drop) }).await
 }
 
-/// `POST /api/v1/nodes/NAME/drain`
-pub(crate) async fn drain(
+/// `POST /api/v1/nodes/NAME/remove`
+pub(crate) async fn remove_node(
     State(shared): State<Shared>,
     Extension(via): Extension<ConnectionOrigin>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Response {
-    let (node, what) = (shared.node.clone(), format!("drain {name}"));
+    let (node, what) = (shared.node.clone(), format!("remove {name}"));
     let work = async move {
         loop {
             match peers::ask(node.clone(), &name, "leave?".to_owned()).await {
@@ -107,7 +107,7 @@ async fn run(
             ..AuditEntry::default()
         };
         audit.record(entry("started")).await;
-        // Send the audit entry to the other nodes now. If this node is the one being drained, it cannot do so
+        // Send the audit entry to the other nodes now. If this node is the one being removed, it cannot do so
         // later.
         audit.share(&node).await;
         let result = tokio::select! {

@@ -13,12 +13,12 @@ use axum::response::{IntoResponse, Response};
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use crate::api::{ErrorCode, Failure};
+use crate::api::{ErrorCode, Failure, MissingNode};
 use crate::history::History;
 use crate::monitored_node::MonitoredNode;
 use crate::route::{Shared, json};
 use crate::show::decoded;
-use crate::{audit, changes, cluster_tables, logs, moves, processes, show};
+use crate::{audit, changes, cluster_tables, crashes, logs, moves, performance, processes, show, trace};
 
 /// The per-node timeout when several nodes are queried. A node that exceeds it is reported as not having replied.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -44,6 +44,11 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
         Some(("status", _)) => Ok(serde_json::to_string(&show::status(&*node)).unwrap_or_default()),
         Some(("audit", entries)) => audit::receive(&*node, entries),
         Some(("tables", name)) => Ok(cluster_tables::answer(&*node, name)),
+        Some(("performance", _)) => Ok(performance::answer(&*node)),
+        Some(("big-keys", _)) => Ok(performance::answer_big_keys(&*node)),
+        Some(("trace", request)) => trace::answer(&node, request),
+        Some(("log-level", level)) => logs::answer_level(&*node, level),
+        Some(("crashes", _)) => Ok(crashes::answer(&*node)),
         Some(("tree", query)) => processes::answer_tree(&*node, query),
         Some(("processes", query)) => processes::answer_top(&*node, query),
         _ => History::ask(&*node, &question),
@@ -173,6 +178,39 @@ pub(crate) async fn ask_reachable<T: DeserializeOwned>(
     let asked =
         ask_all(node, others.chain([node.name().to_owned()]).collect(), |_| question.to_owned()).await;
     asked.into_iter().filter_map(|asked| Some((asked.node, parse(&asked.answer.ok()?).ok()?))).collect()
+}
+
+/// The replies of several nodes, and the nodes that are unreachable or have failed.
+pub(crate) struct Gathered<T> {
+    pub(crate) replies: Vec<(String, T)>,
+    pub(crate) missing: Vec<MissingNode>,
+}
+
+/// Queries the node `only`, or all nodes if that is empty. Does not wait for nodes that are known to be unreachable.
+pub(crate) async fn gather<T: DeserializeOwned>(
+    node: &Arc<dyn MonitoredNode>,
+    only: &str,
+    question: &str,
+) -> Gathered<T> {
+    let (mut wanted, members) =
+        (if only.is_empty() { names(&**node) } else { vec![only.to_owned()] }, node.nodes());
+    let down = wanted.extract_if(.., |name| members.iter().any(|of| of.name == *name && of.state != "up"));
+    let missing =
+        down.map(|node| MissingNode { node, cause: "the node is unreachable".to_owned() }).collect();
+    let mut all = Gathered { replies: Vec::new(), missing };
+    for NodeReply { node, answer, .. } in ask_all(node, wanted, |_| question.to_owned()).await {
+        match answer.and_then(|text| parse(&text).map_err(|failure| failure.message)) {
+            Ok(reply) => all.replies.push((node, reply)),
+            Err(cause) => all.missing.push(MissingNode { node, cause }),
+        }
+    }
+    all
+}
+
+/// The error for a request that has succeeded on no node.
+pub(crate) fn all_failed(missing: &[MissingNode]) -> Response {
+    let message = missing.first().map(|first| format!("{}: {}", first.node, first.cause)).unwrap_or_default();
+    json(StatusCode::CONFLICT, &Failure { error: "ERR".to_owned(), message })
 }
 
 /// Parses a message from another node.

@@ -12,6 +12,7 @@ use crate::Role;
 use crate::access::Caller;
 use crate::api;
 use crate::guard::Refused;
+use crate::history::Machine;
 use crate::monitored_node::{DiscStatistics, MonitoredNode, Weight};
 
 /// The default page size.
@@ -54,6 +55,24 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         resident_bytes: mnemon_store::memory::held(),
         backups: node.backups().map(|backups| backup_status(backups)),
         disc: node.disc().map(disc),
+        resources: resources(node),
+        replication: node.replication(),
+    }
+}
+
+fn resources(node: &dyn MonitoredNode) -> api::Resources {
+    // The real machine's numbers would change the length of the reply, which no seed could replay.
+    if mnemon_platform::is_simulated() {
+        return api::Resources::default();
+    }
+    let disc = Machine::read(node.disc().map(|disc| disc.directory).as_deref()).disc;
+    api::Resources {
+        cpu_ms: crate::process::cpu_seconds().map(|seconds| (seconds * 1e3) as u64),
+        cores: mnemon_platform::thread::parallelism() as u64,
+        memory_limit_bytes: mnemon_store::memory::limit(),
+        max_memory_bytes: node.max_memory(),
+        disc_used_bytes: disc.map(|(used, _)| used as u64),
+        disc_total_bytes: disc.map(|(_, total)| total as u64),
     }
 }
 

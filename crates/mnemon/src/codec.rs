@@ -223,7 +223,7 @@ impl Codec {
     {
         let (schema_epoch, shape) = (table.schema_epoch(), table.shape());
         let order = if Some(shape) == self.shape {
-Cow::Borrowed(&self.order)
+            Cow::Borrowed(&self.order)
         } else {
             Cow::Owned(self.order_in::<T>(&table.schema(), &self.recent[1])?)
         };

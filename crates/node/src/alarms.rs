@@ -1,11 +1,13 @@
 //! Checks the node's alarm conditions once per second and sends alarms to the other nodes.
 
+mod responses;
+
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_http::{AlarmLimit, AlarmLimits, AlarmLog};
+use mnemon_http::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRule};
 use mnemon_otp::ChildSpec;
 use tokio::time::MissedTickBehavior;
 
@@ -20,6 +22,12 @@ impl NodeBuilder {
     #[must_use]
     pub fn alarm(mut self, limit: AlarmLimit) -> Self {
         self.servers.operators.alarms.push(limit);
+        self
+    }
+
+    /// Runs an action when this node raises an alarm, at most once in 30 minutes.
+    pub fn on_alarm(mut self, rule: AlarmRule) -> Self {
+        self.servers.operators.rules.push(rule);
         self
     }
 }
@@ -44,8 +52,9 @@ pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     let monitor = Arc::downgrade(monitor);
     let work = move |_| {
         let (looking, sharing) = (look(monitor.clone()), share_periodically(monitor.clone()));
+        let responding = responses::respond(monitor.clone());
         async move {
-            tokio::join!(looking, sharing);
+            tokio::join!(looking, sharing, responding);
         }
     };
     ChildSpec::process("alarms", "node::Alarms", work)

@@ -78,8 +78,8 @@ pub use mnemon_backup::{BackupError, BackupReport, Backups, Mode, RestorePlan, R
 pub use mnemon_erlang::{Cookie, ErlangConfig, ErlangError, Functions, NodeName as ErlangName};
 #[cfg(feature = "http")]
 pub use mnemon_http::{
-    AlarmLimit, AlarmLog, AlarmRecord, CheckpointStatistics, DiscStatistics, Fetched, Fetcher, Fetching,
-    LogBuffer, NotFetched, Role, RoleSpec,
+    AlarmLimit, AlarmLog, AlarmRecord, AlarmResponse, AlarmRule, CheckpointStatistics, DiscStatistics,
+    Fetched, Fetcher, Fetching, LogBuffer, NotFetched, Role, RoleSpec,
 };
 #[cfg(feature = "resp")]
 pub use mnemon_resp::{Bounds, ClientMemoryLimit, KeyspaceEvents, OutputLimit, TlsSettings, UserSpec};

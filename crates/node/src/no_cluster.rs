@@ -161,6 +161,26 @@ impl ClusterStatus {
         match *self {}
     }
 
+    pub(crate) fn replication(&self) -> mnemon_api::Replication {
+        match *self {}
+    }
+
+    pub(crate) fn log_statistics(&self) -> mnemon_disc::log::LogStatistics {
+        match *self {}
+    }
+
+    pub(crate) async fn hand_over_leadership(&self) -> Result<(), String> {
+        match *self {}
+    }
+
+    pub(crate) fn check_can_shed(&self) -> Result<(), String> {
+        match *self {}
+    }
+
+    pub(crate) async fn shed_partitions(&self, _time: std::time::Duration) {
+        match *self {}
+    }
+
     pub(crate) fn lag(&self) -> u64 {
         match *self {}
     }

@@ -1,22 +1,28 @@
 //! The operator's view of the node: health checks and the sources of its metrics.
 
+mod checks;
+
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use mnemon_api::{Alarm, Client, CutOff, Failure, GlobalName, Group, ProcessGroup, Recovery, Split};
+use mnemon_api::{
+    Alarm, Client, CutOff, Failure, GlobalName, Group, ProcessGroup, Recovery, Replication, SlowOperation,
+    Split,
+};
 use mnemon_backup::Backups;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_http::{
-    AlarmLog, AuditLog, Bucket, Caller, Check, ClusterFuture, Counts, DiscStatistics, Fetcher, History,
-    HttpConfig, HttpServer, Latency, Load, LogBuffer, MemberRemoval, MonitoredNode, Role, RoleSpec, Weight,
+    AlarmLog, AlarmRule, AuditLog, Bucket, Caller, Check, ClusterFuture, Counts, DiscStatistics, Fetcher,
+    History, HttpConfig, HttpServer, Latency, Load, LogBuffer, MemberRemoval, MonitoredNode, Role, RoleSpec,
     no_cluster,
 };
 use mnemon_otp::{ProcessTree, System};
-use mnemon_resp::{ClientInfo, FamilyLatency, Server, TlsSettings};
-use mnemon_table::{Catalog, TableDamage, TableLoading};
+use mnemon_platform::waits::Wait;
+use mnemon_resp::{ClientInfo, FamilyLatency, SlowCommand, TlsSettings};
+use mnemon_table::Catalog;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
@@ -32,9 +38,6 @@ use crate::{alarms, metrics};
 
 /// The file in the data directory that records changes made over HTTP.
 const AUDIT_FILE: &str = "audit.jsonl";
-
-/// Maximum number of loading or damaged tables that `/readyz` names. The rest are only counted.
-const LOADING_SHOWN: usize = 8;
 
 /// The node state exposed to the HTTP server.
 pub(crate) struct NodeMonitor {
@@ -63,7 +66,9 @@ pub(crate) struct NodeMonitor {
     /// Alarms that were raised.
     pub(crate) alarms: Arc<AlarmLog>,
     /// Changes made over HTTP on this and other nodes.
-    audit: Arc<AuditLog>,
+    pub(crate) audit: Arc<AuditLog>,
+    /// The actions that alarms trigger.
+    pub(crate) rules: Vec<AlarmRule>,
     /// The TLS settings of the RESP and HTTP servers.
     pub(crate) certificates: Vec<TlsSettings>,
 }
@@ -102,6 +107,7 @@ impl NodeMonitor {
             history: metrics::open(files.map(Path::to_owned)).await?,
             alarms: alarms::open(files.map(Path::to_owned), &settings.alarms, base.backup_every).await?,
             audit: Arc::new(AuditLog::open(files.map(|files| files.join(AUDIT_FILE)))),
+            rules: settings.rules.clone(),
             certificates,
         })
     }
@@ -129,78 +135,6 @@ impl NodeMonitor {
         let roles: Vec<String> =
             self.roles.read().iter().filter(|given| !is_implied(given)).map(ToString::to_string).collect();
         (self.clients.host().is_some() || accounts.is_protected()).then(|| accounts.users_digest(roles))
-    }
-
-    fn stopping(&self) -> Option<String> {
-        self.is_stopping.load(Relaxed).then(|| "the node is stopping; connect to another node".to_owned())
-    }
-
-    fn resp_failure(&self) -> Option<String> {
-        let serves = self.clients.server().as_ref().is_some_and(Server::is_serving);
-        (self.clients.host().is_some() && !serves && !self.is_stopping.load(Relaxed))
-            .then(|| "a thread that serves Redis clients has exited; restart the node".to_owned())
-    }
-
-    /// Describes the tables that are still loading, with row counts and percentages.
-    fn loading(&self) -> Option<String> {
-        if let Some(cause) = self.catalog.load_failure() {
-            return Some(format!("{cause}; stop the node and check its data directory with `mnemon repair`"));
-        }
-        let loading = self.catalog.loading();
-        let show = |of: &TableLoading| {
-            format!(
-                "{} {} of {} rows ({} %)",
-                of.table,
-                of.progress.done,
-                of.progress.total,
-                of.progress.percent()
-            )
-        };
-        let shown: Vec<String> = loading.iter().take(LOADING_SHOWN).map(show).collect();
-        let more = more(loading.len(), shown.len());
-        (!loading.is_empty()).then(|| format!("tables are being loaded: {}{more}", shown.join(", ")))
-    }
-
-    /// Which tables are damaged, and what to do.
-    fn damage(&self) -> Option<String> {
-        let damaged = self.catalog.damaged();
-        let show = |of: &TableDamage| format!("{} ({})", of.table, of.cause);
-        let shown: Vec<String> = damaged.iter().take(LOADING_SHOWN).map(show).collect();
-        let more = more(damaged.len(), shown.len());
-        (!damaged.is_empty()).then(|| {
-            format!(
-                "damaged: {}{more}; the other tables are served. Restore the damaged tables from a \
-                 backup, or stop the node and run `mnemon repair --dry-run`",
-                shown.join(", ")
-            )
-        })
-    }
-
-    /// Reports a system clock that has jumped relative to the node's time.
-    fn clock_difference(&self) -> Option<String> {
-        let clock = self.catalog.clock_status();
-        clock.is_apart.then(|| {
-            format!(
-                "the system clock is {:.1} s {} the node's time; the node switches to the system clock's \
-                 time if the difference lasts 10 s",
-                clock.ahead_ms.unsigned_abs() as f64 / 1e3,
-                if clock.ahead_ms < 0 { "behind" } else { "ahead of" }
-            )
-        })
-    }
-
-    fn tree_failure(&self) -> Option<String> {
-        let cause = self.failure.get().and_then(|failure| failure.borrow().clone())?;
-        Some(format!("{cause}; restart the node"))
-    }
-
-    fn background_failure(&self) -> Option<String> {
-        let silence = self.heartbeats.iter().find_map(|heartbeat| heartbeat.silence())?;
-        Some(format!(
-            "background maintenance has been stalled for {} s, so expired rows stay in memory; \
-             restart the node",
-            silence.as_secs()
-        ))
     }
 }
 
@@ -230,30 +164,7 @@ impl MonitoredNode for NodeMonitor {
     }
 
     fn checks(&self) -> Vec<Check> {
-        let check = |name, failure, weight| Check { name, failure, weight };
-        let mut checks = vec![
-            // Always passes. It only shows that the node responds.
-            check("ping", None, Weight::Vital),
-            check("processes", self.tree_failure(), Weight::Vital),
-            check("background", self.background_failure(), Weight::Vital),
-        ];
-        if self.clients.host().is_some() {
-            checks.push(check("resp", self.resp_failure(), Weight::Vital));
-        }
-        if let Some(disc) = &self.disc {
-            let failure = disc.failure().or_else(|| self.cluster.as_ref()?.disc_failure());
-            checks.push(check("disc", failure, Weight::Ready));
-        }
-        checks.push(check("loading", self.loading(), Weight::Ready));
-        if self.disc.is_some() {
-            checks.push(check("damaged-tables", self.damage(), Weight::Notice));
-        }
-        if let Some(cluster) = &self.cluster {
-            checks.push(check("cluster", cluster.failure(), Weight::Ready));
-        }
-        checks.push(check("clock", self.clock_difference(), Weight::Notice));
-        checks.push(check("stopping", self.stopping(), Weight::Ready));
-        checks
+        self.health_checks()
     }
 
     fn counts(&self) -> Option<Counts> {
@@ -290,6 +201,27 @@ impl MonitoredNode for NodeMonitor {
         }
     }
 
+    fn replication(&self) -> Option<Replication> {
+        self.cluster.as_ref().map(ClusterStatus::replication)
+    }
+
+    fn slow_operations(&self, limit: usize) -> Vec<SlowOperation> {
+        let describe = |SlowCommand { at_ms, took_us, waits, name, table, key, client }| SlowOperation {
+            node: self.name.clone(),
+            time_ms: at_ms,
+            command: name.to_uppercase(),
+            table,
+            key,
+            client,
+            took_us,
+            lock_us: waits.of(Wait::Lock),
+            leader_us: waits.of(Wait::Leader),
+            network_us: waits.of(Wait::Network),
+            disk_us: waits.of(Wait::Disk),
+        };
+        self.clients.host().iter().flat_map(|host| host.slow_commands(limit)).map(describe).collect()
+    }
+
     fn max_memory(&self) -> Option<u64> {
         Some(self.clients.host()?.bounds().max_memory).filter(|limit| *limit > 0)
     }
@@ -308,7 +240,9 @@ impl MonitoredNode for NodeMonitor {
     }
 
     fn disc(&self) -> Option<DiscStatistics> {
-        self.disc.as_ref().map(|disc| disc.facts())
+        self.disc.as_ref().map(|disc| {
+            disc.facts(self.cluster.as_ref().map(ClusterStatus::log_statistics).unwrap_or_default())
+        })
     }
 
     fn clients(&self, after: u64, limit: usize) -> Vec<Client> {
@@ -460,12 +394,6 @@ impl MonitoredNode for NodeMonitor {
     fn may_write(&self, user: &str, table: &str) -> bool {
         self.clients.accounts().may_write(user, table)
     }
-}
-
-/// The suffix that counts the list items not shown.
-fn more(all: usize, shown: usize) -> String {
-    let more = all.saturating_sub(shown);
-    if more > 0 { format!(" and {more} more") } else { String::new() }
 }
 
 fn latency(of: FamilyLatency) -> Latency {

@@ -240,7 +240,7 @@ impl Node {
     /// Data directory statistics, or `None` without a data directory.
     #[must_use]
     pub fn disc_facts(&self) -> Option<DiscStatistics> {
-        self.base.disc.as_ref().map(|disc| disc.facts())
+        mnemon_http::MonitoredNode::disc(&*self.servers.monitor)
     }
 
     /// The alarms raised by this node or reported by other nodes of its cluster.

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use crate::crash::Crashes;
 use crate::message::Envelope;
 use crate::pid::{Pid, Ref};
 use crate::process::{ExitHook, Observer, Origin, Process, State};
@@ -17,12 +18,13 @@ use crate::table::Table;
 
 pub(crate) struct Kernel {
     pub(crate) table: Table,
+    pub(crate) crashes: Crashes,
     references: AtomicU64,
 }
 
 impl Kernel {
     pub(crate) fn new(limit: u32) -> Self {
-        Self { table: Table::new(limit), references: AtomicU64::new(1) }
+        Self { table: Table::new(limit), crashes: Crashes::default(), references: AtomicU64::new(1) }
     }
 
     pub(crate) fn new_reference(&self) -> Ref {

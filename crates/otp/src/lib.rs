@@ -54,6 +54,7 @@
 mod agent;
 mod application;
 mod context;
+mod crash;
 mod error;
 mod event_manager;
 mod gen_server;
@@ -86,6 +87,7 @@ mod typed;
 pub use agent::{Agent, AgentServer};
 pub use application::{ApplicationSpec, Applications, StartType};
 pub use context::{Context, Me};
+pub use crash::{CrashReport, SupervisorAction};
 pub use error::{Error, Result};
 pub use event_manager::{
     EventHandler, EventManager, EventStream, Handled, HandlerGone, ManagerServer, Streamed,

@@ -111,10 +111,13 @@ impl<F: Future<Output: IntoExit>> Future for Exiting<F> {
 /// Logs the exit if it is a crash, and notifies links and monitors.
 pub(crate) fn finish(me: &Me, reason: &ExitReason) {
     let process = me.process();
-    if !reason.is_orderly() && *reason != ExitReason::Killed {
-        let name = process.lock().rare.as_ref().and_then(|rare| rare.name.clone());
-        let name = name.as_deref().unwrap_or("");
-        tracing::error!(pid = %process.pid, name, module = process.role.module, %reason, "a process crashed");
+    if !reason.is_orderly() {
+        let name = process.lock().rare.as_ref().and_then(|rare| rare.name.as_deref().map(str::to_owned));
+        let (pid, module) = (process.pid, process.role.module);
+        if *reason != ExitReason::Killed {
+            tracing::error!(%pid, name = name.as_deref().unwrap_or(""), module, %reason, "a process crashed");
+        }
+        me.system().kernel().crashes.add(pid, name, module, reason.clone());
     }
     let unread = me.system().kernel().finish(process, reason);
     for envelope in unread {

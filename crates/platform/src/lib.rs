@@ -15,6 +15,7 @@ pub mod net;
 mod runtime;
 pub mod simulation;
 pub mod thread;
+pub mod waits;
 
 pub use blocking::{BlockingTask, spawn_blocking, spawn_blocking_on};
 pub use boot_clock::{boot_instant, since_boot};

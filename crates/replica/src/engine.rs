@@ -26,7 +26,6 @@ mod two_voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
 
 use mnemon_disc::log::Committer;
@@ -327,7 +326,7 @@ impl Engine {
         self.check_proposed()?;
         self.check_disc_space();
         self.free_names()?;
-        self.context.shared.ahead.store(self.member.max_follower_lag(), Relaxed);
+        self.context.shared.measure(&self.member);
         if self.member.is_leader() {
             self.heard = self.ticks;
             if let Some(clock) = &self.context.clock {

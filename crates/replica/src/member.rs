@@ -210,6 +210,11 @@ impl Member {
         self.log().last_entry().1.saturating_sub(self.min_active_match_index())
     }
 
+    /// On the leader, each member's ID and the last index that it has acknowledged.
+    pub(crate) fn match_indexes(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.node.raft.prs().iter().map(|(number, progress)| (*number, progress.matched))
+    }
+
     /// On the leader, the lowest match index of the recently active members. Otherwise `u64::MAX`.
     pub(crate) fn min_active_match_index(&self) -> u64 {
         if !self.is_leader() {

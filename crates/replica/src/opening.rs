@@ -83,6 +83,9 @@ impl RaftReplica {
         log.append(found.entries);
         let member = Member::new(base.own, log, timing.election_ticks)?;
         let shared = Arc::new(Shared::new(store, base.own));
+        if let Some(opened) = &opened {
+            shared.statistics.log.get_or_init(|| opened.log.counters());
+        }
         let context = EngineContext {
             shared: shared.clone(),
             links: links.clone(),

@@ -232,14 +232,6 @@ impl RaftReplica {
         self.last_entry().1 == 0 && !self.shared.has_accepted_snapshot.load(Ordering::SeqCst)
     }
 
-    /// The replication lag in entries: the larger of this member's unapplied entries and, on the leader, the
-    /// lag of the slowest reachable member.
-    #[must_use]
-    pub fn lag(&self) -> u64 {
-        let unapplied = self.last_entry().1.saturating_sub(self.applied());
-        unapplied.max(self.shared.ahead.load(Ordering::Relaxed))
-    }
-
     /// The cause, if this replica is running but lacks disk space for its log or for a received snapshot.
     #[must_use]
     pub fn allocation_failure(&self) -> Option<String> {
@@ -405,7 +397,7 @@ impl RaftReplica {
     }
 
     pub(crate) fn submit(&self, made_at: u64, body: &Body<'_>) -> CommitResult<Result<Applied, StoreError>> {
-        match self.propose(made_at, body) {
+        match self.propose(made_at, body).map(|answer| self.metered(answer)) {
             Ok(answer) => CommitResult::Later(Box::pin(async move {
                 match answer.await {
                     Ok(Answer::Commit(answer)) => answer,
@@ -446,6 +438,7 @@ impl Replica for RaftReplica {
         let (reader, answer) = oneshot::channel();
         self.shared.readers.lock().push(reader);
         self.send_input(Input::CheckForWork);
+        let answer = self.metered(answer);
         CommitResult::Later(Box::pin(async move { answer.await.unwrap_or(Err(StoreError::Closed)) }))
     }
 
@@ -461,7 +454,7 @@ impl Replica for RaftReplica {
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
         let answer = match self.propose_op(copy.id(), given, time_ms, op) {
-            Ok(answer) => answer,
+            Ok(answer) => self.metered(answer),
             Err(refused) => return CommitResult::Later(Box::pin(std::future::ready(Err(refused)))),
         };
         CommitResult::Later(Box::pin(async move {

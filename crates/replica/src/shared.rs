@@ -18,6 +18,7 @@ use crate::placement::Placed;
 use crate::proposals::Proposals;
 use crate::reads::Reader;
 use crate::state_machine::{Effects, Reservation, StateMachine, WriteLock};
+use crate::statistics::Statistics;
 use crate::write_hold::HoldState;
 
 /// State shared between the engine and its callers.
@@ -37,8 +38,7 @@ pub(crate) struct Shared {
     pub(crate) last: Mutex<(u64, u64)>,
     /// Whether this member has accepted a snapshot since it started, even if that is not installed yet.
     pub(crate) has_accepted_snapshot: AtomicBool,
-    /// On the leader, the number of entries by which the slowest member lags.
-    pub(crate) ahead: AtomicU64,
+    pub(crate) statistics: Statistics,
     /// See [`StateMachine::has_confirmed_members`].
     pub(crate) has_confirmed_members: AtomicBool,
     /// Whether the engine has failed because the directory is an older copy.
@@ -81,7 +81,7 @@ impl Shared {
             allocation_failure: Mutex::default(),
             last: Mutex::default(),
             has_accepted_snapshot: AtomicBool::new(false),
-            ahead: AtomicU64::new(0),
+            statistics: Statistics::default(),
             has_confirmed_members: AtomicBool::new(false),
             is_outdated: AtomicBool::new(false),
             leader: AtomicU64::new(0),

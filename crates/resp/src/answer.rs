@@ -248,7 +248,7 @@ fn truncated(mut text: String) -> String {
 pub(crate) fn write_message(bytes: &[u8], version: Version, out: &mut Vec<u8>) {
     out.reserve(bytes.len());
     match (version, bytes) {
-        (Version::Resp3, [_, rest @ ..]) => {
+        (Version::Resp3, [b'*', rest @ ..]) => {
             out.push(b'>');
             out.extend_from_slice(rest);
         }

@@ -29,6 +29,7 @@ pub(crate) mod plan;
 mod pop;
 mod random_elements;
 pub(crate) mod record;
+mod replication;
 pub(crate) mod request;
 mod scan;
 pub(crate) mod script;

@@ -8,8 +8,10 @@ mod command_timer;
 mod delivery;
 mod durable;
 mod input;
+mod measurement;
 mod output;
 mod pipeline;
+mod sampler;
 mod socket_io;
 mod waiting;
 
@@ -98,6 +100,7 @@ impl<S> Drop for Connection<S> {
 }
 
 /// Why a batch ended.
+#[expect(clippy::large_enum_variant, reason = "a box would cost each replicated write an allocation")]
 enum BatchEnd {
     /// The next command is incomplete. Holds a hint for how many bytes to read.
     NeedsInput(usize),
@@ -253,6 +256,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Self { session, parser, input, output, host, place, timer, bounds, seen, .. } = self;
         let stats = place.stats();
         session.begin_batch();
+        timer.begin_batch(host, bounds);
         let (mut commands, mut looked_at) = (0, 0);
         let turn = loop {
             if commands >= bounds.batch_commands || output.len() > OUTPUT_HIGH {
@@ -271,11 +275,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                     commands += 1;
                     let found = command::find_with_index(args.name());
-                    let timing = timer.begin(found, consumed, bounds);
+                    let timing = timer.begin(found, consumed);
                     let execution = session.execute_found(found, args);
                     if let Execution::Behind(caught_up) = execution {
                         // The input is not consumed, so the command is parsed again later.
                         commands -= 1;
+                        timer.postpone(timing);
                         break BatchEnd::Behind(caught_up);
                     }
                     let slow = timer.end(timing, session, args, &execution, stats, bounds);

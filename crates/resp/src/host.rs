@@ -21,6 +21,7 @@ use crate::broker::Broker;
 use crate::client_handle::{ClientHandle, ClientMemory, ClientRegistry, CloseReason};
 use crate::keyspace::{Keyspace, KeyspaceEvents};
 use crate::memory::MemoryWatch;
+use crate::monitor::Monitors;
 use crate::pause::Pause;
 use crate::random_source::RandomSource;
 use crate::routing::Outbox;
@@ -107,6 +108,7 @@ pub struct Host {
     pub(crate) keyspace: Keyspace,
     topology: OnceLock<Weak<dyn Topology>>,
     pub(crate) slowlog: SlowLog,
+    pub(crate) monitors: Monitors,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
     /// When the server started, on the monotonic clock. See [`Host::monotonic_ms`].
@@ -152,6 +154,7 @@ impl Host {
             keyspace: Keyspace::new(settings.keyspace_events),
             topology: OnceLock::new(),
             slowlog: SlowLog::default(),
+            monitors: Monitors::default(),
             pause: Pause::default(),
             scripts: Scripts::default(),
             started_ms: now_ms,
@@ -313,7 +316,7 @@ impl Host {
         if bounds.write_timeout_s > 0 && stalled > 0 && longer(stalled, bounds.write_timeout_s) {
             return Some(CloseReason::Stalled);
         }
-        let listens = client.subscribed.any();
+        let listens = client.subscribed.any() || self.monitors.has(client.id);
         let limit = if listens { bounds.output_pubsub } else { bounds.output_normal };
         if client.over_soft_since(limit, now_ms).is_some_and(|since| longer(since, limit.soft_seconds)) {
             return Some(CloseReason::Overflow);

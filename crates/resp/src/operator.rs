@@ -93,7 +93,10 @@ impl Host {
 
 fn needs_connection(command: &Command) -> bool {
     let listens = command.family == Family::PubSub && command.has(flag::SUBSCRIBER);
-    matches!(command.run, Run::Control(_)) || command.has(flag::NO_AUTH) || listens
+    matches!(command.run, Run::Control(_))
+        || command.has(flag::NO_AUTH)
+        || listens
+        || command.name == "monitor"
 }
 
 /// Whether a command changes nothing. Scripts that write no rows may still publish messages.

@@ -405,6 +405,11 @@ impl Session {
         std::mem::take(&mut self.touched)
     }
 
+    /// Like `take_touched`, but does not reset the flag.
+    pub(crate) fn may_need_sync(&self) -> bool {
+        self.touched
+    }
+
     /// Records that a reply contains rows that must be durable before it is sent.
     pub(crate) fn touch_rows(&mut self) {
         self.touched = true;

@@ -6,9 +6,12 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
+use mnemon_platform::waits::WaitTimes;
 use parking_lot::Mutex;
 
+use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply};
+use crate::{command, subject};
 
 /// Maximum number of arguments per entry. The last may state how many were omitted.
 const MAX_ARGS: usize = 32;
@@ -16,14 +19,51 @@ const MAX_ARGS: usize = 32;
 const MAX_ARG_LEN: usize = 128;
 
 /// A slow command.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
-    id: u64,
-    at_s: u64,
-    took_us: u64,
-    args: Vec<Vec<u8>>,
-    peer: String,
-    name: Vec<u8>,
+    /// Assigned by the log.
+    pub(crate) id: u64,
+    pub(crate) at_ms: u64,
+    pub(crate) took_us: u64,
+    pub(crate) waits: WaitTimes,
+    pub(crate) database: usize,
+    pub(crate) args: Vec<Vec<u8>>,
+    pub(crate) peer: String,
+    pub(crate) name: Vec<u8>,
+}
+
+/// A slow command without its values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SlowCommand {
+    /// When it ended, in milliseconds since the epoch.
+    pub at_ms: u64,
+    /// Its duration in microseconds.
+    pub took_us: u64,
+    /// The parts of that time for which it waited.
+    pub waits: WaitTimes,
+    /// Its name in lower case.
+    pub name: &'static str,
+    /// Its table, if it has one.
+    pub table: Option<String>,
+    /// Its first key, if it has one.
+    pub key: Option<String>,
+    /// The client's address.
+    pub client: String,
+}
+
+impl Host {
+    /// The newest entries of the slow log.
+    pub fn slow_commands(&self, limit: usize) -> Vec<SlowCommand> {
+        let describe = |Entry { at_ms, took_us, waits, database, args, peer, .. }| {
+            let args: ArgsBuf = args.iter().collect();
+            let (args, command) = (args.as_args(), command::find(args.as_args().name())?);
+            let table = subject::table(command, args, database);
+            let key =
+                table.as_ref().and_then(|table| subject::keys(&self.catalog, command, args, table).next());
+            Some(SlowCommand { at_ms, took_us, waits, name: command.name, table, key, client: peer })
+        };
+        self.slowlog.newest(limit).into_iter().filter_map(describe).collect()
+    }
 }
 
 impl Entry {
@@ -32,7 +72,7 @@ impl Entry {
         let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
         Reply::Array(vec![
             number(self.id),
-            number(self.at_s),
+            number(self.at_ms / 1_000),
             number(self.took_us),
             Reply::Array(self.args.into_iter().map(Reply::Bulk).collect()),
             Reply::bulk(self.peer),
@@ -54,24 +94,9 @@ pub(crate) struct SlowLog(Mutex<Entries>);
 
 impl SlowLog {
     /// Adds a command, and drops the oldest entries beyond `max_len`.
-    pub(crate) fn add(
-        &self,
-        args: Vec<Vec<u8>>,
-        took_us: u64,
-        now_ms: u64,
-        client: (&str, &[u8]),
-        max_len: usize,
-    ) {
+    pub(crate) fn add(&self, mut entry: Entry, max_len: usize) {
         let mut log = self.0.lock();
-        let (peer, name) = client;
-        let entry = Entry {
-            id: log.next_id,
-            at_s: now_ms / 1_000,
-            took_us,
-            args,
-            peer: peer.to_owned(),
-            name: name.to_vec(),
-        };
+        entry.id = log.next_id;
         log.next_id += 1;
         log.entries.push_front(entry);
         log.entries.truncate(max_len);
@@ -123,7 +148,10 @@ fn secret_from(args: Args<'_>) -> usize {
     let name = args.name();
     if name.eq_ignore_ascii_case(b"AUTH") {
         1
-    } else if name.eq_ignore_ascii_case(b"HELLO") || name.eq_ignore_ascii_case(b"CONFIG") {
+    } else if ["HELLO", "CONFIG", "ACL"]
+        .iter()
+        .any(|with_secrets| name.eq_ignore_ascii_case(with_secrets.as_bytes()))
+    {
         2
     } else {
         usize::MAX
@@ -160,7 +188,7 @@ mod tests {
     #[test]
     fn the_oldest_go_first() {
         let log = SlowLog::default();
-        (0..5).for_each(|_| log.add(Vec::new(), 1, 2_000, ("p", b"n"), 3));
+        (0..5).for_each(|_| log.add(Entry::default(), 3));
         let ids: Vec<u64> = log.newest(10).into_iter().map(|entry| entry.id).collect();
         assert_eq!((ids, log.len()), (vec![4, 3, 2], 3));
         log.clear();

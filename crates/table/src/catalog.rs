@@ -76,6 +76,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::backup_handler::BackupHandlerCell;
+use crate::diagnostics::Diagnostics;
 use crate::error::{TableError, describe_stored_table};
 use crate::feed::Feed;
 use crate::loading::Loads;
@@ -148,6 +149,8 @@ pub struct Catalog {
     pub(crate) backup_handler: BackupHandlerCell,
     /// Number of transaction attempts that ended in a conflict.
     pub(crate) conflicts: AtomicU64,
+    /// Measurements for operators.
+    pub diagnostics: Arc<Diagnostics>,
 }
 
 impl Catalog {
@@ -253,6 +256,7 @@ impl Catalog {
             reading: Loads::default(),
             backup_handler: BackupHandlerCell::default(),
             conflicts: AtomicU64::new(0),
+            diagnostics: Arc::default(),
         }
     }
 

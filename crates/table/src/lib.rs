@@ -6,6 +6,7 @@ mod batch;
 mod boxed;
 mod catalog;
 pub mod cross_group;
+pub mod diagnostics;
 mod error;
 mod feed;
 mod fetch;

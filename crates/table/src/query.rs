@@ -7,6 +7,7 @@
 
 mod condition;
 mod equality;
+mod explain;
 mod key_bounds;
 mod language;
 mod names;
@@ -17,6 +18,7 @@ mod variants;
 
 pub use condition::{Condition, MAX_NESTING, MAX_NODES, Test};
 pub(crate) use equality::equal;
+pub use explain::{Access, Explanation};
 pub use pattern::{Pattern, Slot};
 pub use plan::Plan;
 pub(crate) use plan::Route;

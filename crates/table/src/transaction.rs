@@ -10,6 +10,7 @@ mod consistent;
 mod contender;
 mod operations;
 mod remote;
+mod reporting;
 mod retry;
 mod retry_queues;
 mod run;

@@ -1,9 +1,9 @@
-//! `mnemon ctl logs`: prints and follows the log lines of all nodes.
+//! `mnemon ctl logs` and `log-level`: the log lines of all nodes.
 
 use std::time::Duration;
 
 use clap::Args;
-use mnemon_http::api::{LogLine, Logs, MissingNode};
+use mnemon_http::api::{ChangedNodes, LogLevel, LogLine, Logs, MissingNode};
 
 use super::{Options, percent_encode};
 use crate::error::CliError;
@@ -62,6 +62,33 @@ pub(super) fn list(listing: &ListOptions) -> Result<(), CliError> {
         // the log.
         found = target.read(&format!("{path}&limit=1000&after={newer}"))?;
     }
+}
+
+/// The options of `ctl log-level`.
+#[derive(Debug, Args)]
+pub(super) struct LevelOptions {
+    /// error, warn, info, debug or trace, or a list such as info,mnemon_replica=debug.
+    level: String,
+    /// Changes only this node.
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// # Errors
+/// `Unreachable`; `Refused` if no node has accepted the level.
+pub(super) fn set_level(LevelOptions { level, node, options }: &LevelOptions) -> Result<(), CliError> {
+    let wanted = LogLevel { level: level.clone(), node: node.clone().unwrap_or_default() };
+    let reply = options.target.post("/api/v1/log-level", &serde_json::to_vec(&wanted).unwrap_or_default())?;
+    let changed: ChangedNodes = options.target.decode_response(&reply)?;
+    for MissingNode { node, cause } in &changed.missing {
+        note(&printable(&format!("cannot change the log level of {node}: {cause}")));
+    }
+    super::show(options.output, &changed, |changed| {
+        format!("the log level of {} is now {level}\n", changed.nodes.join(", "))
+    });
+    Ok(())
 }
 
 fn shown(form: OutputFormat, line: &LogLine) -> String {

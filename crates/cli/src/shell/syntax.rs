@@ -22,6 +22,7 @@ const COMMANDS: &[&str] = &[
     "T.INDEXREAD table attribute value",
     "T.INFO table",
     "T.MATCH table condition [LIMIT n] [REV]",
+    "T.EXPLAIN table condition [LIMIT n] [REV]",
     "T.PLACE table (COPIES all|N|node,... | CONSISTENCY eventual | \
      PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual])",
     "T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]",

@@ -203,7 +203,9 @@ fn the_release_package_is_complete_and_reproducible() {
 
 #[test]
 fn alerts_and_dashboard_ask_for_metrics_that_a_node_has() {
-    let node = Running::start(binary_on(&place("monitoring")).args(["--http", "127.0.0.1:0"]));
+    let flags = ["--http", "127.0.0.1:0", "--cluster", "127.0.0.1:0"];
+    let node = Running::start(binary_on(&place("monitoring")).args(flags));
+    wait_until(|| crate::cluster::is_ready(&node));
     request(&node, "POST /api/v1/backups", &[], "{}");
     let metrics = || request(&node, "GET /metrics", &[], "");
     wait_until(|| metrics().contains("mnemon_backup_age_seconds"));

@@ -18,6 +18,7 @@ mod copies;
 mod crash;
 mod data;
 mod deploy;
+mod diagnostics;
 #[cfg(unix)]
 mod discovery;
 #[cfg(unix)]

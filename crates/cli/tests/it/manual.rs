@@ -63,12 +63,23 @@ fn every_metric_is_explained() {
     // The node checks once per second whether a checkpoint is due.
     wait_until(|| crate::operator::get(&node, "/metrics").contains("mnemon_disc_checkpoint_age_seconds"));
     let text = crate::operator::get(&node, "/metrics");
-    let known: BTreeSet<String> = text
-        .lines()
-        .filter_map(|line| Some(line.strip_prefix("# HELP ")?.split(' ').next()?.to_owned()))
-        .collect();
+    let known = metric_names(&text);
     assert!(known.len() > 10, "{text}");
     assert_eq!(names_below(&manual(), "Metrics"), known);
+}
+
+#[test]
+fn every_cluster_metric_is_explained() {
+    let data = crate::data::place("manual-cluster-metrics");
+    let node = Running::start(binary_on(&data).args(["--http", "127.0.0.1:0", "--cluster", "127.0.0.1:0"]));
+    let known = metric_names(&crate::operator::get(&node, "/metrics"));
+    assert_eq!(names_below(&manual(), "Cluster metrics"), &known - &names_below(&manual(), "Metrics"));
+}
+
+fn metric_names(text: &str) -> BTreeSet<String> {
+    text.lines()
+        .filter_map(|line| Some(line.strip_prefix("# HELP ")?.split(' ').next()?.to_owned()))
+        .collect()
 }
 
 #[test]

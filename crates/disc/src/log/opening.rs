@@ -201,7 +201,7 @@ fn assemble(
         work: Condvar::new(),
         prepare: Condvar::new(),
         room: Condvar::new(),
-        counters: Counters::default(),
+        counters: Counters::default().into(),
     });
     Opened {
         committer: Committer::new(shared.clone()),

@@ -35,7 +35,7 @@ pub(crate) struct Shared {
     /// The number of the most recently created spare file.
     pub(crate) last_spare: AtomicU64,
     pub(crate) durable: Durable,
-    pub(crate) counters: Counters,
+    pub(crate) counters: Arc<Counters>,
 }
 
 impl Shared {

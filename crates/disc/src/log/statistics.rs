@@ -31,8 +31,25 @@ pub struct LogStatistics {
     pub segments_opened: u64,
 }
 
+impl LogStatistics {
+    /// Adds the counters of another log.
+    pub fn add(&mut self, other: &Self) {
+        self.entries += other.entries;
+        self.bytes += other.bytes;
+        self.batches += other.batches;
+        self.syncs += other.syncs;
+        self.synced_entries += other.synced_entries;
+        self.largest_group = self.largest_group.max(other.largest_group);
+        self.sync_us += other.sync_us;
+        self.longest_sync_us = self.longest_sync_us.max(other.longest_sync_us);
+        self.sync_classes.iter_mut().zip(other.sync_classes).for_each(|(own, other)| *own += other);
+        self.segments_opened += other.segments_opened;
+    }
+}
+
+/// The live counters of a log.
 #[derive(Debug, Default)]
-pub(crate) struct Counters {
+pub struct Counters {
     entries: AtomicU64,
     bytes: AtomicU64,
     batches: AtomicU64,
@@ -68,7 +85,13 @@ impl Counters {
         self.segments_opened.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn read(&self) -> LogStatistics {
+    /// Microseconds spent in syncs.
+    pub fn sync_us(&self) -> u64 {
+        self.sync_us.load(Ordering::Relaxed)
+    }
+
+    /// The current values.
+    pub fn read(&self) -> LogStatistics {
         let value = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         LogStatistics {
             entries: value(&self.entries),

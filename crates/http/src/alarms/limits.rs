@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// For each measured alarm: its name, warning threshold, critical threshold and unit.
-const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 15] = [
+const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 17] = [
     ("disc_full", Some(85.0), Some(95.0), "percent"),
     ("memory", Some(85.0), Some(95.0), "percent"),
     ("max_memory", Some(100.0), Some(125.0), "percent"),
@@ -21,7 +21,19 @@ const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 15] = [
     ("replication", Some(10_000.0), Some(100_000.0), "entries"),
     ("certificate", Some(14.0), Some(3.0), "days left"),
     ("backup_old", None, None, "hours"),
+    ("disc_filling", Some(360.0), Some(10.0), "minutes left"),
+    ("memory_filling", Some(360.0), Some(10.0), "minutes left"),
 ];
+
+/// Whether lower values of an alarm's measurement are worse.
+pub(super) fn is_falling(name: &str) -> bool {
+    matches!(name, "certificate" | "disc_filling" | "memory_filling")
+}
+
+/// The names of the alarms that have thresholds.
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    DEFAULTS.iter().map(|(name, ..)| *name)
+}
 
 /// The thresholds at which a node raises alarms.
 ///
@@ -114,7 +126,7 @@ impl FromStr for AlarmLimit {
         let (name, limits) = text.trim().split_once('=').ok_or(usage)?;
         let known = DEFAULTS.iter().find(|(known, ..)| *known == name);
         let Some(&(name, _, _, unit)) = known else {
-            let names: Vec<&str> = DEFAULTS.iter().map(|(name, ..)| *name).collect();
+            let names: Vec<&str> = names().collect();
             return Err(format!("there is no alarm {name:?}; the alarms are {}", names.join(", ")));
         };
         let read = |text: &str| match text {
@@ -126,7 +138,7 @@ impl FromStr for AlarmLimit {
         };
         let (warning, critical) = limits.split_once(':').unwrap_or((limits, "off"));
         let (warning, critical) = (read(warning)?, read(critical)?);
-        let is_falling = name == "certificate";
+        let is_falling = is_falling(name);
         let is_mixed = warning.zip(critical).is_some_and(|(warning, critical)| {
             if is_falling { warning < critical } else { warning > critical }
         });

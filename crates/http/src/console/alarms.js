@@ -1,5 +1,6 @@
 // Current alarms with their remedies, and the alarm history.
 
+import { comment as askComment } from "./dialog.js";
 import { ask, button, el, fill, may, seconds, session, table, watch } from "./page.js";
 
 const colour = { warning: "warn", critical: "bad" };
@@ -8,15 +9,15 @@ const named = (alarm) => [alarm.name.replaceAll(/[_-]/g, " "), alarm.subject || 
 /** The actions that an operator can take on an active alarm. */
 function actions(alarm, refresh) {
   if (!may("operator")) return false;
-  const act = (verb, question) => async () => {
-    const comment = prompt(question, "");
+  const act = (verb, effect) => async () => {
+    const comment = await askComment(`${verb} the alarm "${named(alarm)}"? ${effect}`, verb);
     if (comment === null) return;
-    await ask(`alarms/${verb}`, { name: alarm.name, subject: alarm.subject, comment });
+    await ask(`alarms/${verb.toLowerCase()}`, { name: alarm.name, subject: alarm.subject, comment });
     await refresh();
   };
   return el("span", { class: "actions" },
-    !alarm.acknowledged && button("Acknowledge", act("acknowledge", "Acknowledge this alarm. Comment for other operators:")),
-    button("Clear", act("clear", "A cleared alarm is raised again only if its cause recurs or gets worse. Reason for clearing it:")));
+    !alarm.acknowledged && button("Acknowledge", act("Acknowledge", "Other operators see your comment, and the alarm triggers no further actions.")),
+    button("Clear", act("Clear", "A cleared alarm is raised again only if its cause recurs or gets worse.")));
 }
 
 /** The remedy. In a lab, it points to the node's button. */
@@ -34,7 +35,7 @@ export function current(alarms, refresh) {
   return el("ul", { class: "alarms" }, alarms.map((alarm) => el("li", { class: colour[alarm.severity] },
     el("strong", {}, named(alarm)), " ", el("span", { class: "chip" }, alarm.severity), " ",
     alarm.since_s != null && el("span", { class: "dim" }, `for ${seconds(alarm.since_s)} `),
-    el("p", {}, alarm.text), cure(alarm), el("p", { class: "dim" }, `See docs/alarms.md#${alarm.name.replaceAll("_", "-")}`),
+    el("p", {}, alarm.text), cure(alarm), el("p", {}, el("a", { href: `#/help/${alarm.name}` }, "About this alarm")),
     word(alarm), actions(alarm, refresh))));
 }
 

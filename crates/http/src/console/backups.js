@@ -1,5 +1,7 @@
 // Backups: taking, verifying and restoring them.
 
+import { fileButton, uploadBackup } from "./files.js";
+import { confirmed } from "./dialog.js";
 import { ask, button, bytes, el, fill, may, number, table, watch } from "./page.js";
 
 /** Waits for a long-running job and shows its progress. */
@@ -39,7 +41,7 @@ export async function backups(place) {
     }
     const path = (backup, what) => `backups/${encodeURIComponent(backup.name)}/${what}`;
     const act = (backup, what, body, question) => async () => {
-      if (!confirm(question)) return;
+      if (!await confirmed(question, what === "verify" ? "Verify" : "Restore")) return;
       await follow(await ask(path(backup, what), body), told);
       await refresh();
     };
@@ -64,11 +66,15 @@ export async function backups(place) {
     ], listing.backups, "There are no backups yet."));
   };
   const take = may("operator") && button("Take a backup", async () => {
-    if (!confirm("Take a backup? This node writes the tables of all nodes to its backup directory, which must have enough free space. Clients are still served during the backup.")) return;
+    if (!await confirmed("Take a backup? This node writes the tables of all nodes to its backup directory, which must have enough free space. Clients are still served during the backup.", "Take a backup")) return;
     await follow(await ask("backups", { scope: "cluster" }), told);
     await refresh();
   }, { class: "main" });
+  const upload = may("admin") && fileButton("Upload a backup", async (file, report) => {
+    await follow(await uploadBackup(file, report), told);
+    await refresh();
+  });
   await refresh();
-  fill(place, el("h1", {}, "Backups"), el("section", {}, el("div", { class: "row" }, take), told, list));
+  fill(place, el("h1", {}, "Backups"), el("section", {}, el("div", { class: "row" }, take, upload), told, list));
   return refresh;
 }

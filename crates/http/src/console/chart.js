@@ -2,8 +2,8 @@
 
 import { bytes, el, fill, table } from "./page.js";
 
-const HEIGHT = 230;
-const [LEFT, RIGHT, TOP, BOTTOM] = [74, 12, 10, 24];
+const HEIGHT = 170;
+const [LEFT, RIGHT, TOP, BOTTOM] = [74, 12, 16, 24];
 const COLORS = 8;
 const ROWS = 120;
 /** A drag shorter than this many pixels counts as a click. */
@@ -11,9 +11,12 @@ const DRAG_MIN = 8;
 const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
 const STEPS = [MINUTE, 2 * MINUTE, 5 * MINUTE, 10 * MINUTE, 15 * MINUTE, 30 * MINUTE, HOUR, 2 * HOUR, 3 * HOUR, 6 * HOUR, 12 * HOUR, DAY, 2 * DAY];
 
-const titles = { count: "Count", bytes: "Bytes", seconds: "Duration", percent: "Percent", "per second": "Per second", "bytes per second": "Bytes per second" };
+const SYMBOLS = { alarm: "▲", election: "◆", job: "■" };
 
-function drawn(tag, attributes, ...children) {
+/** The class that colours the node at a position in the list of members. */
+export const nodeColour = (index) => `color-${index % COLORS}`;
+
+export function drawn(tag, attributes, ...children) {
   const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
   made.append(...children);
@@ -113,15 +116,15 @@ function selection(svg, chosen) {
   return shade;
 }
 
-/** A chart of lines that share a unit. A line is `{ name, help, node, times, values }`, where `node` is the
- * index of its node. Dragging calls `zoom(from, to)`. */
-export function chart(unit, zoom) {
-  const svg = drawn("svg", { class: "chart", height: HEIGHT, tabindex: 0, role: "slider", "aria-label": `${titles[unit] ?? unit}: selected time` });
+/** A chart of one series. A line is `{ name, node, times, values }`, where `node` is the index of its node. An event
+ * is `{ kind, time, text }`. Dragging calls `zoom(from, to)`. */
+export function chart(title, unit, zoom) {
+  const svg = drawn("svg", { class: "chart", height: HEIGHT, tabindex: 0, role: "slider", "aria-label": `${title}: selected time` });
   const legend = el("ul", { class: "legend" });
   const when = el("span", { class: "dim" });
   const values = el("div", { class: "output" });
   const all = el("details", { ontoggle: () => list() }, el("summary", {}, "Values"), values);
-  const node = el("section", {}, el("h2", {}, `${titles[unit] ?? unit} `, when), svg, legend, all);
+  const node = el("section", {}, el("h2", {}, `${title} `, when), svg, legend, all);
   const cursor = drawn("line", { class: "cursor", y1: TOP, y2: HEIGHT - BOTTOM });
   let lines = [], from = 0, to = 1, width = 0, at = null;
 
@@ -169,7 +172,7 @@ export function chart(unit, zoom) {
     fill(values, listed(lines, unit));
   }
 
-  function draw(newLines, newFrom, newTo) {
+  function draw(newLines, newFrom, newTo, events) {
     [lines, from, to] = [newLines, newFrom, newTo];
     width = Math.max(svg.getBoundingClientRect().width || 700, 240);
     svg.setAttribute("viewBox", `0 0 ${width} ${HEIGHT}`);
@@ -186,11 +189,15 @@ export function chart(unit, zoom) {
       parts.push(drawn("line", { class: "grid", x1: x(time), x2: x(time), y1: TOP, y2: HEIGHT - BOTTOM }),
         drawn("text", { x: Math.min(x(time), width - 20), y: HEIGHT - 6, "text-anchor": "middle" }, marked(time, step)));
     }
-    const style = (line, place) => `line color-${place % COLORS} node-${Math.min(line.node, 3)}`;
-    svg.replaceChildren(...parts, ...lines.map((line, place) => drawn("path", { class: style(line, place), d: outline(line, x, y) })), shade, cursor);
-    legend.replaceChildren(...lines.map((line, place) => el("li", {},
-      drawn("svg", { class: "key", width: 26, height: 10, "aria-hidden": "true" }, drawn("path", { class: style(line, place), d: "M1 5H25" })),
-      ` ${line.name} `, el("strong"), line.node === 0 && el("small", { class: "dim" }, ` ${line.help}`))));
+    for (const { kind, time, text } of events.filter((event) => event.time >= from && event.time <= to)) {
+      parts.push(drawn("g", { class: `event ${kind}` }, drawn("title", {}, `${new Date(time).toLocaleString()}: ${text}`),
+        drawn("line", { x1: x(time), x2: x(time), y1: TOP, y2: HEIGHT - BOTTOM }), drawn("text", { x: x(time), y: TOP - 4 }, SYMBOLS[kind])));
+    }
+    const style = (line) => `line ${nodeColour(line.node)} node-${line.node % 4}`;
+    svg.replaceChildren(...parts, ...lines.map((line) => drawn("path", { class: style(line), d: outline(line, x, y) })), shade, cursor);
+    legend.replaceChildren(...lines.map((line) => el("li", {},
+      drawn("svg", { class: "key", width: 26, height: 10, "aria-hidden": "true" }, drawn("path", { class: style(line), d: "M1 5H25" })),
+      ` ${line.name} `, el("strong"))));
     point();
     list();
   }

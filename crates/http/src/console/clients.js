@@ -1,12 +1,13 @@
 // The connected Redis clients.
 
+import { confirmed } from "./dialog.js";
 import { button, command, el, fill, may, seconds, table, watch } from "./page.js";
 
 export async function clients(place) {
   const refresh = async () => {
     const { clients } = await watch("clients?limit=200");
     const end = (client) => async () => {
-      if (!confirm(`Close the connection of ${client.name || client.address}?`)) return;
+      if (!await confirmed(`Close the connection of ${client.name || client.address}?`, "Close")) return;
       await command(["CLIENT", "KILL", "ID", client.id]);
       await refresh();
     };

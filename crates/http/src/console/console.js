@@ -1,6 +1,6 @@
 // The console's frame: routing, login and connection errors.
 
-import { Refused, ask, el, news, session } from "./page.js";
+import { Refused, ask, el, may, news, session } from "./page.js";
 import { lab } from "./lab.js";
 import { overview } from "./overview.js";
 import { alarms } from "./alarms.js";
@@ -13,8 +13,12 @@ import { commands } from "./commands.js";
 import { recovery, restart } from "./guides.js";
 import { logs } from "./logs.js";
 import { audit } from "./audit.js";
+import { help } from "./help.js";
+import { nodes } from "./nodes.js";
+import { performance } from "./performance.js";
+import { trace } from "./trace.js";
 
-const pages = { "": overview, alarms, tables, metrics, clients, processes, backups, commands, logs, audit, restart, recovery };
+const pages = { "": overview, alarms, tables, metrics, clients, processes, backups, commands, logs, audit, restart, recovery, help, nodes, performance, trace };
 const EVERY_MS = 2000;
 
 const main = document.getElementById("main");
@@ -35,6 +39,7 @@ async function meet() {
   Object.assign(session, await ask("session").finally(() => void lab()));
   user.textContent = session.protected ? `${session.user} (${session.role})` : "";
   logout.hidden = !session.protected;
+  document.querySelector('header a[href="#/trace"]').hidden = !may("admin");
 }
 
 function part() {

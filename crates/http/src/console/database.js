@@ -1,30 +1,40 @@
-// The keys of a numbered database: strings and hashes.
+// The keys of a numbered database, with their types, sizes and values.
 
-import { button, command, el, fill, number, seconds, table, text } from "./page.js";
+import { confirmed } from "./dialog.js";
+import { button, bytes, command, el, fill, seconds, table, text } from "./page.js";
+import { elements } from "./values.js";
 
-const PAGE = 100;
+const PAGE = 25;
 
 export function database(place, writable) {
   const run = (...words) => command(words, place);
+  const onKey = (key) => (verb, ...words) => run(verb, key, ...words);
   const pattern = el("input", { class: "wide mono", placeholder: "a pattern: user:*", "aria-label": "Key pattern" });
   const [found, shown, told] = [el("div"), el("div"), el("span", { class: "bad", role: "alert" })];
-  let [cursor, keys, turn] = ["0", [], 0];
+  // `cursor` is null once the scan has ended. `rows` describes the keys that are shown.
+  let [cursor, keys, rows, turn] = ["0", [], [], 0];
+  const describe = async (key) => [key, ...(typeof key === "string" ? await Promise.all([run("TYPE", key), run("MEMORY", "USAGE", key), run("PTTL", key)]) : [])];
 
   /** Loads the next matching keys. SCAN may return empty pages before the end. */
   const next = async () => {
     const wanted = pattern.value.trim() || "*";
-    const [had, mine] = [keys.length, turn];
-    do {
+    const [had, mine] = [rows.length, turn];
+    while (cursor !== null && keys.length <= had + PAGE) {
       const [after, page] = await run("SCAN", cursor, "MATCH", wanted, "COUNT", 1000);
       // A new search has started, or the user has left the page.
       if (mine !== turn || !found.isConnected) return;
-      [cursor, keys] = [after, [...new Set([...keys, ...page])]];
-    } while (cursor !== "0" && keys.length < had + PAGE);
-    const link = (key) => el("button", { type: "button", class: "mono", onclick: () => open(key) }, text(key));
-    fill(found, table([["Key", link]], keys, "No keys match."), cursor === "0" ? "" : button("More", next));
+      [cursor, keys] = [after === "0" ? null : after, [...new Set([...keys, ...page])]];
+    }
+    const more = await Promise.all(keys.slice(had, had + PAGE).map(describe));
+    if (mine !== turn) return;
+    rows = [...rows, ...more];
+    const link = ([key]) => button(text(key), () => open(key).then(() => shown.scrollIntoView({ block: "nearest" })), { class: "mono" });
+    fill(found, table([
+      ["Key", link], ["Type", ([, type]) => type], ["Size", ([, , size]) => bytes(size), true], ["Time to live", ([, , , ttl]) => (ttl >= 0 ? seconds(ttl / 1000) : "–"), true],
+    ], rows, "No keys match."), rows.length < keys.length && button("More", next));
   };
   const search = async () => {
-    [cursor, keys, turn, told.textContent] = ["0", [], turn + 1, ""];
+    [cursor, keys, rows, turn, told.textContent] = ["0", [], [], turn + 1, ""];
     try { await next(); } catch (failed) { told.textContent = failed.message; }
   };
 
@@ -35,13 +45,13 @@ export function database(place, writable) {
     }
     const [type, ttl] = await Promise.all([run("TYPE", key), run("PTTL", key)]);
     const remove = button("Delete", async () => {
-      if (!confirm(`Delete the key ${key}?`)) return;
+      if (!await confirmed(`Delete the key ${key}?`, "Delete")) return;
       await run("DEL", key);
       fill(shown);
       await search();
     }, { class: "risky" });
     const about = el("p", { class: "dim" }, `${type}, ${ttl < 0 ? "no time to live" : `expires in ${seconds(ttl / 1000)}`}`);
-    fill(shown, el("h2", {}, key), about, type === "hash" ? await fields(key) : await string(key), writable && el("div", { class: "row" }, remove));
+    fill(shown, el("h2", {}, key), about, await (({ hash: fields, string, none: string })[type]?.(key) ?? elements(type, onKey(key))), writable && el("div", { class: "row" }, remove));
   };
 
   const string = async (key) => {
@@ -61,14 +71,10 @@ export function database(place, writable) {
   };
 
   const fields = async (key) => {
-    const [count, [, page]] = await Promise.all([run("HLEN", key), run("HSCAN", key, "0", "COUNT", PAGE)]);
-    const rows = Array.from({ length: page.length / 2 }, (_, at) => [page[2 * at], page[2 * at + 1]]);
     const [field, value] = ["Field", "Value"].map((name) => el("input", { class: "wide mono", placeholder: name, "aria-label": name }));
     const write = button("Set", async () => { await run("HSET", key, field.value, value.value); await open(key); }, { class: "main" });
-    const mono = (of) => el("span", { class: "mono" }, text(of));
-    return el("div", {}, table([["Field", ([name]) => mono(name)], ["Value", ([, of]) => mono(of)],
-      ["", ([name]) => writable && typeof name === "string" && button("Delete", async () => { await run("HDEL", key, name); await open(key); }, { class: "risky" })]], rows, "The key no longer exists."),
-      rows.length < count && el("p", { class: "dim" }, `${number(rows.length)} of ${number(count)} fields are shown.`),
+    const remove = ([name]) => writable && typeof name === "string" && button("Delete", async () => { await run("HDEL", key, name); await open(key); }, { class: "risky" });
+    return el("div", {}, await elements("hash", onKey(key), remove),
       writable && el("div", { class: "row" }, field, value, write));
   };
 

@@ -1,6 +1,7 @@
 // Two guides: a rolling restart, and recovery from a lost quorum. Each step explains its effect before it
 // runs.
 
+import { confirmed } from "./dialog.js";
 import { ask, button, el, fill, may, number, seconds, session, table, watch } from "./page.js";
 
 const shell = (how, command) => el("div", {}, el("p", {}, how), command && el("pre", {}, command));
@@ -25,7 +26,7 @@ export async function restart(place, [since, begun]) {
     const node = plan.nodes.find(({ name }) => name === plan.next);
     const go = (anyway) => async () => {
       const question = `Restart ${node.name}? Its clients are disconnected and must reconnect to it or to another node.`;
-      if (!confirm([question, ...(anyway ? plan.risks : [])].join("\n\n"))) return;
+      if (!await confirmed([question, ...(anyway ? plan.risks : [])].join("\n\n"), "Restart")) return;
       await ask(`rolling-restart/${encodeURIComponent(node.name)}`, { anyway });
       begun = node.name;
       history.replaceState(null, "", `#/restart/${since}/${encodeURIComponent(begun)}`);

@@ -1,6 +1,6 @@
 // The merged log of all nodes, with search, paging and live follow.
 
-import { ask, button, el, fill, number } from "./page.js";
+import { ask, button, el, fill, may, number } from "./page.js";
 
 const LEVELS = ["error", "warn", "info", "debug", "trace"];
 const colour = { error: "bad", warn: "warn" };
@@ -16,6 +16,15 @@ const shown = (line) => el("li", {},
 /** A select box. The first pair is the default, which the URL omits. */
 const choice = (label, name, pairs, value) => el("label", {}, `${label} `, el("select", { name },
   pairs.map(([word, text]) => el("option", { value: word, selected: word === value }, text))));
+
+/** Changes what one node, or all of them, write to the log. */
+function levelControl(node) {
+  const [level, result] = [choice(`Make ${node || "all nodes"} log`, "written", LEVELS.map((word) => [word, word]), "info"), el("span", { class: "dim", role: "status" })];
+  return el("div", { class: "row" }, level, button("Apply", async () => {
+    const { nodes, missing } = await ask("log-level", { level: level.control.value, node });
+    result.textContent = [`Changed on ${nodes.join(", ")} until the next restart.`, ...missing.map((of) => `Not on ${of.node}: ${of.cause}.`)].join(" ");
+  }), result);
+}
 
 export async function logs(place, [level = "", node = "", text = ""]) {
   const { nodes } = await ask("nodes");
@@ -66,7 +75,7 @@ export async function logs(place, [level = "", node = "", text = ""]) {
   el("button", { class: "main" }, "Search"), el("label", {}, follow, " follow"));
 
   await begin();
-  fill(place, el("h1", {}, "Logs"), el("section", {}, search, missing, told, fresh, list, more));
+  fill(place, el("h1", {}, "Logs"), may("admin") && levelControl(node), el("section", {}, search, missing, told, fresh, list, more));
   return async () => {
     if (!follow.checked) return;
     if (list.children.length + waiting.length > MOST && scrollY < 100) return begin();

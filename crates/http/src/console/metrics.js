@@ -6,7 +6,17 @@ import { chart } from "./chart.js";
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
 const RANGES = { "2m": ["2 minutes", 2 * MINUTE], "10m": ["10 minutes", 10 * MINUTE], "1h": ["1 hour", HOUR], "6h": ["6 hours", 6 * HOUR], "1d": ["1 day", 24 * HOUR], "7d": ["7 days", 168 * HOUR] };
-const FIRST = ["commands", "latency_p50", "latency_p99", "memory"];
+/** The series of the default dashboard, with their titles. */
+const DASHBOARD = {
+  commands: "Commands per second", latency_p99: "Command latency, 99th percentile", sync_p99: "Disk sync latency, 99th percentile",
+  replication_lag: "Replication lag in log entries", cpu: "CPU usage, in percent of one core", memory: "Resident memory",
+  machine_disc_free: "Free disk space", conflicts: "Transaction conflicts per second",
+};
+/** The most series that a node returns at once. */
+const SERIES_MAX = 32;
+const DEFAULT_NODES_MAX = 8;
+/** The series whose increases are marked on all charts. */
+const EVENTS = { elections: ["election", (node) => `${node} won an election`], jobs: ["job", () => "a job was submitted"] };
 /** The minimum refresh interval. The values of long ranges change less often than the page refreshes. */
 const rest = (range) => (range <= HOUR ? 1_000 : 20_000);
 
@@ -21,7 +31,7 @@ function read(words) {
   const series = others.filter((word) => !/^[@=]/.test(word));
   return {
     range: Object.hasOwn(RANGES, range ?? "") || /^\d+s$/.test(range) ? range : "10m",
-    series: new Set(known.length ? series : FIRST),
+    series: new Set(known.length ? series : Object.keys(DASHBOARD)),
     nodes: new Set(others.filter((word) => word.startsWith("@")).map((word) => word.slice(1))),
     until: Number(others.find((word) => word.startsWith("="))?.slice(1)) || null,
   };
@@ -74,8 +84,8 @@ function timeControls(state, now, change) {
 export async function metrics(place, words) {
   const state = read(words);
   const charts = new Map();
-  const [choice, nodeChoice, drawings, told] = [el("div", { class: "picker" }), el("span", { class: "row" }), el("div"), el("p", { class: "warn", role: "status" })];
-  let asked = -Infinity, listed = -Infinity, turn = 0, now = Date.now(), own, names = new Map(), shownNames = "", shownNodes = "";
+  const [choice, nodeChoice, drawings, told] = [el("div", { class: "picker" }), el("span", { class: "row" }), el("div", { class: "columns" }), el("p", { class: "warn", role: "status" })];
+  let asked = -Infinity, listed = -Infinity, turn = 0, now = Date.now(), own, members, names = new Map(), shownNames = "", shownNodes = "";
 
   const change = () => {
     keep(state);
@@ -90,6 +100,8 @@ export async function metrics(place, words) {
     const { nodes } = await ask("nodes");
     own = nodes.find((node) => node.is_this)?.name;
     const others = nodes.filter((node) => !node.is_this).map((node) => node.name);
+    if (!members && !words.some(Boolean)) state.nodes = new Set(others.slice(0, DEFAULT_NODES_MAX - 1));
+    members = nodes.map((node) => node.name);
     const chosen = [null, ...others.filter((name) => state.nodes.has(name))];
     const found = await Promise.all(chosen.map((name) => ask(`metrics/series${name == null ? "" : `?node=${encodeURIComponent(name)}`}`).catch((failed) => {
       if (name == null) throw failed;
@@ -121,7 +133,7 @@ export async function metrics(place, words) {
     const from = state.until ? state.until - length() : -length();
     const problems = [];
     const answers = await Promise.all(known.map(async ([node, has, problem]) => {
-      const series = [...state.series].filter((name) => has.has(name)).map((name) => `&series=${encodeURIComponent(name)}`);
+      const series = [...new Set([...state.series, ...Object.keys(EVENTS)])].filter((name) => has.has(name)).slice(0, Math.max(SERIES_MAX, state.series.size)).map((name) => `&series=${encodeURIComponent(name)}`);
       if (!series.length) {
         if (node != null && state.series.size) problems.push(problem ?? `${node} has none of these series.`);
         return { node: node ?? own, series: [] };
@@ -133,29 +145,36 @@ export async function metrics(place, words) {
         return { node, series: [] };
       });
     }));
+    const { entries } = await ask("alarms/history?limit=200");
     if (mine !== turn) return;
     now = answers[0].now_ms ?? now;
     told.textContent = problems.join(" ");
-    const units = new Map();
-    answers.forEach((answer, node) => answer.series.forEach((of) => {
-      const line = { name: known.length > 1 ? `${answer.node}: ${of.name}` : of.name, help: names.get(of.name)?.help, node, times: answer.times_ms, values: of.values };
-      units.set(of.unit, [...(units.get(of.unit) ?? []), line]);
-    }));
-    for (const unit of units.keys()) if (!charts.has(unit)) charts.set(unit, chart(unit, zoom));
-    const shown = [...charts].filter(([unit]) => units.has(unit)).map(([, of]) => of.node);
+    const events = entries.map((alarm) => ({ kind: "alarm", time: alarm.raised_ms, text: `${alarm.name} ${alarm.subject}` }));
+    const lines = new Map();
+    for (const { node, times_ms: times, series } of answers) {
+      for (const { name, unit, values } of series) {
+        const [kind, describe] = EVENTS[name] ?? [];
+        if (kind) events.push(...times.filter((_, at) => values[at] > 0).map((time) => ({ kind, time, text: describe(node) })));
+        if (!state.series.has(name)) continue;
+        lines.set(name, [...(lines.get(name) ?? []), { name: node, node: Math.max(0, members.indexOf(node)), times, values }]);
+        if (!charts.has(name)) charts.set(name, chart(DASHBOARD[name] ?? `${names.get(name).help.replace(/\.$/, "")} (${name})`, unit, zoom));
+      }
+    }
+    const shown = [...lines.keys()].map((name) => charts.get(name).node);
     if (shown.length !== drawings.children.length || shown.some((node, at) => node !== drawings.children[at])) {
       fill(drawings, shown.length ? shown : el("section", {}, el("p", { class: "dim" }, "No series selected.")));
     }
     const end = state.until ?? now;
     // The container has no width until it is attached to the page.
-    const draw = () => { for (const [unit, lines] of units) charts.get(unit).draw(lines, end - length(), end); };
+    const draw = () => { for (const [name, own] of lines) charts.get(name).draw(own, end - length(), end, events); };
     draw();
     if (!place.isConnected) requestAnimationFrame(draw);
   }
 
   fill(place, el("h1", {}, "Metrics"),
     el("div", { class: "row" }, controls, nodeChoice),
-    el("section", {}, el("details", { class: "choice" }, el("summary", {}, "Choose series"), choice)), told, drawings);
+    el("section", {}, el("details", { class: "choice" }, el("summary", {}, "Choose series"), choice)), told,
+    el("div", { class: "row" }, ["▲ alarm", "◆ election", "■ job"].map((text) => el("span", { class: `event ${text.slice(2)}` }, text))), drawings);
   await refresh();
   return refresh;
 }

@@ -1,13 +1,15 @@
-// The status of the node and its cluster, and the active alarms.
+// The state and the totals of the cluster, and the active alarms.
 
 import { current } from "./alarms.js";
-import { ask, bytes, button, el, fill, facts, may, number, seconds, table, watch } from "./page.js";
-import { jobs, jobsOf, moves, outcome } from "./placement.js";
+import { headline } from "./health.js";
+import { RESOURCES, rates } from "./nodes.js";
+import { bytes, el, fill, number, seconds, table, watch } from "./page.js";
+import { jobs, jobsOf, moves } from "./placement.js";
+import { topology } from "./topology.js";
 
 const SAMPLES = 150;
 const NAMED = 3;
 const history = { commands: [], memory: [], rows: [] };
-let last;
 
 function curve(samples) {
   const svg = document.createElementNS("http://www.w3.org/2000/svg", "svg");
@@ -58,77 +60,50 @@ function survival(nodes, groups) {
 
 const states = { up: "good", down: "bad", silent: "bad" };
 
-/** The nodes that a node can reach, according to its own report. */
-function links(report) {
-  if (!report?.unreachable) return el("span", { class: "dim" }, "unknown");
-  return report.unreachable.length ? el("span", { class: "bad" }, `cannot reach ${report.unreachable.join(", ")}`) : el("span", { class: "good" }, "reaches all");
-}
-
-function cluster({ nodes, groups, reports }, told, refresh) {
-  if (!nodes.length) return el("section", {}, el("h2", {}, "Cluster"), el("p", { class: "dim" }, "This node is not in a cluster."));
-  const forget = async (node) => {
-    const what = `Remove ${node.name} from the cluster? It loses its vote and its copies, and can join again only as a new node. Do this only if it is permanently lost.`;
-    if (!confirm(what)) return;
-    await ask(`nodes/${encodeURIComponent(node.name)}/forget`, {});
-    await refresh();
-  };
-  const drain = async (node) => {
-    const what = `Drain ${node.name}? It moves its copies and partitions to the other nodes, leaves the cluster permanently, and stops. Its clients are disconnected, and its local tables are not moved.`;
-    if (!confirm(what + (node.is_this ? " It serves this page, so you will need to open the console of another node." : ""))) return;
-    told.textContent = `Draining ${node.name}: ${outcome(await ask(`nodes/${encodeURIComponent(node.name)}/drain`, {}))}`;
-  };
-  const action = (node) => (node.state === "up" ? button("Drain", () => drain(node), { class: "risky" }) : button("Forget", () => forget(node), { class: "risky" }));
-  const report = (node) => reports.find(({ name }) => name === node.name);
-  const copies = (node) => groups.filter((group) => group.nodes.includes(node.name)).reduce((sum, group) => sum + group.tables.length, 0);
-  return el("section", {}, el("h2", {}, "Cluster"), survival(nodes, groups), table([
-    ["Node", (node) => (node.is_this ? el("strong", {}, node.name) : node.name)],
-    ["State", (node) => el("span", { class: states[node.state] }, node.state)],
-    ["Role", (node) => node.role],
-    ["Links", (node) => links(report(node))],
-    ["Version", (node) => report(node)?.version],
-    ["Address", (node) => el("code", {}, node.address)],
-    ["Placed tables and partitions", copies, true],
-    ["", (node) => may("admin") && nodes.length > 1 && action(node)],
-  ], nodes, ""), told, el("p", {}, el("a", { href: "#/restart" }, "Rolling restart")));
+function nodeList(cluster) {
+  const { members, statuses, groups } = cluster;
+  const rows = (members.length ? members : statuses).map(({ name, state = "up" }) => ({ name, state, status: statuses.find((of) => of.name === name) }));
+  const list = table([
+    ["Node", ({ name }) => el("a", { href: `#/nodes/${encodeURIComponent(name)}` }, name)],
+    ["State", ({ state }) => el("span", { class: states[state] }, state)],
+    ...RESOURCES.map(([title, show, isNumber]) => [title, ({ status }) => status && show(status), isNumber]),
+    ["Version", ({ status }) => status?.version],
+  ], rows, "");
+  if (!members.length) return el("section", {}, list, el("p", { class: "dim" }, "This node is not in a cluster."));
+  return el("section", { class: "cluster" }, topology(cluster),
+    el("div", {}, survival(members, groups), list, el("p", {}, el("a", { href: "#/restart" }, "Rolling restart"))));
 }
 
 export async function overview(place) {
-  const told = el("p", { class: "dim", role: "status" });
   const refresh = async () => {
-    const [status, { alarms }, { nodes }, { groups }, { splits }, { nodes: reports }] =
-      await Promise.all(["status", "alarms", "nodes", "placement", "splits", "cluster"].map(watch));
-    const now = performance.now();
-    if (last) note("commands", Math.max(0, ((status.commands - last.commands) * 1000) / (now - last.now)));
-    last = { now, commands: status.commands };
+    const [{ alarms }, { nodes: members }, { groups }, { splits }, { nodes: reports }, { tables }] =
+      await Promise.all(["alarms", "nodes", "placement", "splits", "cluster", "cluster/tables?limit=10000"].map(watch));
+    const statuses = reports.map((report) => report.status).filter(Boolean);
+    const cluster = { members, statuses, groups, alarms };
+    const sum = (all, read) => all.reduce((total, of) => total + read(of), 0);
     // In a lab, a different node may be responding by now.
-    document.getElementById("node").textContent = status.name;
-    note("memory", status.resident_bytes ?? status.bytes);
-    note("rows", status.rows);
-    const disc = status.disc;
-    fill(place, 
-      el("h1", {}, status.ready ? "Ready" : "Not ready"),
+    if (members.length) document.getElementById("node").textContent = members.find((member) => member.is_this)?.name;
+    const commands = sum(statuses, (status) => rates(status).commands);
+    if (!Number.isNaN(commands)) note("commands", commands);
+    note("memory", sum(statuses, (status) => status.resident_bytes ?? status.bytes));
+    note("rows", sum(tables, (of) => of.rows));
+    const [colour, state] = headline(cluster);
+    fill(place,
+      el("h1", { class: `headline ${colour}` }, state),
       el("div", { class: "cards" },
         card("Commands per second", number(history.commands.at(-1)), history.commands),
-        card("Memory", bytes(status.resident_bytes ?? status.bytes), history.memory),
-        card("Rows", number(status.rows), history.rows),
-        card("Clients", number(status.clients)),
-        card("Uptime", seconds(status.uptime_s))),
+        card("Memory", bytes(history.memory.at(-1)), history.memory),
+        card("Records and keys", number(history.rows.at(-1)), history.rows),
+        card("Clients", number(sum(statuses, (status) => status.clients)))),
+      nodeList(cluster),
       el("section", {}, el("h2", {}, "Alarms"), current(alarms, refresh), el("p", {}, el("a", { href: "#/alarms" }, "Alarm history"))),
-      cluster({ nodes, groups, reports }, told, refresh), moves(groups), jobs(jobsOf(reports), refresh),
+      moves(groups), jobs(jobsOf(reports), refresh),
       splits.length > 0 && el("section", {}, el("h2", {}, "Network splits"), table([
         ["Started", (split) => new Date(split.began_ms).toLocaleString()],
         ["Unreachable nodes", (split) => split.nodes.join(", ")],
         ["Duration", (split) => seconds(split.lasted_ms / 1000) + (split.is_over ? "" : " so far")],
         ["Refused writes", (split) => number(split.refused_writes), true],
-      ], splits.toReversed(), "")),
-      el("section", {}, el("h2", {}, "This node"), facts([
-        ["Version", status.version], ["Redis clients connect to", status.resp],
-        ["Commits", number(status.commits)], ["Transaction conflicts", number(status.conflicts)],
-        ["Data directory", disc?.directory], ["Log", disc && bytes(disc.log_bytes)],
-        ["Mean sync latency", disc && `${disc.sync_mean_us} µs, longest ${disc.sync_longest_us} µs`],
-        ["Last checkpoint", disc?.checkpoint_age_s != null && `${seconds(disc.checkpoint_age_s)} ago`],
-        ["Last backup", status.backups?.age_s != null ? `${seconds(status.backups.age_s)} ago` : "none"],
-      ])));
+      ], splits.toReversed(), "")));
   };
   await refresh();
   return refresh;

@@ -1,5 +1,7 @@
 // Shared by all pages: API access, element builders and number formatting.
 
+import { showError } from "./dialog.js";
+
 /** Creates an element. Attributes that start with "on" are listeners. Strings become text, never markup. */
 export function el(tag, attributes, ...children) {
   const made = document.createElement(tag);
@@ -24,9 +26,9 @@ export function fill(place, ...children) {
   const wanted = focused && identity(focused);
   const alerts = () => [...place.querySelectorAll("span > button + [role=alert]")];
   const failures = new Map(alerts().filter((told) => told.textContent).map((told) => [identity(told.previousSibling), told.textContent]));
-  const scrolled = [...place.querySelectorAll("section")].map((section) => section.scrollLeft);
+  const scrolled = [...place.querySelectorAll("section, .cluster > *")].map((section) => section.scrollLeft);
   place.replaceChildren(...children.flat().filter((child) => child != null && child !== false));
-  place.querySelectorAll("section").forEach((section, at) => { if (scrolled[at]) section.scrollLeft = scrolled[at]; });
+  place.querySelectorAll("section, .cluster > *").forEach((section, at) => { if (scrolled[at]) section.scrollLeft = scrolled[at]; });
   if (failures.size) for (const told of alerts()) told.textContent = failures.get(identity(told.previousSibling)) ?? "";
   if (!focused) return;
   const same = focused.isConnected ? focused : [...place.querySelectorAll("a, button, summary")].find((control) => identity(control) === wanted);
@@ -48,8 +50,8 @@ export async function ask(path, body) {
   // The node starts every response within ten seconds, so a longer silence means that it is down.
   if (body === undefined) options.signal = AbortSignal.timeout(15_000);
   if (body !== undefined) {
-    headers["content-type"] = "application/json";
-    Object.assign(options, { method: "POST", body: JSON.stringify(body) });
+    headers["content-type"] = body instanceof Blob ? body.type : "application/json";
+    Object.assign(options, { method: "POST", body: body instanceof Blob ? body : JSON.stringify(body) });
   }
   const response = await fetch(`/api/v1/${path}`, options);
   const answer = await response.json().catch(() => ({}));
@@ -180,7 +182,7 @@ export function button(text, work, attributes = {}) {
       try { await work(); } catch (failed) {
         told.textContent = ` ${failed.message}`;
         // The page may have been redrawn during the action.
-        if (!made.isConnected) alert(failed.message);
+        if (!made.isConnected) showError(failed.message);
       }
       made.disabled = false;
     },

@@ -1,5 +1,6 @@
 // Table placement: copies, moves in progress, and the actions that start or cancel a move.
 
+import { confirmed } from "./dialog.js";
 import { ask, button, el, fill, may, number, seconds, table } from "./page.js";
 
 /** The status message for an action that may outlast its request. */
@@ -13,7 +14,7 @@ export const jobsOf = (reports) => reports
 
 export function jobs(all, refresh) {
   const cancel = (job) => async () => {
-    if (!confirm(`Cancel "${job.what}" of ${job.table}? The work done so far is undone, and the table stays as it was. Its other jobs on ${job.listedBy} are cancelled too.`)) return;
+    if (!await confirmed(`Cancel "${job.what}" of ${job.table}? The work done so far is undone, and the table stays as it was. Its other jobs on ${job.listedBy} are cancelled too.`, "Cancel the job")) return;
     const { cancelled } = await ask(`tables/${encodeURIComponent(job.table)}/cancel-change?node=${encodeURIComponent(job.listedBy)}`, {});
     if (!cancelled) throw new Error("The change has already completed and cannot be cancelled.");
     await refresh();
@@ -48,7 +49,7 @@ export function placement(name, refresh) {
     const question = isMove
       ? `Move the copy of ${name} from ${from.value} to ${to.value}? ${to.value} receives all records, then ${from.value} deletes its copy.`
       : `Add a copy of ${name} on ${to.value}? It receives all records and must have enough space for them.`;
-    if (!confirm(`${question} The table is then pinned to its nodes by name.`)) return;
+    if (!await confirmed(`${question} The table is then pinned to its nodes by name.`, isMove ? "Move" : "Add")) return;
     told.textContent = "";
     told.textContent = outcome(await ask(`tables/${encodeURIComponent(name)}/copies`, { to: to.value, from: isMove ? from.value : null }));
     await refresh();

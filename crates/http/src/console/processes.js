@@ -1,9 +1,12 @@
 // The processes of any node: the busiest ones, the supervision tree, and the details of one process, which
 // can be stopped.
 
+import { confirmed } from "./dialog.js";
 import { ask, button, bytes, el, facts, fill, may, number, seconds, table, watch } from "./page.js";
 
 const SORTS = [["busy", "busy time"], ["handled", "messages"], ["mailbox", "queued messages"], ["memory", "memory"]];
+const ACTIONS = { restart: "restarted it", no_restart: "left it stopped", escalate: "exceeded its restart limit and stopped" };
+const CRASHES_SHOWN = 20;
 const nameOf = (process) => process.name ?? process.child ?? process.module ?? process.pid;
 /** Mailboxes above the alarm threshold are red. */
 const waiting = (count) => el("span", { class: count > 5000 ? "bad" : count > 0 ? "warn" : "" }, number(count));
@@ -53,7 +56,7 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
   const details = ({ process, ...more }) => {
     const end = async () => {
       const name = nameOf(process);
-      if (!confirm(`Kill ${name}? Its work in progress is lost, and all linked processes exit with it. Its supervisor restarts it.`)) return;
+      if (!await confirmed(`Kill ${name}? Its work in progress is lost, and all linked processes exit with it. Its supervisor restarts it.`, "Kill")) return;
       const ended = await ask(`processes/${encodeURIComponent(process.pid)}/end`, { node });
       news = ended.successor
         ? { className: "good", text: `${name} was killed and restarted as ${ended.successor}.` }
@@ -74,13 +77,19 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
       if (failed.word === "NOPROCESS") return null;
       throw failed;
     });
-    const [top, tree, about] = await Promise.all([watch(`processes?limit=12&sort=${sort}&${of}`), watch(`tree?limit=50&${of}`), one]);
+    const [top, tree, about, { crashes }] = await Promise.all([watch(`processes?limit=12&sort=${sort}&${of}`), watch(`tree?limit=50&${of}`), one,
+      // An older node has no crash reports.
+      watch(`crashes?${of}`).catch(() => ({ crashes: [] }))]);
     const closed = new Set([...place.querySelectorAll("details:not([open])")].map((branch) => branch.dataset.pid));
     const choice = nodes.length > 1 && el("nav", { "aria-label": "Nodes" }, nodes.map(({ name, is_this: isThis }) =>
       el("a", { href: `#/processes/${encodeURIComponent(name)}`, "aria-current": (node ? name === node : isThis) && "page" }, name)));
     const sorts = el("p", {}, "Sort by: ", SORTS.flatMap(([by, text]) => [by === sort ? el("strong", {}, text) : el("a", { href: to(chosen, by) }, text), " · "]).slice(0, -1));
     fill(place, el("h1", {}, "Processes"), choice, told,
       chosen && (about ? details(about) : el("section", {}, el("p", { class: "warn" }, `The process ${chosen} has exited.`))),
+      crashes.length > 0 && el("section", {}, el("h2", {}, "Crash reports"), table([
+        ["Time", (crash) => new Date(crash.time_ms).toLocaleString()], ["Process", (crash) => `${crash.name} ${crash.pid}`], ["Reason", (crash) => el("code", {}, crash.reason)],
+        ["Supervisor", (crash) => (crash.action ? [el("a", { href: to(crash.supervisor) }, crash.supervisor), ` ${ACTIONS[crash.action]}`] : "no action")],
+      ], crashes.slice(0, CRASHES_SHOWN), "")),
       el("section", {}, sorts, busiest(top)),
       el("section", {}, el("h2", {}, `${number(tree.count)} processes`), tree.processes.map(branch)),
       tree.global_names.length > 0 && el("section", {}, el("h2", {}, "Global names"), table([["Name", (name) => name.name], ["Node", (name) => name.node]], tree.global_names, "")),

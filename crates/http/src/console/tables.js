@@ -1,7 +1,10 @@
 // The tables: their sizes and schemas, and their records, which can be searched, written and deleted.
 
-import { ask, bytes, button, command, el, fill, facts, number, seconds, table, text } from "./page.js";
+import { confirmed } from "./dialog.js";
+import { ask, bytes, button, command, el, fill, facts, number, seconds, table } from "./page.js";
 import { database } from "./database.js";
+import { tableFiles } from "./files.js";
+import { attributesOf, displayed, plan } from "./records.js";
 import { jobs, jobsOf, placement } from "./placement.js";
 
 const PAGE = 50;
@@ -16,7 +19,7 @@ async function list(place) {
   const fits = (of) => of.name.toLowerCase().includes(filter.value.toLowerCase()) && (empty.checked || of.rows > 0 || !of.is_complete || !isDatabase(of.name));
   const draw = () => fill(rows, table([
     ["Table", (of) => (of.is_foreign ? of.name : el("a", { href: `#/tables/${encodeURIComponent(of.name)}` }, of.name))],
-    ["Nodes", (of) => (of.is_foreign ? "local to " : "") + of.nodes.join(", ")],
+    ["Placement", (of) => of.layout], ["Nodes", (of) => of.nodes.join(", ")], ["Storage", (of) => of.storage],
     ["Kind", (of) => of.kind],
     ["Records", (of) => number(of.rows), true],
     ["Memory", (of) => bytes(of.bytes), true],
@@ -36,7 +39,7 @@ async function list(place) {
 }
 
 /** Records of a user's table, found by key or by a condition. */
-function records(name, attributes, kind, writable) {
+function records(name, { attributes, kind, writable, eventual }) {
   const [key] = attributes;
   const found = el("div");
   const edited = el("div");
@@ -44,24 +47,34 @@ function records(name, attributes, kind, writable) {
   const told = el("span", { class: "bad", role: "alert" });
   // In a bag the old record would stay beside the new one.
   const canEdit = writable && kind !== "bag";
-  const keyOf = (record) => JSON.stringify(record[key.name.split(":")[0]]);
-  const search = async () => {
-    const wanted = query.value.trim();
+  const keyOf = (record) => record.get(key.name.split(":")[0]);
+  let view = { wanted: "", offset: 0, sort: "", descending: false };
+  const read = async ({ wanted, offset, sort, descending }) => {
+    if (wanted && !wanted.startsWith("{")) return { records: await command(["T.READ", name, wanted]) };
+    const words = Object.entries({ condition: wanted, offset, limit: PAGE, sort, descending }).filter(([, value]) => value);
+    const page = await ask(`tables/${encodeURIComponent(name)}/records?${new URLSearchParams(words)}`);
+    return { ...page, how: sort ? "Sorting reads all records." : wanted && await plan(name, wanted) };
+  };
+  const heading = (sort) => el("button", { type: "button", onclick: () => search({ sort, descending: sort === view.sort && !view.descending, offset: 0 }) },
+    sort, sort === view.sort && (view.descending ? " ▼" : " ▲"));
+  const search = async (change) => {
+    const own = view = { ...view, ...change };
     told.textContent = "";
     try {
-      const isCondition = wanted.startsWith("{") || !wanted;
-      const words = isCondition ? ["T.MATCH", name, wanted || "{}", "LIMIT", PAGE] : ["T.READ", name, wanted];
-      const rows = (await command(words)).map((row) => [row, JSON.parse(row)]);
+      const { records, has_more: hasMore, how } = await read(own);
+      if (own !== view) return;
+      const rows = records.map((row) => [row, attributesOf(row)]);
       const names = attributes.map((attribute) => attribute.name.split(":")[0]);
-      const columns = names.map((attribute) => [attribute, ([, record]) => el("span", { class: "mono" }, text(record[attribute]))]);
-      fill(found, 
+      const columns = names.map((attribute) => [heading(attribute), ([, record]) => el("span", { class: "mono" }, displayed(record.get(attribute)))]);
+      fill(found, how && el("p", { class: "dim" }, how),
         table([...columns, ["", ([row, record]) => el("span", {}, canEdit && el("button", { type: "button", onclick: () => edit(row, keyOf(record)) }, "Edit"), " ", writable && remove(row))]], rows, "No records match."),
-        rows.length === PAGE ? el("p", { class: "dim" }, `The first ${PAGE} are shown; search for others.`) : "");
+        el("p", { class: "row" }, own.offset > 0 && button("Previous", () => search({ offset: own.offset - PAGE })), hasMore && button("Next", () => search({ offset: own.offset + PAGE })),
+          rows.length > 0 && el("span", { class: "dim" }, `Records ${number(own.offset + 1)} to ${number(own.offset + rows.length)}`)));
     } catch (failed) { told.textContent = failed.message; }
   };
   // Send records back exactly as the node returned them, because JavaScript rounds large integers.
   const remove = (row) => button("Delete", async () => {
-    if (!confirm(`Delete ${row}?`)) return;
+    if (!await confirmed(`Delete ${row}?`, "Delete")) return;
     if (!await command(["T.DELETEOBJECT", name, row])) throw new Error("The record has changed or was deleted; search again.");
     await search();
   }, { class: "risky" });
@@ -71,13 +84,8 @@ function records(name, attributes, kind, writable) {
       if (!(await command(["T.READ", name, key])).includes(before)) throw new Error("The record has changed since it was loaded; search again.");
       return command(["T.WRITE", name, record, "KEEPTTL"]);
     }
-    try {
-      if (await command(["T.WRITE", name, record, "NX"]) === null) throw new Error("A record with this key already exists.");
-    } catch (failed) {
-      // In an eventual table no node knows all keys, so NX is unsupported.
-      if (!failed.message.includes("each node writes it")) throw failed;
-      await command(["T.WRITE", name, record]);
-    }
+    // In an eventual table no node knows all keys, so NX is unsupported.
+    if (await command(["T.WRITE", name, record, ...(eventual ? [] : ["NX"])]) === null) throw new Error("A record with this key already exists.");
   };
   const edit = (row, key) => {
     const area = el("textarea", { "aria-label": "Record as JSON", spellcheck: "false" });
@@ -91,7 +99,7 @@ function records(name, attributes, kind, writable) {
     area.focus();
   };
   const empty = () => JSON.stringify(Object.fromEntries(attributes.map((attribute) => [attribute.name.split(":")[0], null])));
-  const form = el("form", { onsubmit: (event) => { event.preventDefault(); search(); } },
+  const form = el("form", { onsubmit: (event) => { event.preventDefault(); search({ wanted: query.value.trim(), offset: 0 }); } },
     query, el("button", { class: "main" }, "Search"), writable && el("button", { type: "button", onclick: () => edit(empty()) }, "New record"), told);
   search();
   return el("section", {}, el("h2", {}, "Records"), form, edited, found);
@@ -115,11 +123,12 @@ async function one(place, name) {
     ]));
     return of;
   };
-  const of = await refresh();
+  const [of, content] = [await refresh(), el("div")];
+  const browse = async () => fill(content, isDatabase(name) ? database(Number(name.slice(2)), of.writable) : records(name, of));
+  browse();
   fill(place, 
     el("h1", {}, el("a", { href: "#/tables" }, "Tables"), ` / ${name}`),
-    el("section", {}, sizes), running, copies.node,
-    isDatabase(name) ? database(Number(name.slice(2)), of.writable) : records(name, of.attributes, of.kind, of.writable));
+    tableFiles(name, of.writable, browse), el("section", {}, sizes), running, copies.node, content);
   return refresh;
 }
 

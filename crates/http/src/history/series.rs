@@ -95,7 +95,7 @@ const TOTALS: &[Series] = &[
         "latency_p50",
         COMMANDS,
         SECONDS,
-        "Median command latency, excluding the network.",
+        "Median command latency.",
         Measure::Quantile(0.5, |of| Some(&of.latencies)),
     ),
     series(
@@ -284,6 +284,34 @@ const TOTALS: &[Series] = &[
         COUNT,
         "Replication lag: log entries that this node has yet to apply or, where it is the leader, that the slowest reachable replica has yet to receive.",
         Measure::Level(|of| of.load.replication_lag.map(|lag| lag as f64)),
+    ),
+    series(
+        "leaders",
+        NODE,
+        COUNT,
+        "Replication groups that this node leads.",
+        Measure::Level(|of| Some(of.replication.as_ref()?.leaders as f64)),
+    ),
+    series(
+        "elections",
+        NODE,
+        PER_SECOND,
+        "Elections that this node has won.",
+        Measure::Rate(|of| Some(of.replication.as_ref()?.elections_won as f64)),
+    ),
+    series(
+        "forwarded",
+        NODE,
+        PER_SECOND,
+        "Requests forwarded to other nodes.",
+        Measure::Rate(|of| Some(of.replication.as_ref()?.forwarded as f64)),
+    ),
+    series(
+        "jobs",
+        NODE,
+        PER_SECOND,
+        "Jobs submitted to the cluster.",
+        Measure::Rate(|of| Some(of.replication.as_ref()?.jobs_submitted as f64)),
     ),
     series(
         "processes",

@@ -49,7 +49,10 @@ struct Buffer {
     run: u64,
     clock: Box<dyn Clock>,
     lines: Mutex<Lines>,
+    on_level_change: Mutex<Option<LevelHandler>>,
 }
+
+type LevelHandler = Box<dyn Fn(&str) -> Result<(), String> + Send>;
 
 #[derive(Default)]
 struct Lines {
@@ -84,7 +87,23 @@ impl LogBuffer {
     #[must_use]
     pub fn with_clock(clock: impl Clock) -> Self {
         let run = RandomState::new().hash_one(0);
-        Self(Arc::new(Buffer { run, clock: Box::new(clock), lines: Mutex::default() }))
+        Self(Arc::new(Buffer {
+            run,
+            clock: Box::new(clock),
+            lines: Mutex::default(),
+            on_level_change: Mutex::default(),
+        }))
+    }
+
+    /// Lets administrators change the log level at run time. `apply` receives a level or a list of filter directives,
+    /// and returns a message if they are invalid.
+    pub fn on_level_change(&self, apply: impl Fn(&str) -> Result<(), String> + Send + 'static) {
+        *self.0.on_level_change.lock() = Some(Box::new(apply));
+    }
+
+    /// Returns `None` if the level cannot be changed.
+    pub(super) fn set_level(&self, level: &str) -> Option<Result<(), String>> {
+        self.0.on_level_change.lock().as_ref().map(|apply| apply(level))
     }
 
     /// The number of retained lines.

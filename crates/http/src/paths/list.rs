@@ -7,8 +7,8 @@ use crate::Role::{Admin, Operator, Viewer};
 use crate::api::{self, LetGo};
 use crate::health::Probe;
 use crate::{
-    alarms, audit, backup_files, backups, changes, cluster, cluster_tables, console, fetch, history, live,
-    logs, moves, openapi, processes, rolling_restart, route,
+    alarms, audit, backup_files, backups, changes, cluster, cluster_tables, console, crashes, fetch, history,
+    live, logs, moves, openapi, performance, processes, records, rolling_restart, route, trace,
 };
 
 type Parameter = (&'static str, &'static str);
@@ -29,6 +29,7 @@ pub(crate) fn entries() -> Vec<Entry> {
         cluster_routes(),
         alarm_routes(),
         process_routes(),
+        diagnostic_routes(),
     ];
     parts.into_iter().flatten().collect()
 }
@@ -126,6 +127,16 @@ fn table_routes() -> Vec<Entry> {
         show("/api/v1/tables/{name}", Viewer, route::table)
             .with_summary("A table: its schema and sizes.")
             .answers::<api::Table>(),
+        show("/api/v1/tables/{name}/records", Viewer, records::list)
+            .with_summary("One page of the records that match a condition.")
+            .query(&[
+                ("condition", "A condition as in `T.MATCH`. Default: all records."),
+                ("sort", "An attribute. Sorting reads the whole table."),
+                ("descending", "Reverses the order."),
+                ("offset", "The number of records to skip."),
+                ("limit", "Maximum number of records: 50 by default. With `offset`, at most 10,000."),
+            ])
+            .answers::<api::Records>(),
         show("/api/v1/tables/{name}/export", Viewer, backups::export_table)
             .with_summary("The records of a table.")
             .query(&[
@@ -211,8 +222,11 @@ fn cluster_routes() -> Vec<Entry> {
         act("/api/v1/nodes/{name}/forget", Admin, "forget", cluster::forget)
             .with_summary("Removes a permanently lost node from the cluster.")
             .answers::<LetGo>(),
-        act("/api/v1/nodes/{name}/drain", Admin, "", moves::drain)
-            .with_summary("Drains a node: it moves its copies to other nodes, leaves the cluster and stops.")
+        act("/api/v1/nodes/{name}/remove", Admin, "", moves::remove_node)
+            .with_summary("Removes a running node: it moves its copies to other nodes, leaves the cluster and stops.")
+            .answers::<api::ActionState>(),
+        act("/api/v1/nodes/{name}/drain", Admin, "", moves::remove_node)
+            .with_summary("A deprecated name of `remove`.")
             .answers::<api::ActionState>(),
         show("/api/v1/cluster", Viewer, cluster::report)
             .with_summary("For each reachable node: its version, its table changes and the nodes that it cannot reach.")
@@ -297,5 +311,28 @@ fn process_routes() -> Vec<Entry> {
             .with_summary("Kills a process. Its supervisor restarts it.")
             .request_body::<api::EndProcess>()
             .answers::<api::EndedProcess>(),
+    ]
+}
+
+fn diagnostic_routes() -> Vec<Entry> {
+    vec![
+        show("/api/v1/performance", Viewer, performance::report)
+            .with_summary("The slow commands, hot keys and conflicts of all nodes.")
+            .answers::<api::Performance>(),
+        show("/api/v1/big-keys", Operator, performance::big_keys)
+            .with_summary("The largest rows. Each node scans its replicas for up to a second.")
+            .answers::<api::BigKeys>(),
+        act("/api/v1/trace", Admin, "", trace::poll)
+            .with_summary("Starts or continues a trace, and returns the operations since its last request.")
+            .request_body::<api::TraceRequest>()
+            .answers::<api::Trace>(),
+        act("/api/v1/log-level", Admin, "", logs::set_level)
+            .with_summary("Sets the log level until the next restart or SIGHUP.")
+            .request_body::<api::LogLevel>()
+            .answers::<api::ChangedNodes>(),
+        show("/api/v1/crashes", Viewer, crashes::list)
+            .with_summary("The crash reports of a node's processes.")
+            .query(&[NODE])
+            .answers::<api::Crashes>(),
     ]
 }

@@ -31,6 +31,7 @@ const EXPECTED: &str = "
     GET /api/v1/fetch viewer
     GET /api/v1/tables viewer
     GET /api/v1/tables/{name} viewer
+    GET /api/v1/tables/{name}/records viewer
     GET /api/v1/tables/{name}/export viewer
     POST /api/v1/tables/{name}/import admin
     POST /api/v1/tables/{name}/cancel-change operator
@@ -51,6 +52,7 @@ const EXPECTED: &str = "
     GET /api/v1/jobs/{id} viewer
     GET /api/v1/nodes viewer
     POST /api/v1/nodes/{name}/forget admin
+    POST /api/v1/nodes/{name}/remove admin
     POST /api/v1/nodes/{name}/drain admin
     GET /api/v1/cluster viewer
     POST /api/v1/leave admin
@@ -69,7 +71,12 @@ const EXPECTED: &str = "
     GET /api/v1/tree viewer
     GET /api/v1/processes viewer
     GET /api/v1/processes/{pid} viewer
-    POST /api/v1/processes/{pid}/end operator";
+    POST /api/v1/processes/{pid}/end operator
+    GET /api/v1/performance viewer
+    GET /api/v1/big-keys operator
+    POST /api/v1/trace admin
+    POST /api/v1/log-level admin
+    GET /api/v1/crashes viewer";
 
 fn site(config: HttpConfig) -> TestServer {
     let (site, node) = TestServer::start(config, MockNode { password: Some("default"), ..MockNode::new() });

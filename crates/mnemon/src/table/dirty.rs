@@ -51,7 +51,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Same as `write`.
     pub fn dirty_write(&self, record: &T) -> Result<(), Error> {
         let mut encoded = self.encode(record)?;
-        if let Some(merger) = &encoded.merger && self.table.kind() != Kind::Bag && !self.table.is_remote() {
+        if let Some(merger) = &encoded.merger
+            && self.table.kind() != Kind::Bag
+            && !self.table.is_remote()
+        {
             if let Some(when) = merger.condition(&self.table)
                 && self.table.dirty_write_if(encoded.prepared(), when)?
             {

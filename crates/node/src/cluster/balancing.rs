@@ -91,6 +91,7 @@ impl GroupController {
             plan.nodes.extend(self.state_of(NodeId(*node)).map(|state| (*node, state)));
             plan.zones.extend(status.zones.get(number).map(|zone| (*node, zone.clone())));
         }
+        plan.relieve(|node| self.peers.overloaded.has(NodeId(node)));
         Some(plan.take(count).map(|step| (all[step.table].1.names()[step.partition].clone(), step)).collect())
     }
 

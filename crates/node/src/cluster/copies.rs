@@ -12,6 +12,7 @@ use parking_lot::RwLock;
 
 use super::group_links::{GroupCopy, MAIN};
 use super::refetching::FailedReplicas;
+use super::statistics::ReplicaTotals;
 
 /// The subdirectory of the cluster directory that holds the groups.
 const DIRECTORY: &str = "groups";
@@ -30,6 +31,8 @@ pub(crate) struct Copies {
     /// Incremented before a group's directory is deleted. It starts at a random value, so a restart changes it too.
     pub(super) deletions: AtomicU64,
     pub(super) failed: FailedReplicas,
+    /// The counters of the replicas that were removed. Changed only under the write lock of `copies`.
+    removed: RwLock<ReplicaTotals>,
     is_closed: AtomicBool,
 }
 
@@ -44,6 +47,7 @@ impl Copies {
             joining: RwLock::default(),
             deletions: AtomicU64::new(RandomState::new().hash_one(())),
             failed: FailedReplicas::default(),
+            removed: RwLock::default(),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -109,13 +113,21 @@ impl Copies {
         let mut copies = self.copies.write();
         let is_open = !self.are_closed();
         if is_open {
-            copies.insert(copy.links.group(), copy);
+            copies.insert(copy.links.group(), copy).inspect(|old| self.removed.write().add(&old.member));
         }
         is_open
     }
 
     pub(super) fn remove(&self, group: u32) {
-        self.copies.write().remove(&group);
+        self.copies.write().remove(&group).inspect(|old| self.removed.write().add(&old.member));
+    }
+
+    /// The counters of all current and former replicas.
+    pub(super) fn totals(&self) -> ReplicaTotals {
+        let copies = self.copies.read();
+        let mut totals = self.removed.read().clone();
+        copies.values().for_each(|copy| totals.add(&copy.member));
+        totals
     }
 
     pub(super) fn are_closed(&self) -> bool {

@@ -1,8 +1,10 @@
 //! The cluster as the router sees it.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mnemon_links::{MAX_BODY_BYTES, NodeId};
+use mnemon_platform::waits::Wait;
 use mnemon_store::StoreError;
 use mnemon_table::router::{Protocol, Transport};
 use mnemon_table::{Catalog, Placing};
@@ -46,19 +48,20 @@ impl Transport for ClusterTables {
     }
 
     fn send(&self, node: u128, protocol: Protocol, request: Vec<u8>) -> Placing<Option<Vec<u8>>> {
+        self.controller.peers.traffic.sent.fetch_add(1, Relaxed);
         let (links, request) =
             (self.controller.peers.links().clone(), encode(&Request::Forwarded(protocol, request)));
         Box::pin(async move {
             if request.len() > MAX_BODY_BYTES {
                 return Err(StoreError::TooLarge { bytes: request.len(), limit: MAX_BODY_BYTES }.into());
             }
-            let unknown =
-                match links.call(NodeId(node), request, RUN_WITHIN).await.map(|reply| decode(&reply)) {
-                    Ok(Some(Reply::Ran(reply))) => return Ok(Some(reply)),
-                    Ok(None) => "the node that has the table sent a malformed reply".to_owned(),
-                    Err(cause) if cause.is_outcome_unknown() => cause.to_string(),
-                    Ok(Some(_)) | Err(_) => return Ok(None),
-                };
+            let call = std::pin::pin!(links.call(NodeId(node), request, RUN_WITHIN));
+            let unknown = match Wait::Network.during(call).await.map(|reply| decode(&reply)) {
+                Ok(Some(Reply::Ran(reply))) => return Ok(Some(reply)),
+                Ok(None) => "the node that has the table sent a malformed reply".to_owned(),
+                Err(cause) if cause.is_outcome_unknown() => cause.to_string(),
+                Ok(Some(_)) | Err(_) => return Ok(None),
+            };
             Err(StoreError::OutcomeUnknown(unknown).into())
         })
     }
@@ -84,6 +87,7 @@ impl Transport for ClusterTables {
 pub(super) async fn serve(peers: &Peers, catalog: &Catalog, protocol: Protocol, request: &[u8]) -> Reply {
     // There are no permits once this node is stopping.
     let Ok(_running) = peers.forwarded.try_acquire() else { return Reply::NoCopy };
+    peers.traffic.received.fetch_add(1, Relaxed);
     let reply = match protocol {
         Protocol::Operation => catalog.serve(request, MAX_REPLY_BYTES).await,
         #[cfg(feature = "resp")]

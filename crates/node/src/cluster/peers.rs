@@ -33,6 +33,7 @@ use super::introductions::{INTRODUCTION, Introductions};
 use super::read_hints::{READ_HINTS, receive_read_hints};
 use super::service::{decode, encode};
 use super::sightings::{FailureDetector, GOSSIP_MESSAGE, NodeLiveness};
+use super::statistics::Traffic;
 use super::stopping::FORWARDED_MAX;
 use super::subscribers::Subscribers;
 
@@ -108,6 +109,9 @@ pub(crate) struct Peers {
     processes: OnceLock<Processes>,
     /// Nodes that have announced that they are leaving.
     pub(super) leaving: Departures,
+    /// Nodes that have asked to be relieved of their partitions.
+    pub(super) overloaded: Departures,
+    pub(super) traffic: Traffic,
     /// A leave holds a receiver from its last check of this node's tables until it ends. Meanwhile, no table may
     /// enter a group that is only on this node.
     pub(super) own_removal: watch::Sender<()>,
@@ -151,6 +155,8 @@ impl Peers {
             clients: OnceLock::new(),
             processes: OnceLock::new(),
             leaving: Departures::default(),
+            overloaded: Departures::default(),
+            traffic: Traffic::default(),
             own_removal: watch::channel(()).0,
             forwarded: Semaphore::new(FORWARDED_MAX as usize),
             stopping: Departures::default(),

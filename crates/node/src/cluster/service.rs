@@ -97,6 +97,8 @@ pub(super) enum Request {
     RemoveSender { group: u32 },
     /// Announce the highest format level that the receiver supports.
     FormatLevel,
+    /// Move the sender's partitions to other nodes, if there are enough of them. Older versions reject this.
+    Overloaded,
 }
 
 impl Request {
@@ -212,6 +214,10 @@ impl Handler for Service {
                 Some(Request::FormatLevel) => Reply::FormatLevel(peers.highest_level),
                 Some(Request::Standing) => standing::describe(&main, &catalog, from.node).await,
                 Some(Request::Here(address)) => receive_address(&peers, &from, address),
+                Some(Request::Overloaded) => {
+                    peers.overloaded.add(from.node);
+                    Reply::Taken
+                }
                 Some(Request::Leaving) => {
                     peers.leaving.add(from.node);
                     peers.publish_leaving(&from.name);

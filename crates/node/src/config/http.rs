@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use mnemon_http::{AlarmLimit, Fetcher, LogBuffer, RoleSpec};
+use mnemon_http::{AlarmLimit, AlarmRule, Fetcher, LogBuffer, RoleSpec};
 use mnemon_resp::TlsSettings;
 
 use super::NodeBuilder;
@@ -18,6 +18,7 @@ pub(crate) struct HttpSettings {
     /// The users' roles for the HTTP API.
     pub(crate) roles: Vec<RoleSpec>,
     pub(crate) alarms: Vec<AlarmLimit>,
+    pub(crate) rules: Vec<AlarmRule>,
 }
 
 impl NodeBuilder {

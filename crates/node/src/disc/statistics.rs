@@ -1,7 +1,7 @@
 //! Data directory statistics for metrics, `ctl status` and `/readyz`.
 
 #[cfg(feature = "http")]
-use mnemon_disc::log::LATENCY_BUCKETS;
+use mnemon_disc::log::{LATENCY_BUCKETS, LogStatistics};
 #[cfg(feature = "http")]
 use mnemon_http::{Bucket, CheckpointStatistics, DiscStatistics};
 use mnemon_store::CheckpointReport;
@@ -30,8 +30,9 @@ pub(super) struct LastCheckpoint {
 impl Disc {
     /// Collects the statistics. Briefly locks the log.
     #[cfg(feature = "http")]
-    pub(crate) fn facts(&self) -> DiscStatistics {
-        let (status, statistics) = (self.log.status(), self.log.statistics());
+    pub(crate) fn facts(&self, of_replicas: LogStatistics) -> DiscStatistics {
+        let (status, mut statistics) = (self.log.status(), of_replicas);
+        statistics.add(&self.log.statistics());
         let history = self.history.lock();
         let seconds = |us: u64| us as f64 / 1e6;
         let now_us = self.now_us();

@@ -10,12 +10,14 @@ use serde::Serialize;
 
 use super::{DynamicSpec, SupervisorSpec};
 use crate::context::{Context, Me};
+use crate::crash::{SupervisorAction, record_action};
 use crate::error::{Error, Result};
 use crate::gen_server::{CatchPanic, GenServer, Start};
 use crate::pid::Pid;
 use crate::reason::{ExitReason, IntoExit};
 use crate::running::Exiting;
 use crate::spawning::SpawnOptions;
+use crate::supervisor::rules::RestartDecision;
 
 type Body = dyn Fn(Context) -> Pin<Box<dyn Future<Output = ExitReason> + Send>> + Send + Sync;
 
@@ -97,6 +99,15 @@ impl fmt::Debug for ChildSpec {
 }
 
 impl ChildSpec {
+    /// Adds the supervisor's reaction to the crash report of a child with this specification.
+    pub(super) fn report_exit(&self, supervisor: &Me, child: Pid, reason: &ExitReason) {
+        if !reason.is_orderly() {
+            let restarts = self.restart.decision(reason) == RestartDecision::Restart;
+            let action = if restarts { SupervisorAction::Restart } else { SupervisorAction::NoRestart };
+            record_action(supervisor, (child, &self.id), action);
+        }
+    }
+
     /// Creates a permanent worker with a shutdown timeout of five seconds. `start` is called for every start
     /// and restart, with the supervisor as [`Me`]. It should link the new process to the supervisor and
     /// return its pid once it is ready.

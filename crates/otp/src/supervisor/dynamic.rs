@@ -13,6 +13,7 @@ use super::intensity::{Intensity, Restarts};
 use super::rules::RestartDecision;
 use super::stopping::{stop, stop_all};
 use crate::context::{Context, Me};
+use crate::crash;
 use crate::error::{Error, Result};
 use crate::gen_server::{CallOutcome, GenServer, Info, Init, Next, ReplyTo, ServerRef, Start};
 use crate::kind::{ProcessKind, Role};
@@ -278,6 +279,7 @@ impl GenServer for Dynamic {
         match info {
             Info::Message(Message::Exit { from, reason }) => {
                 let Some(mut child) = self.children.remove(&from) else { return Next::Wait };
+                child.spec.report_exit(ctx, from, &reason);
                 // Remove a child that is not restarted: without a pid, no caller could refer to it.
                 if child.spec.restart.decision(&reason) != RestartDecision::Restart {
                     return Next::Wait;
@@ -364,7 +366,7 @@ impl Dynamic {
     /// Restarts a child that has exited.
     async fn restart(&mut self, mut child: Child, ctx: &Me) -> Next<Self> {
         if !self.restarts.allow(Instant::now()) {
-            tracing::error!(supervisor = %ctx.pid(), "restart limit exceeded; the supervisor is stopping");
+            crash::record_escalation(ctx);
             return Next::Stop(ExitReason::Shutdown);
         }
         if let Some(history) = &mut child.history {

@@ -15,6 +15,7 @@ use super::intensity::Restarts;
 use super::rules::{RestartDecision, Strategy};
 use super::stopping::stop;
 use crate::context::{Context, Me};
+use crate::crash;
 use crate::error::{Error, Result};
 use crate::gen_server::{CallOutcome, GenServer, Info, Init, Next, ReplyTo};
 use crate::message::{Envelope, Message, Payload};
@@ -158,6 +159,7 @@ impl GenServer for StaticSupervisor {
                 let Some(at) = self.children.iter().position(|child| child.pid == Some(from)) else {
                     return Next::Wait;
                 };
+                self.children[at].spec.report_exit(ctx, from, &reason);
                 match self.record_last_exit(at, reason) {
                     RestartDecision::Restart => at,
                     RestartDecision::Keep => return Next::Wait,
@@ -207,7 +209,7 @@ impl StaticSupervisor {
     /// Restarts child `at` and the siblings that the strategy includes, if the restart limit allows.
     async fn restart(&mut self, at: usize, ctx: &mut Context) -> Next<Self> {
         if !self.restarts.allow(Instant::now()) {
-            tracing::error!(supervisor = %ctx.pid(), "restart limit exceeded; the supervisor is stopping");
+            crash::record_escalation(ctx);
             // Do not retry the failing child during shutdown.
             if let Some(child) = self.children.get_mut(at) {
                 child.restarting = false;

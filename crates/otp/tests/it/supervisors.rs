@@ -401,3 +401,22 @@ async fn a_supervisor_that_tries_again_and_again_can_be_stopped() {
     top.stop(LIMIT).await.unwrap();
     assert_eq!(system.process_count(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_report_has_the_reason_and_the_action_of_the_supervisor() {
+    use mnemon_otp::SupervisorAction::{Escalate, NoRestart, Restart as Restarts};
+    let (system, journal) = (system(), Journal::default());
+    let spec = SupervisorSpec::new(Strategy::OneForOne).child(child("a", &journal));
+    let top = spec.child(child("b", &journal).restart(Restart::Temporary)).start(&system).await.unwrap();
+    crash(&system, &top, "a", ExitReason::Normal).await;
+    crash(&system, &top, "b", ExitReason::Killed).await;
+    while top.which_children().await.is_ok() {
+        crash(&system, &top, "a", ExitReason::Killed).await;
+    }
+    let reports = system.crash_reports();
+    assert!(reports.iter().all(|report| report.reason == ExitReason::Killed));
+    let mut seen =
+        Vec::from_iter(reports.iter().map(|of| (of.name.as_deref().unwrap(), of.supervisor.unwrap().1)));
+    seen.dedup();
+    assert_eq!(seen, [("a", Escalate), ("a", Restarts), ("b", NoRestart)]);
+}

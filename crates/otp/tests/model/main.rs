@@ -8,6 +8,11 @@
 
 mod sync;
 
+/// The kernel holds the crash reports, but no file compiled here uses them.
+mod crash {
+    pub(crate) type Crashes = Vec<()>;
+}
+
 #[path = "../../src/error.rs"]
 mod error;
 #[path = "../../src/kernel.rs"]

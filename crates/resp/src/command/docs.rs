@@ -23,7 +23,6 @@ const ABSENT: &[(Family, &[&str])] = &[
             "bgsave",
             "failover",
             "lastsave",
-            "monitor",
             "psync",
             "replconf",
             "replicaof",

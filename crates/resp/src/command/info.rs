@@ -5,11 +5,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use mnemon_channels::Kind;
 use mnemon_store::memory::kilobytes_in;
+use mnemon_table::DATABASES;
 use mnemon_table::schema::Storage;
 
 use crate::answer::Answer;
 use crate::command::argument::is;
 use crate::command::connection::REDIS_VERSION;
+use crate::command::replication::{effective_durability, role};
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
@@ -210,6 +212,7 @@ fn cluster(_: &Host, lines: &mut Lines) {
 }
 
 fn replication(host: &Host, lines: &mut Lines) {
+    // Clients send writes only to a master, and every node accepts them.
     lines.put("role", "master");
     lines.put("connected_slaves", 0);
     lines.put("master_failover_state", "no-failover");
@@ -219,6 +222,23 @@ fn replication(host: &Host, lines: &mut Lines) {
     lines.put("master_repl_offset", 0);
     lines.put("second_repl_offset", -1);
     lines.put("repl_backlog_active", 0);
+    let catalog = &host.catalog;
+    for (number, table) in (0..DATABASES)
+        .filter_map(|number| Some((number, catalog.table_as_whole(&format!("db{number}")).ok()?)))
+    {
+        let (role, durability) = (role(catalog, &table), effective_durability(&table));
+        if number > 0 && role == "local" {
+            continue;
+        }
+        let leader =
+            catalog.holders(&table).filter(|_| !table.is_remote()).and_then(|holders| holders.leader);
+        let leader = leader.map(|leader| format!(",leader={leader}")).unwrap_or_default();
+        let durability = durability.as_deref().unwrap_or("none").replace(':', "-");
+        lines.put(
+            &format!("replication_db{number}"),
+            format_args!("role={role},durability={durability}{leader}"),
+        );
+    }
 }
 
 fn cpu(_: &Host, lines: &mut Lines) {

@@ -31,6 +31,12 @@ pub(super) fn role(_: &Host, _: Args<'_>) -> Answer {
     Reply::Array(vec![Reply::StaticBulk("master"), Reply::Int(0), Reply::Array(Vec::new())]).into()
 }
 
+/// `MONITOR`
+pub(super) fn monitor(session: &mut Session, _: Args<'_>) -> Answer {
+    session.set_monitor(true);
+    Answer::OK
+}
+
 /// The subcommands of `LATENCY`.
 pub(super) const LATENCY_SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "help", arity: 2 },

@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use mnemon_table::query::Query;
+use mnemon_table::query::{Access, Query};
 use mnemon_table::{KeyRange, Search, Table, TableError};
 
 use crate::answer::Answer;
@@ -12,7 +12,8 @@ use crate::command::record;
 use crate::command::request::Request;
 use crate::command::splitting::Splitting;
 use crate::error_reply;
-use crate::protocol::Args;
+use crate::host::Host;
+use crate::protocol::{Args, Reply};
 
 fn ask<'a>(
     context: &Context<'_>,
@@ -24,14 +25,18 @@ fn ask<'a>(
         Err(refusal) => return refusal.into(),
     };
     if table.is_database() {
-        let cause =
-            "a Redis database has no attributes to query; use T.READ or Redis commands such as GET and SCAN";
-        return error_reply::from_table_error(&TableError::Unsupported { table: table.name(), cause }).into();
+        return no_attributes(&table).into();
     }
     match search(&table) {
         Ok(search) => Plan::Query(Box::new(Request::search(table, search))),
         Err(refusal) => refusal.into(),
     }
+}
+
+fn no_attributes(database: &Table) -> Answer {
+    let cause =
+        "a Redis database has no attributes to query; use T.READ or Redis commands such as GET and SCAN";
+    error_reply::from_table_error(&TableError::Unsupported { table: database.name(), cause })
 }
 
 /// The options of all query commands. Each command accepts a subset.
@@ -80,11 +85,38 @@ pub(super) fn matching<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     ask(context, args, |table| match_search(table, args))
 }
 
+/// `T.EXPLAIN table condition [LIMIT n] [REV]`
+pub(super) fn explain(host: &Host, args: Args<'_>) -> Answer {
+    let explain = || {
+        let refused = |error| error_reply::from_table_error(&error);
+        let table = host.catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))).map_err(refused)?;
+        if table.is_database() {
+            return Err(no_attributes(&table));
+        }
+        let plan = table.explain_query(&match_query(&table, args)?).map_err(refused)?;
+        let (access, index) = match plan.access {
+            Access::Keys => ("keys", Reply::Null),
+            Access::KeyRange => ("key_range", Reply::Null),
+            Access::Index(name) => ("index", Reply::bulk(name)),
+            Access::Scan => ("scan", Reply::Null),
+            Access::Nothing => ("nothing", Reply::Null),
+        };
+        let partitions = Reply::Int(plan.partitions as i64);
+        let facts = [("access", Reply::StaticBulk(access)), ("index", index), ("partitions", partitions)];
+        Ok(Reply::Map(facts.map(|(name, fact)| (Reply::StaticBulk(name), fact)).into()))
+    };
+    explain().map_or_else(|refusal| refusal, Answer::from)
+}
+
 fn match_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
+    match_query(table, args).map(Search::Select)
+}
+
+fn match_query(table: &Table, args: Args<'_>) -> Result<Query, Answer> {
     let options = options(args.skip(3), false, "usage: T.MATCH table condition [LIMIT n] [REV]")?;
     let query = Query::from_json(arg(args, 2), &table.schema());
     let query = query.map_err(|error| error_reply::from_table_error(&error))?;
-    Ok(Search::Select(query.limit(options.limit).reverse(options.reverse)))
+    Ok(query.limit(options.limit).reverse(options.reverse))
 }
 
 /// `T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]`, both bounds included.

@@ -7,14 +7,15 @@ use std::sync::Arc;
 
 use mnemon_store::{Durability, Holders};
 use mnemon_table::schema::{
-    AccessMode, Consistency, IndexSpec, Kind, Placement, Schema, SchemaBuilder, Storage, durability_text,
-    parse_attributes, parse_durability,
+    AccessMode, Consistency, IndexSpec, Kind, Placement, SchemaBuilder, Storage, parse_attributes,
+    parse_durability,
 };
 use mnemon_table::{Catalog, CopyChange, LayoutChange, Table, TableError};
 
 use crate::answer::Answer;
 use crate::command::argument::{SeenOptions, arg, integer, is, natural};
 use crate::command::plan::Context;
+use crate::command::replication::effective_durability;
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
@@ -345,6 +346,7 @@ pub(crate) fn describe_partitioned(
             (Reply::StaticBulk("name"), Reply::bulk(table.name())),
             (Reply::StaticBulk("storage"), Reply::StaticBulk(if layout.in_ram { "ram" } else { "disc" })),
             (Reply::StaticBulk("consistency"), Reply::bulk(layout.consistency.to_string())),
+            (Reply::StaticBulk("durability"), effective_durability(table).map_or(Reply::Null, Reply::bulk)),
         ];
     }
     facts.retain(|(name, _)| !of_one_copy.into_iter().any(|own| *name == Reply::StaticBulk(own)));
@@ -365,15 +367,6 @@ pub(crate) fn describe_partitioned(
     ];
     facts.extend(own.map(|(name, fact)| (Reply::StaticBulk(name), fact)));
     facts
-}
-
-/// The `durability` field of `T.INFO`; null for a table that is stored only in RAM.
-fn durability(schema: &Schema) -> Reply {
-    if schema.storage().is_on_disc() {
-        Reply::bulk(durability_text(schema.durability()))
-    } else {
-        Reply::Null
-    }
 }
 
 /// The nodes that hold replicas of a table; nulls for a local table.
@@ -410,7 +403,7 @@ fn describe(table: &Table) -> Vec<(Reply, Reply)> {
         ("indexes", indexes(false)),
         ("access", Reply::StaticBulk(access)),
         ("storage", Reply::bulk(schema.storage().to_string())),
-        ("durability", durability(&schema)),
+        ("durability", effective_durability(table).map_or(Reply::Null, Reply::bulk)),
         ("load_order", Reply::Int(schema.load_order().into())),
         ("loaded", Reply::Int(i64::from(table.check_open().is_ok()))),
         ("damage", table.damage().map_or(Reply::Null, Reply::bulk)),

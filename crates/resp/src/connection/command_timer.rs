@@ -1,41 +1,39 @@
 //! Counts and times the commands of a connection.
 //!
-//! Reading the clock costs a tenth of a simple GET, so constant-cost commands are sampled: one in
-//! [`SAMPLE_EVERY`] is timed and weighted accordingly. Large commands and those that may be slow are always
-//! timed. If the slow log threshold is below one millisecond, every command is timed.
+//! Reading the clock costs a tenth of a simple GET, so constant-cost commands are sampled and weighted accordingly.
+//! Commands that are large, may be slow or have to wait are always timed. All commands are timed during a trace, or
+//! if the slow log threshold is below one millisecond.
 
 use std::time::Duration;
 
+use mnemon_platform::waits::{Wait, WaitTimes};
 use tokio::time::Instant;
 
+use super::measurement::Measurement;
+use super::sampler::Sampler;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
 use crate::command::{COMMANDS, Found, flag};
+use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 use crate::session::{Execution, Session};
-use crate::slowlog;
 use crate::stats::ThreadStats;
+use crate::{slowlog, subject};
 
-/// Sampling interval for constant-cost commands.
-const SAMPLE_EVERY: u8 = 64;
 /// Requests of at least this many bytes are always timed.
 const LARGE: usize = 64 * 1024;
 /// Every command is timed if the slow log threshold is below this.
 const TIME_ALL_BELOW_US: i64 = 1_000;
 
-/// The start time of a timed command, and the number of commands that the sample represents.
+/// The start of a timed command.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timing {
     started: Instant,
-    weight: u64,
-}
-
-impl Timing {
-    /// The timing of a command whose reply is pending. All such commands are timed, so a sample among them
-    /// represents only itself.
-    fn pending(sample: Option<Self>) -> Self {
-        Self { started: sample.map_or_else(Instant::now, |sample| sample.started), weight: 1 }
-    }
+    /// The connection's total waits at that time.
+    waited: WaitTimes,
+    /// See [`Measurement`].
+    weight: u8,
+    sample_weight: u8,
 }
 
 /// The timing state of a command whose reply is pending.
@@ -45,37 +43,59 @@ pub(super) struct PendingTiming {
     /// The command's index in the command table, saved because other commands may run before this one
     /// completes.
     place: usize,
+    database: usize,
     args: ArgsBuf,
 }
 
 /// The command timer of one connection.
 #[derive(Debug, Default)]
 pub(super) struct CommandTimer {
-    /// Constant-cost commands left until the next sample.
-    left: u8,
+    sampler: Sampler,
+    times_all: bool,
+    /// The total time that the connection has waited.
+    pub(super) waited: WaitTimes,
+    /// The start of a command that had to wait before it could run.
+    postponed: Option<Timing>,
+    /// The commands of this batch whose replies may still wait for a sync.
+    unsynced: Vec<(Measurement, ArgsBuf)>,
 }
 
 impl CommandTimer {
+    pub(super) fn begin_batch(&mut self, host: &Host, bounds: &Bounds) {
+        self.times_all = (0..TIME_ALL_BELOW_US).contains(&bounds.slowlog_slower_than_us)
+            || host.catalog.diagnostics.tracer.is_on()
+            || host.monitors.is_any();
+    }
+
     /// Starts timing a command. Returns `None` if it is not sampled.
     #[inline]
-    pub(super) fn begin(&mut self, found: Found, consumed: usize, bounds: &Bounds) -> Option<Timing> {
-        let us = bounds.slowlog_slower_than_us;
-        let brisk = || found.is_none_or(|(_, command)| command.has(flag::FAST | flag::CONSTANT_COST));
-        if consumed >= LARGE || (0..TIME_ALL_BELOW_US).contains(&us) || !brisk() {
-            return Some(Timing { started: Instant::now(), weight: 1 });
+    pub(super) fn begin(&mut self, found: Found, consumed: usize) -> Option<Timing> {
+        if self.postponed.is_some() {
+            return self.postponed.take();
         }
-        if self.left > 0 {
-            self.left -= 1;
-            return None;
+        let sample_weight = self.sampler.next_weight();
+        let is_constant = found.is_none_or(|(_, command)| command.has(flag::FAST | flag::CONSTANT_COST));
+        let weight = if consumed >= LARGE || self.times_all || !is_constant { 1 } else { sample_weight };
+        (weight > 0).then(|| Timing { started: Instant::now(), waited: self.waited, weight, sample_weight })
+    }
+
+    /// The timing of a command that has to wait. All such commands are timed, so each represents only itself.
+    fn waiting(&self, timing: Option<Timing>) -> Timing {
+        match timing {
+            Some(timing) => Timing { weight: 1, ..timing },
+            None => Timing { started: Instant::now(), waited: self.waited, weight: 1, sample_weight: 0 },
         }
-        self.left = SAMPLE_EVERY - 1;
-        Some(Timing { started: Instant::now(), weight: u64::from(SAMPLE_EVERY) })
+    }
+
+    /// Keeps the start time of a command that will be run again after a wait.
+    pub(super) fn postpone(&mut self, timing: Option<Timing>) {
+        self.postponed = Some(self.waiting(timing));
     }
 
     /// Records a command that has run. If its reply is pending, returns the state for `end_later`.
     #[inline]
     pub(super) fn end(
-        &self,
+        &mut self,
         timing: Option<Timing>,
         session: &Session,
         args: Args<'_>,
@@ -84,28 +104,58 @@ impl CommandTimer {
         bounds: &Bounds,
     ) -> Option<PendingTiming> {
         let (place, _) = session.last_command();
+        if let Execution::Done(answer) = execution {
+            stats.per_command.count(place, answer.is_error(), session.was_refused());
+            session.host().stats.errors.note(answer);
+            // The first write of a batch stands in the slow log for all that share its sync.
+            let is_write = || COMMANDS.get(place).is_some_and(|command| command.has(flag::WRITE));
+            if timing.is_none() && !(session.may_need_sync() && self.unsynced.is_empty() && is_write()) {
+                return None;
+            }
+        }
+        self.end_timed(timing, session, args, execution, stats, bounds)
+    }
+
+    fn end_timed(
+        &mut self,
+        timing: Option<Timing>,
+        session: &Session,
+        args: Args<'_>,
+        execution: &Execution,
+        stats: &ThreadStats,
+        bounds: &Bounds,
+    ) -> Option<PendingTiming> {
+        let ((place, _), database) = (session.last_command(), session.planned_database());
+        let mut pending = None;
         match execution {
             Execution::Done(answer) => {
-                stats.per_command.count(place, answer.is_error(), session.was_refused());
-                session.host().stats.errors.note(answer);
-                if let Some(timing) = timing {
-                    let took = timing.started.elapsed();
-                    note(timing, took, (session, place), stats, bounds, || slowlog::shorten(args));
+                let measurement = self.measure(timing, (place, database), answer.is_error());
+                if session.may_need_sync() {
+                    self.unsynced.push((measurement, slowlog::shorten(args)));
+                } else {
+                    measurement.record(session, stats, bounds, args, || slowlog::shorten(args));
                 }
-                None
             }
             Execution::Later(_) => {
-                let timing = Timing::pending(timing);
-                Some(PendingTiming { timing, place, args: slowlog::shorten(args) })
+                let (timing, args) = (self.waiting(timing), slowlog::shorten(args));
+                pending = Some(PendingTiming { timing, place, database, args });
             }
             // Time spent blocked is not server latency.
             Execution::Waiting(_) => {
                 stats.per_command.count(place, false, false);
-                None
+                self.measure(None, (place, database), false)
+                    .trace(session, "blocked", || slowlog::shorten(args));
             }
-            // The command has not run yet.
-            Execution::Behind(_) => None,
+            Execution::Behind(_) => {
+                self.postpone(timing);
+                return None;
+            }
         }
+        if let Some((timing, command)) = timing.zip(COMMANDS.get(place)).filter(|_| !session.was_refused()) {
+            session.host().monitors.publish(session, command, args);
+            subject::record_access(&session.host().catalog, (command, args), database, timing.sample_weight);
+        }
+        pending
     }
 
     /// Records a command whose pending reply has arrived.
@@ -117,40 +167,43 @@ impl CommandTimer {
         stats: &ThreadStats,
         bounds: &Bounds,
     ) {
-        let Some(PendingTiming { timing, place, args }) = slow else { return };
+        let Some(PendingTiming { timing, place, database, args }) = slow else { return };
         stats.per_command.count(place, answer.is_error(), false);
         session.host().stats.errors.note(answer);
-        note(timing, timing.started.elapsed(), (session, place), stats, bounds, || args);
+        let measurement = self.measure(Some(timing), (place, database), answer.is_error());
+        measurement.record(session, stats, bounds, args.as_args(), || args.clone());
     }
-}
 
-/// Records a command's duration, and adds it to the slow log if it was slow.
-fn note(
-    timing: Timing,
-    took: Duration,
-    (session, place): (&Session, usize),
-    stats: &ThreadStats,
-    bounds: &Bounds,
-    args: impl FnOnce() -> ArgsBuf,
-) {
-    if let Some(command) = COMMANDS.get(place) {
-        stats.latencies.record(command.family, took, timing.weight);
+    /// Records the commands whose replies have waited for a sync.
+    pub(super) fn end_unsynced(
+        &mut self,
+        waited: Duration,
+        session: &Session,
+        stats: &ThreadStats,
+        bounds: &Bounds,
+    ) {
+        for (mut measurement, args) in std::mem::take(&mut self.unsynced) {
+            measurement.took += waited;
+            measurement.waits.charge(Wait::Disk, waited);
+            measurement.record(session, stats, bounds, args.as_args(), || args.clone());
+        }
     }
-    let took_ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-    stats.per_command.add_time(place, took_ns, timing.weight);
-    let took_us = took_ns / 1_000;
-    let Ok(limit_us) = u64::try_from(bounds.slowlog_slower_than_us) else { return };
-    let skipped = COMMANDS.get(place).is_some_and(|command| command.has(flag::SKIP_SLOWLOG));
-    if took_us >= limit_us && bounds.slowlog_max_len > 0 && !skipped {
-        let client_handle = session.client_handle();
-        let (host, name) = (session.host(), client_handle.name());
-        host.slowlog.add(
-            args().as_args().iter().map(<[u8]>::to_vec).collect(),
-            took_us,
-            host.now_ms(),
-            (&client_handle.peer, &name),
-            bounds.slowlog_max_len,
-        );
+
+    fn measure(
+        &self,
+        timing: Option<Timing>,
+        (place, database): (usize, usize),
+        is_error: bool,
+    ) -> Measurement {
+        let untimed = Measurement { place, database, is_error, ..Measurement::default() };
+        let Some(Timing { started, waited, weight, sample_weight }) = timing else { return untimed };
+        Measurement {
+            took: started.elapsed(),
+            waits: self.waited.since(waited),
+            weight,
+            sample_weight,
+            ..untimed
+        }
     }
 }
 
@@ -160,8 +213,10 @@ mod tests {
 
     #[test]
     fn each_pending_command_is_weighted_once() {
-        let (mut timer, bounds) = (CommandTimer::default(), Bounds::default());
-        let weights = (0..SAMPLE_EVERY).map(|_| Timing::pending(timer.begin(None, 0, &bounds)).weight);
-        assert_eq!(weights.sum::<u64>(), u64::from(SAMPLE_EVERY));
+        let mut timer = CommandTimer::default();
+        for _ in 0..1_000 {
+            let timing = timer.begin(None, 0);
+            assert_eq!(timer.waiting(timing).weight, 1);
+        }
     }
 }

@@ -5,8 +5,10 @@
 //! other and with other clients (group commit).
 
 use std::io;
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
 use super::Connection;
 
@@ -18,10 +20,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if !self.session.take_touched() {
             return Ok(true);
         }
-        let Some(synced) = self.host.catalog.unsynced() else { return Ok(true) };
-        let suspension = self.stats().coalescing.suspension();
-        let waited = self.stats().syncing.wait(synced).await;
-        drop(suspension);
+        let (mut waited, mut took) = (Ok(()), Duration::ZERO);
+        if let Some(synced) = self.host.catalog.unsynced() {
+            let (_suspension, began) = (self.stats().coalescing.suspension(), Instant::now());
+            waited = self.stats().syncing.wait(synced).await;
+            took = began.elapsed();
+        }
+        self.timer.end_unsynced(took, &self.session, self.place.stats(), &self.bounds);
         let Err(cause) = waited else { return Ok(true) };
         tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
             were synced; closing its connection");

@@ -90,8 +90,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 break;
             }
             let found = command::find_with_index(args.name());
-            let timing = timer.begin(found, consumed, bounds);
-            let Some(execution) = session.execute_pipelined(found, args) else { break };
+            let timing = timer.begin(found, consumed);
+            let Some(execution) = session.execute_pipelined(found, args) else {
+                timer.postpone(timing);
+                break;
+            };
             let slow = timer.end(timing, session, args, &execution, stats, bounds);
             let answering = match execution {
                 Execution::Later(answering) => Either::Right(answering),

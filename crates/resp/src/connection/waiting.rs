@@ -4,13 +4,14 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use mnemon_platform::waits::WaitMeter;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
-use super::command_timer::PendingTiming;
+use super::command_timer::{CommandTimer, PendingTiming};
 use crate::answer::Answer;
 use crate::protocol::Reply;
 use crate::session::{PendingReply, Started};
@@ -48,7 +49,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Awaits a future, and flushes earlier replies if it takes long.
     pub(super) async fn wait_while_flushing<T>(&mut self, awaited: impl Future<Output = T>) -> io::Result<T> {
         let mut awaited = pin!(awaited);
-        let at_once = poll_fn(|context| Poll::Ready(awaited.as_mut().poll(context))).await;
+        let mut meter = WaitMeter::default();
+        let mut poll = |timer: &mut CommandTimer, context: &mut Context<'_>| {
+            meter.poll(&mut timer.waited, || awaited.as_mut().poll(context))
+        };
+        let at_once = poll_fn(|context| Poll::Ready(poll(&mut self.timer, context))).await;
         if let Poll::Ready(there) = at_once {
             return Ok(there);
         }
@@ -59,12 +64,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.session.register_waker(context.waker());
             self.check_close_reason()?;
             if hold.as_mut().as_pin_mut().is_some_and(|hold| hold.poll(context).is_pending()) {
-                return awaited.as_mut().poll(context).map(Ok);
+                return poll(&mut self.timer, context).map(Ok);
             }
             // A disconnect is detected at the next write. The reply is awaited regardless, because a
             // submitted commit always completes.
             let written = self.poll_write_all(context);
-            match (awaited.as_mut().poll(context), written) {
+            match (poll(&mut self.timer, context), written) {
                 (Poll::Ready(there), _) => Poll::Ready(Ok(there)),
                 (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
                 (Poll::Pending, _) => Poll::Pending,

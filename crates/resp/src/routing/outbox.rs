@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use futures_util::future::join_all;
+use mnemon_platform::waits::Wait;
 use mnemon_store::group::GROUPS_MAX;
 use mnemon_table::Catalog;
 use mnemon_table::router::{Address, Peer, Protocol};
@@ -95,7 +96,7 @@ impl Outbox {
             break;
         }
         async move {
-            attempt.await.unwrap_or_else(|_| {
+            Wait::Network.during(attempt).await.unwrap_or_else(|_| {
                 let text = "OUTCOMEUNKNOWN the node is shutting down; check whether the command was applied \
                     before retrying";
                 let reply = Some(Answer::failed(Failure::Unknown, text));

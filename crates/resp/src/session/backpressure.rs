@@ -7,6 +7,7 @@ use std::pin::Pin;
 use super::{Execution, Session};
 use crate::command::{Command, Family, flag};
 use crate::protocol::Args;
+use mnemon_platform::waits::Wait;
 
 type Turn = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -19,13 +20,14 @@ impl Session {
             return None;
         }
         let held = if self.host.catalog.has_long_commits() { self.await_commit(command, args) } else { None };
+        let cause = if held.is_some() { Wait::Lock } else { Wait::Disk };
         let turn = match held {
             None if command.has(flag::WRITE) => self.await_log(command, args),
             held => held,
         }?;
         self.has_waited = true;
         Some(Execution::Behind(Box::pin(async move {
-            turn.await;
+            cause.during(turn).await;
             Ok(())
         })))
     }

@@ -145,12 +145,12 @@ impl Session {
     #[inline]
     #[must_use]
     pub fn has_pushes(&self) -> bool {
-        !self.follows.is_empty() || self.listens()
+        !self.follows.is_empty() || self.listens() || self.listening.is_monitor
     }
 
     /// Whether the client uses RESP2 and has subscriptions, which restricts the commands it may run.
     pub(crate) fn is_subscriber(&self) -> bool {
-        self.version == Version::Resp2 && self.has_pushes()
+        self.version == Version::Resp2 && (!self.follows.is_empty() || self.listens())
     }
 
     /// Waits for the next push message. Cancel safe.

@@ -22,6 +22,8 @@ pub(super) struct Listening {
     channels: Names,
     patterns: Names,
     shards: Names,
+    /// Whether the client has sent `MONITOR`.
+    pub(super) is_monitor: bool,
     /// Whether the next replies must wait until other nodes count a changed subscription.
     has_unreported_changes: bool,
 }
@@ -110,8 +112,16 @@ impl Session {
         self.listening.of(kind).iter().cloned().collect()
     }
 
+    /// Starts or stops sending the commands of all clients to this one.
+    pub(crate) fn set_monitor(&mut self, is_monitor: bool) {
+        if std::mem::replace(&mut self.listening.is_monitor, is_monitor) != is_monitor {
+            self.host.monitors.set(&self.client_handle, is_monitor);
+        }
+    }
+
     /// Removes all subscriptions and discards undelivered messages.
     pub(super) fn unsubscribe_all(&mut self) {
+        self.set_monitor(false);
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in std::mem::take(self.listening.of(kind)) {
                 self.host.broker.unsubscribe(kind, &name, self.client_handle.id);

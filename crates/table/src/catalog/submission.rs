@@ -9,11 +9,13 @@ use mnemon_store::{
 };
 
 use super::{Catalog, Tables};
+use crate::diagnostics::Diagnostics;
 use crate::error::TableError;
 use crate::table::Table;
 
 /// The tables that a commit may touch, captured when it was submitted.
 struct CommitTables {
+    diagnostics: Arc<Diagnostics>,
     databases: Vec<Arc<Table>>,
     users: Arc<Tables>,
 }
@@ -25,6 +27,7 @@ impl CommitTables {
 
     /// Converts a store error to a `TableError`.
     fn explain(&self, error: StoreError) -> TableError {
+        self.diagnostics.record_error(&error);
         let (StoreError::Loading(id)
         | StoreError::WriteLocked(id)
         | StoreError::NoTable(id)
@@ -157,11 +160,12 @@ impl Catalog {
         ids.sort_unstable();
         ids.dedup();
         let databases = ids.into_iter().filter_map(|id| self.database_of(id)).cloned().collect();
-        CommitTables { databases, users: self.tables.load_full() }
+        CommitTables { diagnostics: self.diagnostics.clone(), databases, users: self.tables.load_full() }
     }
 
     /// Converts a store error, naming the table if this catalog has it or it has just moved.
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
+        self.diagnostics.record_error(&error);
         if let StoreError::NoTable(id) = error
             && let Some(name) = self.name_of_moved(id)
         {

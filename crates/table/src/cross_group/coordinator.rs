@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{TryFutureExt as _, join_all, try_join_all};
+use mnemon_platform::waits::Wait;
 use mnemon_store::two_phase::{Groups, Step, TransactionId};
 use mnemon_store::{Applied, Check, Commit, Store, StoreError, TableId};
 use parking_lot::Mutex;
@@ -92,7 +93,10 @@ impl Coordinator {
         }
         for (group, rows) in by_group {
             this.involve(group);
-            this.catalog.ask_group(group, Request::Lock(this.id, rows)).await.map_err(before_decision)?;
+            Wait::Lock
+                .during(this.catalog.ask_group(group, Request::Lock(this.id, rows)))
+                .await
+                .map_err(before_decision)?;
         }
         Ok(this)
     }
@@ -139,7 +143,7 @@ impl Coordinator {
         }
         let stopped =
             |_| Err(StoreError::OutcomeUnknown("the node stopped during the commit".to_owned()).into());
-        async move { result.await.unwrap_or_else(stopped) }
+        async move { Wait::Leader.during(result).await.unwrap_or_else(stopped) }
     }
 
     /// Like `commit`, for a commit on this node's replica of one group. Returns `None` if the tables are not in a

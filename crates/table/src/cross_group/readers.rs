@@ -3,6 +3,7 @@
 //! A read of one row waits for the transactions that were prepared when it passed its read barrier. A snapshot needs
 //! a moment at which none is prepared, or it could miss a transaction and yet contain a commit that depends on it.
 
+use mnemon_platform::waits::Wait;
 use mnemon_store::two_phase::Resolution;
 use mnemon_store::{Snapshot, Store, StoreError, TableId};
 use mnemon_term::Term;
@@ -25,7 +26,9 @@ pub(super) async fn await_writers(
 }
 
 async fn wait(resolution: Resolution) -> Result<(), StoreError> {
-    timeout(LOCK_WAIT, resolution.wait()).await.map_err(|_| StoreError::lock_timeout())?
+    timeout(LOCK_WAIT, Wait::Lock.during(std::pin::pin!(resolution.wait())))
+        .await
+        .map_err(|_| StoreError::lock_timeout())?
 }
 
 impl TableVersion {

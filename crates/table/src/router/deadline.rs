@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mnemon_platform::waits::Wait;
 use tokio::time::{Instant, sleep};
 
 /// How long a request waits for rows that are moving.
@@ -39,7 +40,7 @@ impl Deadline {
         if Instant::now() + self.next_pause > self.last {
             return false;
         }
-        sleep(self.next_pause).await;
+        Wait::Leader.during(std::pin::pin!(sleep(self.next_pause))).await;
         self.next_pause = PAUSES[1].min(self.next_pause * 2);
         true
     }

@@ -38,7 +38,7 @@ pub(crate) struct RemoteAttempt {
     /// The nested transactions that have begun or ended since the last step.
     pub(super) marks: Vec<Mark>,
     touched: Vec<ContestedRow>,
-    locks: Vec<RowLock>,
+    pub(super) locks: Vec<RowLock>,
     has_writes: bool,
 }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use mnemon_platform::waits::Wait;
 use mnemon_store::{Applied, Commit, Replica, StoreError, TableId};
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as Queue, OwnedMutexGuard};
@@ -98,7 +99,7 @@ impl RetryQueues {
         let mut turn = RetryTurn::default();
         for row in rows {
             let (mut place, queue) = self.enter(row);
-            place.first = Some(queue.lock_owned().await);
+            place.first = Some(Wait::Lock.during(std::pin::pin!(queue.lock_owned())).await);
             turn.0.push(place);
         }
         turn

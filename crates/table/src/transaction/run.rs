@@ -73,17 +73,21 @@ impl Catalog {
         loop {
             // The guard ends the attempt even if this future is dropped while the closure is running.
             let mut attempt = EndOnDrop { handle: handle.clone(), ended: false };
+            let traced_since = self.diagnostics.tracer.is_on().then(tokio::time::Instant::now);
             let answer =
                 if retry.has_turn() { Box::pin(retry.run(body(handle))).await } else { body(handle).await };
             attempt.ended = true;
             let is_done = match self.end_attempt(&attempt.handle, answer.is_ok(), &mut retry) {
-                AttemptEnd::Done => true,
-                AttemptEnd::Conflicted => false,
+                AttemptEnd::Done => Ok(true),
+                AttemptEnd::Conflicted => Ok(false),
                 AttemptEnd::Open(submitted) => {
-                    Box::pin(self.settle(&attempt.handle, *submitted, &mut retry)).await?
+                    Box::pin(self.settle(&attempt.handle, *submitted, &mut retry)).await
                 }
             };
-            if is_done {
+            if let Some(began) = traced_since {
+                attempt.handle.trace(self, began, &is_done, answer.is_ok());
+            }
+            if is_done? {
                 return answer;
             }
             // Drop the result before waiting, because it may hold a lock that a transaction ahead in the
@@ -143,6 +147,7 @@ impl Catalog {
             return open(Submitted::Elsewhere(commit));
         }
         if has_conflicted {
+            attempt.report_conflict(self);
             return AttemptEnd::Conflicted;
         }
         // All reads are of the state at the attempt's clock, so without writes there is nothing to validate.
@@ -208,6 +213,7 @@ impl Catalog {
             // The table was moved or dropped. The next attempt finds out which.
             Err(StoreError::NoTable(_)) => Ok(false),
             Err(StoreError::Conflict { table, key }) => {
+                self.diagnostics.record_conflict(table, key.as_deref());
                 handle.0.attempt.lock().conflicted_on = Some((table, key));
                 Ok(false)
             }

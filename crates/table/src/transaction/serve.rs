@@ -108,6 +108,9 @@ impl TableVersion {
             }
             Action::Open => served.reading(&table, |_, _| Ok(Reply::Flag(true))),
         };
+        if matches!(answer, Err(TableError::Conflict)) {
+            served.0.attempt.lock().report_conflict(&catalog);
+        }
         let mut reply = answer.unwrap_or_else(|refused| Reply::Refused(refused.into()));
         if matches!(step.session, StepSession::OneOfSeveral(_)) && served.0.attempt.lock().clock != clock {
             reply = Reply::Advanced(Box::new(reply));

@@ -8,6 +8,7 @@ mod ask;
 mod bounds;
 mod changes;
 mod counters;
+mod diagnostics;
 mod eviction;
 mod expired;
 mod fetching;

@@ -63,6 +63,17 @@ fn count<'a>(tables: impl IntoIterator<Item = &'a Assignment>) -> Counts {
     counts
 }
 
+impl Plan {
+    /// Treats overloaded nodes as leaving, provided that the remaining nodes can hold all copies.
+    pub(super) fn relieve(&mut self, is_overloaded: impl Fn(u128) -> bool) {
+        let up = self.nodes.iter_mut().filter(|(_, state)| **state == NodeState::Up);
+        let (overloaded, remaining): (Vec<_>, Vec<_>) = up.partition(|(node, _)| is_overloaded(**node));
+        if self.tables.iter().all(|table| table.copies <= remaining.len()) {
+            overloaded.into_iter().for_each(|(_, state)| *state = NodeState::Leaving);
+        }
+    }
+}
+
 /// Yields each step assuming that the previous steps have completed.
 impl Iterator for Plan {
     type Item = Step;

@@ -189,3 +189,13 @@ fn a_partition_that_cannot_move_holds_up_no_other() {
     plan.skipped.insert((0, 0));
     assert_eq!(Vec::from_iter(plan.map(|step| step.partition)), [2, 2]);
 }
+
+#[test]
+fn overloaded_nodes_are_relieved_only_if_no_copy_is_lost() {
+    for (overloaded, shares) in [(1, [0, 6, 6]), (2, [4, 4, 4]), (3, [4, 4, 4])] {
+        let mut plan = plan(&[table(6, 2, 3)], 3);
+        plan.relieve(|node| node < overloaded);
+        settle(&mut plan);
+        assert_eq!([0, 1, 2].map(|node| share(&plan.tables[0], node)), shares);
+    }
+}

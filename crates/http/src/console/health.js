@@ -1,0 +1,69 @@
+// @ts-check
+// Derives the state of a cluster from the reports of its nodes.
+
+/** @import {Alarm, Group, Member, Status} from "./types.js" */
+
+import { worded } from "./chart.js";
+import { number } from "./page.js";
+
+/** A follower lags if it needs this long to acknowledge an entry. */
+const LAGGING_MS = 1000;
+
+/**
+ * @typedef {{members: Member[], statuses: Status[], groups: Group[], alarms: Alarm[]}} Cluster
+ * @typedef {{kind: "cut" | "lag" | "move", from: string, to: string, label: string, text: string}} Finding
+ */
+
+/**
+ * The cut links, lagging replicas and moving partitions.
+ * @param {Cluster} cluster
+ * @returns {Finding[]}
+ */
+export function findings({ statuses, groups }) {
+  /** @type {Finding[]} */
+  const found = [];
+  for (const { name: from, unreachable, replication } of statuses) {
+    for (const to of unreachable ?? []) found.push({ kind: "cut", from, to, label: "✕", text: `${from} cannot reach ${to}` });
+    for (const { node: to, entries, ms } of replication?.lags ?? []) {
+      if (ms < LAGGING_MS || unreachable?.includes(to)) continue;
+      const label = worded(Math.round(ms / 100) / 10, "seconds");
+      found.push({ kind: "lag", from, to, label, text: `${to} lags ${label} behind ${from} (${number(entries)} entries)` });
+    }
+  }
+  /** @type {Map<string, number>} */
+  const moves = new Map();
+  for (const { nodes, moving = {} } of groups) {
+    for (const targets of Object.values(moving)) {
+      const ends = [nodes.find((node) => !targets.includes(node)) ?? nodes[0], targets.find((node) => !nodes.includes(node))];
+      if (ends.every(Boolean)) moves.set(ends.join("\n"), (moves.get(ends.join("\n")) ?? 0) + 1);
+    }
+  }
+  for (const [ends, count] of moves) {
+    const [from, to] = ends.split("\n");
+    found.push({ kind: "move", from, to, label: `${count} to ${to}`, text: `Partitions moving from ${from} to ${to}: ${count}` });
+  }
+  return found;
+}
+
+/**
+ * The most important fact about a cluster.
+ * @param {Cluster} cluster
+ * @returns {[colour: string, text: string]}
+ */
+export function headline(cluster) {
+  const { members, statuses, groups, alarms } = cluster;
+  const voters = members.filter((member) => member.role !== "follower");
+  if (members.length && 2 * voters.filter((voter) => voter.state === "up").length <= voters.length) return ["bad", "Unavailable: no quorum"];
+  if (groups.some((group) => group.up.length < group.needed)) return ["bad", "Partly unavailable: some tables have too few copies"];
+  const named = (/** @type {Alarm} */ alarm) => `${alarm.name.replaceAll(/[_-]/g, " ")} on ${alarm.node}`;
+  const critical = alarms.find((alarm) => alarm.severity === "critical");
+  if (critical) return ["bad", `Critical: ${named(critical)}`];
+  const problems = [
+    ...members.filter((member) => member.state !== "up").map(({ name, state }) => `${name} is ${state === "down" ? state : "unreachable"}`),
+    ...findings(cluster).filter((found) => found.kind !== "move").map((found) => found.text),
+    ...statuses.filter((status) => !status.ready).map((status) => `${status.name} is not ready`),
+    ...members.filter(({ name }) => !statuses.some((status) => status.name === name)).map(({ name }) => `${name} does not reply`),
+  ];
+  if (problems.length) return ["warn", `Degraded: ${problems[0]}`];
+  return alarms.length ? ["warn", `Warning: ${named(alarms[0])}`] : ["good", "Healthy"];
+}

@@ -1,0 +1,104 @@
+//! Slow operations and notable keys, merged from all nodes. A caller sees only the tables that it may read.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use mnemon_table::diagnostics::KeyReport;
+
+use crate::api::{BigKeys, KeyAmount, Performance};
+use crate::journal::to_json_line;
+use crate::peers::{self, Gathered};
+use crate::route::{Shared, json};
+use crate::{Caller, MonitoredNode};
+
+const SLOW_MAX: usize = 100;
+const KEYS_MAX: usize = 20;
+/// The keys that one node reports. There are more than are shown, because the caller may not see them all.
+const NODE_KEYS_MAX: usize = 200;
+const SCAN_WITHIN: Duration = Duration::from_secs(1);
+
+fn of_node(node: &dyn MonitoredNode, mut keys: Vec<KeyReport>) -> Vec<KeyAmount> {
+    keys.sort_by_key(|key| Reverse(key.amount));
+    let convert = |KeyReport { table, key, amount }| KeyAmount {
+        table,
+        key,
+        amount,
+        nodes: vec![node.name().to_owned()],
+    };
+    keys.into_iter().take(NODE_KEYS_MAX).map(convert).collect()
+}
+
+/// This node's part of [`report`].
+pub(crate) fn answer(node: &dyn MonitoredNode) -> String {
+    to_json_line(&Performance {
+        slow: node.slow_operations(SLOW_MAX),
+        hot_keys: of_node(node, node.catalog().hot_keys(NODE_KEYS_MAX)),
+        conflicts: of_node(node, node.catalog().contended_keys(NODE_KEYS_MAX)),
+        missing: Vec::new(),
+    })
+}
+
+/// This node's part of [`big_keys`]. Blocks.
+pub(crate) fn answer_big_keys(node: &dyn MonitoredNode) -> String {
+    let found = node.catalog().big_keys(KEYS_MAX, SCAN_WITHIN);
+    to_json_line(&BigKeys {
+        keys: of_node(node, found.keys),
+        scanned: found.scanned,
+        skipped: found.skipped,
+        missing: Vec::new(),
+    })
+}
+
+/// Combines the reports of each key, and returns the keys with the highest amounts.
+fn merge(
+    reports: Vec<KeyAmount>,
+    may_read: impl Fn(&str) -> bool,
+    combine: fn(u64, u64) -> u64,
+) -> Vec<KeyAmount> {
+    let mut merged = BTreeMap::<_, KeyAmount>::new();
+    for mut report in reports.into_iter().filter(|report| may_read(&report.table)) {
+        let entry = merged.entry((report.table.clone(), report.key.clone())).and_modify(|known| {
+            known.amount = combine(known.amount, report.amount);
+            known.nodes.append(&mut report.nodes);
+        });
+        entry.or_insert(report).nodes.dedup();
+    }
+    let mut keys = Vec::from_iter(merged.into_values());
+    keys.sort_by_key(|key| Reverse(key.amount));
+    keys.truncate(KEYS_MAX);
+    keys
+}
+
+/// `GET /api/v1/performance`
+pub(crate) async fn report(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
+    let Gathered::<Performance> { replies, missing } = peers::gather(&shared.node, "", "performance?").await;
+    let may_read = |table: &str| shared.node.may_read(&caller.user, table);
+    let mut all = Performance { missing, ..Performance::default() };
+    for (_, reply) in replies {
+        all.slow.extend(reply.slow.into_iter().filter(|slow| slow.table.as_deref().is_none_or(may_read)));
+        all.hot_keys.extend(reply.hot_keys);
+        all.conflicts.extend(reply.conflicts);
+    }
+    all.slow.sort_by_key(|slow| Reverse(slow.time_ms));
+    all.slow.truncate(SLOW_MAX);
+    all.hot_keys = merge(all.hot_keys, may_read, u64::saturating_add);
+    all.conflicts = merge(all.conflicts, may_read, u64::saturating_add);
+    json(StatusCode::OK, &all)
+}
+
+/// `GET /api/v1/big-keys`
+pub(crate) async fn big_keys(State(shared): State<Shared>, Extension(caller): Extension<Caller>) -> Response {
+    let Gathered::<BigKeys> { replies, missing } = peers::gather(&shared.node, "", "big-keys?").await;
+    let mut all = BigKeys { missing, ..BigKeys::default() };
+    for (_, reply) in replies {
+        all.keys.extend(reply.keys);
+        (all.scanned, all.skipped) = (all.scanned + reply.scanned, all.skipped + reply.skipped);
+    }
+    all.keys = merge(all.keys, |table| shared.node.may_read(&caller.user, table), u64::max);
+    json(StatusCode::OK, &all)
+}

@@ -1,0 +1,137 @@
+//! One page of a table's records, in any order.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use mnemon_table::query::Query;
+use mnemon_table::{Catalog, Object, RecordScan, Table, TableError};
+use mnemon_term::key::{self, Keying};
+use serde::Deserialize;
+
+use crate::Caller;
+use crate::api::{ErrorCode, Failure, Records};
+use crate::backups::refusal;
+use crate::route::{Shared, json};
+
+const LIMIT: usize = 50;
+/// The records up to the end of a page are held in memory.
+const END_MAX: usize = 10_000;
+const BYTES_MAX: usize = 64 << 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wanted {
+    condition: Option<String>,
+    sort: Option<String>,
+    descending: Option<String>,
+    #[serde(default)]
+    offset: usize,
+    limit: Option<usize>,
+}
+
+impl Wanted {
+    fn end(&self) -> usize {
+        self.offset.saturating_add(self.limit.unwrap_or(LIMIT))
+    }
+}
+
+/// `GET /api/v1/tables/NAME/records`
+pub(crate) async fn list(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    if let Err(refused) = caller.check_read(&*shared.node, &name) {
+        return refused.into_response();
+    }
+    let message = match serde_urlencoded::from_str::<Wanted>(&query.unwrap_or_default()) {
+        Ok(wanted) if wanted.end() <= END_MAX => {
+            let page = read(shared.node.catalog(), &name, &wanted).await;
+            return page.map_or_else(|cause| refusal(&cause.into()), |page| json(StatusCode::OK, &page));
+        }
+        Ok(_) => format!("pages end after {END_MAX} records; narrow the condition, or export the table"),
+        Err(cause) => format!("invalid query: {cause}"),
+    };
+    json(StatusCode::BAD_REQUEST, &Failure::new(ErrorCode::BadQuery, message))
+}
+
+async fn read(catalog: &Catalog, name: &str, wanted: &Wanted) -> Result<Records, TableError> {
+    catalog.catch_up_if_unknown(name).await?;
+    let unsupported = |cause| TableError::Unsupported { table: name.to_owned(), cause };
+    if catalog.table_as_whole(name)?.is_database() {
+        return Err(unsupported("a Redis database has no records; use SCAN"));
+    }
+    let table = catalog.open_anywhere(name).await?;
+    let schema = Arc::clone(&table.schema());
+    let query = Query::from_json(wanted.condition.as_deref().unwrap_or("{}").as_bytes(), &schema)?;
+    let (count, is_descending) = (wanted.end() + 1, wanted.descending.is_some());
+    let found = match &wanted.sort {
+        Some(attribute) => {
+            let place = schema
+                .place_of(attribute)
+                .ok_or_else(|| unsupported("it has no such attribute to sort by"))?;
+            first_in_order(table, &query, (place.into(), is_descending), count).await?
+        }
+        None => {
+            // A search of local rows never yields, and may read the whole table.
+            let (query, runtime) =
+                (query.limit(count).reverse(is_descending), tokio::runtime::Handle::current());
+            let search = mnemon_platform::spawn_blocking(move || {
+                mnemon_platform::block_on(&runtime, table.select(&query))
+            });
+            search.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))??
+        }
+    };
+    check_size(found.iter(), name)?;
+    let to_text = |object: &Object| {
+        let mut text = Vec::new();
+        mnemon_term::json::write_record(object.record(), &schema.attribute_names(), &mut text)?;
+        Ok(String::from_utf8_lossy(&text).into_owned())
+    };
+    let records = found
+        .iter()
+        .take(wanted.end())
+        .skip(wanted.offset)
+        .map(to_text)
+        .collect::<Result<_, TableError>>()?;
+    Ok(Records { records, has_more: found.len() >= count })
+}
+
+fn check_size<'o>(objects: impl Iterator<Item = &'o Object>, table: &str) -> Result<(), TableError> {
+    if objects.map(|object| object.record().as_bytes().len()).sum::<usize>() <= BYTES_MAX {
+        return Ok(());
+    }
+    let cause = "the records up to the end of this page exceed 64 MiB; narrow the condition";
+    Err(TableError::Unsupported { table: table.to_owned(), cause })
+}
+
+/// Scans the table for the first `count` matching records by one attribute, and then by key.
+async fn first_in_order(
+    table: Arc<Table>,
+    query: &Query,
+    (place, is_descending): (usize, bool),
+    count: usize,
+) -> Result<Vec<Object>, TableError> {
+    let (mut scan, mut first) = (RecordScan::new(table.clone()), Vec::new());
+    let with_order = |object: Object| {
+        let (record, mut order) = (object.record(), Vec::new());
+        record
+            .get(place)
+            .into_iter()
+            .chain(record.key())
+            .for_each(|term| key::encode(term, Keying::Numeric, &mut order));
+        (order, object)
+    };
+    while let Some(page) = scan.next_page().await? {
+        first.extend(page.into_iter().filter(|object| query.matches(object.record())).map(with_order));
+        first.sort_by(|(one, _), (other, _)| if is_descending { other.cmp(one) } else { one.cmp(other) });
+        first.truncate(count);
+        check_size(first.iter().map(|(_, object)| object), &table.name())?;
+        tokio::task::yield_now().await;
+    }
+    Ok(first.into_iter().map(|(_, object)| object).collect())
+}
