@@ -14,6 +14,8 @@ mod number;
 mod objects;
 mod reading;
 mod rows;
+mod warnings;
+mod whole_numbers;
 
 pub use encoding::TextEncoding;
 pub use lifetime::EXPIRES_AT;

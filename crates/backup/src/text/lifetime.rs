@@ -6,6 +6,8 @@
 use mnemon_store::Expiry;
 use mnemon_term::{Record, Term, json};
 
+use super::whole_numbers::SourceValues;
+
 /// The name of the JSON member or CSV column that holds a record's expiry time.
 pub const EXPIRES_AT: &str = "$expires_at";
 const NEVER: &str = "never";
@@ -37,7 +39,9 @@ pub(super) fn parse_field(field: &[u8]) -> Result<Option<Expiry>, String> {
     match std::str::from_utf8(field) {
         Ok("") => Ok(None),
         Ok(NEVER) => Ok(Some(Expiry::Never)),
-        Ok(text) if text.parse::<u64>().is_ok() => Ok(text.parse().ok().map(Expiry::At)),
+        Ok(text) if let Ok(at_ms) = text.strip_suffix(".0").unwrap_or(text).parse::<u64>() => {
+            Ok(Some(Expiry::At(at_ms)))
+        }
         _ => Err(refusal(&String::from_utf8_lossy(field))),
     }
 }
@@ -74,6 +78,10 @@ pub(super) fn parse_line(text: &[u8], names: &[&str]) -> Result<(Record, Option<
     let all: Vec<&str> = names.iter().copied().chain([EXPIRES_AT]).collect();
     let whole = json::record_from_json(text, &all).map_err(to_message)?;
     let mut terms = whole.as_ref().to_terms().map_err(to_message)?;
-    let expiry = terms.pop().map_or(Ok(None), |term| parse_term(&term))?;
+    let expiry = match terms.pop() {
+        float @ Some(Term::Float(_)) => SourceValues::new(text).integer(names.len(), EXPIRES_AT).or(float),
+        other => other,
+    };
+    let expiry = expiry.map_or(Ok(None), |term| parse_term(&term))?;
     Ok((Record::new(&terms).map_err(to_message)?, expiry))
 }

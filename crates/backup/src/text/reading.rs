@@ -11,7 +11,8 @@ use super::heading::{self, Column};
 use super::number::NumberFormat;
 use super::objects::Objects;
 use super::rows::Rows;
-use super::{DecimalMark, ImportOptions, TextFormat, database, field, formula, lifetime};
+use super::warnings::ColumnFindings;
+use super::{DecimalMark, ImportOptions, TextFormat, database, field, formula, lifetime, whole_numbers};
 use crate::error::BackupError;
 
 /// A parsed record.
@@ -45,6 +46,8 @@ struct Table<R> {
     numbers: NumberFormat,
     keeps_quotes: bool,
     is_escaped: bool,
+    /// One entry per attribute.
+    findings: Vec<ColumnFindings>,
 }
 
 /// Parses text into records, each checked against the schema and given its line number, from 1. For a
@@ -78,10 +81,21 @@ pub fn records<R: BufRead>(
                 columns,
                 numbers: NumberFormat { mark: options.decimal, default_mark },
                 keeps_quotes: options.keeps_quotes,
+                findings: vec![ColumnFindings::default(); schema.arity()],
             }))
         }
     };
     Ok(Lines { schema, is_database, form, done: false })
+}
+
+impl<R> Lines<'_, R> {
+    /// Warnings about the CSV rows read so far, such as an untyped column that mixes numbers and text.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let Form::Csv(table) = &self.form else { return Vec::new() };
+        let columns = table.findings.iter().zip(self.schema.attributes());
+        columns.filter_map(|(findings, attribute)| findings.warning(attribute.name())).collect()
+    }
 }
 
 impl<R: BufRead> Iterator for Lines<'_, R> {
@@ -111,6 +125,8 @@ fn next_object<R: BufRead>(schema: &Schema, objects: &mut Objects<R>) -> Next {
     let (record, expiry) = lifetime::parse_line(text, &schema.attribute_names())
         .map_err(|cause| objects.refused(utf8(text).err().unwrap_or(cause)))?;
     let record =
+        whole_numbers::convert(record, schema, text).map_err(|cause| BackupError::Line { line, cause })?;
+    let record =
         schema.admit(record).map_err(|cause| BackupError::Line { line, cause: cause.to_string() })?;
     Ok(Some(TextRecord { line, record, expiry }))
 }
@@ -123,10 +139,26 @@ impl<R: BufRead> Table<R> {
                 let line = self.rows.row.line;
                 let record = self.record(schema, is_database);
                 let (record, expiry) = record.map_err(|cause| BackupError::Line { line, cause })?;
+                if !is_database {
+                    self.observe(schema, &record);
+                }
                 return Ok(Some(TextRecord { line, record, expiry }));
             }
         }
         Ok(None)
+    }
+
+    /// Updates the findings with the last row read.
+    fn observe(&mut self, schema: &Schema, record: &Record) {
+        let terms: Vec<_> = record.as_ref().iter().zip(schema.attributes()).collect();
+        for (column, text) in self.columns.iter().zip(self.rows.row.fields()) {
+            if let Column::Attribute(place) = column
+                && let Some((term, attribute)) = terms.get(*place)
+                && let Some(findings) = self.findings.get_mut(*place)
+            {
+                findings.observe(self.rows.row.line, text, *term, attribute.attribute_type(), self.numbers);
+            }
+        }
     }
 
     /// Converts the last row read to a record.

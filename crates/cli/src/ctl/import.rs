@@ -20,7 +20,7 @@ use super::redis::{self, OnExistingKeys};
 use super::transfer::{file_error, format, format_from_extension};
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{human_bytes, print};
+use crate::output::{human_bytes, note, print};
 
 /// Maximum records per batch.
 const BATCH_RECORDS: usize = 2_000;
@@ -171,6 +171,11 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
             done.replaced += taken.replaced;
             batch.clear();
             count = 0;
+        }
+        if ends {
+            for warning in lines.warnings() {
+                note(&format!("warning: {warning}"));
+            }
         }
         match next {
             Some(Ok(())) => {

@@ -287,3 +287,38 @@ fn an_export_names_the_records_that_an_import_would_refuse() {
         refused(&node, &["ctl", "import", "db1", path], line);
     }
 }
+
+#[test]
+fn whole_json_numbers_are_converted_if_no_digit_is_lost() {
+    for (name_type, text, stored) in [
+        ("float", r#"{"id":1.0,"name":20}"#, "20.0"),
+        ("int", r#"{"id":1,"name":3.0,"$expires_at":9000000000000.0}"#, "3"),
+        ("int", "[1,-1.5E7]\n", "-15000000"),
+        ("int", "[1,9007199254740993.0]\n", "9007199254740993"),
+        ("number", "[1,3.0]\n", "3.0"),
+    ] {
+        assert_eq!(imported(name_type, text, &[]), Ok(named(stored)), "{text}");
+    }
+    for (name_type, number) in
+        [("int", "3.5"), ("int", "3.00000000000000000001"), ("int", "1e-400"), ("float", "9007199254740993")]
+    {
+        let said = imported(name_type, &named(number).concat(), &[]).expect_err(number);
+        assert!(said.contains("line 1"), "{said}");
+    }
+}
+
+#[test]
+fn an_import_warns_about_csv_numbers_that_become_text_or_are_rounded() {
+    let data = place("ctl-import-warnings");
+    let node = start(&data);
+    node.connect().ask("T.CREATE t ATTRS id,mixed,padded,large:float,zip,typed:float", "+OK\r\n");
+    let path = data.join("prices.csv");
+    let text =
+        "id,mixed,padded,large,zip,typed\n1,19.95,3.00,1,007,19.95\n2,5.50,5.50,9007199254740993,,5.50\n";
+    std::fs::write(&path, text).expect("the directory is writable");
+    let said = done(&node, &["ctl", "import", "t", path.to_str().expect("UTF-8")]);
+    assert_eq!(said.matches("warning:").count(), 3, "{said}");
+    for part in ["numbers (line 2) and text (line 3)", "mixed:number", "padded:number", "large:number"] {
+        assert!(said.contains(part), "{said}");
+    }
+}
