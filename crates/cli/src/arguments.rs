@@ -260,7 +260,7 @@ pub(crate) fn program() -> clap::Command {
             let arg = arg.allow_negative_numbers(has_value);
             if is_switch { arg.value_parser(clap::builder::BoolishValueParser::new()) } else { arg }
         };
-        command.mut_args(valued).mut_subcommands(lenient)
+        command.mut_args(valued).mut_args(crate::values::with_home_expansion).mut_subcommands(lenient)
     }
     help::with_examples(lenient(Arguments::command()))
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use mnemon_node::{Bounds, KeyspaceEvents, NodeBuilder, RoleSpec, TlsSettings, UserSpec};
 
-use crate::values::{address, with_example};
+use crate::values::{address, redis_size, with_example};
 
 /// Settings that concern Redis clients.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -107,7 +107,7 @@ fn bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone 
 
 /// Like `bound`, for an amount of memory. Its error includes an example.
 fn memory_bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
-    move |text| bound(name)(text).map_err(|cause| with_example(&cause))
+    move |text| bound(name)(&redis_size(text)).map_err(|cause| with_example(&cause))
 }
 
 impl ClientSettings {

@@ -10,7 +10,7 @@ use mnemon_table::schema::Placement;
 
 use crate::error::CliError;
 use crate::start_command::start_command;
-use crate::values::address;
+use crate::values::{address, expand_home};
 
 /// Settings of a node in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -116,7 +116,9 @@ fn discovery(text: &str) -> Result<String, String> {
     let named = text.strip_prefix("dns:").and_then(|name| name.rsplit_once(':'));
     match named {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.to_owned()),
-        _ if text.strip_prefix("file:").is_some_and(|file| !file.is_empty()) => Ok(text.to_owned()),
+        _ if let Some(file) = text.strip_prefix("file:").filter(|file| !file.is_empty()) => {
+            Ok(format!("file:{}", expand_home(file.into()).display()))
+        }
         // The node validates the multicast group.
         _ if text == "multicast" || text.starts_with("multicast:") => Ok(text.to_owned()),
         _ => Err("expected dns:HOST:PORT, file:PATH or multicast".to_owned()),
@@ -126,7 +128,10 @@ fn discovery(text: &str) -> Result<String, String> {
 /// Reads the file that the flag `flag` names, if it was given.
 fn read_secret(flag: &str, path: Option<&Path>) -> Result<Option<String>, CliError> {
     let Some(path) = path else { return Ok(None) };
-    let text = std::fs::read_to_string(path);
+    // UTF-8 is passed on unchanged, even with a byte order mark: nodes of earlier versions expect that key.
+    let text = std::fs::read(path).and_then(|bytes| {
+        String::from_utf8(bytes).or_else(|other| mnemon_platform::text::decode(other.as_bytes()))
+    });
     text.map(Some).map_err(|cause| CliError::Usage(format!("cannot read {flag} {}: {cause}", path.display())))
 }
 

@@ -198,7 +198,8 @@ fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, Resolv
             "the file has {size} bytes, but the limit is {FILE_MAX}; is it the right file?"
         )));
     }
-    let text = std::fs::read_to_string(file).map_err(|cause| refuse(cause.to_string()))?;
+    let bytes = std::fs::read(file).map_err(|cause| refuse(cause.to_string()))?;
+    let text = mnemon_platform::text::decode(&bytes).map_err(|cause| refuse(cause.to_string()))?;
     let line_of =
         |offset: usize| text.as_bytes().iter().take(offset).filter(|byte| **byte == b'\n').count() + 1;
     let table = DeTable::parse(&text).map_err(|error| {

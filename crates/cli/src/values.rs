@@ -1,7 +1,9 @@
 //! Parsers for flag values.
 
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::PathBuf;
 
+use clap::builder::{PathBufValueParser, TypedValueParser as _, ValueParser};
 use mnemon_node::{Bounds, Durability, Storage, parse_durability};
 
 use crate::arguments::ListenAddress;
@@ -32,10 +34,37 @@ pub(crate) fn storage(text: &str) -> Result<Storage, String> {
     }
 }
 
-/// Parses a size with Redis's units.
+/// Makes an argument expand `~/` if its value is a path.
+pub(crate) fn with_home_expansion(arg: clap::Arg) -> clap::Arg {
+    let is_path = arg.get_value_parser().type_id() == ValueParser::path_buf().type_id();
+    if is_path { arg.value_parser(PathBufValueParser::new().map(expand_home)) } else { arg }
+}
+
+/// Replaces a leading `~/` with the home directory. A path that exists as written is kept, because an earlier
+/// version may have stored data in a directory named `~`.
+pub(crate) fn expand_home(path: PathBuf) -> PathBuf {
+    let home = std::env::home_dir().filter(|home| home.is_absolute());
+    let expanded = home.zip(path.strip_prefix("~").ok()).map(|(home, rest)| home.join(rest));
+    expanded.filter(|_| !path.exists()).unwrap_or(path)
+}
+
+/// Rewrites a size such as `4 GB` or `4GiB` in Redis's notation, `4gb`. Other text is unchanged.
+pub(crate) fn redis_size(text: &str) -> String {
+    let size = text.trim();
+    let (number, unit) = size.split_at(size.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(size.len()));
+    match unit.trim_start().to_ascii_lowercase().as_str() {
+        unit @ ("" | "b" | "k" | "kb" | "m" | "mb" | "g" | "gb") => format!("{number}{unit}"),
+        "ki" | "kib" => format!("{number}kb"),
+        "mi" | "mib" => format!("{number}mb"),
+        "gi" | "gib" => format!("{number}gb"),
+        _ => text.to_owned(),
+    }
+}
+
+/// Parses a size with Redis's units, or in a form that [`redis_size`] accepts.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     let mut bounds = Bounds::default();
-    bounds.set("maxmemory", text).map_err(|cause| with_example(&cause))?;
+    bounds.set("maxmemory", &redis_size(text)).map_err(|cause| with_example(&cause))?;
     Ok(bounds.max_memory)
 }
 
@@ -60,4 +89,20 @@ pub(crate) fn listen_address(text: &str) -> Result<ListenAddress, String> {
         return Ok(ListenAddress::Off);
     }
     address(text).map(ListenAddress::At).map_err(|cause| format!("{cause}, or off"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_may_have_a_space_and_a_binary_unit() {
+        for text in ["4gb", "4 GB", "4GiB", "4Gi", "4096 MiB"] {
+            assert_eq!(bytes(text), Ok(4 << 30), "{text}");
+        }
+        assert_eq!(bytes("4 G"), Ok(4_000_000_000));
+        for text in ["4 4", "GiB", "4 G B", "1.5 GB", "-4 GB"] {
+            assert!(bytes(text).is_err(), "{text}");
+        }
+    }
 }

@@ -51,10 +51,10 @@ impl Cookie {
         if is_exposed(&facts) {
             return Err(ErlangError::CookieExposed(path.to_owned()));
         }
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         // Longer content would be rejected, so there is no need to read it.
-        file.take(2 * MAX_BYTES as u64).read_to_string(&mut text).map_err(failed)?;
-        Self::new(&text)
+        file.take(4 * MAX_BYTES as u64).read_to_end(&mut bytes).map_err(failed)?;
+        Self::new(&mnemon_platform::text::decode(&bytes).map_err(failed)?)
     }
 
     /// Computes the MD5 digest for the peer's challenge.

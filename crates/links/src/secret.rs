@@ -7,7 +7,11 @@
 //!
 //! During a rotation, a node signs with one secret and also accepts a second one. Two nodes can connect if
 //! each accepts the secret that the other signs with.
+//!
+//! Editors add byte order marks and change line endings, so a node accepts each such form of a secret. It signs
+//! with the form that it was given, which is the only one that nodes of earlier versions accept.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -23,8 +27,8 @@ pub struct Secret(Arc<RwLock<Keys>>);
 struct Keys {
     /// The key that this node signs with.
     own: hmac::Key,
-    /// A second key whose signatures are valid.
-    accepted: Option<hmac::Key>,
+    /// The other keys whose signatures are valid.
+    accepted: Vec<hmac::Key>,
     is_empty: bool,
 }
 
@@ -62,7 +66,9 @@ impl Secret {
     pub fn accepting(text: &str, accepted: &str) -> Self {
         let key = |text: &str| hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes());
         let (text, accepted) = (text.trim(), accepted.trim());
-        let accepted = (!accepted.is_empty()).then(|| key(accepted));
+        let mut forms: BTreeSet<String> = [text, accepted].into_iter().flat_map(saved_forms).collect();
+        forms.remove(text);
+        let accepted = forms.iter().map(|form| key(form.as_str())).collect();
         Self(Arc::new(RwLock::new(Keys { own: key(text), accepted, is_empty: text.is_empty() })))
     }
 
@@ -116,6 +122,16 @@ impl Secret {
     }
 }
 
+/// The secret with and without a byte order mark, and with each line ending. An empty secret has no forms.
+fn saved_forms(text: &str) -> Vec<String> {
+    let plain = text.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n").replace('\r', "\n");
+    if plain.is_empty() {
+        return Vec::new();
+    }
+    let unmarked = ["\n", "\r\n", "\r"].map(|ending| plain.replace('\n', ending));
+    unmarked.into_iter().flat_map(|form| [format!("\u{feff}{form}"), form]).chain([text.to_owned()]).collect()
+}
+
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(not shown)")
@@ -165,6 +181,21 @@ mod tests {
         assert!(accepts("cobalt") && accepts("nickel") && !accepts("iron"));
         secret.replace(&Secret::accepting("nickel", "\n"));
         assert!(accepts("nickel") && !accepts("cobalt") && !accepts(""));
+    }
+
+    #[test]
+    fn a_secret_is_accepted_in_any_saved_form_and_signs_as_given() {
+        let forms = ["co\nbalt", "\u{feff}co\nbalt", "\u{feff}co\r\nbalt", "co\rbalt"];
+        for form in forms {
+            let tag = Secret::new(form).sign(b"query");
+            assert!(forms.iter().all(|other| Secret::new(other).has_signed(b"query", tag.as_ref())));
+            let verbatim = hmac::Key::new(hmac::HMAC_SHA256, form.as_bytes());
+            assert!(hmac::verify(&verbatim, b"query", tag.as_ref()).is_ok());
+        }
+        for empty in ["", "\u{feff}"] {
+            let tag = Secret::new(empty).sign(b"query");
+            assert!(!Secret::accepting("cobalt", "\u{feff}\r\n").has_signed(b"query", tag.as_ref()));
+        }
     }
 
     #[test]

@@ -236,3 +236,25 @@ fn http_accepts_the_configured_host_names() {
     let said = refusal(&finished(binary().args(["config", "check", "--http-host", "shop1:7072"])));
     assert!(said.contains("--http-host") && said.contains("only a host name"), "{said}");
 }
+
+#[test]
+fn a_config_file_may_be_utf16_with_any_line_ending() {
+    let path = file("utf16.toml", "");
+    let text = "\u{feff}# ours\rmax_memory = \"4 GiB\"\r\nname = \"filed\"\r";
+    std::fs::write(&path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
+    let all = effective(binary().args(["config", "effective", "--config"]).arg(&path));
+    assert_eq!(of(&all, "name"), ("filed", format!("file {}:3", path.display()).as_str()));
+}
+
+#[test]
+fn a_tilde_is_the_home_directory_unless_the_path_exists_as_written() {
+    let root = crate::data::place("settings-tilde");
+    for (directory, name) in [("home", "expanded"), ("~", "literal")] {
+        std::fs::create_dir_all(root.join(directory)).unwrap();
+        std::fs::write(root.join(directory).join("node.toml"), format!("name = \"{name}\"")).unwrap();
+        let mut command = binary();
+        command.current_dir(&root).env("HOME", root.join("home"));
+        let all = effective(command.args(["config", "effective", "--config", "~/node.toml"]));
+        assert_eq!(of(&all, "name").0, name);
+    }
+}

@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("resp", &["channels", "otp", "platform", "rdb", "script", "table", "store", "term", "tls"]),
     ("http", &["api", "backup", "otp", "platform", "table", "store", "term", "tls"]),
     ("line", &["otp", "table", "store", "term"]),
-    ("erlang", &["etf", "otp", "table", "store", "term"]),
+    ("erlang", &["etf", "otp", "platform", "table", "store", "term"]),
     (
         "node",
         &[
@@ -68,6 +68,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "http",
             "http-cache",
             "mnesia",
+            "platform",
             "rdb",
             "resp",
             "node",

@@ -76,7 +76,8 @@ pub(super) async fn resolved(peers: &Peers, words: &[String]) -> Resolved {
 
 async fn resolve_entry(peers: &Peers, word: &str) -> Result<Vec<String>, String> {
     if let Some(file) = word.strip_prefix("file:") {
-        let text = tokio::fs::read_to_string(file).await.map_err(|cause| cause.to_string())?;
+        let bytes = tokio::fs::read(file).await.map_err(|cause| cause.to_string())?;
+        let text = mnemon_platform::text::decode(&bytes).map_err(|cause| cause.to_string())?;
         Ok(listed(&text).collect())
     } else if let Some(name) = word.strip_prefix("dns:") {
         let found = mnemon_platform::net::lookup_host(name).await.map_err(|cause| cause.to_string())?;
@@ -92,8 +93,7 @@ async fn resolve_entry(peers: &Peers, word: &str) -> Result<Vec<String>, String>
 
 /// Parses an address file: one address per line, with `#` starting a comment.
 fn listed(text: &str) -> impl Iterator<Item = String> {
-    let lines = text.trim_start_matches('\u{feff}').lines();
-    let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     lines.filter(|line| !line.is_empty()).map(str::to_owned)
 }
 
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn an_address_file_may_have_comments_and_crlf() {
-        let text = "\u{feff}10.0.0.1:7101\r\n# the second room\r\n\r\n  10.0.0.2:7101  # new\n";
+        let text = "10.0.0.1:7101\r\n# the second room\r\n\r\n  10.0.0.2:7101  # new\n";
         assert_eq!(listed(text).collect::<Vec<_>>(), ["10.0.0.1:7101", "10.0.0.2:7101"]);
     }
 
