@@ -4,9 +4,9 @@ mod deferred_store;
 mod endpoint;
 mod node_store;
 mod node_table;
+mod url_list;
 mod watched_store;
 
-use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -147,15 +147,7 @@ impl Fetch {
         if let Some(path) = &self.from {
             let failed =
                 |cause: std::io::Error| CliError::Usage(format!("cannot read {}: {cause}", path.display()));
-            let text = if path.as_os_str() == "-" {
-                let lines: Result<Vec<String>, _> = std::io::stdin().lock().lines().collect();
-                lines.map_err(failed)?.join("\n")
-            } else {
-                std::fs::read_to_string(path).map_err(failed)?
-            };
-            // Files from other systems may have a byte order mark and CRLF line endings.
-            let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-            urls.extend(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned));
+            urls.extend(url_list::read(path).map_err(failed)?);
         }
         if urls.is_empty() {
             return Err(CliError::Usage("no URL to fetch".to_owned()));
