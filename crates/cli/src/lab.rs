@@ -3,6 +3,7 @@
 mod console;
 mod load;
 mod machine;
+mod script;
 
 use std::io::{self, BufRead, IsTerminal as _};
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ use self::load::{fill, watch};
 use self::machine::{Machine, NodeAddress, PARTITIONED, State};
 use crate::error::CliError;
 use crate::output::{print, table};
+use crate::shell::as_text;
 use crate::signals::Signals;
 
 const HELP: &str = "\
@@ -51,9 +53,13 @@ pub(crate) struct Lab {
     #[arg(value_name = "NODES", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: u8,
 
-    /// Runs the commands in a file, one per line, and stops at the first failure; - reads them from stdin.
+    /// Runs the commands in a file, one per line, and stops if one cannot be run; - reads them from stdin.
     #[arg(long, value_name = "FILE")]
     script: Option<PathBuf>,
+
+    /// Also stops a script, with status 1, if a node replies to `on` with an error.
+    #[arg(long)]
+    strict: bool,
 
     /// Opens the web console, which can also kill and start nodes; optionally on the given port.
     #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "0")]
@@ -66,7 +72,14 @@ pub(crate) struct Lab {
 /// `Io`; `Refused` if a node does not start or a script command fails.
 pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
     let place = std::env::temp_dir().join(format!("mnemon-lab-{}", std::process::id()));
-    let mut cluster = Cluster { machines: Vec::new(), keys: 0, copies: None, place, board: Arc::default() };
+    let mut cluster = Cluster {
+        machines: Vec::new(),
+        keys: 0,
+        copies: None,
+        place,
+        is_strict: lab.strict,
+        board: Arc::default(),
+    };
     kill_on_signal(cluster.board.clone(), cluster.place.clone())
         .map_err(CliError::io("install the signal handlers"))?;
     for _ in 0..lab.nodes {
@@ -105,7 +118,8 @@ fn kill_on_signal(board: Arc<Mutex<ConsoleState>>, place: PathBuf) -> io::Result
 fn command(lab: &Lab, cluster: &Mutex<Cluster>) -> Result<(), CliError> {
     match &lab.script {
         Some(file) if file.as_os_str() != "-" => {
-            let text = std::fs::read_to_string(file).map_err(|cause| {
+            let text = std::fs::read(file).and_then(|bytes| mnemon_platform::text::decode(&bytes));
+            let text = text.map_err(|cause| {
                 CliError::Usage(format!("cannot read --script {}: {cause}", file.display()))
             })?;
             run_script(cluster, &mut text.as_bytes())
@@ -123,6 +137,8 @@ struct Cluster {
     /// Replicas per partition, once the database is partitioned.
     copies: Option<u64>,
     place: PathBuf,
+    /// Whether an error reply makes `on` fail.
+    is_strict: bool,
     /// The state shown in the console.
     board: Arc<Mutex<ConsoleState>>,
 }
@@ -137,17 +153,14 @@ fn refuse<T>(cause: impl Into<String>) -> Result<T, CliError> {
     Err(CliError::Refused(cause.into()))
 }
 
-fn run_script(cluster: &Mutex<Cluster>, script: &mut dyn BufRead) -> Result<(), CliError> {
-    for line in script.lines() {
-        // A script file has already been read into memory, so only stdin can fail here.
-        let line = line.map_err(CliError::io("read commands from stdin"))?;
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        print(&format!("> {line}\n"));
-        if !run_line(cluster, line)? {
-            break;
+fn run_script(cluster: &Mutex<Cluster>, input: &mut dyn BufRead) -> Result<(), CliError> {
+    // A script file has already been read into memory, so only stdin can fail here.
+    while let Some(text) = script::next_lines(input).map_err(CliError::io("read commands from stdin"))? {
+        for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            print(&format!("> {line}\n"));
+            if !run_line(cluster, line)? {
+                return Ok(());
+            }
         }
     }
     Ok(())
@@ -239,8 +252,11 @@ impl Cluster {
             "settle" => self.settle()?,
             "on" => {
                 let (of, words) = rest.split_once(char::is_whitespace).unwrap_or((rest, "PING"));
-                let words: Vec<&str> = words.split_whitespace().collect();
-                let text = self.machine(of)?.ask(&words)?;
+                let reply = self.machine(of)?.reply_to(&script::words(words)?)?;
+                let text = as_text(&reply);
+                if self.is_strict && reply.is_error() {
+                    return refuse(format!("`{line}` failed: {}", text.trim()));
+                }
                 print(&text);
             }
             other => return refuse(format!("unknown command {other:?}; type help to list the commands")),

@@ -270,7 +270,7 @@ fn unsubscribe_command(words: &Words) -> Option<&'static str> {
 }
 
 /// Splits a line into words using Redis's quoting rules.
-fn split(line: &[u8]) -> Result<Words, String> {
+pub(crate) fn split(line: &[u8]) -> Result<Words, String> {
     // The leading space prevents a line that starts with `*` from being parsed as a RESP array.
     let line = [b" ", line.trim_ascii(), b"\r\n"].concat();
     let mut parser = Parser::new(Limits { max_inline_len: usize::MAX, ..Limits::default() });

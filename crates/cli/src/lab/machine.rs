@@ -291,6 +291,14 @@ impl Machine {
         Ok(own.filter(|table| table.starts_with(&begin)).count() as u64)
     }
 
+    /// Runs a command whose arguments may be binary.
+    pub(super) fn reply_to(&self, words: &[Vec<u8>]) -> Result<Reply, CliError> {
+        let mut client = self.client()?;
+        let name = words.first().map(|name| String::from_utf8_lossy(name)).unwrap_or_default();
+        let reply = client.ask(words);
+        reply.map_err(|cause| request_failed(&client, self.number, &name, cause))
+    }
+
     /// Runs a command and returns the reply as text.
     pub(super) fn ask(&self, words: &[&str]) -> Result<String, CliError> {
         Ok(as_text(&request(&mut self.client()?, self.number, words)?))

@@ -24,6 +24,21 @@ fn the_lab_cuts_kills_and_heals() {
 }
 
 #[test]
+fn a_script_stops_at_an_error_reply_only_with_strict() {
+    let script = place("lab_strict").with_extension("txt");
+    let commands = "\u{feff}on 1 SET k \"a b\"\ron 1 STRLEN k\r\non 1 NOSUCH\non 1 PING\n";
+    std::fs::write(&script, commands.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
+    for is_strict in [false, true] {
+        let lab = finished(
+            binary().args(["lab", "1", "--script"]).arg(&script).args(is_strict.then_some("--strict")),
+        );
+        let text = String::from_utf8_lossy(&lab.stdout);
+        assert_eq!(lab.status.code(), Some(i32::from(is_strict)), "{lab:?}");
+        assert!(text.contains("(integer) 3") && text.contains("PONG") != is_strict, "{text}");
+    }
+}
+
+#[test]
 #[ignore = "takes minutes: `just all` runs it"]
 fn the_lab_shows_a_cache_whose_nodes_come_and_go() {
     show_cache(3, 2, 5_000..5_001);
