@@ -3,6 +3,7 @@
 mod counts;
 mod deadlines;
 mod following;
+mod lag;
 mod sink;
 mod source;
 

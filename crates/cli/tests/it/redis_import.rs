@@ -271,3 +271,25 @@ fn a_node_of_a_redis_cluster_is_imported_only_as_one_shard() {
     done(&node, &["ctl", "import", "--once", "--one-shard", "--from", &redis.url()]);
     assert_eq!(client_of(&node).get::<_, i64>("b").unwrap(), 1);
 }
+
+#[test]
+fn an_import_reports_in_step_while_redis_is_written_to() {
+    let Some(redis) = Redis::start() else { return };
+    let (mut theirs, data) = (redis.client(), place("redis-in-step"));
+    let node = start(&data);
+    run::<()>(&mut theirs, "SET session x EX 600");
+    let log = data.join("import.log");
+    let mut follower = binary()
+        .args(["ctl", "import", "--connect", &node.http(), "--from", &redis.url()])
+        .stderr(std::fs::File::create(&log).unwrap())
+        .spawn()
+        .unwrap();
+    wait_until(|| {
+        run::<()>(&mut theirs, "INCR visits");
+        std::fs::read_to_string(&log).unwrap().contains("in step")
+    });
+    follower.kill().unwrap();
+    follower.wait().unwrap();
+    let expiry = |client: &mut redis::Connection| run::<i64>(client, "PEXPIRETIME session");
+    assert_eq!(expiry(&mut client_of(&node)) - expiry(&mut theirs), 180_000);
+}

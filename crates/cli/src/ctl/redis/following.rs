@@ -11,6 +11,7 @@ use mnemon_resp::protocol::Reply;
 use tokio::time::Instant;
 
 use super::counts::{self, Sizes, sizes_of};
+use super::lag::Lag;
 use super::sink::{Sink, text_of};
 use super::source::{Source, SyncKind, as_source_error};
 use super::{Failed, OnExistingKeys, import_snapshot, progress_bar};
@@ -91,6 +92,20 @@ impl OffsetMonitor {
         Ok((offset, sizes_of(&text)))
     }
 
+    /// Whether an import at the offset `applied` has caught up. Renews a stale sample and shows it on the bar.
+    fn has_caught_up(&mut self, lag: &mut Lag, applied: u64, bar: &ProgressBar) -> bool {
+        let now = Instant::now();
+        if lag.is_stale(now) {
+            // Ignore a failed query, and the lower offset of a restarted server. `step` detects the lost connection.
+            let offset = self.state().ok().map(|(offset, _)| offset).filter(|offset| *offset >= applied);
+            if let Some(offset) = offset {
+                bar.set_message(format!("{} bytes behind; press Ctrl-C to stop", offset - applied));
+            }
+            lag.record(now, offset);
+        }
+        lag.has_caught_up(applied, Instant::now())
+    }
+
     fn is_cluster_node(&mut self) -> Result<bool, CliError> {
         Ok(self.info("cluster")?.lines().any(|line| line.trim() == "cluster_enabled:1"))
     }
@@ -161,7 +176,7 @@ fn copy(
     let stop = Stop::on_signals()?;
     bar.set_style(indicatif::ProgressStyle::default_spinner());
     let mut goal = None;
-    let mut was_in_step = false;
+    let (mut phase, mut lag) = (Phase::CatchingUp, Lag::default());
     loop {
         if goal.is_none() && (once || stop.status().is_some()) {
             goal = Some(watch.state()?);
@@ -170,36 +185,40 @@ fn copy(
             return Ok(sizes);
         }
         match step(&mut source, sink, goal.as_ref().map_or(u64::MAX, |(offset, _)| *offset)) {
-            Ok(Step::Idle) => {
-                // Ignore a failed offset query. If the server is down, the next `step` fails too and triggers a
-                // reconnect.
-                let Ok((offset, _)) = watch.state() else { continue };
-                let behind = offset.saturating_sub(source.place().offset);
-                bar.set_message(format!("{behind} bytes behind; press Ctrl-C to stop"));
-                if behind == 0 && !std::mem::replace(&mut was_in_step, true) {
+            Ok(()) if goal.is_some() => {}
+            Ok(()) => match (phase, watch.has_caught_up(&mut lag, source.place().offset, bar)) {
+                (Phase::CatchingUp, true) => {
                     // A failed heartbeat is ignored, because the next read detects the lost connection.
                     sink.set_grace(CAUGHT_UP_GRACE_MS, || drop(source.send_heartbeat()))?;
-                    print_caught_up(bar, source.url());
+                    phase = Phase::GraceShortened;
                 }
-            }
-            Ok(Step::Applied) => {}
+                (Phase::GraceShortened, true) => {
+                    print_caught_up(bar, source.url());
+                    phase = Phase::InStep;
+                }
+                _ => {}
+            },
             Err(Failed::Writing(cause)) => return Err(cause),
             Err(Failed::Reading(cause)) => {
                 print_status(bar, &format!("lost the connection to {}: {cause}; reconnecting", source.url()));
+                sink.flush_and_wait()?;
                 source = reconnect(server, &source)?;
             }
         }
     }
 }
 
-enum Step {
-    /// No new commands arrived.
-    Idle,
-    Applied,
+/// The progress of an import after its snapshot.
+#[derive(Clone, Copy)]
+enum Phase {
+    CatchingUp,
+    /// Changes queued up while the expiry times were rewritten, so the import must catch up again.
+    GraceShortened,
+    InStep,
 }
 
 /// Applies the commands that have arrived, up to the offset `goal`, or waits a second for more.
-fn step(source: &mut Source, sink: &mut Sink, goal: u64) -> Result<Step, Failed> {
+fn step(source: &mut Source, sink: &mut Sink, goal: u64) -> Result<(), Failed> {
     let reading = |cause: io::Error| Failed::Reading(cause.into());
     let mut is_idle = true;
     while source.place().offset < goal
@@ -209,11 +228,12 @@ fn step(source: &mut Source, sink: &mut Sink, goal: u64) -> Result<Step, Failed>
         done?;
         is_idle = false;
     }
-    if !is_idle {
+    if is_idle {
+        source.fill().map_err(reading)?;
+    } else {
         sink.flush_and_wait()?;
     }
-    let has_more = source.place().offset >= goal || source.fill().map_err(reading)?;
-    Ok(if is_idle && !has_more { Step::Idle } else { Step::Applied })
+    Ok(())
 }
 
 fn apply(command: &[u8], words: &[Reply], sink: &mut Sink) -> Result<(), CliError> {
