@@ -55,6 +55,7 @@ pub(crate) fn skip_value(input: &mut impl Input, kind: Kind) -> Result<()> {
             input.skip_string()
         }
         Kind::Stream(version) => skip_stream(input, version),
+        Kind::Array => skip_array(input),
         Kind::Module => {
             input.number()?;
             skip_module(input)
@@ -74,6 +75,32 @@ fn skip_score_text(input: &mut impl Input) -> Result<()> {
     let length = input.byte()?;
     // 253 to 255 encode NaN and the infinities.
     if length < 253 { input.take_bytes(length.into()).map(drop) } else { Ok(()) }
+}
+
+/// Skips an array: its length, an optional insert position, and each element's index, type and value.
+fn skip_array(input: &mut impl Input) -> Result<()> {
+    let length = input.number()?;
+    if input.number()? != 0 {
+        input.number()?;
+    }
+    for _ in 0..length {
+        input.number()?;
+        match input.number()? {
+            0 | 3 => input.skip_string()?,
+            // An integer or a float.
+            1 | 2 => input.take_bytes(8).map(drop)?,
+            _ => return Err(RdbError::Damaged("an array element has an unknown type")),
+        }
+    }
+    Ok(())
+}
+
+/// Skips the metadata that modules have attached to a key. Each part starts with a 4-byte class ID.
+pub(crate) fn skip_key_metadata(input: &mut impl Input) -> Result<()> {
+    skip_elements(input, |input| {
+        input.take_bytes(4)?;
+        skip_module(input)
+    })
 }
 
 fn skip_stream(input: &mut impl Input, version: u8) -> Result<()> {
@@ -99,7 +126,9 @@ fn skip_stream(input: &mut impl Input, version: u8) -> Result<()> {
             input.skip_string()?;
             input.take_bytes(if version >= 3 { 16 } else { 8 })?;
             skip_elements(input, |input| input.take_bytes(16).map(drop))
-        })
+        })?;
+        // Version 5 adds the IDs of the pending entries that `XNACK` has released.
+        if version >= 5 { skip_elements(input, |input| input.take_bytes(16).map(drop)) } else { Ok(()) }
     })?;
     if version >= 4 { skip_producers(input) } else { Ok(()) }
 }

@@ -35,6 +35,8 @@ pub(crate) enum Kind {
     /// A hash with per-field expiry, stored as a listpack. If the flag is set, the hash's earliest expiry
     /// time is stored before the listpack.
     HashListpackExpiring(bool),
+    /// A sparse array, which Redis added in 8.8.
+    Array,
     Module,
 }
 
@@ -64,6 +66,8 @@ impl Kind {
             20 => Self::SetListpack,
             21 => Self::Stream(3),
             26 => Self::Stream(4),
+            27 => Self::Stream(5),
+            28 => Self::Array,
             22 => Self::HashExpiring(false),
             23 => Self::HashListpackExpiring(false),
             24 => Self::HashExpiring(true),

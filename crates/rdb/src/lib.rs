@@ -37,7 +37,7 @@ pub use value::restore;
 pub use writing::{dump, dump_collection, dump_string};
 
 /// The newest supported version of Redis's format.
-pub const VERSION_MAX: u16 = 13;
+pub const VERSION_MAX: u16 = 14;
 
 /// The version of Valkey's format, which diverged from Redis's at 80.
 const VALKEY: u16 = 80;

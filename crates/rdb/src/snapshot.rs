@@ -3,10 +3,10 @@
 use std::io::Read;
 
 use crate::error::{RdbError, Result};
-use crate::extent::{skip_module, skip_value};
+use crate::extent::{skip_key_metadata, skip_module, skip_value};
 use crate::input::{Input as _, RecordingReader};
 use crate::kind::Kind;
-use crate::{checksum, is_known, writing};
+use crate::{VALKEY, checksum, is_known, writing};
 
 /// An item in an RDB file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,11 +27,13 @@ pub enum Item {
     StreamDatabase(u64),
     /// A function library, which is Lua code with a header.
     Functions,
-    /// Auxiliary module data that belongs to no key.
+    /// Auxiliary module data, or the metadata that modules have attached to the next key.
     Module,
 }
 
 mod opcode {
+    /// Valkey uses this opcode for a slot migration in progress.
+    pub(super) const KEY_METADATA: u8 = 243;
     pub(super) const SLOT_INFO: u8 = 244;
     pub(super) const FUNCTIONS: u8 = 245;
     pub(super) const MODULE: u8 = 247;
@@ -52,6 +54,8 @@ const HEAD: u64 = 9;
 pub struct Snapshot<R> {
     input: RecordingReader<ChecksumReader<R>>,
     version: u16,
+    /// The expiry time of the next key.
+    expires_at_ms: Option<u64>,
     has_ended: bool,
 }
 
@@ -92,7 +96,7 @@ impl<R: Read> Snapshot<R> {
         if !is_known(version) {
             return Err(RdbError::Version(version));
         }
-        Ok(Self { input, version, has_ended: false })
+        Ok(Self { input, version, expires_at_ms: None, has_ended: false })
     }
 
     /// Returns the number of bytes read.
@@ -110,9 +114,8 @@ impl<R: Read> Snapshot<R> {
     /// Returns the next item, or `None` at the end, after verifying the checksum.
     ///
     /// # Errors
-    /// `Damaged`, `Checksum`, `Io`. Reading cannot continue after an error.
+    /// `Damaged`, `Checksum`, `Unsupported`, `Io`. Reading cannot continue after an error.
     pub fn next_item(&mut self) -> Result<Option<Item>> {
-        let mut expires_at_ms = None;
         while !self.has_ended {
             self.input.bytes.clear();
             let input = &mut self.input;
@@ -122,9 +125,9 @@ impl<R: Read> Snapshot<R> {
                     input.number()?;
                     input.number()?;
                 }
-                opcode::EXPIRY_MS => expires_at_ms = Some(u64::from_le_bytes(input.array()?)),
+                opcode::EXPIRY_MS => self.expires_at_ms = Some(u64::from_le_bytes(input.array()?)),
                 opcode::EXPIRY_SECONDS => {
-                    expires_at_ms = Some(u64::from(u32::from_le_bytes(input.array()?)) * 1_000);
+                    self.expires_at_ms = Some(u64::from(u32::from_le_bytes(input.array()?)) * 1_000);
                 }
                 opcode::IDLE => input.number().map(drop)?,
                 opcode::FREQUENCY => input.byte().map(drop)?,
@@ -152,21 +155,29 @@ impl<R: Read> Snapshot<R> {
                     skip_module(input)?;
                     return Ok(Some(Item::Module));
                 }
+                // Such a file has incomplete copies of another shard's slots.
+                opcode::KEY_METADATA if self.version >= VALKEY => {
+                    return Err(RdbError::Unsupported("snapshots taken during a slot migration"));
+                }
+                opcode::KEY_METADATA => {
+                    skip_key_metadata(input)?;
+                    return Ok(Some(Item::Module));
+                }
                 opcode::END => self.end()?,
-                kind => return self.key(kind, expires_at_ms).map(Some),
+                kind => return self.key(kind).map(Some),
             }
         }
         Ok(None)
     }
 
-    fn key(&mut self, kind: u8, expires_at_ms: Option<u64>) -> Result<Item> {
+    fn key(&mut self, kind: u8) -> Result<Item> {
         let wanted = Kind::of(kind, self.version)?;
         let key = self.input.string()?.into_owned();
         self.input.bytes.clear();
         self.input.bytes.push(kind);
         skip_value(&mut self.input, wanted)?;
         let payload = writing::finish(std::mem::take(&mut self.input.bytes), self.version);
-        Ok(Item::Key { key, expires_at_ms, payload })
+        Ok(Item::Key { key, expires_at_ms: self.expires_at_ms.take(), payload })
     }
 
     fn end(&mut self) -> Result<()> {

@@ -140,6 +140,17 @@ fn read_group(input: &mut &[u8], version: u8) -> Result<Group> {
         }
         group.consumers.insert(name, heard_ms);
     }
+    if version >= 5 {
+        // Entries that `XNACK` has released have no owner. Mnemon needs one, and uses the empty name.
+        let name: Arc<[u8]> = Arc::from(&b""[..]);
+        for _ in 0..input.number()? {
+            let id = raw_id(input.take_bytes(16)?)?;
+            let (given_ms, count) =
+                given.remove(&id).ok_or(RdbError::Damaged("a released stream entry is not pending"))?;
+            group.pending.insert(id, Pending { consumer: name.clone(), given_ms, count });
+            group.consumers.entry(name.clone()).or_insert(given_ms);
+        }
+    }
     if given.is_empty() {
         Ok(group)
     } else {

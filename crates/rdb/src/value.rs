@@ -18,7 +18,7 @@ const FIELD_EXPIRY: RdbError = RdbError::Unsupported("hash fields with individua
 /// Decodes a `DUMP` payload: a type, the value, the version and a checksum.
 ///
 /// # Errors
-/// `Checksum`, `Damaged`, or `Unsupported` for module values and hashes with expiring fields.
+/// `Checksum`, `Damaged`, or `Unsupported` for arrays, module values and hashes with expiring fields.
 pub fn restore(payload: &[u8]) -> Result<Value> {
     let (checked, sum) = payload.split_last_chunk().ok_or(RdbError::Checksum)?;
     let (value, version) = checked.split_last_chunk().ok_or(RdbError::Checksum)?;
@@ -91,6 +91,7 @@ fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {
             non_empty(hash)
         }
         Kind::Stream(version) => stream::read(input, version).map(CollectionType::into_collection),
+        Kind::Array => Err(RdbError::Unsupported("arrays")),
         Kind::Module => Err(RdbError::Unsupported("module values")),
     };
     collection.map(Value::Collection)

@@ -1,4 +1,4 @@
-//! RDB files saved by real servers, each with the same keys.
+//! RDB files saved by real servers.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,16 @@ use mnemon_rdb::{Item, RdbError, Snapshot, Value, dump, restore};
 use mnemon_store::Collection;
 use mnemon_store::collection::{CollectionType, End, Hash, List, Set, SortedSet, StreamId};
 
+/// Files with the same keys.
 const FILES: [(&str, &[u8]); 3] = [
     ("Redis 7.0", include_bytes!("data/redis-7.0.rdb")),
     ("Redis 8.6", include_bytes!("data/redis-8.6.rdb")),
     ("Valkey 9.0", include_bytes!("data/valkey-9.0.rdb")),
 ];
+
+/// Files with the value types that these servers have added since Redis 7.0.
+const REDIS_TYPES: &[u8] = include_bytes!("data/redis-8.8-types.rdb");
+const VALKEY_TYPES: &[u8] = include_bytes!("data/valkey-9.1-types.rdb");
 
 type Keys = BTreeMap<(u64, String), (Option<u64>, Vec<u8>)>;
 
@@ -166,4 +171,45 @@ fn damaged_values_are_refused_whatever_is_damaged() {
             }
         }
     }
+}
+
+#[test]
+fn every_value_of_the_newest_servers_is_restored_or_unsupported() {
+    for (file, expected) in [
+        (REDIS_TYPES, ["plain produced stream", "array array-inserted array-ring hash hash-long"]),
+        (VALKEY_TYPES, ["plain stream", "hash hash-long"]),
+    ] {
+        let (mut restored, mut unsupported) = (Vec::new(), Vec::new());
+        for ((_, key), (_, payload)) in read(file).unwrap() {
+            match restore(&payload) {
+                Ok(_) => restored.push(key),
+                Err(RdbError::Unsupported(_)) => unsupported.push(key),
+                Err(cause) => panic!("{key}: {cause}"),
+            }
+        }
+        assert_eq!([restored.join(" "), unsupported.join(" ")], expected);
+    }
+}
+
+#[test]
+fn a_stream_entry_released_by_xnack_stays_pending() {
+    let value = restore(&read(REDIS_TYPES).unwrap()[&(0, "stream".to_owned())].1).unwrap();
+    assert_eq!(restore(&dump(&value)).unwrap(), value);
+    let Value::Collection(Collection::Stream(stream)) = value else { panic!("no stream") };
+    let group = stream.group(b"group").unwrap();
+    let pending: Vec<_> = group.pending.iter().map(|(id, pending)| (id.ms, &*pending.consumer)).collect();
+    assert_eq!(pending, [(1, &b"ann"[..]), (2, &b""[..])]);
+}
+
+#[test]
+fn module_metadata_is_reported_and_its_key_keeps_the_expiry_time() {
+    let file = b"REDIS0014\xfc\x07\0\0\0\0\0\0\0\xf3\x01name\x02\x09\0\0\x01k\x01v";
+    let mut snapshot = Snapshot::open(&file[..]).unwrap();
+    assert_eq!(snapshot.next_item().unwrap(), Some(Item::Module));
+    assert!(matches!(snapshot.next_item(), Ok(Some(Item::Key { expires_at_ms: Some(7), .. }))));
+}
+
+#[test]
+fn a_valkey_snapshot_taken_during_a_slot_migration_is_refused() {
+    assert!(matches!(read(b"VALKEY080\xf3"), Err(RdbError::Unsupported(_))));
 }

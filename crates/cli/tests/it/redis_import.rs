@@ -293,3 +293,11 @@ fn an_import_reports_in_step_while_redis_is_written_to() {
     let expiry = |client: &mut redis::Connection| run::<i64>(client, "PEXPIRETIME session");
     assert_eq!(expiry(&mut client_of(&node)) - expiry(&mut theirs), 180_000);
 }
+
+#[test]
+fn arrays_are_listed_as_skipped_and_the_other_keys_are_imported() {
+    let node = start(&place("redis-arrays"));
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../rdb/tests/data/redis-8.8-types.rdb");
+    refused(&node, &["ctl", "import", file], "does not support arrays");
+    assert_eq!(run::<u64>(&mut client_of(&node), "EXISTS plain produced stream"), 3);
+}

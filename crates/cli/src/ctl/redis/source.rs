@@ -18,6 +18,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_CHUNK_BYTES: usize = 256 << 10;
 /// The length of the marker that follows a snapshot of unknown length.
 const DELIMITER: usize = 40;
+/// The newest Valkey release whose snapshots can be read.
+const VALKEY_VERSION: &str = "9.1.0";
 
 /// A position in a server's replication stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +100,9 @@ impl Source {
         }
         // Servers that do not know a capability ignore it.
         self.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+        // Without this, Valkey uses an old format and aborts at the first value that needs a newer one. Redis
+        // replies with an error, which is ignored.
+        self.ask(&["REPLCONF", "version", VALKEY_VERSION])?;
         let next = if goes_on { (self.place.offset + 1).to_string() } else { "-1".to_owned() };
         let replication_id = self.place.replication_id.clone();
         let answer = self.ask(&["PSYNC", &replication_id, &next])?;
@@ -262,4 +267,27 @@ pub(super) fn as_source_error(cause: CliError) -> CliError {
 
 fn protocol_error(answer: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("unexpected reply from the server: {answer}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn the_handshake_announces_a_valkey_version_and_accepts_its_rejection() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = Server::at(listener.local_addr().unwrap().to_string());
+        let peer = std::thread::spawn(move || {
+            let (mut link, _) = listener.accept().unwrap();
+            link.write_all(b"+OK\r\n-ERR unknown option\r\n+FULLRESYNC id 7\r\n$9\r\n").unwrap();
+            io::read_to_string(link).unwrap()
+        });
+        let (source, begun) = Source::open(&server, None).unwrap();
+        assert!(matches!(begun, SyncKind::Snapshot(Some(9))));
+        drop(source);
+        let received = peer.join().unwrap();
+        assert!(received.split_once("PSYNC").unwrap().0.contains(VALKEY_VERSION), "{received}");
+    }
 }
