@@ -131,7 +131,7 @@ enum CtlCommand {
     },
     /// Restores all or some tables of a backup.
     Restore(RestoreArgs),
-    /// Writes a table to a file, as JSON lines or CSV.
+    /// Writes a table to a file, as JSON lines or CSV, or all databases to a Redis RDB file.
     Export(ExportArgs),
     /// Imports a JSON lines or CSV file into a table, or migrates data from Redis or Mnesia.
     Import(Import),

@@ -25,6 +25,7 @@ mod input;
 mod kind;
 mod packing;
 mod snapshot;
+mod snapshot_writer;
 mod stream;
 mod value;
 mod writing;
@@ -33,6 +34,7 @@ use mnemon_store::Collection;
 
 pub use error::RdbError;
 pub use snapshot::{Item, Snapshot};
+pub use snapshot_writer::SnapshotWriter;
 pub use value::restore;
 pub use writing::{dump, dump_collection, dump_string};
 

@@ -31,20 +31,20 @@ pub enum Item {
     Module,
 }
 
-mod opcode {
+pub(crate) mod opcode {
     /// Valkey uses this opcode for a slot migration in progress.
-    pub(super) const KEY_METADATA: u8 = 243;
-    pub(super) const SLOT_INFO: u8 = 244;
-    pub(super) const FUNCTIONS: u8 = 245;
-    pub(super) const MODULE: u8 = 247;
-    pub(super) const IDLE: u8 = 248;
-    pub(super) const FREQUENCY: u8 = 249;
-    pub(super) const AUX: u8 = 250;
-    pub(super) const RESIZE_DB: u8 = 251;
-    pub(super) const EXPIRY_MS: u8 = 252;
-    pub(super) const EXPIRY_SECONDS: u8 = 253;
-    pub(super) const DATABASE: u8 = 254;
-    pub(super) const END: u8 = 255;
+    pub(crate) const KEY_METADATA: u8 = 243;
+    pub(crate) const SLOT_INFO: u8 = 244;
+    pub(crate) const FUNCTIONS: u8 = 245;
+    pub(crate) const MODULE: u8 = 247;
+    pub(crate) const IDLE: u8 = 248;
+    pub(crate) const FREQUENCY: u8 = 249;
+    pub(crate) const AUX: u8 = 250;
+    pub(crate) const RESIZE_DB: u8 = 251;
+    pub(crate) const EXPIRY_MS: u8 = 252;
+    pub(crate) const EXPIRY_SECONDS: u8 = 253;
+    pub(crate) const DATABASE: u8 = 254;
+    pub(crate) const END: u8 = 255;
 }
 
 /// The size of the file header: REDIS and four digits, or VALKEY and three.

@@ -1,7 +1,8 @@
-//! Imports data from Redis, either from an RDB file or from a running server.
+//! Imports data from Redis, either from an RDB file or from a running server, and exports RDB files.
 
 mod counts;
 mod deadlines;
+mod export;
 mod following;
 mod lag;
 mod sink;
@@ -23,6 +24,7 @@ use crate::operator::Target;
 use crate::output::print;
 use crate::progress::bar;
 
+pub(super) use self::export::export_file;
 pub(super) use self::following::follow;
 
 /// The size of one read, in bytes.

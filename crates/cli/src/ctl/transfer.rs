@@ -1,4 +1,4 @@
-//! `mnemon ctl export`: writes a table to a text file.
+//! `mnemon ctl export`: writes a table to a text file. `redis` writes RDB files.
 
 mod size_check;
 
@@ -7,10 +7,10 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use mnemon_backup::BackupError;
 use mnemon_backup::text::TextFormat;
+use mnemon_backup::{BackupError, Scope};
 
-use super::percent_encode;
+use super::{percent_encode, redis};
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{human_bytes, note, print};
@@ -20,9 +20,11 @@ use size_check::SizeCheck;
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {
     /// The table's name.
-    table: String,
+    #[arg(required_unless_present = "rdb")]
+    table: Option<String>,
     /// The file; - is standard output.
-    file: PathBuf,
+    #[arg(required_unless_present = "rdb")]
+    file: Option<PathBuf>,
     /// jsonl or csv [default: detected from the file extension, or else jsonl].
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<TextFormat>,
@@ -32,25 +34,44 @@ pub(super) struct ExportArgs {
     /// Writes CSV that is safe to open in a spreadsheet: text such as =SUM(1,2) gets a leading apostrophe.
     #[arg(long)]
     spreadsheet: bool,
+    /// Writes db0 to db15 to this RDB file, which Redis 7.0 or later and Valkey can load.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["table", "file", "format", "expiry", "spreadsheet"])]
+    rdb: Option<PathBuf>,
+    /// With --rdb, omits the local databases of other nodes, and reads each partition at its own point in time.
+    #[arg(long, requires = "rdb", conflicts_with = "table")]
+    this_node: bool,
+    /// With --rdb, the key file of a node that encrypts its backups.
+    #[arg(long, value_name = "FILE", requires = "rdb", conflicts_with = "table")]
+    key_file: Option<PathBuf>,
     #[command(flatten)]
     target: Target,
 }
 
 impl ExportArgs {
+    /// The table of a text export.
+    fn table(&self) -> &str {
+        self.table.as_deref().unwrap_or_default()
+    }
+
+    /// The file of a text export.
+    fn file(&self) -> &Path {
+        self.file.as_deref().unwrap_or(Path::new("-"))
+    }
+
     /// The URL path of the export.
     fn path(&self) -> String {
         let expiry = if self.expiry { "&expiry" } else { "" };
         let spreadsheet = if self.spreadsheet { "&spreadsheet" } else { "" };
         format!(
             "/api/v1/tables/{}/export?format={}{expiry}{spreadsheet}",
-            percent_encode(&self.table),
+            percent_encode(self.table()),
             self.format()
         )
     }
 
     fn format(&self) -> TextFormat {
         self.format
-            .or_else(|| format_from_extension(&self.file))
+            .or_else(|| format_from_extension(self.file()))
             .or(self.spreadsheet.then_some(TextFormat::Csv))
             .unwrap_or_default()
     }
@@ -73,25 +94,29 @@ pub(super) fn format(text: &str) -> Result<TextFormat, String> {
     text.parse().map_err(|error: BackupError| error.to_string())
 }
 
-/// Writes a table to a file or to standard output.
+/// Writes a table to a file or to standard output, or all databases to an RDB file.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`, `System`.
 pub(super) fn export(wanted: &ExportArgs) -> Result<(), CliError> {
+    if let Some(file) = &wanted.rdb {
+        let scope = if wanted.this_node { Scope::Node } else { Scope::Cluster };
+        return redis::export_file(&wanted.target, file, scope, wanted.key_file.as_deref());
+    }
     if wanted.spreadsheet && wanted.format() != TextFormat::Csv {
         return Err(CliError::Refused(
             "--spreadsheet writes CSV; use a .csv file or --format csv".to_owned(),
         ));
     }
-    if wanted.file.as_os_str() == "-" {
+    if wanted.file().as_os_str() == "-" {
         return wanted.download(io::stdout().lock()).map(drop);
     }
-    let (table, file) = (&wanted.table, wanted.file.display());
-    if wanted.format.or_else(|| format_from_extension(&wanted.file)).is_none() {
+    let (table, file) = (wanted.table(), wanted.file().display());
+    if wanted.format.or_else(|| format_from_extension(wanted.file())).is_none() {
         let written = if wanted.spreadsheet { "CSV" } else { "JSON lines" };
         note(&format!("{file} does not end in .csv, .json or .jsonl; writing {written} (see --format)"));
     }
-    let bytes = write_file(&wanted.file, |out| wanted.download(out))?;
+    let bytes = write_file(wanted.file(), |out| wanted.download(out))?;
     print(&format!("exported {table} to {file}, {}\n", human_bytes(bytes)));
     Ok(())
 }

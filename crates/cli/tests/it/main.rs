@@ -65,6 +65,8 @@ mod process;
 #[cfg(unix)]
 mod ram_recovery;
 mod redis_cluster;
+#[cfg(unix)]
+mod redis_export;
 mod redis_import;
 mod reference;
 #[cfg(unix)]

@@ -10,7 +10,7 @@ use crate::data::place;
 use crate::process::{Running, binary, wait_until};
 
 /// A Redis server without persistence. It is killed when dropped.
-struct Redis {
+pub(crate) struct Redis {
     child: Child,
     port: u16,
 }
@@ -21,7 +21,7 @@ impl Redis {
         Self::start_with(&[])
     }
 
-    fn start_with(flags: &[&str]) -> Option<Self> {
+    pub(crate) fn start_with(flags: &[&str]) -> Option<Self> {
         let free = TcpListener::bind(("127.0.0.1", 0)).expect("a port is free");
         let port = free.local_addr().expect("it has one").port();
         drop(free);
@@ -46,7 +46,7 @@ impl Redis {
         format!("redis://:s%40fe@127.0.0.1:{}", self.port)
     }
 
-    fn client(&self) -> redis::Connection {
+    pub(crate) fn client(&self) -> redis::Connection {
         let client = redis::Client::open(self.url()).expect("the URL is one");
         let mut connection = None;
         wait_until(|| {
@@ -65,7 +65,7 @@ impl Drop for Redis {
     }
 }
 
-fn client_of(node: &Running) -> redis::Connection {
+pub(crate) fn client_of(node: &Running) -> redis::Connection {
     let client = redis::Client::open(format!("redis://{}", node.address())).expect("the URL is one");
     client.get_connection().expect("it listens")
 }
@@ -150,7 +150,7 @@ fn unsupported_redis_data_is_reported() {
 }
 
 #[track_caller]
-fn run<T: redis::FromRedisValue>(client: &mut redis::Connection, command: &str) -> T {
+pub(crate) fn run<T: redis::FromRedisValue>(client: &mut redis::Connection, command: &str) -> T {
     let words: Vec<&str> = command.split(' ').collect();
     redis::cmd(words[0]).arg(&words[1..]).query(client).unwrap_or_else(|cause| panic!("{command}: {cause}"))
 }

@@ -73,7 +73,7 @@ impl<'t, W> SizeCheck<'t, W> {
         if !self.is_csv || !(ALWAYS_FITS_BYTES..MAX_BUFFERED_BYTES).contains(&self.record.len()) {
             return None;
         }
-        let ExportArgs { target, table, .. } = self.export;
+        let (target, table) = (&self.export.target, self.export.table());
         if self.schema.is_none() {
             self.schema = text_schema(target, table).ok();
         }
