@@ -4,12 +4,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::header::HeaderMap;
+use reqwest::header::{HeaderMap, HeaderValue};
 
 use crate::answer_index::CacheEntry;
 use crate::error::FetchError;
 use crate::freshness::{Request, stale_head, time_at};
-use crate::policies::Policies;
+use crate::policies::{Policies, StoredFields};
 use crate::store::Kept;
 
 /// The source of a response.
@@ -84,7 +84,13 @@ impl HeaderSource {
         if let Some(asked) = &self.asked {
             request.headers_mut().clone_from(asked);
         }
-        Some(stale_head(&policy, &request, time_at(self.now_ms))?.headers)
+        let mut headers = stale_head(&policy, &request, time_at(self.now_ms))?.headers;
+        // `http-cache-semantics` replaces `Date` with the current time.
+        let stored = StoredFields::of(&self.policy);
+        if let Some(date) = stored.date.as_str().and_then(|date| HeaderValue::from_str(date).ok()) {
+            headers.insert("date", date);
+        }
+        Some(headers)
     }
 }
 

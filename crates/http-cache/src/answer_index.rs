@@ -9,7 +9,7 @@ use reqwest::header::HeaderMap;
 
 use crate::drops::InvalidationLog;
 use crate::error::FetchError;
-use crate::freshness::{Head, Request, to_ms};
+use crate::freshness::{Head, Request, lifetime, to_ms};
 use crate::marks::{Marks, mark_keys};
 use crate::policies::{Policies, lines};
 use crate::store::{AnswerStore, Kept, failed};
@@ -130,12 +130,15 @@ impl AnswerIndex {
         }
         let kept_for = if policy.is_some() { fresh_for + self.stale_retention } else { fresh_for };
         let age_ms = policy.as_ref().map_or(0, |policy| to_ms(policy.age(now)));
+        // A response that arrives stale has already used up part of its grace periods.
+        let stale_ms =
+            if fresh_for.is_zero() { age_ms.saturating_sub(to_ms(lifetime(request, head, now))) } else { 0 };
         let terms = EntryMetadata { version: VERSION, at_ms: now_ms, age_ms, varies, family, tags: marked };
         let kept = Kept {
             url: key,
             policy: text(&terms, policy.as_ref()).map_err(failed)?,
             status: head.status.as_u16(),
-            fresh_until_ms: now_ms.saturating_add(to_ms(fresh_for)),
+            fresh_until_ms: now_ms.saturating_add(to_ms(fresh_for)).saturating_sub(stale_ms),
             body,
         };
         self.store.write(&kept, kept_for).await?;

@@ -9,6 +9,7 @@ use mnemon::Clock;
 use reqwest::header::{HeaderMap, HeaderValue};
 
 use crate::answer_index::CacheEntry;
+use crate::date;
 
 /// A request in the form that the cache policy takes.
 pub(crate) type Request = http::Request<()>;
@@ -156,18 +157,63 @@ pub(crate) fn add_missing_validators(head: &mut Head, asked: &HeaderMap) {
 }
 
 /// Computes the policy and the head for a new response. The flag is `true` if the origin confirmed that the
-/// stored body is still valid.
+/// stored body is still valid. `delay` is how long the request took.
 pub(crate) fn renewed(
     old: Option<&CachePolicy>,
     request: &Request,
     head: &Head,
     now: SystemTime,
+    delay: Duration,
 ) -> (CachePolicy, Head, bool) {
-    let updated = old.and_then(|old| updated_head(old, request, head, now));
+    let now_seconds = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let mut head = head.clone();
+    date::normalise(&mut head.headers, now_seconds);
+    let age = initial_age_seconds(&head.headers, now_seconds, delay);
+    let updated = old.and_then(|old| updated_head(old, request, &head, now));
     let is_unchanged = updated.is_some();
-    let head = updated.unwrap_or_else(|| head.clone());
+    let mut stored = updated.unwrap_or_else(|| head.clone());
+    // `http-cache-semantics` takes the initial age from this field alone.
+    stored.headers.insert("age", HeaderValue::from(age));
+    let policy = new_policy(request, &stored, now);
+    (policy, if is_unchanged { stored } else { head }, is_unchanged)
+}
+
+/// The age of a response on receipt (RFC 9111, section 4.2.3).
+fn initial_age_seconds(headers: &HeaderMap, now_seconds: u64, delay: Duration) -> u64 {
+    let apparent =
+        headers.get("date").and_then(date::parse).map_or(0, |date| now_seconds.saturating_sub(date));
+    let reported = headers.get("age").and_then(|age| age.to_str().ok()?.parse::<u64>().ok()).unwrap_or(0);
+    apparent.max(reported.saturating_add(delay.as_secs()))
+}
+
+/// The age at which a response becomes stale.
+pub(crate) fn lifetime(request: &Request, head: &Head, now: SystemTime) -> Duration {
+    let mut head = head.clone();
+    head.headers.remove("age");
+    new_policy(request, &head, now).time_to_live(now)
+}
+
+fn new_policy(request: &Request, head: &Head, now: SystemTime) -> CachePolicy {
     let options = CacheOptions { shared: true, ..CacheOptions::default() };
-    (CachePolicy::new_options(request, &head, now, options), head, is_unchanged)
+    let policy = CachePolicy::new_options(request, head, now, options);
+    with_proxy_revalidate(&policy, head).unwrap_or(policy)
+}
+
+/// Makes `proxy-revalidate` act as `must-revalidate` (RFC 9111, section 5.2.2.8), because
+/// `http-cache-semantics` treats it as `no-cache`. Returns `None` if the policy must stay as it is.
+fn with_proxy_revalidate(policy: &CachePolicy, head: &Head) -> Option<CachePolicy> {
+    let has_directive = head.headers.get("cache-control")?.to_str().ok()?.contains("proxy-revalidate");
+    // The change must not make a private response reusable: serialisation omits cookies that are not ASCII,
+    // and `must-revalidate` allows storing the response to an authorised request.
+    let loses_cookie = head.headers.get_all("set-cookie").iter().any(|line| line.to_str().is_err());
+    if !has_directive || loses_cookie || !policy.is_storable() {
+        return None;
+    }
+    let mut stored = serde_json::to_value(policy).ok()?;
+    let directives = stored.get_mut("res_cc")?.as_object_mut()?;
+    let argument = directives.remove("proxy-revalidate")?;
+    directives.insert("must-revalidate".to_owned(), argument);
+    serde_json::from_value(stored).ok()
 }
 
 /// Returns the stored head updated with the fields of `response`, or `None` if `response` is not a 304 that

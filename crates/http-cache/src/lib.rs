@@ -29,6 +29,7 @@ mod builder;
 mod cache;
 #[cfg(any(feature = "postgres", feature = "redis"))]
 mod channel;
+mod date;
 mod drops;
 mod error;
 mod fields;

@@ -133,19 +133,19 @@ impl HttpCache {
         let OriginRequest { url, store_key, request, .. } = asked;
         let invalidations_at_send = self.0.answer_index.drops.count();
         let headers = stale.as_ref().map_or(request.headers(), |stale| &stale.headers);
-        let (mut head, mut body) = self.0.origins.get(url, headers, until).await?;
+        let (mut head, mut body, mut delay) = self.0.origins.get(url, headers, until).await?;
         add_missing_validators(&mut head, headers);
         let serves_on_error = stale.as_ref().is_some_and(|stale| stale.serves_on_error);
         let old = stale.filter(|stale| stale.matches);
         let kept = old.as_ref().map(|old| &old.found.kept);
         let policy = kept.and_then(|kept| self.0.answer_index.policies.of(&kept.url, &kept.policy));
         let mut now = self.0.time.now();
-        let mut found = renewed(policy.as_deref(), request, &head, now);
+        let mut found = renewed(policy.as_deref(), request, &head, now, delay);
         if head.status == StatusCode::NOT_MODIFIED && !found.2 {
             // The 304 does not match the stored entry. Repeat the request unconditionally.
-            (head, body) = self.0.origins.get(url, request.headers(), until).await?;
+            (head, body, delay) = self.0.origins.get(url, request.headers(), until).await?;
             now = self.0.time.now();
-            found = renewed(None, request, &head, now);
+            found = renewed(None, request, &head, now, delay);
         }
         let (policy, head, is_unchanged) = found;
         let is_good = head.status.is_success() || head.status.is_redirection();

@@ -75,13 +75,13 @@ impl Origins {
         self.allowed.as_ref().map_or(Ok(()), |allowed| allowed.check(url))
     }
 
-    /// Sends a `GET` request and retries on connection failures.
+    /// Sends a `GET` request and retries on connection failures. Also returns how long the last attempt took.
     pub(crate) async fn get(
         &self,
         url: &Url,
         headers: &HeaderMap,
         until: Deadline,
-    ) -> Result<(Head, Bytes), FetchError> {
+    ) -> Result<(Head, Bytes, Duration), FetchError> {
         let late = || FetchError::TimedOut { url: redacted(url), within: until.within };
         let turn = self.host_semaphore(url);
         let _turn = timeout_at(until.at, turn.acquire()).await.map_err(|_| late())?;
@@ -103,7 +103,7 @@ impl Origins {
         Err(late())
     }
 
-    async fn ask(&self, url: &Url, headers: &HeaderMap) -> Result<(Head, Bytes), FetchError> {
+    async fn ask(&self, url: &Url, headers: &HeaderMap) -> Result<(Head, Bytes, Duration), FetchError> {
         let broken = |cause: reqwest::Error| {
             let (url, is_connect) = (redacted(url), cause.is_connect());
             let first = root_cause(&cause);
@@ -116,13 +116,14 @@ impl Origins {
                 FetchError::Broken { url, cause }
             }
         };
+        let sent_at = Instant::now();
         let mut response =
             self.client.get(url.clone()).headers(headers.clone()).send().await.map_err(broken)?;
         let (mut head, ()) = http::Response::new(()).into_parts();
         (head.status, head.version) = (response.status(), response.version());
         head.headers = response.headers().clone();
         normalise(&mut head.headers);
-        bound_age(&mut head.headers);
+        normalise_age(&mut head.headers);
         let mut body = Vec::new();
         while let Some(piece) = response.chunk().await.map_err(broken)? {
             // `Content-Length` does not bound the decompressed size.
@@ -131,7 +132,7 @@ impl Origins {
             }
             body.extend_from_slice(&piece);
         }
-        Ok((head, body.into()))
+        Ok((head, body.into(), sent_at.elapsed()))
     }
 
     /// Returns the semaphore that limits concurrent requests to the URL's host.
@@ -146,12 +147,13 @@ impl Origins {
     }
 }
 
-/// Caps `Age` at 2^31, as RFC 9111 specifies, so that adding to it cannot overflow.
-fn bound_age(headers: &mut HeaderMap) {
-    let age = headers.get("age").and_then(|age| age.to_str().ok()).map(str::trim);
-    let is_number = |age: &&str| !age.is_empty() && age.bytes().all(|sign| sign.is_ascii_digit());
-    if age.filter(is_number).is_some_and(|age| age.parse::<u64>().is_ok_and(|age| age > 1 << 31)) {
-        headers.insert("age", HeaderValue::from_static("2147483648"));
+/// Reduces `Age` to its first member, or removes it if that is invalid (RFC 9111, section 5.1). The value is
+/// capped at 2^31, so that adding to it cannot overflow.
+fn normalise_age(headers: &mut HeaderMap) {
+    let Some(value) = headers.remove("age") else { return };
+    let age = value.to_str().unwrap_or_default().split(',').next().unwrap_or_default().trim();
+    if !age.is_empty() && age.bytes().all(|sign| sign.is_ascii_digit()) {
+        headers.insert("age", HeaderValue::from(age.parse::<u64>().unwrap_or(u64::MAX).min(1 << 31)));
     }
 }
 

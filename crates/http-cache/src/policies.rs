@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use http_cache_semantics::CachePolicy;
+use serde::Deserialize;
 
 /// The maximum number of cached policies.
 const DECODED_MAX: usize = 2_000;
@@ -47,4 +48,24 @@ impl fmt::Debug for Policies {
 pub(crate) fn lines(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
     Some((&text[..end], &text[end + 1..]))
+}
+
+/// Response fields as they were stored, which [`CachePolicy`] does not expose. A field is a JSON string, unless
+/// it was missing or not ASCII.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredFields {
+    pub(crate) date: serde_json::Value,
+}
+
+impl StoredFields {
+    /// Reads the fields from an entry's policy text.
+    pub(crate) fn of(text: &[u8]) -> Self {
+        #[derive(Deserialize)]
+        struct Policy {
+            res: StoredFields,
+        }
+        let policy = lines(text).and_then(|(_, policy)| serde_json::from_slice::<Policy>(policy).ok());
+        policy.map(|policy| policy.res).unwrap_or_default()
+    }
 }
