@@ -137,7 +137,7 @@ impl Answer {
         })
     }
 
-    /// The body, decompressed if necessary.
+    /// The body. A gzip body is decompressed. Any other coding is left as it is, and `content-encoding` names it.
     #[must_use]
     pub fn body(&self) -> &[u8] {
         &self.body

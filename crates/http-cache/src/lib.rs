@@ -35,6 +35,7 @@ mod error;
 mod fields;
 mod flights;
 mod freshness;
+mod gzip;
 mod hosts;
 mod list;
 mod loading;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::header::{HeaderMap, HeaderValue};
+use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue};
 use reqwest::{Client, Url, redirect};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::error::FetchError;
 use crate::fields::normalise;
 use crate::freshness::Head;
+use crate::gzip;
 use crate::hosts::{Hosts, Private, Resolver};
 use crate::request::redacted;
 use crate::tls::tls;
@@ -56,6 +57,12 @@ impl Origins {
         let mut client = Client::builder()
             .tls_backend_preconfigured(tls().map_err(failed)?)
             .redirect(redirect::Policy::none())
+            // Another crate in the program may have enabled any of these decoders.
+            .no_gzip()
+            .no_brotli()
+            .no_deflate()
+            .no_zstd()
+            .default_headers(HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("gzip"))]))
             .connect_timeout(CONNECT_WITHIN)
             .user_agent(concat!("mnemon/", env!("CARGO_PKG_VERSION")));
         if let Some(allowed) = &allowed {
@@ -124,13 +131,24 @@ impl Origins {
         head.headers = response.headers().clone();
         normalise(&mut head.headers);
         normalise_age(&mut head.headers);
+        let (limit, is_gzip) = (self.limits.max_body, gzip::is_only_coding(&head.headers));
+        let received_limit = if is_gzip { gzip::encoded_limit(limit) } else { limit };
+        let too_large = || FetchError::TooLarge { url: redacted(url), limit };
         let mut body = Vec::new();
         while let Some(piece) = response.chunk().await.map_err(broken)? {
-            // `Content-Length` does not bound the decompressed size.
-            if body.len() + piece.len() > self.limits.max_body {
-                return Err(FetchError::TooLarge { url: redacted(url), limit: self.limits.max_body });
+            if body.len() + piece.len() > received_limit {
+                return Err(too_large());
             }
             body.extend_from_slice(&piece);
+        }
+        if is_gzip {
+            let decoded = tokio::task::spawn_blocking(move || gzip::decode(&body, limit)).await;
+            body = decoded
+                .map_err(|_| FetchError::Stopped)?
+                .map_err(|cause| FetchError::Broken { url: redacted(url), cause: cause.to_string() })?
+                .ok_or_else(too_large)?;
+            head.headers.remove("content-encoding");
+            head.headers.remove("content-length");
         }
         Ok((head, body.into(), sent_at.elapsed()))
     }

@@ -5,6 +5,7 @@
 mod age;
 mod channels;
 mod cluster;
+mod codings;
 mod credentials;
 mod faults;
 mod headers;
