@@ -46,10 +46,10 @@ impl CacheEntry {
 }
 
 /// A response to be stored.
-pub(crate) struct NewResponse<'a> {
-    pub(crate) url: &'a str,
-    pub(crate) request: &'a Request,
-    pub(crate) head: &'a Head,
+pub(crate) struct NewResponse {
+    pub(crate) url: String,
+    pub(crate) request: Request,
+    pub(crate) head: Head,
     /// The caching policy, or `None` for a failure response.
     pub(crate) policy: Option<CachePolicy>,
     pub(crate) body: Bytes,
@@ -104,8 +104,9 @@ impl AnswerIndex {
     }
 
     /// Stores a response unless it was invalidated after the request was sent. Returns whether it was stored.
-    pub(crate) async fn keep(&self, fresh: NewResponse<'_>) -> Result<bool, FetchError> {
+    pub(crate) async fn keep(&self, fresh: NewResponse) -> Result<bool, FetchError> {
         let NewResponse { url, request, head, policy, body, fresh_for, now, invalidations_at_send } = fresh;
+        let (url, request, head) = (url.as_str(), &request, &head);
         let varies = varies(&head.headers, request.headers());
         let (mut key, mut family) = (url.to_owned(), String::new());
         if !varies.is_empty() {

@@ -17,6 +17,7 @@ use crate::marks::Marks;
 use crate::origin::{Limits, Origins};
 use crate::request::check;
 use crate::store::{AnswerStore, ProcessStore, SharedStore, StoreKind, open_table};
+use crate::store_waits::StoreWaits;
 use crate::terms::unique;
 
 const MIB: u64 = 1 << 20;
@@ -198,6 +199,7 @@ impl Builder {
             answer_index,
             origins,
             flights,
+            store_waits: StoreWaits::default(),
             limits,
             grace,
             failures,

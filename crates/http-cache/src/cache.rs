@@ -16,6 +16,7 @@ use crate::flights::Flights;
 use crate::freshness::{Grace, Time, Usable, is_fresh, stale_head, time_at, usable};
 use crate::origin::{Deadline, Limits, Origins};
 use crate::request::{OriginRequest, merged, parse, redacted, store_key, strip_cross_origin_secrets};
+use crate::store_waits::StoreWaits;
 use crate::terms::tags;
 
 /// The maximum number of redirects per request.
@@ -37,6 +38,7 @@ pub(crate) struct Inner {
     pub(crate) answer_index: AnswerIndex,
     pub(crate) origins: Origins,
     pub(crate) flights: Flights,
+    pub(crate) store_waits: StoreWaits,
     pub(crate) limits: Limits,
     pub(crate) grace: Grace,
     /// How long failure responses are cached.
@@ -92,7 +94,7 @@ impl HttpCache {
         let headers = merged(&self.0.headers, headers)?;
         let mut found = None;
         if self.may_be_key(url) {
-            match self.0.answer_index.find(url, &headers).await {
+            match self.find(url, &headers, until).await {
                 Ok(Some(hit)) if is_success_status(hit.kept.status) => {
                     let now_ms = self.0.time.now_ms();
                     if is_fresh(&hit, &headers, now_ms) {
@@ -106,6 +108,11 @@ impl HttpCache {
         }
         // The slow path has a much larger future. Boxing it keeps the future small for a hit.
         Box::pin(self.follow_redirects(url, headers, until, found)).await
+    }
+
+    /// Looks up an entry. Fails if the store is too slow for the deadline.
+    pub(crate) async fn find(&self, key: &str, headers: &HeaderMap, until: Deadline) -> LookupResult {
+        self.0.store_waits.limit(until, self.0.answer_index.find(key, headers)).await
     }
 
     /// Whether a URL can be used as a store key without parsing it. It must not contain `@`, which may
@@ -133,7 +140,7 @@ impl HttpCache {
             self.0.origins.check(&next)?;
             let found = match found.take() {
                 Some(found) => found,
-                None => self.0.answer_index.find(&store_key(&next), &headers).await,
+                None => self.find(&store_key(&next), &headers, until).await,
             };
             let answer = self.get_one(&next, &headers, until, found).await?;
             match answer.redirect() {
@@ -155,6 +162,7 @@ impl HttpCache {
     /// exits, because a response served under `stale-while-revalidate` is refreshed in the background.
     pub async fn finish_requests(&self) {
         self.0.flights.finish().await;
+        self.0.store_waits.finish().await;
     }
 
     /// Invalidates all cached variants of a URL. A response that is in flight is returned to the callers

@@ -45,6 +45,7 @@ mod origin;
 mod policies;
 mod request;
 mod store;
+mod store_waits;
 mod terms;
 mod tls;
 

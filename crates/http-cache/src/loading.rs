@@ -32,16 +32,16 @@ impl HttpCache {
     ) -> Result<Answer, FetchError> {
         let [mut pause, longest] = POLL_INTERVALS;
         loop {
-            let Some(claim) = self.claim(&asked.key).await else {
+            let Some(claim) = self.claim(&asked.key, until).await else {
                 return Ok(self.fetch_from_origin(asked, stale, until).await?.0);
             };
             // Look in the store again, even if it is not shared: another request may have completed since
             // this caller's cache miss.
             if let Some(answer) =
-                self.find_newer_response(asked, stale.as_ref(), pause > POLL_INTERVALS[0]).await
+                self.find_newer_response(asked, stale.as_ref(), pause > POLL_INTERVALS[0], until).await
             {
                 if claim == Claim::Own {
-                    self.release(&asked.key, true).await;
+                    self.release(&asked.key, true, until).await;
                 }
                 return answer;
             }
@@ -62,21 +62,22 @@ impl HttpCache {
             again.tick().await;
             loop {
                 again.tick().await;
-                self.claim(&asked.key).await;
+                self.claim(&asked.key, until).await;
             }
         };
         let answered = tokio::select! {
             answered = self.fetch_from_origin(asked, stale, until) => answered,
             () = prolong => Err(FetchError::Stopped),
         };
-        self.release(&asked.key, matches!(answered, Ok((_, true)))).await;
+        self.release(&asked.key, matches!(answered, Ok((_, true))), until).await;
         Ok(answered?.0)
     }
 
     /// Asks the store whether this cache or another one should send the request. Returns `None` if the store
     /// fails, in which case every cache fetches independently.
-    async fn claim(&self, request: &str) -> Option<Claim> {
-        match timeout(CLAIM_WITHIN, self.0.answer_index.store.claim(request, &self.0.name)).await {
+    async fn claim(&self, request: &str, until: Deadline) -> Option<Claim> {
+        let claim = self.0.answer_index.store.claim(request, &self.0.name);
+        match timeout(CLAIM_WITHIN, self.0.store_waits.limit(until, claim)).await {
             Ok(Ok(claim)) => Some(claim),
             Ok(Err(cause)) => {
                 // Log only the first line. The headers that follow the URL may be sensitive.
@@ -87,10 +88,9 @@ impl HttpCache {
         }
     }
 
-    async fn release(&self, request: &str, is_kept: bool) {
-        if let Ok(Err(cause)) =
-            timeout(CLAIM_WITHIN, self.0.answer_index.store.release(request, is_kept)).await
-        {
+    async fn release(&self, request: &str, is_kept: bool, until: Deadline) {
+        let release = self.0.answer_index.store.release(request, is_kept);
+        if let Ok(Err(cause)) = timeout(CLAIM_WITHIN, self.0.store_waits.limit(until, release)).await {
             tracing::debug!(url = request.lines().next(), %cause, "cannot notify other nodes that this fetch has finished; they may keep waiting for it");
         }
     }
@@ -101,9 +101,10 @@ impl HttpCache {
         asked: &OriginRequest,
         stale: Option<&Stale>,
         has_waited: bool,
+        until: Deadline,
     ) -> Option<Result<Answer, FetchError>> {
         let headers = asked.request.headers();
-        let found = self.0.answer_index.find(&asked.store_key, headers).await.ok()??;
+        let found = self.find(&asked.store_key, headers, until).await.ok()??;
         if stale.is_some_and(|stale| stale.found.kept.policy == found.kept.policy) {
             return None;
         }
@@ -150,10 +151,12 @@ impl HttpCache {
         let (policy, head, is_unchanged) = found;
         let is_good = head.status.is_success() || head.status.is_redirection();
         // The new response cannot be stored, so remove the old entry. Otherwise it could still be served.
-        if let Some(kept) = kept.filter(|_| is_good && !policy.is_storable())
-            && let Err(cause) = self.0.answer_index.store.remove(&kept.url).await
-        {
-            tracing::warn!(url = redacted(url), %cause, "cannot remove a superseded response");
+        if let Some(kept) = kept.filter(|_| is_good && !policy.is_storable()) {
+            let (this, key) = (self.clone(), kept.url.clone());
+            let remove = async move { this.0.answer_index.store.remove(&key).await };
+            if let Err(cause) = self.0.store_waits.limit_write(until, remove).await {
+                tracing::warn!(url = redacted(url), %cause, "cannot remove a superseded response");
+            }
         }
         let (source, body) = match old {
             Some(old) if is_unchanged => (Source::Revalidated, old.found.kept.body),
@@ -174,16 +177,18 @@ impl HttpCache {
         if let Some((policy, fresh_for)) = terms {
             let body = if is_good { body.clone() } else { bytes::Bytes::new() };
             let fresh = NewResponse {
-                url: store_key,
-                request,
-                head: &head,
+                url: store_key.clone(),
+                request: request.clone(),
+                head: head.clone(),
                 policy,
                 body,
                 fresh_for,
                 now,
                 invalidations_at_send,
             };
-            is_kept = self.0.answer_index.keep(fresh).await.unwrap_or_else(|cause| {
+            let this = self.clone();
+            let keep = async move { this.0.answer_index.keep(fresh).await };
+            is_kept = self.0.store_waits.limit_write(until, keep).await.unwrap_or_else(|cause| {
                 tracing::warn!(url = redacted(url), %cause, "cannot store a response");
                 false
             });

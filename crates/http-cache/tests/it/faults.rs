@@ -1,11 +1,12 @@
 //! Failing origins and cancelled callers.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mnemon::Clock;
-use mnemon_http_cache::{FetchError, HttpCache, Source};
+use mnemon_http_cache::{AnswerStore, Claim, FetchError, HttpCache, Kept, Source, StoreFuture};
 use tokio::net::TcpListener;
 
 use crate::cache;
@@ -184,6 +185,39 @@ async fn a_clock_that_goes_back_keeps_no_answer_longer() {
     assert_eq!(cache.get(&url).await.unwrap().source(), Source::Cache);
     clock.set(noon_ms - 3_600_000 + 61_000);
     assert_eq!(cache.get(&url).await.unwrap().source(), Source::Origin);
+}
+
+#[tokio::test]
+async fn the_origin_is_used_if_the_store_does_not_respond() {
+    let origin = Origin::start().await;
+    let cache = HttpCache::builder().deadline(Duration::from_secs(4)).over(Arc::new(Unresponsive)).unwrap();
+    let answer = cache.get(&origin.url("/moved")).await.unwrap();
+    assert_eq!((answer.source(), answer.body()), (Source::Origin, &b"{}"[..]));
+}
+
+/// A store whose operations never complete.
+struct Unresponsive;
+
+impl AnswerStore for Unresponsive {
+    fn read<'s>(&'s self, _: &'s str) -> StoreFuture<'s, Option<Kept>> {
+        Box::pin(pending())
+    }
+
+    fn write<'s>(&'s self, _: &'s Kept, _: Duration) -> StoreFuture<'s, ()> {
+        Box::pin(pending())
+    }
+
+    fn remove<'s>(&'s self, _: &'s str) -> StoreFuture<'s, ()> {
+        Box::pin(pending())
+    }
+
+    fn clear(&self) -> StoreFuture<'_, ()> {
+        Box::pin(pending())
+    }
+
+    fn claim<'s>(&'s self, _: &'s str, _: &'s str) -> StoreFuture<'s, Claim> {
+        Box::pin(pending())
+    }
 }
 
 /// A clock that can be set back.
