@@ -99,6 +99,11 @@ fn address(key: &str) -> &str {
     key.split_once(['\n', '#']).map_or(key, |(address, _)| address)
 }
 
+/// Whether the cache follows the `Location` of a response with this status.
+pub(crate) fn is_redirect(status: u16) -> bool {
+    matches!(status, 301 | 302 | 303 | 307 | 308)
+}
+
 impl Answer {
     /// Builds the response to a request with the headers `asked` from a cache entry, as of `now_ms`.
     pub(crate) fn kept(
@@ -175,7 +180,6 @@ impl Answer {
 
     /// The redirect target, if this response is a redirect.
     pub(crate) fn redirect(&self) -> Option<&str> {
-        let leads_on = matches!(self.status, 301 | 302 | 303 | 307 | 308);
-        if leads_on { self.headers().get("location")?.to_str().ok() } else { None }
+        if is_redirect(self.status) { self.headers().get("location")?.to_str().ok() } else { None }
     }
 }

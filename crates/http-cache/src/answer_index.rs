@@ -7,11 +7,12 @@ use bytes::Bytes;
 use http_cache_semantics::CachePolicy;
 use reqwest::header::HeaderMap;
 
+use crate::answer::is_redirect;
 use crate::drops::InvalidationLog;
 use crate::error::FetchError;
 use crate::freshness::{Head, Request, lifetime, to_ms};
 use crate::marks::{Marks, mark_keys};
-use crate::policies::{Policies, lines};
+use crate::policies::{Policies, StoredFields, lines};
 use crate::store::{AnswerStore, Kept, failed};
 use crate::terms::{EntryMetadata, VERSION, tags, unique, varies};
 
@@ -36,6 +37,10 @@ impl CacheEntry {
     /// Returns `None` if the entry was written in another format version.
     fn new(kept: Kept) -> Option<Self> {
         let terms: EntryMetadata = serde_json::from_slice(lines(&kept.policy)?.0).ok()?;
+        // Earlier releases stored a `Location` that was not ASCII as an empty list.
+        if is_redirect(kept.status) && StoredFields::of(&kept.policy).location.is_array() {
+            return None;
+        }
         (terms.version == VERSION).then_some(Self { kept, terms })
     }
 

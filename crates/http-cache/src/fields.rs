@@ -11,18 +11,19 @@ const DIRECTIVES: [&str; 2] = ["cache-control", "pragma"];
 /// Other list-valued fields that the cache interprets.
 const NAME_LISTS: [&str; 3] = ["cache-tag", "surrogate-key", "vary"];
 
-/// Fields that are not lists. If one is repeated, its first line is used (RFC 9111, section 4.2.1).
-const SINGLETONS: [&str; 11] = [
+/// Fields that hold one URL.
+const URLS: [&str; 2] = ["content-location", "location"];
+
+/// Other fields that are not lists. If one is repeated, its first line is used (RFC 9111, section 4.2.1).
+const SINGLETONS: [&str; 9] = [
     "age",
     "content-disposition",
     "content-length",
-    "content-location",
     "content-type",
     "date",
     "etag",
     "expires",
     "last-modified",
-    "location",
     "retry-after",
 ];
 
@@ -39,6 +40,9 @@ pub(crate) fn normalise(headers: &mut HeaderMap) {
 /// The new value of a field, or `None` if the field needs no change.
 fn normalised(headers: &HeaderMap, field: &HeaderName) -> Option<HeaderValue> {
     let (name, lines) = (field.as_str(), headers.get_all(field));
+    if URLS.contains(&name) {
+        return percent_encoded(lines.iter().next()?);
+    }
     let is_interpreted = DIRECTIVES.contains(&name) || NAME_LISTS.contains(&name);
     if name == "set-cookie" || !is_interpreted && lines.iter().count() == 1 {
         return None;
@@ -60,6 +64,19 @@ fn normalised(headers: &HeaderMap, field: &HeaderName) -> Option<HeaderValue> {
     let mut value = HeaderValue::from_bytes(&bytes).ok()?;
     value.set_sensitive(lines.iter().any(HeaderValue::is_sensitive));
     Some(value)
+}
+
+/// Percent-encodes the bytes of a URL that are not ASCII, as browsers do.
+fn percent_encoded(url: &HeaderValue) -> Option<HeaderValue> {
+    let mut encoded = Vec::with_capacity(url.len());
+    for &byte in url.as_bytes() {
+        if byte.is_ascii() {
+            encoded.push(byte);
+        } else {
+            encoded.extend_from_slice(format!("%{byte:02X}").as_bytes());
+        }
+    }
+    HeaderValue::from_bytes(&encoded).ok()
 }
 
 #[cfg(test)]

@@ -56,6 +56,7 @@ pub(crate) fn lines(text: &[u8]) -> Option<(&[u8], &[u8])> {
 #[serde(default)]
 pub(crate) struct StoredFields {
     pub(crate) date: serde_json::Value,
+    pub(crate) location: serde_json::Value,
 }
 
 impl StoredFields {

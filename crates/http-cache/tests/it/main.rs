@@ -11,6 +11,7 @@ mod faults;
 mod headers;
 mod origin;
 mod peers;
+mod redirects;
 mod stores;
 mod tags;
 mod variants;
