@@ -15,6 +15,7 @@ use crate::error::FetchError;
 use crate::flights::Flights;
 use crate::freshness::{Grace, Time, Usable, is_fresh, stale_head, time_at, usable};
 use crate::origin::{Deadline, Limits, Origins};
+use crate::redirects::Chain;
 use crate::request::{OriginRequest, merged, parse, redacted, store_key, strip_cross_origin_secrets};
 use crate::store_waits::StoreWaits;
 use crate::terms::tags;
@@ -107,7 +108,7 @@ impl HttpCache {
             }
         }
         // The slow path has a much larger future. Boxing it keeps the future small for a hit.
-        Box::pin(self.follow_redirects(url, headers, until, found)).await
+        Box::pin(self.get_and_record(url, headers, until, found)).await
     }
 
     /// Looks up an entry. Fails if the store is too slow for the deadline.
@@ -125,6 +126,27 @@ impl HttpCache {
                 || parse(url).is_ok_and(|url| self.0.origins.check(&url).is_ok()))
     }
 
+    /// Fetches a URL and records its redirects for [`forget`](Self::forget).
+    async fn get_and_record(
+        &self,
+        url: &str,
+        headers: HeaderMap,
+        until: Deadline,
+        found: Option<LookupResult>,
+    ) -> Result<Answer, FetchError> {
+        let invalidations_at_start = self.0.answer_index.drops.count();
+        let mut chain = Chain { keys: Vec::new(), hits: 0, invalidations_at_start };
+        let answer = self.follow_redirects(url, headers, until, found, &mut chain).await;
+        if chain.keys.len() > 1 && chain.hits < chain.keys.len() {
+            let (this, now_ms) = (self.clone(), self.0.time.now_ms());
+            let record = async move { this.0.answer_index.record_chain(chain, now_ms).await };
+            if let Err(cause) = self.0.store_waits.limit_write(until, record).await {
+                tracing::warn!(%cause, "cannot record the target of a redirect");
+            }
+        }
+        answer
+    }
+
     /// Fetches a URL and follows its redirects. `found` is the result of the cache lookup, if the caller has
     /// already made one.
     async fn follow_redirects(
@@ -133,6 +155,7 @@ impl HttpCache {
         mut headers: HeaderMap,
         until: Deadline,
         found: Option<LookupResult>,
+        chain: &mut Chain,
     ) -> Result<Answer, FetchError> {
         let mut next = parse(url)?;
         let mut found = found.filter(|_| next.as_str() == url);
@@ -142,7 +165,9 @@ impl HttpCache {
                 Some(found) => found,
                 None => self.find(&store_key(&next), &headers, until).await,
             };
+            chain.keys.push(store_key(&next));
             let answer = self.get_one(&next, &headers, until, found).await?;
+            chain.hits += usize::from(answer.source == Source::Cache);
             match answer.redirect() {
                 Some(location) => {
                     let bad = |cause: String| FetchError::BadUrl { url: location.to_owned(), cause };
@@ -165,13 +190,13 @@ impl HttpCache {
         self.0.store_waits.finish().await;
     }
 
-    /// Invalidates all cached variants of a URL. A response that is in flight is returned to the callers
-    /// already waiting for it, but is not stored.
+    /// Invalidates all cached variants of a URL and of the URLs that it redirects to. A response that is in
+    /// flight is returned to the callers already waiting for it, but is not stored.
     ///
     /// # Errors
     /// `BadUrl` or `Store`.
     pub async fn forget(&self, url: &str) -> Result<(), FetchError> {
-        self.0.answer_index.remove(&store_key(&parse(url)?)).await
+        self.0.answer_index.remove_with_targets(&store_key(&parse(url)?)).await
     }
 
     /// Invalidates all responses with a tag. The origin assigns tags in the `Cache-Tag` or `Surrogate-Key`

@@ -43,6 +43,7 @@ mod marks;
 mod message;
 mod origin;
 mod policies;
+mod redirects;
 mod request;
 mod store;
 mod store_waits;

@@ -112,7 +112,8 @@ impl FromStr for StoreKind {
 pub struct Kept {
     /// The store key, normally the URL. For every variant of a URL but the first, a line break and the
     /// request headers are appended. The keys of tag invalidation tokens start with `tag:`. Credentials are
-    /// removed from the URL, and `#` and a digest are appended instead.
+    /// removed from the URL, and `#` and a digest are appended instead. The key of the list of a URL's
+    /// redirect targets ends with a line break and `redirects`.
     pub url: String,
     /// Text that describes when, and for which requests, the response may be used.
     #[serde(with = "text")]
