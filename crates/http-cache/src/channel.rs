@@ -56,7 +56,8 @@ impl Channel {
     /// Describes a Redis or Postgres channel.
     ///
     /// For Redis, use `redis://` (`rediss://` for TLS) and send messages with `PUBLISH`. For Postgres, use
-    /// `postgres://` (add `?sslmode=require` for TLS) and send messages with `NOTIFY`.
+    /// `postgres://` (add `?sslmode=require` for TLS) and send messages with `NOTIFY`. The cache listens on a
+    /// Postgres channel under both `name` and its lower-case form, because `NOTIFY` folds unquoted names.
     ///
     /// # Errors
     /// `BadUrl` for any other URL, or if this crate was built without the matching feature (`redis` or

@@ -64,7 +64,10 @@ impl Messages {
                 }
             }
         });
-        let listen = format!("LISTEN \"{}\"", channel.replace('"', "\"\""));
+        // `NOTIFY` folds an unquoted name to lower case, but `pg_notify` does not. If both names are equal,
+        // Postgres ignores the second `LISTEN`.
+        let exact = channel.replace('"', "\"\"");
+        let listen = format!("LISTEN \"{exact}\"; LISTEN \"{}\"", exact.to_ascii_lowercase());
         client.batch_execute(&listen).await.map_err(failed)?;
         Ok(Self { client, payloads })
     }

@@ -94,3 +94,18 @@ async fn a_cache_follows_the_tables_of_a_postgres() {
     postgres.run("NOTIFY http_cache").await;
     answers.are_dropped([true, true]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mixed_case_postgres_channel_receives_notify_and_pg_notify() {
+    let Some(postgres) = Postgres::start().await else { return };
+    let origin = Origin::start().await;
+    let (cache, _node) = cache(HttpCache::builder()).await;
+    let mut following = cache.follow(Channel::new(&postgres.url(), "Pages").unwrap());
+    following.connected().await;
+    let answers = Answers::of(&cache, &origin).await;
+    for statement in ["NOTIFY Pages, 'news'", "NOTIFY \"Pages\", 'news'", "SELECT pg_notify('Pages', 'news')"]
+    {
+        postgres.run(statement).await;
+        answers.are_dropped([true, false]).await;
+    }
+}
