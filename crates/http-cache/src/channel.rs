@@ -41,7 +41,7 @@ enum Server {
     #[cfg(feature = "redis")]
     Redis(redis::Address),
     #[cfg(feature = "postgres")]
-    Postgres(Box<tokio_postgres::Config>),
+    Postgres(Box<postgres::Settings>),
 }
 
 /// A subscribed connection.
@@ -61,7 +61,8 @@ impl Channel {
     ///
     /// # Errors
     /// `BadUrl` for any other URL, or if this crate was built without the matching feature (`redis` or
-    /// `postgres`).
+    /// `postgres`). Also `BadUrl` if a Postgres URL has `sslrootcert=FILE` and no certificate can be read
+    /// from that file.
     pub fn new(url: &str, name: &str) -> Result<Self, FetchError> {
         let shown = without_secrets(url);
         let bad = |cause: String| FetchError::BadUrl { url: shown.clone(), cause };

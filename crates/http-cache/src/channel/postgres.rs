@@ -6,18 +6,56 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use reqwest::Url;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_postgres::{AsyncMessage, Client, Config};
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::RootCertStore;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::{TlsConnector, client};
 
-use crate::tls::tls;
+use crate::tls::{tls, trusting};
+
+/// The settings of a connection.
+#[derive(Clone)]
+pub(super) struct Settings {
+    client: Config,
+    /// The PEM file that replaces the system's trusted certificates. It is read for each connection.
+    root_file: Option<String>,
+}
+
+/// Splits off the `sslrootcert` parameter, which the Postgres client rejects.
+fn split_root_file(url: &str) -> (String, Option<String>) {
+    // The client accepts a `?` in the password.
+    let (credentials, rest) = url.split_at(url.find('@').unwrap_or(0));
+    let Some((address, query)) = rest.split_once('?') else { return (url.to_owned(), None) };
+    let (files, others): (Vec<&str>, Vec<&str>) =
+        query.split('&').partition(|pair| pair.starts_with("sslrootcert="));
+    let file = files.last().and_then(|pair| {
+        let mut decoder = Url::parse("postgres://host").ok()?;
+        // In a Postgres URL, `+` does not stand for a space.
+        decoder.set_query(Some(&pair.replace('+', "%2B")));
+        decoder.query_pairs().next().map(|(_, file)| file.into_owned())
+    });
+    (format!("{credentials}{address}?{}", others.join("&")), file.filter(|file| !file.is_empty()))
+}
+
+fn read_roots(file: &str) -> Result<RootCertStore, String> {
+    let pem = std::fs::read(file).map_err(|cause| format!("cannot read sslrootcert {file}: {cause}"))?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).map_while(Result::ok));
+    if roots.is_empty() {
+        return Err(format!("sslrootcert {file} contains no valid PEM certificate"));
+    }
+    Ok(roots)
+}
 
 /// Parses a connection URL.
-pub(super) fn settings(url: &str) -> Result<Config, String> {
+pub(super) fn settings(url: &str) -> Result<Settings, String> {
+    let (url, root_file) = split_root_file(url);
     // The certificate is always verified, so `verify-full` and `verify-ca` are equivalent to `require`.
     let url =
         url.replace("sslmode=verify-full", "sslmode=require").replace("sslmode=verify-ca", "sslmode=require");
@@ -25,12 +63,17 @@ pub(super) fn settings(url: &str) -> Result<Config, String> {
     if settings.get_ssl_mode() == SslMode::Prefer {
         // Opportunistic TLS gives no protection against an attacker, and would fail on self-signed
         // certificates.
-        settings.ssl_mode(SslMode::Disable);
+        settings.ssl_mode(if root_file.is_some() { SslMode::Require } else { SslMode::Disable });
     }
     if settings.get_application_name().is_none() {
         settings.application_name("mnemon");
     }
-    Ok(settings)
+    let root_file = root_file.filter(|file| file != "system" && settings.get_ssl_mode() != SslMode::Disable);
+    if let Some(file) = &root_file {
+        // Report an unusable file at startup.
+        read_roots(file)?;
+    }
+    Ok(Settings { client: settings, root_file })
 }
 
 /// Formats an error with its source. The error alone omits the server's message.
@@ -48,11 +91,14 @@ pub(super) struct Messages {
 }
 
 impl Messages {
-    pub(super) async fn of(settings: &Config, channel: &str) -> Result<Self, String> {
+    pub(super) async fn of(settings: &Settings, channel: &str) -> Result<Self, String> {
         let failed = |cause: tokio_postgres::Error| describe(&cause);
-        let config = tls()?;
+        let config = match &settings.root_file {
+            Some(file) => trusting(read_roots(file)?)?,
+            None => tls()?,
+        };
         let (client, mut connection) =
-            settings.connect(Tls(TlsConnector::from(Arc::new(config)))).await.map_err(failed)?;
+            settings.client.connect(Tls(TlsConnector::from(Arc::new(config)))).await.map_err(failed)?;
         let (sender, payloads) = mpsc::unbounded_channel();
         // The task exits when the client is dropped or the connection closes.
         tokio::spawn(async move {

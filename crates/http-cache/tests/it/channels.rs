@@ -1,8 +1,14 @@
 //! Invalidation through Redis and Postgres channels.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_http_cache::{Channel, HttpCache, Source};
+use mnemon_http_cache::{Channel, FetchError, HttpCache, Source};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::{ServerConfig, crypto};
 
 use crate::cache;
 use crate::origin::Origin;
@@ -107,5 +113,38 @@ async fn a_mixed_case_postgres_channel_receives_notify_and_pg_notify() {
     {
         postgres.run(statement).await;
         answers.are_dropped([true, false]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_postgres_server_is_verified_against_sslrootcert() {
+    let generate = || rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
+    let (own, other) = (generate(), generate());
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let config = ServerConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], key)
+        .unwrap();
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let place = mnemon_sim::scratch_directory(env!("CARGO_TARGET_TMPDIR"), "sslrootcert");
+    std::fs::create_dir_all(&place).unwrap();
+    let (cache, _node) = cache(HttpCache::builder()).await;
+    for (root, mode, is_trusted) in
+        [(&own, "&sslmode=verify-full", true), (&own, "", true), (&other, "", false)]
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let url = format!("postgres://u@{address}/db?sslrootcert={}/a+b%20c.pem{mode}", place.display());
+        std::fs::write(place.join("a+b c.pem"), "").unwrap();
+        assert!(matches!(Channel::new(&url, "c"), Err(FetchError::BadUrl { .. })));
+        std::fs::write(place.join("a+b c.pem"), root.cert.pem()).unwrap();
+        let _following = cache.follow(Channel::new(&url, "c").unwrap());
+        let (mut socket, _) = listener.accept().await.unwrap();
+        // Accept the client's `SSLRequest` message.
+        socket.read_u64().await.unwrap();
+        socket.write_all(b"S").await.unwrap();
+        assert_eq!(acceptor.accept(socket).await.is_ok(), is_trusted, "{url}");
     }
 }
