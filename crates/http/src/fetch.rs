@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::extract::{RawQuery, State};
 use axum::http::header::{
-    ACCEPT, ACCEPT_LANGUAGE, AGE, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LANGUAGE,
+    ACCEPT, ACCEPT_LANGUAGE, AGE, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE,
     CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LAST_MODIFIED, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -50,8 +50,8 @@ pub struct NotFetched {
 
 /// The response headers that are forwarded to the client. They only describe the body. Other headers would
 /// let the origin set cookies or redirect browsers on this node's behalf.
-const FORWARDED_RESPONSE_HEADERS: [HeaderName; 5] =
-    [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED, AGE];
+const FORWARDED_RESPONSE_HEADERS: [HeaderName; 6] =
+    [CONTENT_TYPE, CONTENT_ENCODING, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED, AGE];
 
 /// The request headers forwarded to the origin, for content negotiation.
 const FORWARDED_REQUEST_HEADERS: [HeaderName; 2] = [ACCEPT, ACCEPT_LANGUAGE];

@@ -35,11 +35,15 @@ fn origin() -> (SocketAddr, Arc<AtomicUsize>) {
                 continue;
             }
             let status = if path == "/gone" { "410 Gone" } else { "200 OK" };
-            let cookie = if path == "/cookie" { "set-cookie: s=1\r\n" } else { "" };
+            let extra = match path {
+                "/cookie" => "set-cookie: s=1\r\n",
+                "/brotli" => "content-encoding: br\r\n",
+                _ => "",
+            };
             let kept = if path == "/stale" { "max-age=0, stale-while-revalidate=600" } else { "max-age=600" };
             let path = if path == "/stale" { &hit.to_string() } else { path };
             let head = format!("connection: close\r\ncache-control: {kept}\r\ncontent-length");
-            drop(write!(socket, "HTTP/1.1 {status}\r\n{cookie}{head}: {}\r\n\r\n{path}", path.len()));
+            drop(write!(socket, "HTTP/1.1 {status}\r\n{extra}{head}: {}\r\n\r\n{path}", path.len()));
         }
     });
     (address, hits)
@@ -207,6 +211,14 @@ fn http_clients_fetch_through_a_node_from_the_hosts_that_it_allows() {
     let node = Running::start(binary_on(&place("fetch-closed")).args(["--http", "127.0.0.1:0"]));
     let refused = request(&node, &format!("GET /api/v1/fetch?url={url}"), &[], "");
     assert!(refused.starts_with("HTTP/1.1 404") && refused.contains("--fetch-host"), "{refused}");
+}
+
+#[test]
+fn a_node_forwards_the_content_encoding_of_an_undecoded_body() {
+    let flags = ["--http", "127.0.0.1:0", "--fetch-private-host", "127.0.0.1"];
+    let node = Running::start(binary_on(&place("fetch-coding")).args(flags));
+    let response = request(&node, &format!("GET /api/v1/fetch?url=http://{}/brotli", origin().0), &[], "");
+    assert!(response.contains("content-encoding: br\r\n"), "{response}");
 }
 
 #[test]
