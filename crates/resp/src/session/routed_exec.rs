@@ -105,12 +105,14 @@ impl Session {
         let Some(queue) = self.queue.as_mut().filter(|_| !self.serves_node) else { return Ok(()) };
         queue.site.forget_outdated(&self.host.catalog);
         let used = routing::destinations(&self.host.catalog, command, args, database);
-        match used.and_then(|used| used.iter().try_for_each(|to| queue.site.add(&self.host.catalog, to))) {
-            Ok(()) => Ok(()),
+        let mut site = queue.site.clone();
+        match used.and_then(|used| used.iter().try_for_each(|to| site.add(&self.host.catalog, to))) {
+            Ok(()) => queue.site = site,
             // As in Redis, the command is queued, and `EXEC` reports its error.
-            Err(_) if routing::syntax_error(&self.host, command, args, database).is_some() => Ok(()),
-            Err(refusal) => Err(refusal),
+            Err(_) if routing::syntax_error(&self.host, command, args, database).is_some() => {}
+            Err(refusal) => return Err(refusal),
         }
+        Ok(())
     }
 
     /// Whether a transaction must go through the router.

@@ -80,6 +80,7 @@ assert (info["loading"], info["role"], info["table0"]["name"]) == (0, "master", 
 assert r.info()["redis_version"] == "7.0.15" and r.info("clients")["connected_clients"] >= 1
 assert r.info("commandstats")["cmdstat_ping"]["calls"] >= 1
 assert r.info("keyspace")["db0"]["keys"] == r.dbsize()
+assert r.config_set("slowlog-log-slower-than", -1) and r.slowlog_reset()
 assert r.slowlog_get() == [] and r.slowlog_len() == 0
 assert r.acl_whoami() == "default" and sorted(r.acl_users()) == ["ada", "default"]
 assert r.command_count() > 100 and r.time()[0] > 1_600_000_000

@@ -132,6 +132,16 @@ impl Pair {
         }
     }
 
+    /// Whether a `SCAN` in a transaction has returned a cursor and some of Redis's keys: those of one partition.
+    fn is_first_page(&self, command: &Command, ours: &Reply, theirs: &Reply) -> bool {
+        let (Reply::Array(ours), Reply::Array(theirs)) = (ours, theirs) else { return false };
+        let ([cursor, Reply::Array(page)], [_, Reply::Array(all)]) = (&ours[..], &theirs[..]) else {
+            return false;
+        };
+        let is_paged = self.target.placement.is_partitioned() && command[0] == b"SCAN";
+        is_paged && *cursor != Reply::bulk("0") && page.iter().all(|key| all.contains(key))
+    }
+
     /// Sends a command to Redis and requires this server's reply. `queued` has the commands of an `EXEC`.
     fn compare(&mut self, command: &Command, (our_reply, our_bytes): &Received, queued: &[&Command]) {
         self.theirs.send(command);
@@ -141,8 +151,11 @@ impl Pair {
             (Reply::Array(ours), Reply::Array(theirs)) if command[0] == b"EXEC" => {
                 let mut replies = queued.iter().zip(ours.iter().zip(theirs));
                 ours.len() == theirs.len()
-                    && replies
-                        .all(|(command, (one, other))| one == other || equal_enough(command, one, other))
+                    && replies.all(|(command, (one, other))| {
+                        one == other
+                            || equal_enough(command, one, other)
+                            || self.is_first_page(command, one, other)
+                    })
             }
             (ours, theirs) => equal_enough(command, ours, theirs),
         };

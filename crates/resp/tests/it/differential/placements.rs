@@ -13,7 +13,7 @@ use mnemon_table::Catalog;
 use super::redis::Redis;
 use super::{compare_with_redis, seed};
 use crate::client::Client;
-use crate::cluster::on_three_nodes;
+use crate::cluster::{exec, on_three_nodes};
 
 /// Number of commands for each placement and node.
 const COMMANDS: usize = 300;
@@ -109,6 +109,7 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
         check_refused_script_command_writes_nothing(client);
         check_scripts_reach_only_strong_databases(client);
         check_syntax_errors_precede_cross_slot(client);
+        check_invalid_command_selects_no_partition(client);
         check_refused_watch_selects_no_partition(client);
         for (addr, _) in members {
             check_keys_move_between_strong_databases(&mut Client::connect(*addr));
@@ -233,6 +234,15 @@ fn check_keys_move_between_strong_databases(client: &mut Client) {
         check_error(client, "MOVE stays 16", "ERR DB index is out of range");
     }
     check_error(client, "SWAPDB 15 8", "CROSSSLOT ");
+}
+
+/// Database 12 is eventual and partitioned, so a transaction must stay in one partition.
+fn check_invalid_command_selects_no_partition(client: &mut Client) {
+    assert_eq!(client.say("SELECT 12"), Reply::OK);
+    for write in ["SET k{a} 1", "SET k{b} 1"] {
+        let reply = exec(client, &["ZUNION 9 k{a} k{b}", write]);
+        assert!(matches!(&reply, Reply::Array(replies) if replies[1] == Reply::OK), "{reply:?}");
+    }
 }
 
 fn check_syntax_errors_precede_cross_slot(client: &mut Client) {

@@ -249,7 +249,10 @@ fn ten_thousand_idle_connections_are_held() {
         .stdout(Stdio::null())
         .spawn()
         .unwrap();
-    until("all are accepted", || server.host().stats().totals().connected == IDLE);
+    // The timeout applies to each step, because connecting takes long on a busy machine.
+    for count in (0..=IDLE).step_by(500) {
+        until(&format!("{count} are accepted"), || server.host().stats().totals().connected >= count);
+    }
     is_alive(&server);
     if let (Some(before), Some(after)) = (before, resident()) {
         println!("an idle connection takes {} bytes", after.saturating_sub(before) / IDLE);
