@@ -222,6 +222,11 @@ impl Command {
         self.flags & flag != 0
     }
 
+    /// Whether the command writes, or runs a script that is allowed to.
+    pub(crate) fn may_write(&self) -> bool {
+        self.has(flag::WRITE) || matches!(self.run, Run::Script(_)) && !self.has(flag::READONLY)
+    }
+
     /// The indexes of the keys among the arguments.
     pub(crate) fn key_indexes(&self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
         let (first, last, step) = self.keys;

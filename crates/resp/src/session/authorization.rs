@@ -138,7 +138,7 @@ impl Session {
             return self.host.pause.pauses_all_commands();
         };
         let writes =
-            |command: &Command| command.has(flag::WRITE) || matches!(command.name, "publish" | "spublish");
+            |command: &Command| command.may_write() || matches!(command.name, "publish" | "spublish");
         let executes = || command.name == "exec" && self.queues(writes);
         self.host.pause.pauses_all_commands() || writes(command) || executes()
     }

@@ -2,7 +2,7 @@
 //!
 //! A blocking command is tried immediately unless other clients are blocked on its keys (see `arrival.rs`), and
 //! again whenever it has its turn in their queue. Inside `MULTI`, in scripts and in sessions without a client, it is
-//! tried only once.
+//! tried only once. A command that finds no quorum keeps waiting until its own timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use mnemon_store::{Awaited, Demand};
 use mnemon_table::QueuePlace;
 use mnemon_table::router::{Outcome, Rejected};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::arrival::awaited_by;
 use super::{Execution, PendingReply, Session};
@@ -19,12 +19,12 @@ use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
 use crate::command::argument::{arg, integer};
 use crate::command::stream::read;
-use crate::command::{Command, START_IDS};
+use crate::command::{Command, START_IDS, find};
 use crate::protocol::{Args, ArgsBuf, Reply};
 use crate::routing::{Caller, Routed};
 
-/// The pause before a blocked command is tried again on a database that is locked, for example by a long move.
-const LOCKED_PAUSE: Duration = Duration::from_millis(100);
+/// The pause before a blocked command is tried again on a database that is locked or has no quorum.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The timeout used when a client sets none. It is longer than any process runs.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
@@ -80,13 +80,22 @@ struct Waiting {
     command: &'static Command,
     request: ArgsBuf,
     place: QueuePlace,
-    /// Whether the client keeps waiting after a `WRONGTYPE` error.
-    ignores_wrong_type: bool,
+    /// Replaces a `WRONGTYPE` error that is due to a value written during the wait. Null continues the wait.
+    on_wrong_type: Answer,
     client_handle: Arc<ClientHandle>,
 }
 
 fn is_locked(answer: &Answer) -> bool {
     answer.outcome() == Outcome::Rejected(Rejected::Locked)
+}
+
+fn lacks_quorum(answer: &Answer) -> bool {
+    answer.outcome() == Outcome::Rejected(Rejected::NoQuorum)
+}
+
+/// Whether an attempt has taken nothing, and a later one may.
+fn must_wait(answer: &Answer) -> bool {
+    answer.is_null() || is_locked(answer) || lacks_quorum(answer)
 }
 
 impl Session {
@@ -105,6 +114,9 @@ impl Session {
         // Resolve `$` to an ID once, on the node that has the streams, so that every attempt reads from the
         // same position.
         match self.run_anywhere(&START_IDS, start_ids.as_args()) {
+            Execution::Done(ids) if lacks_quorum(&ids) => {
+                self.wait_from(Box::pin(std::future::ready(ids)), command, args, wait)
+            }
             Execution::Done(ids) => match read::with_start_ids(args, ids) {
                 Ok(request) => self.try_then_wait(command, request.as_args(), wait),
                 Err(refusal) => Execution::Done(refusal),
@@ -125,7 +137,15 @@ impl Session {
         let mut waiting = self.waiting(command, args, awaited_by(command, args));
         Execution::Waiting(Box::pin(async move {
             let until = Instant::now() + wait;
-            let ids = ids.await;
+            let mut ids = ids.await;
+            if lacks_quorum(&ids)
+                && let Some(request) = read::start_ids_request(waiting.request.as_args())
+            {
+                let Some(found) = waiting.read_with_quorum(request, until).await else {
+                    return Reply::NullArray.into();
+                };
+                ids = found;
+            }
             waiting.request = match read::with_start_ids(waiting.request.as_args(), ids) {
                 Ok(request) => request,
                 Err(refusal) => return refusal,
@@ -138,7 +158,7 @@ impl Session {
     fn try_then_wait(&mut self, command: &'static Command, args: Args<'_>, wait: Duration) -> Execution {
         let awaited = awaited_by(command, args);
         let first: PendingReply = match self.first_attempt(command, args, &awaited) {
-            Execution::Done(answer) if !answer.is_null() && !is_locked(&answer) => {
+            Execution::Done(answer) if !must_wait(&answer) => {
                 return Execution::Done(answer);
             }
             Execution::Done(answer) => Box::pin(std::future::ready(answer)),
@@ -154,12 +174,14 @@ impl Session {
     }
 
     fn waiting(&self, command: &'static Command, args: Args<'_>, awaited: Awaited) -> Waiting {
-        let ignores_wrong_type = match awaited.demand {
-            Demand::StreamEntry => true,
-            // The command may already have taken entries from its other streams.
-            Demand::GroupEntry(_) => false,
+        let on_wrong_type = match awaited.demand {
+            Demand::StreamEntry => Answer::NULL,
+            Demand::GroupEntry(_) => Answer::error("UNBLOCKED the stream key no longer exists"),
+            Demand::ListElement | Demand::SortedSetMember if command.key_indexes(args).count() == 1 => {
+                Answer::NULL
+            }
             // If another key causes the error, waiting would keep the element from the clients behind this one.
-            Demand::ListElement | Demand::SortedSetMember => command.key_indexes(args).count() == 1,
+            Demand::ListElement | Demand::SortedSetMember => Answer::WrongType,
         };
         self.client_handle.can_unblock.store(false, Relaxed);
         Waiting {
@@ -167,7 +189,7 @@ impl Session {
             command,
             request: args.to_buf(),
             place: QueuePlace::new(self.database.clone(), awaited),
-            ignores_wrong_type,
+            on_wrong_type,
             client_handle: self.client_handle.clone(),
         }
     }
@@ -179,23 +201,48 @@ impl Waiting {
         Routed::new(self.caller.clone(), self.command, self.request.as_args()).run()
     }
 
+    /// A read of the command's keys. Unlike an attempt, it can be cancelled without losing an element.
+    fn probe(&self) -> ArgsBuf {
+        let args = self.request.as_args();
+        std::iter::once(&b"exists"[..])
+            .chain(self.command.key_indexes(args).map(|index| arg(args, index)))
+            .collect()
+    }
+
+    /// Repeats a read until its keys have a quorum. Returns `None` if the deadline passes first.
+    async fn read_with_quorum(&mut self, request: ArgsBuf, until: Instant) -> Option<Answer> {
+        let command = find(request.as_args().name()).unwrap_or(&START_IDS);
+        self.client_handle.can_unblock.store(true, Relaxed);
+        loop {
+            timeout_at(until, sleep(RETRY_PAUSE)).await.ok()?;
+            let reading = Routed::new(self.caller.clone(), command, request.as_args()).run();
+            let answer = timeout_at(until, reading).await.ok()?;
+            if !lacks_quorum(&answer) {
+                return Some(answer);
+            }
+        }
+    }
+
     /// Tries the command again at each of its turns, until it has a result or the deadline passes.
     async fn finish(mut self, mut answer: Answer, until: Instant) -> Answer {
-        while answer.is_null() || is_locked(&answer) {
+        while must_wait(&answer) {
             self.client_handle.can_unblock.store(true, Relaxed);
             if is_locked(&answer) {
-                sleep_until(until.min(Instant::now() + LOCKED_PAUSE)).await;
+                sleep_until(until.min(Instant::now() + RETRY_PAUSE)).await;
                 if Instant::now() >= until {
                     break;
+                }
+            } else if lacks_quorum(&answer) {
+                if self.read_with_quorum(self.probe(), until).await.is_none() {
+                    return Reply::NullArray.into();
                 }
             } else if Instant::now() >= until || timeout_at(until, self.place.wait()).await.is_err() {
                 return Reply::NullArray.into();
             }
             self.client_handle.can_unblock.store(false, Relaxed);
             answer = self.attempt().await;
-            // A blocked client ignores a value of another type that was written while it waited.
-            if self.ignores_wrong_type && matches!(answer, Answer::WrongType) {
-                answer = Answer::NULL;
+            if matches!(answer, Answer::WrongType) {
+                answer = self.on_wrong_type.clone();
             }
         }
         answer

@@ -77,6 +77,20 @@ fn writers_wait_for_the_end_of_a_pause_and_readers_do_not() {
 }
 
 #[test]
+fn a_pause_of_writes_holds_scripts_unless_they_are_read_only() {
+    let server = serve(|_| {});
+    let [mut operator, mut writer] = [(); 2].map(|()| Client::connect(server.local_addr()));
+    assert_eq!(operator.say("CLIENT PAUSE 1000000 WRITE"), Reply::OK);
+    writer.send(&["EVAL", "return redis.call('INCR', 'k')", "0"]);
+    while !text(operator.say("INFO clients")).contains("blocked_clients:1\r\n") {
+        assert_eq!(operator.say("GET k"), Reply::Null);
+    }
+    assert_eq!(operator.call(&["EVAL_RO", "return redis.call('EXISTS', 'k')", "0"]), Reply::Int(0));
+    assert_eq!(operator.say("CLIENT UNPAUSE"), Reply::OK);
+    assert_eq!(writer.receive().0, Reply::Int(1));
+}
+
+#[test]
 fn a_pause_of_all_ends_by_itself() {
     let server = serve(|_| {});
     let mut client = Client::connect(server.local_addr());
