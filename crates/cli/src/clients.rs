@@ -71,6 +71,11 @@ pub(crate) struct ClientSettings {
     #[arg(long, env = "MNEMON_MAX_MEMORY", value_name = "BYTES", value_parser = memory_bound("maxmemory"))]
     max_memory: Option<String>,
 
+    /// Keys of db0 to db15 that are evicted at --max-memory, as in Redis's maxmemory-policy, such as allkeys-lru
+    /// [default: noeviction].
+    #[arg(long, env = "MNEMON_MAX_MEMORY_POLICY", value_name = "POLICY", value_parser = bound("maxmemory-policy"))]
+    max_memory_policy: Option<String>,
+
     /// Memory of the machine or cgroup to keep free, by rejecting commands that need memory; 0 means none
     /// [default: 5%, between 32mb and 1gb].
     #[arg(long, env = "MNEMON_MEMORY_RESERVE", value_name = "BYTES", value_parser = memory_bound("memory-reserve"))]
@@ -133,6 +138,7 @@ impl ClientSettings {
             ("proto-max-bulk-len", &self.max_argument),
             ("client-query-buffer-limit", &self.max_request),
             ("maxmemory", &self.max_memory),
+            ("maxmemory-policy", &self.max_memory_policy),
             ("memory-reserve", &self.memory_reserve),
             ("maxmemory-clients", &self.max_client_memory),
             ("slowlog-log-slower-than", &self.slowlog_slower_than),

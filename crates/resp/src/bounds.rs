@@ -2,6 +2,7 @@
 
 use mnemon_store::memory;
 
+use crate::eviction_policy::EvictionPolicy;
 use crate::memory::default_reserve;
 
 /// A limit on a client's unread output, like Redis's `client-output-buffer-limit`. 0 disables a threshold.
@@ -60,6 +61,8 @@ pub struct Bounds {
     /// Default 0. Checked ten times per second and after each MiB that a thread reads, so usage may overshoot
     /// by that much.
     pub max_memory: u64,
+    /// The keys of `db0` to `db15` that are evicted to stay within `max_memory` (`maxmemory-policy`). Default: none.
+    pub eviction_policy: EvictionPolicy,
     /// Limit on the unprocessed input and unread output of all clients together (`maxmemory-clients`). Above
     /// it, the clients with the largest buffers are disconnected, except those that set `CLIENT NO-EVICT`.
     /// Default: a quarter of the process's memory limit, or 0 (no limit) if that is unknown. Redis has no
@@ -120,6 +123,7 @@ impl Default for Bounds {
             max_bulk_len: 512 << 20,
             max_request_len: 1 << 30,
             max_memory: 0,
+            eviction_policy: EvictionPolicy::default(),
             max_client_memory: ClientMemoryLimit::Bytes(limit / 4),
             memory_reserve: default_reserve(limit),
             slowlog_slower_than_us: 10_000,

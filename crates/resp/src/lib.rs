@@ -24,8 +24,8 @@ mod command;
 mod connection;
 mod error;
 mod error_reply;
+mod eviction_policy;
 mod failure;
-
 mod host;
 mod keyspace;
 mod limit;
@@ -52,6 +52,7 @@ mod wakeup_queue;
 pub use answer::{Answer, HashPart};
 pub use bounds::{Bounds, ClientMemoryLimit, OutputLimit};
 pub use error::RespError;
+pub use eviction_policy::EvictionPolicy;
 pub use failure::Failure;
 pub use host::{ClientInfo, ClusterMap, ClusterNode, Host, Settings, Topology};
 pub use keyspace::KeyspaceEvents;

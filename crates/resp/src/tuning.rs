@@ -35,6 +35,12 @@ impl Tuning {
         self.epoch.load(Ordering::Acquire)
     }
 
+    /// Calls `apply` with the current limits, and delays changes until it returns.
+    pub(crate) fn while_unchanged(&self, apply: impl FnOnce(&Bounds)) {
+        let _changing = self.changing.lock();
+        apply(&self.current.load());
+    }
+
     /// Applies `change` atomically. Nothing changes if it fails.
     ///
     /// # Errors

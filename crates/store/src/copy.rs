@@ -15,7 +15,7 @@ use crate::disc_only::DiscOnlyTable;
 use crate::durability::{AtomicDurability, Durability};
 use crate::error::StoreError;
 use crate::event::TableId;
-use crate::eviction::{Bounds, Policy};
+use crate::eviction::{Bounds, Policy, Victims};
 use crate::freeing;
 use crate::gate::Gate;
 use crate::hash_rows::Hasher;
@@ -136,7 +136,7 @@ impl TableReplica {
                 Kind::OrderedSet => Rows::Ordered(std::collections::BTreeSet::new()),
                 Kind::Set | Kind::Bag => Rows::hashed(number, shard_bits, hasher.clone()),
             };
-            let policy = spec.is_bounded().then(|| Policy::new(spec.kind));
+            let policy = spec.is_bounded().then(|| Policy::new(spec.kind, Victims::All));
             CachePadded::new(RwLock::new(Shard::new(rows, policy)))
         };
         Self {
@@ -380,7 +380,7 @@ impl TableReplica {
     #[must_use]
     #[inline]
     pub fn is_over_bounds(&self) -> bool {
-        self.is_over_bounds_without(0, 0)
+        self.is_bounded() && self.is_over_bounds_without(0, 0)
     }
 
     /// Whether the replica would still exceed its bounds after removing `rows` rows of `bytes` bytes in total.
@@ -394,7 +394,7 @@ impl TableReplica {
             })
         };
         over(&self.entries, self.bounds.max_entries(), rows)
-            || over(&self.bytes, self.bounds.max_bytes(), bytes)
+            || over(&self.bytes, self.bounds.max_bytes().or_else(|| self.bounds.quota()), bytes)
     }
 
     /// Returns the rows of one shard that have expired at `now_ms`, earliest first.

@@ -1,4 +1,4 @@
-//! Eviction from full tables. The only policy is [`S3Fifo`], which runs per shard of a bounded table.
+//! Eviction from full tables. [`S3Fifo`] ranks the rows of each shard of a bounded table.
 
 mod bounds;
 mod s3fifo;
@@ -8,7 +8,19 @@ pub(crate) use bounds::Bounds;
 pub(crate) use s3fifo::{Probe, S3Fifo};
 
 use crate::kind::Kind;
+use crate::row::Row;
 use crate::rows::HashedKey;
+
+/// The rows that may be evicted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Victims {
+    /// All rows, starting with the least used.
+    All,
+    /// Rows with a time to live, starting with the least used.
+    Expiring,
+    /// Rows with a time to live, starting with the next to expire.
+    NextToExpire,
+}
 
 /// The policy of one shard. The variants differ in how the queues identify rows.
 pub(crate) enum Policy {
@@ -16,26 +28,43 @@ pub(crate) enum Policy {
     Hashed(S3Fifo<u64>),
     /// An ordered row is identified by its key.
     Ordered(S3Fifo<Box<[u8]>>),
+    /// Like `Hashed`, for only the rows with a time to live.
+    Expiring(S3Fifo<u64>),
+    /// Takes victims from the shard's expiry queue.
+    NextToExpire,
 }
 
 impl Policy {
-    pub(crate) fn new(kind: Kind) -> Self {
-        match kind {
-            Kind::OrderedSet => Self::Ordered(S3Fifo::new()),
-            Kind::Set | Kind::Bag => Self::Hashed(S3Fifo::new()),
+    pub(crate) fn new(kind: Kind, victims: Victims) -> Self {
+        match (kind, victims) {
+            (Kind::OrderedSet, Victims::All) => Self::Ordered(S3Fifo::new()),
+            (Kind::Set | Kind::Bag, Victims::All) => Self::Hashed(S3Fifo::new()),
+            (Kind::Set | Kind::Bag, Victims::Expiring) => Self::Expiring(S3Fifo::new()),
+            (Kind::OrderedSet, Victims::Expiring) | (_, Victims::NextToExpire) => Self::NextToExpire,
+        }
+    }
+
+    /// Whether a row belongs in the queues.
+    pub(crate) fn queues(&self, row: &Row) -> bool {
+        match self {
+            Self::Hashed(_) | Self::Ordered(_) => true,
+            Self::Expiring(_) => row.expires_at().is_some(),
+            Self::NextToExpire => false,
         }
     }
 
     pub(crate) fn inserted(&mut self, at: HashedKey<'_>) {
         match self {
-            Self::Hashed(queues) => queues.insert(at.hash),
+            Self::Hashed(queues) | Self::Expiring(queues) => queues.insert(at.hash),
             Self::Ordered(queues) => queues.insert(at.key.into()),
+            Self::NextToExpire => {}
         }
     }
 
     pub(crate) fn clear(&mut self) {
         match self {
-            Self::Hashed(queues) => queues.clear(),
+            Self::Hashed(queues) | Self::Expiring(queues) => queues.clear(),
+            Self::NextToExpire => {}
             Self::Ordered(queues) => queues.clear(),
         }
     }

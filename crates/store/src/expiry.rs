@@ -77,6 +77,12 @@ impl ExpiryQueue {
         }
     }
 
+    /// The rows in the order in which they expire. Empty for a disk-only table.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> {
+        let queue = if let Self::Here(queue) = self { Some(queue) } else { None };
+        queue.into_iter().flatten().map(|due| &due.row)
+    }
+
     /// Returns the keys of expired disk-only rows, earliest first.
     ///
     /// # Errors

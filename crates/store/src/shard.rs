@@ -128,10 +128,15 @@ impl Shard {
         if let Some(old) = &old {
             self.bytes = self.bytes.saturating_sub(old.memory());
             self.expiry.remove(old);
-        } else if let Some(policy) = &mut self.policy {
-            policy.inserted(at);
         }
         if let Some(new) = &new {
+            if let Some(policy) = &mut self.policy
+                && policy.queues(new)
+                && !old.as_ref().is_some_and(|old| policy.queues(old))
+            {
+                policy.inserted(at);
+                self.prune_policy();
+            }
             self.expiry.add(new);
             // Overwriting a row counts as a use.
             new.set_heat(old.as_ref().map_or(0, |old| old.heat() + 1));
@@ -174,20 +179,28 @@ impl Shard {
         self.bytes = self.bytes.saturating_sub(old.memory());
         self.expiry.remove(&old);
         self.pending_victims = self.pending_victims.saturating_sub(1);
+        self.prune_policy();
+        Some(old)
+    }
+
+    fn prune_policy(&mut self) {
         let rows = &self.rows.rows;
         match &mut self.policy {
-            Some(Policy::Hashed(queues)) => queues.prune(rows.len(), |hash| find_hash(rows, *hash).is_some()),
+            Some(Policy::Hashed(queues) | Policy::Expiring(queues)) => {
+                queues.prune(rows.len(), |hash| find_hash(rows, *hash).is_some())
+            }
             Some(Policy::Ordered(queues)) => queues.prune(rows.len(), |key| find_key(rows, key).is_some()),
-            None => {}
+            Some(Policy::NextToExpire) | None => {}
         }
-        Some(old)
     }
 
     /// Takes a row out of the map so that its collection can be modified without copying it. The caller puts
     /// the changed row back under the same lock.
     pub(crate) fn take(&mut self, at: HashedKey<'_>) -> Option<Row> {
         let row = self.rows.rows.get(at)?.clone();
-        let stand_in = Row::bytes(row.version(), None, at.key, &[]);
+        // Without its expiry time, an eviction policy would queue the returning row again.
+        let expires_at = row.expires_at().filter(|_| self.policy.is_some());
+        let stand_in = Row::bytes(row.version(), expires_at, at.key, &[]);
         stand_in.set_heat(row.heat());
         self.expiry.remove(&row);
         self.bytes = (self.bytes + stand_in.memory()).saturating_sub(row.memory());
@@ -238,13 +251,20 @@ impl Shard {
     /// Returns the next row to evict, other than `spared`. A caller that does not remove it must call `keep`.
     pub(crate) fn victim(&mut self, spared: Option<HashedKey<'_>>) -> Option<Row> {
         let rows = &self.rows.rows;
+        let needs_expiry = matches!(self.policy, Some(Policy::Expiring(_)));
         let probe = |row: Option<&Row>| match (row, spared) {
             (None, _) => Probe::Gone,
+            (Some(row), _) if needs_expiry && row.expires_at().is_none() => Probe::Gone,
             (Some(row), Some(spared)) if row.key() == spared.key => Probe::Protected,
             (Some(row), _) => Probe::Heat(row.heat()),
         };
         let victim = match self.policy.as_mut()? {
-            Policy::Hashed(queues) => {
+            Policy::NextToExpire => {
+                let is_candidate =
+                    |row: &&Row| row.expires_at().is_some() && probe(Some(row)) != Probe::Protected;
+                self.expiry.rows().filter(is_candidate).nth(self.pending_victims).cloned()
+            }
+            Policy::Hashed(queues) | Policy::Expiring(queues) => {
                 let hash = queues.victim(
                     |hash| probe(find_hash(rows, *hash)),
                     |hash, heat| cool(find_hash(rows, *hash), heat),
@@ -268,8 +288,8 @@ impl Shard {
     }
 
     /// Adds a row that is older than the eviction policy to it.
-    pub(crate) fn queue_for_eviction(&mut self, at: HashedKey<'_>) {
-        if let Some(policy) = &mut self.policy {
+    pub(crate) fn queue_for_eviction(&mut self, at: HashedKey<'_>, row: &Row) {
+        if let Some(policy) = self.policy.as_mut().filter(|policy| policy.queues(row)) {
             policy.inserted(at);
         }
     }

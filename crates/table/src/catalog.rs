@@ -21,6 +21,7 @@ mod layout_changes;
 mod lifecycle;
 mod lost_partitions;
 mod maintenance;
+mod memory_limit;
 mod migration;
 mod moving;
 mod name_conflicts;
@@ -138,6 +139,7 @@ pub struct Catalog {
     pub(crate) changing: tokio::sync::Mutex<()>,
     in_progress: Changes,
     next_removal: NextRemoval,
+    memory_limit: memory_limit::MemoryLimit,
     /// Tables whose rows have moved. The old rows are kept for open snapshots.
     moved: Mutex<Vec<Moved>>,
     pub(crate) retry_queues: Arc<RetryQueues>,
@@ -247,6 +249,7 @@ impl Catalog {
             changing: tokio::sync::Mutex::new(()),
             in_progress: Changes::default(),
             next_removal: NextRemoval::default(),
+            memory_limit: Default::default(),
             moved: Mutex::default(),
             retry_queues: Arc::default(),
             router: Arc::default(),

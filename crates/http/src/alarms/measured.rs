@@ -89,7 +89,7 @@ impl Measured {
     fn forecasts(&mut self, node: &dyn MonitoredNode, clock_ms: u64, machine: &Machine) -> Vec<Reading> {
         let bytes = |(used, total): (u64, u64)| (used as f64, total as f64);
         let held = machine.memory.and(memory::held().zip(memory::limit())).map(bytes);
-        let rows = node.max_memory().map(|limit| bytes((node.catalog().memory_bytes(), limit)));
+        let rows = node.max_memory().map(|limit| bytes((node.catalog().unevictable_bytes(), limit)));
         let resources = [
             ("disc_filling", "", "the data directory's disk will be full", machine.disc),
             ("memory_filling", "", "the process will reach its memory limit", held),
@@ -301,7 +301,7 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
             "Run mnemon ctl status to see why no backup was taken. Take one with mnemon ctl backup create --cluster.",
         );
     }
-    readings.extend(node.max_memory().map(|limit| row_memory(node.catalog().memory_bytes(), limit)));
+    readings.extend(node.max_memory().map(|limit| row_memory(node.catalog().unevictable_bytes(), limit)));
     readings.extend(node.disc().map(|disc| log_length(disc.log_bytes)));
     readings.extend(queue(node, load, limits));
     readings.extend(certificates(node.certificates(), node.catalog().now_ms(), limits));

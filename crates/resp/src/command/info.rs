@@ -130,7 +130,7 @@ fn memory(host: &Host, lines: &mut Lines) {
     lines.put("mem_clients_normal", host.client_memory.held());
     lines.put("maxmemory", max);
     lines.put("maxmemory_human", human(max));
-    lines.put("maxmemory_policy", "noeviction");
+    lines.put("maxmemory_policy", host.bounds().eviction_policy);
 }
 
 fn persistence(host: &Host, lines: &mut Lines) {

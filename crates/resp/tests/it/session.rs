@@ -7,6 +7,7 @@ mod carry;
 mod channel;
 mod command_table;
 mod dump;
+mod eviction;
 mod hash;
 mod key;
 mod late;
@@ -119,9 +120,10 @@ fn check(client: &mut Client, script: &[(&str, &str)]) {
 
 #[test]
 fn sessions_do_the_same_where_commits_are_answered_later() {
-    // Skip two tests that do not apply to asynchronous commits, where all databases are created at startup
+    // Skip the tests that do not apply to asynchronous commits, where all databases are created at startup
     // and a table may briefly exceed its size limit.
-    let local = ["tables_are_listed_described_and_dropped", "a_bounded_table_stays_within_its_bound"];
+    let local =
+        ["tables_are_listed_described_and_dropped", "a_bounded_table_stays_within_its_bound", "eviction::"];
     mnemon_sim::run_again_late(&["session::"], &local);
 }
 

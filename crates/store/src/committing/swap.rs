@@ -118,7 +118,10 @@ impl TableReplica {
     /// Whether both replicas store their rows in the same way, so that they can be swapped.
     fn can_swap_with(&self, other: &Self) -> bool {
         let plain = |copy: &Self| {
-            copy.spec().kind == Kind::Set && !copy.is_bounded() && !copy.is_disc_only() && !copy.has_indexes()
+            copy.spec().kind == Kind::Set
+                && !copy.bounds.are_defined()
+                && !copy.is_disc_only()
+                && !copy.has_indexes()
         };
         plain(self) && plain(other) && self.log_durability().is_some() == other.log_durability().is_some()
     }
@@ -249,6 +252,7 @@ impl LockSet<'_, '_> {
         for number in 0..here.shard_count() {
             self.shards.swap_rows((one, other), number, context.version);
         }
+        here.swap_totals(there);
         context.swaps += 1;
         let at = (context.version, context.swaps);
         here.swaps.note(Moved { at, to: there.id() }, context.keeping.is_some());

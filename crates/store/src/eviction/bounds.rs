@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::Policy;
+use super::{Policy, Victims};
 use crate::copy::{TableOptions, TableReplica, borrowed};
 use crate::rows::Span;
 use crate::store::Store;
@@ -25,8 +25,18 @@ pub(crate) struct Bounds {
     is_tracked: AtomicBool,
     max_entries: AtomicU64,
     max_bytes: AtomicU64,
+    /// The replica's share of the node's memory limit, in bytes.
+    quota: AtomicU64,
     /// Held during a change.
-    changing: Mutex<()>,
+    tracking: Mutex<Tracking>,
+}
+
+/// The state for which the shards' policies were built.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Tracking {
+    victims: Option<Victims>,
+    /// The clock of the last swap, which has brought the policies of another replica.
+    swapped: u64,
 }
 
 impl Bounds {
@@ -35,7 +45,8 @@ impl Bounds {
             is_tracked: AtomicBool::new(spec.is_bounded()),
             max_entries: AtomicU64::new(spec.max_entries.unwrap_or(UNLIMITED)),
             max_bytes: AtomicU64::new(spec.max_bytes.unwrap_or(UNLIMITED)),
-            changing: Mutex::default(),
+            quota: AtomicU64::new(UNLIMITED),
+            tracking: Mutex::new(Tracking { victims: spec.is_bounded().then_some(Victims::All), swapped: 0 }),
         }
     }
 
@@ -53,6 +64,16 @@ impl Bounds {
     pub(crate) fn max_bytes(&self) -> Option<u64> {
         Some(self.max_bytes.load(Ordering::Acquire)).filter(|max| *max != UNLIMITED)
     }
+
+    #[inline]
+    pub(crate) fn quota(&self) -> Option<u64> {
+        Some(self.quota.load(Ordering::Acquire)).filter(|max| *max != UNLIMITED)
+    }
+
+    /// Whether the table's definition has a limit.
+    pub(crate) fn are_defined(&self) -> bool {
+        self.max_entries().is_some() || self.max_bytes().is_some()
+    }
 }
 
 impl Store {
@@ -62,31 +83,75 @@ impl Store {
         if copy.is_disc_only() {
             return;
         }
-        let _changing = copy.bounds.changing.lock();
-        let (was_bounded, is_bounded) = (copy.is_bounded(), max_entries.is_some() || max_bytes.is_some());
-        if is_bounded && !was_bounded {
-            self.any_bounded.store(true, Ordering::SeqCst);
-            copy.set_tracked(true);
+        let mut tracking = copy.bounds.tracking.lock();
+        let is_bounded = max_entries.is_some() || max_bytes.is_some();
+        if is_bounded {
             // Queue all rows before the limits apply, or only the newest rows could be evicted.
-            copy.queue_existing_rows();
+            self.track(copy, &mut tracking, Some(Victims::All));
         }
         copy.bounds.max_entries.store(max_entries.unwrap_or(UNLIMITED), Ordering::Release);
         copy.bounds.max_bytes.store(max_bytes.unwrap_or(UNLIMITED), Ordering::Release);
-        if was_bounded && !is_bounded {
-            copy.set_tracked(false);
+        if !is_bounded && copy.bounds.quota().is_none() {
+            self.track(copy, &mut tracking, None);
+        }
+    }
+
+    /// Sets a replica's share of the node's memory, and the rows that are evicted above it. O(rows) if those differ
+    /// from the last call's. Does nothing for a replica that is disk-only or has its own bounds.
+    pub fn set_quota(&self, copy: &TableReplica, quota: Option<(u64, Victims)>) {
+        let mut tracking = copy.bounds.tracking.lock();
+        if !copy.is_disc_only() && !copy.bounds.are_defined() {
+            self.track(copy, &mut tracking, quota.map(|(_, victims)| victims));
+            copy.bounds.quota.store(quota.map_or(UNLIMITED, |(bytes, _)| bytes), Ordering::Release);
+        }
+    }
+
+    fn track(&self, copy: &TableReplica, tracking: &mut Tracking, victims: Option<Victims>) {
+        let wanted = Tracking { victims, swapped: copy.swapped() };
+        if std::mem::replace(tracking, wanted) == wanted || victims.is_none() && !copy.is_bounded() {
+            return;
+        }
+        copy.suspend_quota();
+        self.any_bounded.store(true, Ordering::SeqCst);
+        copy.set_tracked(victims);
+        if victims.is_some() {
+            copy.queue_existing_rows();
         }
     }
 }
 
 impl TableReplica {
-    fn set_tracked(&self, is_tracked: bool) {
+    /// Whether the replica is limited to a share of the node's memory.
+    #[must_use]
+    pub fn has_quota(&self) -> bool {
+        self.bounds.quota().is_some()
+    }
+
+    /// Lifts the quota until the next [`Store::set_quota`], and keeps the ranking of the rows.
+    pub fn suspend_quota(&self) {
+        self.bounds.quota.store(UNLIMITED, Ordering::Release);
+    }
+
+    /// Exchanges the totals of two replicas whose shards are locked and have been swapped.
+    pub(crate) fn swap_totals(&self, other: &Self) {
+        for (own, others) in [(&self.entries, &other.entries), (&self.bytes, &other.bytes)] {
+            own.store(others.swap(own.load(Ordering::Relaxed), Ordering::Relaxed), Ordering::Relaxed);
+        }
+        let is_tracked = other.bounds.is_tracked.swap(self.is_bounded(), Ordering::Relaxed);
+        self.bounds.is_tracked.store(is_tracked, Ordering::Relaxed);
+        // The quotas were computed for the previous rows.
+        self.suspend_quota();
+        other.suspend_quota();
+    }
+
+    fn set_tracked(&self, victims: Option<Victims>) {
         let mut shards: Vec<_> = self.shards.iter().map(|shard| shard.write()).collect();
         let entries: usize = shards.iter().map(|shard| shard.len()).sum();
         let bytes: usize = shards.iter().map(|shard| shard.bytes()).sum();
         self.entries.store(entries as i64, Ordering::Relaxed);
         self.bytes.store(bytes as i64, Ordering::Relaxed);
-        self.bounds.is_tracked.store(is_tracked, Ordering::Relaxed);
-        let policy = || is_tracked.then(|| Policy::new(self.spec().kind));
+        self.bounds.is_tracked.store(victims.is_some(), Ordering::Relaxed);
+        let policy = || victims.map(|victims| Policy::new(self.spec().kind, victims));
         let replaced: Vec<_> = shards.iter_mut().map(|shard| shard.replace_policy(policy())).collect();
         // Free the queues after releasing the locks.
         drop(shards);
@@ -103,7 +168,7 @@ impl TableReplica {
                 let mut shard = shard.write();
                 // Only rows on disk can be unreadable.
                 let Ok(page) = shard.rows.page(span, usize::MAX, None) else { break };
-                page.rows.iter().for_each(|row| shard.queue_for_eviction(self.at(row.key())));
+                page.rows.iter().for_each(|row| shard.queue_for_eviction(self.at(row.key()), row));
                 match page.stopped_at {
                     Some(position) => from = Bound::Excluded(position),
                     None => break,

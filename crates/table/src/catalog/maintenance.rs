@@ -48,7 +48,8 @@ impl Catalog {
     /// deleted in a separate commit so that writers are not delayed.
     pub fn expire_rows(&self) -> usize {
         let (now_ms, monotonic_ms) = (self.store().now_ms(), self.store().monotonic_ms());
-        if !self.store().take_written() && self.next_removal.is_later(now_ms, monotonic_ms) {
+        let must_evict = self.assign_quotas();
+        if !self.store().take_written() && !must_evict && self.next_removal.is_later(now_ms, monotonic_ms) {
             return 0;
         }
         let (mut expired, mut left_ms) = (0, u64::MAX);
@@ -112,7 +113,7 @@ impl Catalog {
     }
 
     /// Visits each table in arbitrary order. With thousands of tables, sorting would dominate the cost.
-    fn each_table(&self, mut look: impl FnMut(&Table)) {
+    pub(super) fn each_table(&self, mut look: impl FnMut(&Table)) {
         self.databases().for_each(|(_, table)| look(table));
         let tables = self.tables.load_full();
         tables.values().for_each(|table| look(table));

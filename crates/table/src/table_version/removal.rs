@@ -68,7 +68,8 @@ impl TableVersion {
 
     #[cold]
     fn evict(&self, near: &[u8]) {
-        if !self.replica.deletes_expired() {
+        // The leader does not know the quota of a follower.
+        if !self.replica.deletes_expired() && !self.copy.has_quota() {
             return;
         }
         if !self.replica.answers_at_once() {
@@ -107,11 +108,11 @@ impl TableVersion {
     /// passed. Returns the number deleted, including deletions that replicas have not confirmed yet. Reads do
     /// not depend on this, since they already treat expired rows as absent.
     pub fn expire(&self, limit: usize) -> usize {
-        if !self.replica.deletes_expired() {
-            return 0;
-        }
         // Evict here too, because a write that had to queue behind a transaction skips its own eviction step.
         self.evict_if_over_limit(None);
+        if !self.replica.deletes_expired() {
+            return self.removals.0.try_lock().map_or(0, |mut removals| self.settle_removals(&mut removals));
+        }
         if !self.replica.answers_at_once() {
             return self.propose_expired(limit);
         }

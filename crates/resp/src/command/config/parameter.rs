@@ -105,14 +105,8 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     bound("maxmemory-clients", |_, bounds| client_memory(bounds), set_client_memory),
     bound(
         "maxmemory-policy",
-        |_, _| "noeviction".to_owned(),
-        |_, text| {
-            if text.eq_ignore_ascii_case("noeviction") {
-                return Ok(());
-            }
-            // Eviction is configured per table, with `T.CREATE … MAXBYTES`.
-            Err("argument(s) must be one of the following: noeviction".to_owned())
-        },
+        |_, bounds| bounds.eviction_policy.to_string(),
+        |bounds, text| text.parse().map(|policy| bounds.eviction_policy = policy),
     ),
     bound(
         "memory-reserve",

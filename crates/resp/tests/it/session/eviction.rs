@@ -1,0 +1,78 @@
+//! `maxmemory-policy` on local databases.
+
+use std::ops::Range;
+
+use super::{Client, Node};
+
+/// Room for about 6,000 keys.
+const LIMIT: u64 = 1_000_000;
+
+fn cache(policy: &str) -> (Node, Client) {
+    let node = Node::new();
+    let mut client = node.client();
+    client.set_up(&[&format!("CONFIG SET maxmemory {LIMIT} maxmemory-policy {policy}")]);
+    node.catalog.maintain();
+    (node, client)
+}
+
+fn fill(client: &mut Client, keys: Range<usize>, options: &str) {
+    keys.for_each(|key| client.set_up(&[&format!("SET {key} {key:0100} {options}")]));
+}
+
+fn present(client: &mut Client, keys: Range<usize>) -> usize {
+    keys.filter(|key| client.say(&format!("GET {key}")) != "$-1\r\n").count()
+}
+
+#[test]
+fn a_full_cache_keeps_its_hot_keys_during_a_scan() {
+    let (node, mut client) = cache("allkeys-lru");
+    fill(&mut client, 0..100, "");
+    assert_eq!(present(&mut client, 0..100), 100);
+    fill(&mut client, 100..20_000, "");
+    assert_eq!(present(&mut client, 0..100), 100);
+    assert!((LIMIT - 1_000..=LIMIT).contains(&node.catalog.memory_bytes()));
+}
+
+#[test]
+fn a_volatile_policy_never_evicts_a_key_without_a_ttl() {
+    for policy in ["volatile-lru", "volatile-ttl"] {
+        let (node, mut client) = cache(policy);
+        fill(&mut client, 0..500, "EX 100");
+        fill(&mut client, 0..1_000, "");
+        assert_eq!(client.say("EXPIRE 999 100"), ":1\r\n");
+        fill(&mut client, 1_000..10_000, "EX 100");
+        assert!(node.catalog.memory_bytes() <= LIMIT);
+        fill(&mut client, 10_000..20_000, "");
+        let counts = [0..999, 999..10_000, 10_000..20_000].map(|keys| present(&mut client, keys));
+        assert_eq!(counts, [999, 0, 10_000], "{policy}");
+        node.host.check_max_memory();
+        assert!(client.say("SET k v").starts_with("-OOM"));
+    }
+}
+
+#[test]
+fn volatile_ttl_evicts_the_keys_that_expire_first() {
+    let (_node, mut client) = cache("volatile-ttl");
+    fill(&mut client, 0..100, "EX 1000");
+    fill(&mut client, 100..20_000, "EX 10");
+    assert_eq!(present(&mut client, 0..100), 100);
+}
+
+#[test]
+fn the_largest_database_makes_room_also_after_a_swap() {
+    let (node, mut client) = cache("allkeys-lfu");
+    fill(&mut client, 0..10_000, "");
+    client.set_up(&["SWAPDB 0 1"]);
+    fill(&mut client, 0..1_000, "");
+    node.catalog.maintain();
+    assert_eq!(present(&mut client, 0..1_000), 1_000);
+    assert!((LIMIT - 1_000..=LIMIT).contains(&node.catalog.memory_bytes()));
+}
+
+#[test]
+fn eviction_stops_as_soon_as_it_is_turned_off() {
+    let (_node, mut client) = cache("allkeys-lru");
+    client.set_up(&["CONFIG SET maxmemory 0"]);
+    fill(&mut client, 0..10_000, "");
+    assert_eq!(present(&mut client, 0..10_000), 10_000);
+}
