@@ -106,6 +106,8 @@ pub(crate) struct ClientHandle {
     /// error.
     pub(crate) unblocked: AtomicU8,
     pub(crate) no_evict: AtomicBool,
+    /// Whether the mailbox may have messages although the client has no subscription.
+    pub(crate) gets_invalidations: AtomicBool,
     /// Size of the client's buffers in bytes. Tracked only once they are large.
     pub(crate) buffers: AtomicUsize,
     mailbox: Mailbox,
@@ -139,6 +141,7 @@ impl ClientHandle {
             can_unblock: AtomicBool::new(false),
             unblocked: AtomicU8::new(0),
             no_evict: AtomicBool::new(false),
+            gets_invalidations: AtomicBool::new(false),
             buffers: AtomicUsize::new(0),
             mailbox: Mailbox::default(),
             orders: AtomicU8::new(0),

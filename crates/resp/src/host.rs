@@ -28,6 +28,7 @@ use crate::routing::Outbox;
 use crate::script::Scripts;
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
+use crate::tracking::Tracker;
 use crate::tuning::Tuning;
 use crate::users::{UserSpec, Users};
 
@@ -109,6 +110,7 @@ pub struct Host {
     topology: OnceLock<Weak<dyn Topology>>,
     pub(crate) slowlog: SlowLog,
     pub(crate) monitors: Monitors,
+    pub(crate) tracker: Tracker,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
     /// When the server started, on the monotonic clock. See [`Host::monotonic_ms`].
@@ -155,6 +157,7 @@ impl Host {
             topology: OnceLock::new(),
             slowlog: SlowLog::default(),
             monitors: Monitors::default(),
+            tracker: Tracker::default(),
             pause: Pause::default(),
             scripts: Scripts::default(),
             started_ms: now_ms,

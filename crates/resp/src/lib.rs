@@ -43,6 +43,7 @@ mod slowlog;
 mod stats;
 mod subject;
 mod syncing;
+mod tracking;
 mod tuning;
 mod users;
 #[cfg(test)]

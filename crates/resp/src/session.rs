@@ -24,6 +24,7 @@ mod routing;
 mod scripts;
 mod settling;
 mod state;
+mod tracking;
 mod unavailable_tables;
 mod unknown_tables;
 mod waiting;
@@ -392,6 +393,7 @@ impl Session {
         if let Some(refusal) = self.unavailable_error(command) {
             return Some(self.refuse_answer(command, refusal));
         }
+        self.track(command, args);
         self.enqueue(command, args)
     }
 

@@ -76,6 +76,10 @@ const HELP: &[&str] = &[
     "    Assign the name <name> to the current connection.",
     "UNBLOCK <clientid> [TIMEOUT|ERROR]",
     "    Unblock the specified blocked client.",
+    "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
+    "    Start or stop sending invalidations for a client-side cache.",
+    "CACHING (YES|NO)",
+    "    Choose whether the next command is tracked in the modes OPTIN and OPTOUT.",
     "TRACKINGINFO",
     "    Report tracking status for the current connection.",
     "NO-EVICT (ON|OFF)",
@@ -116,13 +120,10 @@ pub(super) fn client(session: &mut Session, args: Args<'_>) -> Answer {
             Answer::OK
         }
         b"unblock" => unblock(session.host(), args.skip(2)),
-        b"getredir" => Answer::Int(-1),
-        b"trackinginfo" => tracking::info(),
-        b"tracking" => tracking::tracking(session.host(), args.skip(2)),
-        b"caching" => Answer::error(
-            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT \
-             mode enabled",
-        ),
+        b"getredir" => tracking::redirection(session).into(),
+        b"trackinginfo" => tracking::info(session),
+        b"tracking" => tracking::tracking(session, args.skip(2)).err().unwrap_or(Answer::OK),
+        b"caching" => tracking::caching(session, arg(args, 2)),
         _ => channel::help(HELP),
     }
 }

@@ -102,7 +102,7 @@ fn clients(host: &Host, lines: &mut Lines) {
     lines.put("client_recent_max_input_buffer", input);
     lines.put("client_recent_max_output_buffer", output);
     lines.put("blocked_clients", blocked);
-    lines.put("tracking_clients", 0);
+    lines.put("tracking_clients", host.tracker.clients());
     lines.put("clients_in_timeout_table", 0);
     lines.put("pubsub_clients", subscribers);
 }

@@ -96,7 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// messages can stay queued cheaply, because subscribers share their bytes. Table events keep rows in
     /// memory, so they are encoded even if the output is full.
     pub(super) fn poll_pushes(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
-        if !self.session.has_pushes() {
+        if !self.session.has_pushes() && !self.session.client_handle().gets_invalidations.load(Relaxed) {
             return Ok(false);
         }
         self.take_messages();

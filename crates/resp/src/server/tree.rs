@@ -4,6 +4,7 @@
 //! resp                     one_for_one
 //! ├── heartbeat            updates the coarse clock, checks memory, enforces client timeouts
 //! ├── keyspace             publishes keyspace events, if enabled
+//! ├── tracking             invalidates client-side caches
 //! ├── postman-N            one per I/O thread: wakes clients with queued messages
 //! ├── clients              dynamic: one process per client, on the I/O thread of its socket
 //! └── door                 accepts connections; closes clients gracefully when stopped
@@ -24,8 +25,8 @@ use tokio::sync::watch;
 use super::acceptor::{self, DRAIN_TIMEOUT, Listener};
 use super::{heartbeat, notifier};
 use crate::host::Host;
-use crate::keyspace;
 use crate::protocol::Limits;
+use crate::{keyspace, tracking};
 
 /// The registered name of the client supervisor.
 pub(super) const CLIENTS: &str = "resp.clients";
@@ -53,16 +54,6 @@ impl Plan {
 
     /// Builds the specification of the supervision tree.
     pub(super) fn spec(self: &Arc<Self>) -> SupervisorSpec {
-        let heartbeat = self.child("heartbeat", |plan, me| {
-            let host = plan.host.clone();
-            me.spawn_with(plan.options(0, "resp::Heartbeat"), move |_| heartbeat::beat(host))
-                .map(|spawned| spawned.pid)
-        });
-        let keyspace = self.child("keyspace", |plan, me| {
-            let host = plan.host.clone();
-            me.spawn_with(plan.options(0, "resp::Keyspace"), move |_| keyspace::run_publisher(host))
-                .map(|spawned| spawned.pid)
-        });
         let mut clients = DynamicSpec::new().name(CLIENTS);
         if let Some(first) = self.runtimes.first() {
             clients = clients.on(first.clone());
@@ -77,8 +68,9 @@ impl Plan {
             // Allow one extra restart per I/O thread, because each notifier exits when its runtime stops at
             // shutdown.
             .intensity(RESTARTS + u32::try_from(self.runtimes.len()).unwrap_or(u32::MAX), RESTARTS_WITHIN)
-            .child(heartbeat)
-            .child(keyspace);
+            .child(self.task("heartbeat", "resp::Heartbeat", heartbeat::beat))
+            .child(self.task("keyspace", "resp::Keyspace", keyspace::run_publisher))
+            .child(self.task("tracking", "resp::Tracking", tracking::run_invalidator));
         (0..self.runtimes.len())
             .fold(threads, |spec, number| spec.child(self.notifier(number)))
             .child(ChildSpec::dynamic("clients", clients))
@@ -95,6 +87,17 @@ impl Plan {
             // Do not restart processes while the server is stopping.
             let started = if plan.is_stopped() { Err(Error::Ignored) } else { start(&plan, &me) };
             async move { started }
+        })
+    }
+
+    /// A process on the first I/O thread that needs only the host.
+    fn task<F>(self: &Arc<Self>, id: &'static str, module: &'static str, run: fn(Arc<Host>) -> F) -> ChildSpec
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.child(id, move |plan, me| {
+            let host = plan.host.clone();
+            me.spawn_with(plan.options(0, module), move |_| run(host)).map(|spawned| spawned.pid)
         })
     }
 

@@ -10,6 +10,7 @@ use mnemon_channels::Kind;
 use crate::answer::Answer;
 use crate::protocol::Args;
 use crate::session::Session;
+use crate::session::tracking::Tracking;
 
 /// Maximum number of channel and pattern subscriptions per client.
 const MAX_SUBSCRIPTIONS: usize = 100_000;
@@ -24,6 +25,8 @@ pub(super) struct Listening {
     shards: Names,
     /// Whether the client has sent `MONITOR`.
     pub(super) is_monitor: bool,
+    /// Set while `CLIENT TRACKING` is on.
+    pub(super) tracking: Option<Box<Tracking>>,
     /// Whether the next replies must wait until other nodes count a changed subscription.
     has_unreported_changes: bool,
 }
@@ -122,6 +125,7 @@ impl Session {
     /// Removes all subscriptions and discards undelivered messages.
     pub(super) fn unsubscribe_all(&mut self) {
         self.set_monitor(false);
+        self.stop_tracking();
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in std::mem::take(self.listening.of(kind)) {
                 self.host.broker.unsubscribe(kind, &name, self.client_handle.id);

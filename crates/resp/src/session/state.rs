@@ -205,6 +205,7 @@ impl Session {
             || self.queue.is_some()
             || self.return_to.is_some()
             || self.is_subscriber()
+            || self.listening.tracking.is_some()
             || !self.user.may_do_everything();
         self.client_handle.resp3.store(self.version == Version::Resp3, Relaxed);
         self.publish_subscription_counts();

@@ -1,4 +1,4 @@
-//! `CLIENT TRACKING`. Client-side caching is not supported, so tracking can only be turned off.
+//! `CLIENT TRACKING`, `CACHING`, `GETREDIR` and `TRACKINGINFO`.
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
@@ -6,52 +6,113 @@ use crate::command::client::on_or_off;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
+use crate::session::Session;
+use crate::tracking::{Mode, Options};
+
+/// Every change is compared with each prefix.
+const PREFIXES_MAX: usize = 1_024;
 
 /// `CLIENT TRACKING on|off [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]`
-pub(super) fn tracking(host: &Host, args: Args<'_>) -> Answer {
-    if let Err(refusal) = check_options(host, args.skip(1)) {
-        return refusal;
+pub(super) fn tracking(session: &mut Session, args: Args<'_>) -> Result<(), Answer> {
+    let (mut options, modes) = parse_options(session.host(), args.skip(1))?;
+    if !on_or_off(arg(args, 0)).ok_or(error_reply::SYNTAX)? {
+        session.stop_tracking();
+        return Ok(());
     }
-    match on_or_off(arg(args, 0)) {
-        Some(false) => Answer::OK,
-        Some(true) => {
-            Answer::error("ERR CLIENT TRACKING is not supported; use T.SUBSCRIBE to follow changes")
+    options.mode = modes.first().copied().unwrap_or_default();
+    if modes.iter().any(|mode| *mode != options.mode) {
+        return Err(Answer::error("ERR specify only one of BCAST, OPTIN and OPTOUT"));
+    }
+    match (options.mode, options.prefixes.is_empty()) {
+        (Mode::Broadcast, true) => _ = options.prefixes.insert(Vec::new()),
+        (Mode::Broadcast, _) | (_, true) => {}
+        _ => return Err(Answer::error("ERR PREFIX option requires BCAST mode to be enabled")),
+    }
+    if let Some(current) = session.tracking() {
+        if current.options.mode != options.mode {
+            return Err(Answer::error("ERR turn tracking off before changing its mode"));
         }
-        None => error_reply::SYNTAX,
+        options.prefixes.extend(current.options.prefixes.iter().cloned());
     }
-}
-
-fn check_options(host: &Host, args: Args<'_>) -> Result<(), Answer> {
-    let mut redirected = false;
-    let mut place = 0;
-    while let Some(option) = args.get(place) {
-        match args.get(place + 1) {
-            Some(id) if is("REDIRECT", option) => {
-                if redirected {
-                    return Err(Answer::error("ERR A client can only redirect to a single other client"));
-                }
-                let id = integer(id).ok_or(error_reply::NOT_AN_INTEGER)?;
-                let client = u64::try_from(id).ok().and_then(|id| host.client_registry.get(id));
-                if client.is_none() {
-                    return Err(Answer::error("ERR The client ID you want redirect to does not exist"));
-                }
-                redirected = true;
-                place += 2;
-            }
-            Some(_) if is("PREFIX", option) => place += 2,
-            _ if ["BCAST", "OPTIN", "OPTOUT", "NOLOOP"].iter().any(|word| is(word, option)) => place += 1,
-            _ => return Err(error_reply::SYNTAX),
-        }
+    if options.prefixes.len() > PREFIXES_MAX {
+        return Err(Answer::failure(format!("ERR a client can track at most {PREFIXES_MAX} prefixes")));
     }
+    session.start_tracking(options);
     Ok(())
 }
 
+/// Returns the options, and all modes that they name.
+fn parse_options(host: &Host, args: Args<'_>) -> Result<(Options, Vec<Mode>), Answer> {
+    let (mut options, mut modes, mut words) = (Options::default(), Vec::new(), args.iter());
+    while let Some(option) = words.next() {
+        let mut value = || words.next().ok_or(error_reply::SYNTAX);
+        match option.to_ascii_lowercase().as_slice() {
+            b"redirect" if options.redirect.is_some() => {
+                return Err(Answer::error("ERR A client can only redirect to a single other client"));
+            }
+            b"redirect" => {
+                let id = integer(value()?).ok_or(error_reply::NOT_AN_INTEGER)?;
+                let client = u64::try_from(id).ok().and_then(|id| host.client_registry.get(id));
+                let unknown = Answer::error("ERR The client ID you want redirect to does not exist");
+                options.redirect = Some(client.ok_or(unknown)?.id);
+            }
+            b"prefix" => _ = options.prefixes.insert(value()?.to_vec()),
+            b"bcast" => modes.push(Mode::Broadcast),
+            b"optin" => modes.push(Mode::OptIn),
+            b"optout" => modes.push(Mode::OptOut),
+            b"noloop" => options.no_loop = true,
+            _ => return Err(error_reply::SYNTAX),
+        }
+    }
+    Ok((options, modes))
+}
+
+/// `CLIENT CACHING yes|no`
+pub(super) fn caching(session: &mut Session, choice: &[u8]) -> Answer {
+    let Some(tracking) = session.tracking() else {
+        return Answer::error(
+            "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT \
+             mode enabled",
+        );
+    };
+    match (is("YES", choice), is("NO", choice), tracking.options.mode) {
+        (true, _, Mode::OptIn) | (_, true, Mode::OptOut) => {
+            tracking.has_exception = true;
+            Answer::OK
+        }
+        (false, false, _) => error_reply::SYNTAX,
+        _ => Answer::error("ERR CLIENT CACHING YES requires the mode OPTIN, and NO requires OPTOUT"),
+    }
+}
+
+/// `CLIENT GETREDIR`: -1 without tracking, and 0 without a redirection.
+pub(super) fn redirection(session: &mut Session) -> Reply {
+    Reply::Int(
+        session.tracking().map_or(-1, |tracking| tracking.options.redirect.map_or(0, u64::cast_signed)),
+    )
+}
+
 /// `CLIENT TRACKINGINFO`
-pub(super) fn info() -> Answer {
+pub(super) fn info(session: &mut Session) -> Answer {
+    let (host, mut flags, mut prefixes) = (session.host().clone(), vec!["off"], Vec::new());
+    if let Some(tracking) = session.tracking() {
+        let Options { mode, redirect, no_loop, .. } = tracking.options;
+        let states = [
+            ("on", true),
+            ("bcast", mode == Mode::Broadcast),
+            ("optin", mode == Mode::OptIn),
+            ("optout", mode == Mode::OptOut),
+            (if mode == Mode::OptIn { "caching-yes" } else { "caching-no" }, tracking.has_exception),
+            ("noloop", no_loop),
+            ("broken_redirect", redirect.is_some_and(|id| host.client_registry.get(id).is_none())),
+        ];
+        flags = states.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
+        prefixes = tracking.options.prefixes.iter().map(Reply::bulk).collect();
+    }
     let facts = [
-        ("flags", Reply::Set(vec![Reply::StaticBulk("off")])),
-        ("redirect", Reply::Int(-1)),
-        ("prefixes", Reply::Array(Vec::new())),
+        ("flags", Reply::Set(flags.into_iter().map(Reply::StaticBulk).collect())),
+        ("redirect", redirection(session)),
+        ("prefixes", Reply::Array(prefixes)),
     ];
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()).into()
 }
