@@ -103,6 +103,14 @@ pub(crate) struct ClientSettings {
     /// Commands that one client runs before yielding to other clients [default: 1000].
     #[arg(long, env = "MNEMON_COMMANDS_PER_TURN", value_name = "N", value_parser = bound("commands-per-turn"))]
     commands_per_turn: Option<String>,
+
+    /// Master name under which Sentinel clients find a usable node [default: none].
+    #[arg(long, env = "MNEMON_SENTINEL", value_name = "NAME")]
+    sentinel: Option<String>,
+
+    /// Close a Redis client's connection instead of replying NOQUORUM or OUTCOMEUNKNOWN, so that its library retries.
+    #[arg(long, env = "MNEMON_DISCONNECT_ON_OUTAGE")]
+    disconnect_on_outage: bool,
 }
 
 /// Validates the text of a limit. It is parsed again when the node is built.
@@ -149,6 +157,7 @@ impl ClientSettings {
                 bounds.set(name, text).expect("validated while parsing the arguments");
             }
         }
+        bounds.disconnect_on_outage = self.disconnect_on_outage;
         bounds.max_clients = self.max_clients.unwrap_or(bounds.max_clients);
         bounds
     }
@@ -158,6 +167,9 @@ impl ClientSettings {
         node = node.bounds(self.bounds());
         if let Some(events) = self.notify_keyspace_events {
             node = node.keyspace_events(events);
+        }
+        if let Some(name) = &self.sentinel {
+            node = node.sentinel(name);
         }
         if let Some(password) = &self.password {
             node = node.password(password);

@@ -30,8 +30,17 @@ impl Clients {
         catalog: &Arc<Catalog>,
         cluster: Option<&mut Cluster>,
     ) -> Result<Self, NodeError> {
-        let RespSettings { address, threads, password, users, tls, bounds, keyspace_events, cluster_address } =
-            settings;
+        let RespSettings {
+            address,
+            threads,
+            password,
+            users,
+            tls,
+            bounds,
+            keyspace_events,
+            sentinel,
+            cluster_address,
+        } = settings;
         let Some(addr) = address else {
             let settings = Settings { password, users, ..Settings::default() };
             let accounts = Arc::new(Host::new(catalog.clone(), settings));
@@ -46,6 +55,7 @@ impl Clients {
             tls,
             bounds,
             keyspace_events,
+            sentinel,
             cluster_addr: cluster_address,
             ..defaults
         };

@@ -47,6 +47,8 @@ mod registration;
 mod rejoining;
 mod relief;
 mod secrets;
+#[cfg(feature = "resp")]
+mod sentinel;
 mod service;
 mod sightings;
 mod splits;
@@ -334,6 +336,9 @@ impl Cluster {
             self.tasks.add("client-ports", &Arc::downgrade(&self.status.peers), client_ports::follow);
         }
         self.status.peers.clients.get_or_init(|| Arc::downgrade(host));
+        if host.sentinel_port().is_some() {
+            self.tasks.add("sentinel", &Arc::downgrade(&self.tables), sentinel::watch);
+        }
         host.set_topology(Arc::downgrade(&self.tables) as _);
     }
 

@@ -80,6 +80,9 @@ pub struct Bounds {
     /// Number of commands one client may run before yielding to other clients on its thread. Default 1,000. A
     /// higher value speeds up long pipelines slightly and raises the worst-case latency of other clients.
     pub batch_commands: u64,
+    /// Whether to close a connection instead of replying `NOQUORUM` or `OUTCOMEUNKNOWN` (`disconnect-on-outage`).
+    /// Client libraries treat that as transient. Default: no.
+    pub disconnect_on_outage: bool,
 }
 
 impl Bounds {
@@ -129,6 +132,7 @@ impl Default for Bounds {
             slowlog_slower_than_us: 10_000,
             slowlog_max_len: 128,
             batch_commands: 1_000,
+            disconnect_on_outage: false,
         }
     }
 }

@@ -36,6 +36,8 @@ const IDLE: u8 = 1 << 3;
 const GRACEFUL_CLOSE: u8 = 1 << 4;
 /// The total size of all client buffers exceeded its limit, and this client had the largest buffers.
 const EVICT: u8 = 1 << 5;
+/// The node has no quorum.
+const OUTAGE: u8 = 1 << 6;
 
 /// The reason for closing a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +52,8 @@ pub(crate) enum CloseReason {
     Idle,
     /// The total size of all client buffers exceeded its limit, and this client has the largest buffers.
     Evict,
+    /// The node has no quorum, and the client should retry or fail over.
+    Outage,
 }
 
 /// A client's subscription counts, readable by other threads.
@@ -194,6 +198,7 @@ impl ClientHandle {
             CloseReason::Stalled => STALLED,
             CloseReason::Idle => IDLE,
             CloseReason::Evict => EVICT,
+            CloseReason::Outage => OUTAGE,
         };
         self.orders.fetch_or(bit, Relaxed);
         self.wake();
@@ -220,6 +225,7 @@ impl ClientHandle {
             orders if orders & STALLED != 0 => Some(CloseReason::Stalled),
             orders if orders & IDLE != 0 => Some(CloseReason::Idle),
             orders if orders & EVICT != 0 => Some(CloseReason::Evict),
+            orders if orders & OUTAGE != 0 => Some(CloseReason::Outage),
             _ => Some(CloseReason::Kill),
         }
     }

@@ -33,6 +33,7 @@ mod replication;
 pub(crate) mod request;
 mod scan;
 pub(crate) mod script;
+mod sentinel;
 mod server;
 mod set;
 mod slowlog;

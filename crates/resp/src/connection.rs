@@ -296,7 +296,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         Execution::Done(answer) => match put(answer, session, output, bounds) {
                             EncodeResult::Done => {}
                             EncodeResult::Long(answer) => break BatchEnd::Long(answer),
-                            EncodeResult::Overflow => break BatchEnd::Overflow,
+                            EncodeResult::Disconnect => break BatchEnd::Overflow,
                         },
                         Execution::Later(answering) => break BatchEnd::Later(answering, slow),
                         Execution::Waiting(answering) => break BatchEnd::Waiting(answering),
@@ -351,7 +351,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.place.stats()
     }
 
+    /// Ends the connection, by default because of its output limit.
     fn overflow(&self) -> io::Result<()> {
+        self.check_close_reason()?;
         self.host.stats.limits.hit(
             Limit::Output,
             &self.session.client_handle().peer,

@@ -26,6 +26,7 @@ use crate::pause::Pause;
 use crate::random_source::RandomSource;
 use crate::routing::Outbox;
 use crate::script::Scripts;
+use crate::sentinel::Sentinel;
 use crate::slowlog::SlowLog;
 use crate::stats::Stats;
 use crate::tracking::Tracker;
@@ -49,6 +50,8 @@ pub struct Settings {
     pub bounds: Bounds,
     /// The keyspace events that are initially enabled.
     pub keyspace_events: KeyspaceEvents,
+    /// The master name under which Sentinel clients find the server. Default none.
+    pub sentinel: Option<String>,
 }
 
 impl Default for Settings {
@@ -60,6 +63,7 @@ impl Default for Settings {
             threads: 1,
             bounds: Bounds::default(),
             keyspace_events: KeyspaceEvents::default(),
+            sentinel: None,
         }
     }
 }
@@ -87,7 +91,7 @@ pub struct ClusterNode {
     pub id: String,
     /// The host name or IP address at which other nodes reach this node.
     pub host: String,
-    /// The port for Redis Cluster clients.
+    /// The port for clients.
     pub port: u16,
     /// Whether this is the local node.
     pub is_this: bool,
@@ -111,6 +115,7 @@ pub struct Host {
     pub(crate) slowlog: SlowLog,
     pub(crate) monitors: Monitors,
     pub(crate) tracker: Tracker,
+    pub(crate) sentinel: Option<Sentinel>,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
     /// When the server started, on the monotonic clock. See [`Host::monotonic_ms`].
@@ -158,6 +163,7 @@ impl Host {
             slowlog: SlowLog::default(),
             monitors: Monitors::default(),
             tracker: Tracker::default(),
+            sentinel: settings.sentinel.map(|name| Sentinel { name, view: Default::default() }),
             pause: Pause::default(),
             scripts: Scripts::default(),
             started_ms: now_ms,

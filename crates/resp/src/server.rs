@@ -58,6 +58,8 @@ pub struct ServerConfig {
     pub bounds: Bounds,
     /// The enabled keyspace events, which `CONFIG SET notify-keyspace-events` can change. Default none.
     pub keyspace_events: KeyspaceEvents,
+    /// The master name under which Sentinel clients find the server. Default none.
+    pub sentinel: Option<String>,
     /// Limits for one request. Argument and request lengths are taken from `bounds`.
     pub limits: Limits,
 }
@@ -73,6 +75,7 @@ impl Default for ServerConfig {
             tls: None,
             bounds: Bounds::default(),
             keyspace_events: KeyspaceEvents::default(),
+            sentinel: None,
             limits: Limits::default(),
         }
     }
@@ -172,8 +175,8 @@ impl Server {
             cluster_addr = Some(addr);
         }
         let count = config.threads.max(1);
-        let ServerConfig { password, users, bounds, keyspace_events, limits, .. } = config;
-        let settings = Settings { addr, password, users, threads: count, bounds, keyspace_events };
+        let ServerConfig { password, users, bounds, keyspace_events, sentinel, limits, .. } = config;
+        let settings = Settings { addr, password, users, threads: count, bounds, keyspace_events, sentinel };
         let host = Arc::new(Host::new(catalog, settings));
         let (stop, stopped) = watch::channel(false);
         let (alive, ended) = mpsc::channel(1);

@@ -45,6 +45,18 @@ pub(super) async fn follow(peers: Weak<Peers>) {
     }
 }
 
+/// Describes a member to clients, which reach it at the same host as other nodes.
+pub(super) fn client_address(member: &Member, port: u16, own: NodeId) -> ClusterNode {
+    let host =
+        member.address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']).to_owned();
+    ClusterNode {
+        id: format!("{:032x}00000000", member.node),
+        host,
+        port,
+        is_this: NodeId(member.node) == own,
+    }
+}
+
 impl Topology for ClusterTables {
     fn map(&self, tables: &[String]) -> ClusterMap {
         let peers: &Arc<Peers> = &self.controller.peers;
@@ -54,11 +66,8 @@ impl Topology for ClusterTables {
         };
         let shown = |member: &Member| {
             let node = NodeId(member.node);
-            let host = member.address.rsplit_once(':').map_or("", |(host, _)| host);
             let port = port(node).filter(|_| peers.can_reach(node))?;
-            let (id, is_this) = (format!("{:032x}00000000", member.node), node == own);
-            let host = host.trim_matches(['[', ']']).to_owned();
-            Some((member.node, ClusterNode { id, host, port, is_this }))
+            Some((member.node, client_address(member, port, own)))
         };
         let (numbers, nodes): (Vec<u128>, Vec<ClusterNode>) =
             self.controller.copies.members().iter().filter_map(shown).unzip();

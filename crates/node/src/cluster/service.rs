@@ -99,6 +99,8 @@ pub(super) enum Request {
     FormatLevel,
     /// Move the sender's partitions to other nodes, if there are enough of them. Older versions reject this.
     Overloaded,
+    /// Return the port for Sentinel clients. Older versions reject this.
+    SentinelPort,
 }
 
 impl Request {
@@ -144,7 +146,7 @@ pub(super) enum Reply {
     Ran(Vec<u8>),
     /// The addresses at which the receiver has found other nodes, including the sender.
     Found(Vec<(u128, String)>),
-    /// The port, or `None` if the node does not serve Redis Cluster clients.
+    /// The port, or `None` if the node does not serve such clients.
     ClientPort(Option<u16>),
     /// The reply to a probe.
     Replica(ReplicaState),
@@ -230,6 +232,8 @@ impl Handler for Service {
                 Some(Request::Survey { group }) => Reply::Holding(Holding::here(&copies, group).await),
                 #[cfg(feature = "resp")]
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
+                #[cfg(feature = "resp")]
+                Some(Request::SentinelPort) => Reply::ClientPort(super::sentinel::port(&peers)),
                 Some(Request::Subscribers(report)) => subscribers::receive(&peers, from.node, &report),
                 Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
                 Some(Request::Partition(request)) => request.answer(&peers).await,

@@ -17,6 +17,7 @@ pub(crate) struct RespSettings {
     pub(crate) tls: Option<TlsSettings>,
     pub(crate) bounds: Bounds,
     pub(crate) keyspace_events: KeyspaceEvents,
+    pub(crate) sentinel: Option<String>,
     /// The listen address for Redis Cluster clients.
     pub(crate) cluster_address: Option<SocketAddr>,
 }
@@ -32,6 +33,9 @@ impl RespSettings {
         if self.cluster_address.is_some() && (!is_in_cluster || self.address.is_none()) {
             let cause = "serving Redis Cluster clients requires both the `cluster` and `resp` settings";
             return Err(("resp_cluster", cause.to_owned()));
+        }
+        if self.sentinel.as_ref().is_some_and(|name| name.is_empty() || name.contains(char::is_whitespace)) {
+            return Err(("sentinel", "the master name must be one word, such as mymaster".to_owned()));
         }
         users::check(self.password.as_deref(), &self.users)
     }
@@ -97,6 +101,14 @@ impl NodeBuilder {
     #[must_use]
     pub fn keyspace_events(mut self, events: KeyspaceEvents) -> Self {
         self.servers.clients.keyspace_events = events;
+        self
+    }
+
+    /// Answers Sentinel clients that ask for the master with this name. The node then disconnects its Redis clients
+    /// when it is cut off from the cluster. Default: off.
+    #[must_use]
+    pub fn sentinel(mut self, name: impl Into<String>) -> Self {
+        self.servers.clients.sentinel = Some(name.into());
         self
     }
 

@@ -12,9 +12,9 @@ use crate::command::entry::{Command, Family, MovableKeys, Run, Subcommand};
 use crate::command::splitting::Splitting;
 use crate::command::{
     acl, bits, channel, client, cluster, config, connection, counter, database, hash, info, introspection,
-    key, list, script, server, set, slowlog, sort, sorted_set, stream, string, subscription, table_backup,
-    table_changes, table_conflicts, table_query, table_row, table_schema, table_transform, table_wait,
-    transaction,
+    key, list, script, sentinel, server, set, slowlog, sort, sorted_set, stream, string, subscription,
+    table_backup, table_changes, table_conflicts, table_query, table_row, table_schema, table_transform,
+    table_wait, transaction,
 };
 
 /// Key positions.
@@ -320,6 +320,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("role", 1, NOSCRIPT | LOADING | STALE | FAST | DANGEROUS, NO_KEYS, Server, Run::Host(server::role), "Get the replication role").cost("O(1)"),
     entry("wait", 3, NOSCRIPT, NO_KEYS, Connection, Run::Schema(cluster::wait), "Wait for other nodes to store earlier writes").cost("O(n) in the number of nodes").differs("Counts the other nodes that have on disk the earlier writes to the selected database's group, or to the main group if the database is local. Returns 0 immediately outside a cluster."),
     entry("cluster", -2, LOADING | STALE, NO_KEYS, Connection, Run::Session(cluster::cluster), "Describe the cluster to Redis Cluster clients").with(cluster::SUBCOMMANDS).cost("O(n) in the number of partitions").differs("Available only at the `--resp-cluster` address."),
+    entry("sentinel", -2, NOSCRIPT | LOADING | STALE, NO_KEYS, Connection, Run::Session(sentinel::sentinel), "Find a usable node for a Sentinel client").with(sentinel::SUBCOMMANDS).cost("O(n) in the number of nodes").differs("Requires `--sentinel`. Served on the ordinary port, where each node names itself as the master."),
     entry("asking", 1, FAST, NO_KEYS, Connection, Run::Session(cluster::asking), "Signal that the next command follows a redirection").cost("O(1)").differs("Has no effect: a partition moves as a whole, so no node returns `ASK`."),
     entry("readonly", 1, FAST | LOADING | STALE, NO_KEYS, Connection, Run::Session(cluster::read_only), "Read from the local replica without contacting other nodes").cost("O(1)").differs("Allowed on every node. Applies to replicated tables and databases."),
     entry("readwrite", 1, FAST | LOADING | STALE, NO_KEYS, Connection, Run::Session(cluster::read_write), "Turn READONLY off").cost("O(1)"),

@@ -3,13 +3,16 @@
 
 use std::io;
 
+use mnemon_table::router::Rejected;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Connection;
 use super::output::Output;
 use crate::answer::Answer;
 use crate::bounds::Bounds;
+use crate::client_handle::CloseReason;
 use crate::command::aside;
+use crate::failure::Failure;
 use crate::protocol::Reply;
 use crate::session::Session;
 
@@ -27,8 +30,8 @@ pub(super) enum EncodeResult {
     Done,
     /// The reply is slow to encode, so the caller must pass it to [`Connection::deliver`].
     Long(Answer),
-    /// The reply would exceed the output limit.
-    Overflow,
+    /// The client is disconnected instead, because the reply would exceed the output limit or reports an outage.
+    Disconnect,
 }
 
 /// Appends a reply to the output buffer if it is quick to encode.
@@ -45,20 +48,26 @@ pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds
         // If the buffer is empty, these bytes are moved into it without copying.
         Answer::Encoded(bytes) => (bytes.len(), bytes.len() >= LONG && output.len() > 0),
         Answer::Reply(Reply::Array(parts)) => (0, parts.len() >= LONG_ARRAY),
+        Answer::Failed(Failure::Rejected(Rejected::NoQuorum) | Failure::Unknown, _)
+            if bounds.disconnect_on_outage =>
+        {
+            session.client_handle().order(CloseReason::Outage);
+            return EncodeResult::Disconnect;
+        }
         _ => (0, false),
     };
     if is_long {
         let is_over = hard > 0 && weight > hard;
-        return if is_over { EncodeResult::Overflow } else { EncodeResult::Long(answer) };
+        return if is_over { EncodeResult::Disconnect } else { EncodeResult::Long(answer) };
     }
     if hard > 0 && output.len().saturating_add(weight) > hard {
-        return EncodeResult::Overflow;
+        return EncodeResult::Disconnect;
     }
     match answer {
         Answer::Encoded(bytes) => output.append_owned(bytes),
         answer => answer.write(session.version(), output.buffer()),
     }
-    if hard == 0 || output.len() <= hard { EncodeResult::Done } else { EncodeResult::Overflow }
+    if hard == 0 || output.len() <= hard { EncodeResult::Done } else { EncodeResult::Disconnect }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -68,7 +77,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let first = self.output.end();
         let answer = match put(answer, &self.session, &mut self.output, &self.bounds) {
             EncodeResult::Done => return Ok(Some(first)),
-            EncodeResult::Overflow => return Ok(None),
+            EncodeResult::Disconnect => return Ok(None),
             EncodeResult::Long(answer @ Answer::Encoded(_)) => answer,
             EncodeResult::Long(answer) => {
                 let version = self.session.version();

@@ -132,7 +132,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     answers.push_front(InFlightReply { answering, slow: None });
                     return true;
                 }
-                EncodeResult::Overflow => return false,
+                EncodeResult::Disconnect => return false,
             }
         }
         true

@@ -66,6 +66,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 tracing::info!(client = %self.session.client_handle().peer, "disconnected a client because of CLIENT KILL or a change to its user");
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
+            CloseReason::Outage => return Err(io::ErrorKind::ConnectionAborted.into()),
             CloseReason::Overflow => (Limit::Output, io::ErrorKind::QuotaExceeded),
             CloseReason::Stalled => (Limit::Stalled, io::ErrorKind::TimedOut),
             CloseReason::Idle => (Limit::Idle, io::ErrorKind::TimedOut),

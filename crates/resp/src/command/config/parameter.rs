@@ -2,6 +2,7 @@
 
 use super::value::{
     client_memory, memory, natural, number, output_limits, set_client_memory, set_output_limits, size,
+    yes_or_no,
 };
 use crate::bounds::Bounds;
 use crate::host::Host;
@@ -79,6 +80,11 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     ),
     immutable("daemonize", no),
     immutable("databases", |_, _| mnemon_table::DATABASES.to_string()),
+    bound(
+        "disconnect-on-outage",
+        |_, bounds| if bounds.disconnect_on_outage { "yes" } else { "no" }.to_owned(),
+        |bounds, text| yes_or_no(text).map(|is_on| bounds.disconnect_on_outage = is_on),
+    ),
     immutable("io-threads", |host, _| host.threads.to_string()),
     constant("latency-tracking", |_, _| "yes".to_owned()),
     constant("latency-tracking-info-percentiles", |_, _| "50 99 99.9".to_owned()),

@@ -114,6 +114,14 @@ pub(super) fn client_memory(bounds: &Bounds) -> String {
     }
 }
 
+pub(super) fn yes_or_no(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "yes" => Ok(true),
+        "no" => Ok(false),
+        _ => Err("argument must be 'yes' or 'no'".to_owned()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
