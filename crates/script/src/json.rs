@@ -15,11 +15,45 @@ pub(crate) struct Options {
     max_depth: usize,
     max_decode_depth: usize,
     digits: usize,
+    invalid_numbers: InvalidNumbers,
     /// Whether sparse arrays are encoded as objects instead of causing an error.
     converts_sparse: bool,
     /// The `(ratio, safe_length)` that defines a sparse array. An array is sparse if its highest index
     /// exceeds both `ratio` times its element count and `safe_length`. A ratio of 0 disables the check.
     sparse: (usize, usize),
+}
+
+/// How NaN and the infinities, which JSON lacks, are encoded.
+#[derive(Clone, Copy)]
+enum InvalidNumbers {
+    Rejected,
+    AsText,
+    AsNull,
+}
+
+impl InvalidNumbers {
+    /// Applies the argument of `encode_invalid_numbers`, if any, and returns the setting.
+    fn configure(&mut self, lua: &Lua, value: Option<&Value>) -> Result<Value, String> {
+        *self = match value {
+            None | Some(Value::Nil) => *self,
+            Some(Value::Boolean(false)) => Self::Rejected,
+            Some(Value::Boolean(true)) => Self::AsText,
+            word => match text(word)?.as_slice() {
+                b"off" => Self::Rejected,
+                b"on" => Self::AsText,
+                b"null" => Self::AsNull,
+                other => {
+                    let cause = format!("invalid option '{}'", String::from_utf8_lossy(other));
+                    return Err(format!("bad argument #1 to 'encode_invalid_numbers' ({cause})"));
+                }
+            },
+        };
+        match self {
+            Self::Rejected => Ok(Value::Boolean(false)),
+            Self::AsText => Ok(Value::Boolean(true)),
+            Self::AsNull => string(lua, b"null").map(Value::String),
+        }
+    }
 }
 
 impl Default for Options {
@@ -28,6 +62,7 @@ impl Default for Options {
             max_depth: 1_000,
             max_decode_depth: 1_000,
             digits: 14,
+            invalid_numbers: InvalidNumbers::Rejected,
             converts_sparse: false,
             sparse: (2, 10),
         }
@@ -59,9 +94,14 @@ pub(crate) fn add(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Sig
     })?;
     native.set("json_decode", decode)?;
     let own = running.clone();
-    let option = stoppable(lua, signals, move |_, arguments: (Instance, String, Variadic<Value>), _| {
+    let option = stoppable(lua, signals, move |lua, arguments: (Instance, String, Variadic<Value>), _| {
         let (mut instance, name, values) = arguments;
-        set(instance.as_deref_mut().unwrap_or(&mut own.lock().json), &name, &values)?;
+        let mut running = own.lock();
+        let options = instance.as_deref_mut().unwrap_or(&mut running.json);
+        if name == "encode_invalid_numbers" {
+            return options.invalid_numbers.configure(lua, values.first()).map(Some);
+        }
+        set(options, &name, &values)?;
         Ok(values.first().cloned())
     })?;
     native.set("json_option", option)
@@ -88,7 +128,7 @@ fn set(options: &mut Options, name: &str, values: &[Value]) -> Result<(), String
                 .and_then(|ratio| Ok((ratio, natural(2, options.sparse.1)?)))
                 .map(|sparse| options.sparse = sparse)
         }
-        // Other options are ignored: NaN and infinity are always rejected, and there is no reusable buffer.
+        // Other options are ignored: NaN and infinity are never decoded, and there is no reusable buffer.
         _ => Ok(()),
     }
 }
@@ -121,10 +161,13 @@ fn encode(
 }
 
 fn encode_number(number: f64, options: &Options, out: &mut Vec<u8>) -> Result<(), String> {
-    if !number.is_finite() {
-        return Err("Cannot serialise number: must not be NaN or Inf".to_owned());
+    match options.invalid_numbers {
+        InvalidNumbers::Rejected if !number.is_finite() => {
+            return Err("Cannot serialise number: must not be NaN or Inf".to_owned());
+        }
+        InvalidNumbers::AsNull if !number.is_finite() => out.extend_from_slice(b"null"),
+        _ => out.extend_from_slice(number_text(number, options.digits).as_bytes()),
     }
-    out.extend_from_slice(number_text(number, options.digits).as_bytes());
     Ok(())
 }
 

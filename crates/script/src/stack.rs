@@ -187,6 +187,8 @@ unsafe extern "C-unwind" fn call<const RAISES: bool>(state: *mut lua_State) -> c
     unsafe {
         let context = context(state);
         perform(state, context);
+        // The arguments may fill the stack, and the reply needs space.
+        lua_settop(state, 0);
         let running = running(context);
         let reply = running.reply.as_ref().unwrap_or(&Value::Nil);
         push(state, reply, running.version);

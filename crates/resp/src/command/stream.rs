@@ -1,17 +1,18 @@
 //! Streams: entries ordered by the time at which they were added.
 
+pub(in crate::command) mod auto_claim;
 pub(in crate::command) mod group;
 pub(in crate::command) mod info;
 pub(crate) mod read;
 
 use mnemon_store::collection::{Stream, StreamEntry, StreamId, StreamMetadata, StreamTrim};
 use mnemon_store::op::{Entry, NewId, StreamStep};
-use mnemon_store::{Op, OpError, Outcome, When};
+use mnemon_store::{Op, OpError, Outcome, Row, When};
 
-use super::collection::{finish_int, number, read as read_collection};
+use super::collection::{finish_int, number, of_row, read as read_collection};
 use crate::answer::Answer;
 use crate::command::argument::{arg, bytes, integer, is};
-use crate::command::plan::{Context, Plan};
+use crate::command::plan::{Context, Decision, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
@@ -231,38 +232,53 @@ pub(super) fn xtrim<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 /// `XSETID key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]`
 pub(super) fn xsetid<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::Guarded(vec![arg(args, 1)], |_, args, rows| {
-        use super::plan::Decision;
-        let parse = || {
-            let stream: Option<&Stream> = super::collection::of_row(rows.first().and_then(Option::as_ref))?;
-            let before = stream.ok_or(Answer::error("ERR no such key"))?.facts();
-            let mut facts = StreamMetadata { last: id_of(arg(args, 2), 0)?, ..before };
-            for place in (3..args.len()).step_by(2) {
-                let value = args.get(place + 1).ok_or(error_reply::SYNTAX)?;
-                match arg(args, place) {
-                    option if is("ENTRIESADDED", option) => {
-                        let added = integer(value).ok_or(error_reply::NOT_AN_INTEGER)?;
-                        facts.added = u64::try_from(added)
-                            .map_err(|_| Answer::error("ERR entries_added must be positive"))?;
-                    }
-                    option if is("MAXDELETEDID", option) => facts.last_deleted = id_of(value, 0)?,
-                    _ => return Err(error_reply::SYNTAX),
-                }
-            }
-            Ok(facts)
+        let step = match new_metadata(args, rows.first().and_then(Option::as_ref)) {
+            Ok(metadata) => StreamStep::SetMetadata(metadata),
+            Err(refusal) => return Decision::Answered(refusal),
         };
-        match parse() {
-            Err(refusal) => Decision::Answered(refusal),
-            Ok(facts) => {
-                Decision::Commit(vec![change(args, StreamStep::SetMetadata(facts))], |_, _, outcomes| {
-                    match outcomes.last() {
-                        Some(Err(OpError::IdTooLow)) => Answer::error(
-                            "ERR The ID specified in XSETID is smaller than the target stream top item",
-                        ),
-                        Some(Err(error)) => refused(error),
-                        _ => Answer::OK,
-                    }
-                })
-            }
-        }
+        Decision::Commit(vec![change(args, step)], |_, _, outcomes| match outcomes.last() {
+            Some(Err(error)) => refused(error),
+            _ => Answer::OK,
+        })
     })
+}
+
+/// Validates the arguments of `XSETID` against the stream in `row`.
+fn new_metadata(args: Args<'_>, row: Option<&Row>) -> Result<StreamMetadata, Answer> {
+    let (last, mut added, mut last_deleted) = (id_of(arg(args, 2), 0)?, None, StreamId::MIN);
+    for place in (3..args.len()).step_by(2) {
+        let value = args.get(place + 1).ok_or(error_reply::SYNTAX)?;
+        match arg(args, place) {
+            option if is("ENTRIESADDED", option) => {
+                let count = u64::try_from(integer(value).ok_or(error_reply::NOT_AN_INTEGER)?);
+                added = Some(count.map_err(|_| Answer::error("ERR entries_added must be positive"))?);
+            }
+            option if is("MAXDELETEDID", option) => last_deleted = id_of(value, 0)?,
+            _ => return Err(error_reply::SYNTAX),
+        }
+    }
+    if last < last_deleted {
+        let text = "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id";
+        return Err(Answer::error(text));
+    }
+    let stream = of_row::<Stream>(row)?.ok_or(Answer::error("ERR no such key"))?;
+    if last_entry(stream).is_some_and(|entry| last < entry.id()) {
+        return Err(Answer::error(
+            "ERR The ID specified in XSETID is smaller than the target stream top item",
+        ));
+    }
+    if added.is_some_and(|added| added < stream.len() as u64) {
+        let text = "ERR The entries_added specified in XSETID is smaller than the target stream length";
+        return Err(Answer::error(text));
+    }
+    let mut metadata = StreamMetadata { last, ..stream.facts() };
+    metadata.added = added.unwrap_or(metadata.added);
+    if last_deleted != StreamId::MIN {
+        metadata.last_deleted = last_deleted;
+    }
+    Ok(metadata)
+}
+
+fn last_entry(stream: &Stream) -> Option<StreamEntry<'_>> {
+    stream.nth(stream.len().checked_sub(1)?)
 }

@@ -284,7 +284,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("xack", -4, WRITE | FAST, ONE_KEY, Stream, Run::Data(stream::group::xack), "Acknowledge entries").cost("O(log n) per entry"),
     entry("xpending", -3, READONLY, ONE_KEY, Stream, Run::Data(stream::group::xpending), "List the pending entries of a group").cost("O(n) in the pending entries"),
     entry("xclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Data(stream::group::xclaim), "Transfer pending entries to a consumer").cost("O(log n) per entry"),
-    entry("xautoclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Data(stream::group::xautoclaim), "Transfer idle pending entries to a consumer").cost("O(m log n) in the entries examined"),
+    entry("xautoclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Stepwise(stream::auto_claim::xautoclaim), "Transfer idle pending entries to a consumer").cost("O(m log n) in the entries examined"),
     entry("xinfo", -2, READONLY, SECOND_KEY, Stream, Run::Data(stream::info::xinfo), "Inspect a stream").with(stream::info::SUBCOMMANDS).cost("O(n) in the entries shown and the pending entries").differs("Radix tree counts are always 0, because streams do not use radix trees."),
     entry("eval", -3, NOSCRIPT | STALE, NO_KEYS, Scripting, Run::Script(script::eval), "Run a script").counted(2).cost("Depends on the script").differs("A script runs concurrently with other commands and commits atomically at its end, so `SCRIPT KILL` always works. `math.random` is not deterministic. In multi-line scripts, errors in a `return` statement have no line number."),
     entry("evalsha", -3, NOSCRIPT | STALE, NO_KEYS, Scripting, Run::Script(script::eval), "Run a script by its digest").counted(2).cost("Depends on the script").differs("As `EVAL`."),

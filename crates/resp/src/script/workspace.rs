@@ -20,6 +20,7 @@ use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::entry::fits;
 use crate::command::script::parse_script_call;
+use crate::command::stream::read::timeout_index;
 use crate::command::{Command, Context, Family, Plan, Run, find, flag};
 use crate::error_reply;
 use crate::host::Host;
@@ -223,9 +224,25 @@ impl<'h> Workspace<'h> {
             Run::Schema(change) if !self.is_script => {
                 change(&context(self.host, &self.database), args).err().unwrap_or(Answer::ZERO)
             }
+            Run::Stepwise(run) if command.family == Family::Stream => {
+                self.delegate(command, args).unwrap_or_else(|| run(self, args))
+            }
             Run::Stepwise(run) => run(self, args),
             _ => NOT_ALLOWED,
         }
+    }
+
+    fn caller(&self) -> Caller {
+        Caller { database: self.selected(), version: self.version, ..self.base.caller(self.host) }
+    }
+
+    /// In a transaction over several groups, runs a single-key command on the node that has its row, if that is large.
+    fn delegate(&mut self, command: &Command, args: Args<'_>) -> Option<Answer> {
+        let mut rows = self.commit.cross_group.take()?;
+        let context = Context { is_cross_group: true, ..context(self.host, &self.database) };
+        let delegated = rows.delegate_if_large(&self.caller(), &context, command, args);
+        self.commit.cross_group = Some(rows);
+        if let Delegation::Done(answer) = delegated { Some(answer) } else { None }
     }
 
     fn run_on_fetched_rows<'a>(
@@ -234,8 +251,7 @@ impl<'h> Workspace<'h> {
         plan: fn(&Context<'_>, Args<'a>) -> Plan<'a>,
         args: Args<'a>,
     ) -> Answer {
-        let caller =
-            Caller { database: self.selected(), version: self.version, ..self.base.caller(self.host) };
+        let caller = self.caller();
         let mut rows = self.take_rows();
         let context = Context { is_cross_group: true, ..context(self.host, &self.database) };
         let delegated = rows.delegate_if_large(&caller, &context, command, args);
@@ -291,6 +307,11 @@ impl<'h> Workspace<'h> {
         !self.is_on_io_thread
     }
 
+    /// The current time, in milliseconds since the epoch.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.host.catalog.now_ms()
+    }
+
     /// Whether there is anything to commit.
     pub(crate) fn has_written(&self) -> bool {
         self.commit.has_writes()
@@ -321,6 +342,10 @@ impl<'h> Workspace<'h> {
         }
         if !self.may_write && (command.has(flag::WRITE) || matches!(command.name, "publish" | "spublish")) {
             return Some(NO_WRITES);
+        }
+        if self.is_script && matches!(command.name, "xread" | "xreadgroup") && timeout_index(args).is_some() {
+            let text = " command is not allowed with BLOCK option from scripts";
+            return Some(error_reply::with_quoted_input("ERR ", args.name(), text));
         }
         if command.has(flag::DENYOOM)
             && let Some(refusal) = self.host.oom_error(args.extent())

@@ -89,3 +89,27 @@ fn clearing_tables_of_several_groups_does_not_ignore_a_watch() {
         assert_eq!(client.say("GET k"), Reply::bulk("changed"));
     });
 }
+
+#[test]
+fn xautoclaim_completes_while_other_nodes_append() {
+    on_three_nodes("busy-stream-cluster", true, |nodes| {
+        let mut client = Client::connect(nodes[2].resp_addr().unwrap());
+        for command in ["XADD s 1 f v", "XGROUP CREATE s g 0", "XREADGROUP GROUP g a STREAMS s >"] {
+            assert!(!client.say(command).is_error(), "{command}");
+        }
+        std::thread::scope(|scope| {
+            let claimer = scope.spawn(move || {
+                for _ in 0..10 {
+                    let reply = client.say("XAUTOCLAIM s g b 0 0 JUSTID");
+                    let Reply::Array(parts) = &reply else { panic!("{reply:?}") };
+                    assert_eq!(parts[1], Reply::Array(vec![Reply::bulk("1-0")]));
+                }
+            });
+            let mut writers = [0, 1].map(|node: usize| Client::connect(nodes[node].resp_addr().unwrap()));
+            while !claimer.is_finished() {
+                writers.iter_mut().for_each(|writer| writer.send(&["XADD", "s", "*", "f", "v"]));
+                assert!(writers.iter_mut().all(|writer| !writer.receive().0.is_error()));
+            }
+        });
+    });
+}

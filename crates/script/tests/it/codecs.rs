@@ -5,7 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::{Server, interpreter, raised, text};
+use crate::{Server, interpreter, raised, run_in, text};
 
 const JSON: &str = r#"[ ] { } , : " "a" "a": \ \u \ud83d \udc00 00e9 1 - .5 e 1e999 true null"#;
 const FORMAT: &str = "< > ! !4 b B h H l L T i I i3 f d s x c c0 0 2 c18446744073709551615";
@@ -82,4 +82,17 @@ fn cjson_new_has_options_of_its_own() {
     let script = "cjson.encode_number_precision(4) local own = cjson.new() own.encode_number_precision(2)
         return table.concat({own.encode(1/3), cjson.encode(1/3), own.new().encode(1/3), own.decode('7')}, ' ')";
     assert_eq!(text(script), "0.33 0.3333 0.33333333333333 7");
+}
+
+#[test]
+fn cjson_encodes_invalid_numbers_only_in_the_run_that_allows_them() {
+    let mut interpreter = interpreter();
+    for (setting, json) in [("true", "[inf,-inf,nan,1]"), ("'null'", "[null,null,null,1]")] {
+        let encode = "return cjson.encode({1/0, -1/0, 0/0, 1})";
+        let script = format!("cjson.encode_invalid_numbers({setting}) {encode}");
+        assert_eq!(run_in(&mut interpreter, &script), Ok(Value::Bulk(json.into())));
+        assert!(run_in(&mut interpreter, encode).is_err());
+    }
+    assert_eq!(text("return tostring(cjson.encode_invalid_numbers())"), "false");
+    assert!(raised("cjson.encode_invalid_numbers('x')").ends_with("(invalid option 'x')"));
 }

@@ -371,3 +371,9 @@ fn bits_and_structures() {
     assert!(raised("return struct.unpack('I4', 'abc')").contains("data string too short"));
     assert!(raised("return struct.pack('I99', 1)").contains("integral size"));
 }
+
+#[test]
+fn a_command_takes_as_many_arguments_as_unpack_returns() {
+    let script = "local t = {} for i = 1, 7999 do t[i] = i end return redis.pcall('X', 'k', unpack(t)).err";
+    assert_eq!(text(script), "ERR no such command");
+}
