@@ -20,6 +20,7 @@ mod docs;
 pub(crate) mod entry;
 mod expiry;
 mod hash;
+mod hyperloglog;
 mod info;
 mod introspection;
 pub(crate) mod key;

@@ -16,6 +16,7 @@ const GUIDE: &str = include_str!("docs/guide.md");
 /// Unsupported Redis 7.0 commands from families that are otherwise supported.
 const ABSENT: &[(Family, &[&str])] = &[
     (Family::Generic, &["migrate", "restore-asking"]),
+    (Family::HyperLogLog, &["pfdebug", "pfselftest"]),
     (
         Family::Server,
         &[
@@ -46,7 +47,6 @@ These families are not supported at all:
 
 | family | commands | supported |
 |---|---|---|
-| HyperLogLog | `PFADD`, `PFCOUNT`, `PFDEBUG`, `PFMERGE`, `PFSELFTEST` | no |
 | geospatial indexes | `GEOADD`, `GEODIST`, `GEOHASH`, `GEOPOS`, `GEORADIUS`, `GEORADIUS_RO`, `GEORADIUSBYMEMBER`, `GEORADIUSBYMEMBER_RO`, `GEOSEARCH`, `GEOSEARCHSTORE` | no |
 | functions | `FCALL`, `FCALL_RO`, `FUNCTION DELETE`, `FUNCTION DUMP`, `FUNCTION FLUSH`, `FUNCTION HELP`, `FUNCTION KILL`, `FUNCTION LIST`, `FUNCTION LOAD`, `FUNCTION RESTORE`, `FUNCTION STATS` | no; use [scripts](redis.md#scripts) |
 ";
@@ -61,6 +61,7 @@ fn title(family: Family) -> &'static str {
         Family::Set => "Sets",
         Family::SortedSet => "Sorted sets",
         Family::Stream => "Streams",
+        Family::HyperLogLog => "HyperLogLog",
         Family::Scripting => "Scripts",
         Family::Connection => "Connection",
         Family::PubSub => "Channels",

@@ -79,6 +79,7 @@ pub(crate) enum Family {
     Set,
     SortedSet,
     Stream,
+    HyperLogLog,
     Scripting,
     Connection,
     PubSub,
@@ -89,7 +90,7 @@ pub(crate) enum Family {
 
 impl Family {
     /// All families, in discriminant order.
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::String,
         Self::Bitmap,
         Self::Generic,
@@ -98,6 +99,7 @@ impl Family {
         Self::Set,
         Self::SortedSet,
         Self::Stream,
+        Self::HyperLogLog,
         Self::Scripting,
         Self::Connection,
         Self::PubSub,
@@ -117,6 +119,7 @@ impl Family {
             Self::Set => "set",
             Self::SortedSet => "sorted-set",
             Self::Stream => "stream",
+            Self::HyperLogLog => "hyperloglog",
             Self::Scripting => "scripting",
             Self::Connection => "connection",
             Self::PubSub => "pubsub",
@@ -163,8 +166,8 @@ pub(crate) enum Run {
     Control(fn(&mut Session, Args<'_>) -> Execution),
     /// Runs a script. Inside `MULTI` it runs together with the other commands.
     Script(fn(&mut Session, Args<'_>) -> Execution),
-    /// Runs a command, such as `SORT`, whose keys depend on the values it reads. All its steps form one
-    /// commit.
+    /// Runs a command whose keys depend on the values it reads, such as `SORT`, or that must queue for a contended
+    /// key, such as `PFADD`. All its steps form one commit.
     Stepwise(fn(&mut Workspace<'_>, Args<'_>) -> crate::Answer),
     /// Changes the schema, or waits. Rejected inside `MULTI`, except for `WAIT`.
     Schema(fn(&Context<'_>, Args<'_>) -> Result<SchemaFuture, crate::Answer>),

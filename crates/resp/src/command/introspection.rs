@@ -116,6 +116,7 @@ fn categories(command: &Command) -> impl Iterator<Item = &'static str> {
         Family::Set => "@set",
         Family::SortedSet => "@sortedset",
         Family::Stream => "@stream",
+        Family::HyperLogLog => "@hyperloglog",
         Family::Scripting => "@scripting",
         Family::Bitmap => "@bitmap",
         Family::String => "@string",

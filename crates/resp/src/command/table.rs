@@ -1,7 +1,7 @@
 //! The command table: one entry per command, with all its metadata.
 
 use crate::command::entry::Family::{
-    Bitmap, Connection, Generic, Hash, List, PubSub, Scripting, Server, Set, SortedSet, Stream,
+    Bitmap, Connection, Generic, Hash, HyperLogLog, List, PubSub, Scripting, Server, Set, SortedSet, Stream,
     String as Strings, Table, Transactions,
 };
 use crate::command::entry::flag::{
@@ -11,8 +11,8 @@ use crate::command::entry::flag::{
 use crate::command::entry::{Command, Family, MovableKeys, Run, Subcommand};
 use crate::command::splitting::Splitting;
 use crate::command::{
-    acl, bits, channel, client, cluster, config, connection, counter, database, hash, info, introspection,
-    key, list, script, sentinel, server, set, slowlog, sort, sorted_set, stream, string, subscription,
+    acl, bits, channel, client, cluster, config, connection, counter, database, hash, hyperloglog, info,
+    introspection, key, list, script, sentinel, server, set, slowlog, sort, sorted_set, stream, string, subscription,
     table_backup, table_changes, table_conflicts, table_query, table_row, table_schema, table_transform,
     table_wait, transaction,
 };
@@ -286,6 +286,9 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("xclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Data(stream::group::xclaim), "Transfer pending entries to a consumer").cost("O(log n) per entry"),
     entry("xautoclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Stepwise(stream::auto_claim::xautoclaim), "Transfer idle pending entries to a consumer").cost("O(m log n) in the entries examined"),
     entry("xinfo", -2, READONLY, SECOND_KEY, Stream, Run::Data(stream::info::xinfo), "Inspect a stream").with(stream::info::SUBCOMMANDS).cost("O(n) in the entries shown and the pending entries").differs("Radix tree counts are always 0, because streams do not use radix trees."),
+    entry("pfadd", -2, WRITE | DENYOOM | FAST, ONE_KEY, HyperLogLog, Run::Stepwise(hyperloglog::pfadd), "Add elements to a HyperLogLog").cost("O(1) per element").differs("Rejects a corrupt sparse value even if the affected register is intact."),
+    entry("pfcount", -2, READONLY, ALL_KEYS, HyperLogLog, Run::Data(hyperloglog::pfcount), "Estimate the number of distinct elements in the union of HyperLogLogs").cost("O(1) per key").differs("Never writes, so it does not cache the count in the value."),
+    entry("pfmerge", -2, WRITE | DENYOOM, ALL_KEYS, HyperLogLog, Run::Stepwise(hyperloglog::pfmerge), "Merge HyperLogLogs into the first key").cost("O(1) per key"),
     entry("eval", -3, NOSCRIPT | STALE, NO_KEYS, Scripting, Run::Script(script::eval), "Run a script").counted(2).cost("Depends on the script").differs("A script runs concurrently with other commands and commits atomically at its end, so `SCRIPT KILL` always works. `math.random` is not deterministic. In multi-line scripts, errors in a `return` statement have no line number."),
     entry("evalsha", -3, NOSCRIPT | STALE, NO_KEYS, Scripting, Run::Script(script::eval), "Run a script by its digest").counted(2).cost("Depends on the script").differs("As `EVAL`."),
     entry("eval_ro", -3, NOSCRIPT | STALE | READONLY, NO_KEYS, Scripting, Run::Script(script::eval), "Run a read-only script").counted(2).cost("Depends on the script").differs("As `EVAL`."),

@@ -113,3 +113,23 @@ fn xautoclaim_completes_while_other_nodes_append() {
         });
     });
 }
+
+#[test]
+fn clients_of_all_nodes_add_to_one_hyperloglog_without_errors() {
+    on_three_nodes("hyperloglog-cluster", true, |nodes| {
+        let elements: Vec<String> = (0..240).map(|number| format!("e{number}")).collect();
+        std::thread::scope(|scope| {
+            for (own, node) in elements.chunks(10).zip(nodes.iter().cycle()) {
+                let mut client = Client::connect(node.resp_addr().unwrap());
+                scope.spawn(move || {
+                    for element in own {
+                        let reply = client.say(&format!("PFADD shared {element}"));
+                        assert!(!reply.is_error(), "{reply:?}");
+                    }
+                });
+            }
+        });
+        let mut client = Client::connect(nodes[0].resp_addr().unwrap());
+        assert_eq!(client.say(&format!("PFADD shared {}", elements.join(" "))), Reply::Int(0));
+    });
+}

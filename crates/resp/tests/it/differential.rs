@@ -5,6 +5,7 @@
 //! missing `redis-server` a failure.
 
 pub(crate) mod commands;
+mod hyperloglog;
 mod limitations;
 mod pair;
 mod placements;

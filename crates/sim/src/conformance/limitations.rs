@@ -76,6 +76,7 @@ pub const ALL: &[Limitation] = &[
         features: &[
             (Redis, "`SET NX`"),
             (Redis, "`RENAME` within a hash tag"),
+            (Redis, "HyperLogLog"),
             (Redis, "`GETDEL`"),
             (Redis, "`GETEX` with an expiry"),
             (Redis, "`SMOVE` within a hash tag"),

@@ -44,7 +44,7 @@ macro_rules! by_limit {
 
 pub(super) const BY_FAMILY: &[Series] = &by_family! {
     "string", "bitmap", "generic", "hash", "list", "set", "sorted-set", "stream", "scripting", "connection", "pubsub",
-    "server", "transactions", "table"
+    "server", "transactions", "table", "hyperloglog"
 };
 
 pub(super) const BY_LIMIT: &[Series] = &by_limit! {

@@ -17,6 +17,11 @@ async function main() {
   assert.deepEqual(multi, [[null, 'OK'], [null, 2]]);
   await assert.rejects(r.incr('h'), /WRONGTYPE/);
 
+  assert.deepEqual([await r.pfadd('monday', 'x', 'y'), await r.pfadd('monday', 'x')], [1, 0]);
+  await r.pfadd('tuesday', 'y', 'z');
+  assert.equal(await r.pfmerge('week', 'monday', 'tuesday'), 'OK');
+  assert.equal(await r.pfcount('week'), 3);
+
   const sub = r.duplicate();
   const heard = new Promise((done) => {
     const all = [];
