@@ -85,6 +85,8 @@ pub(crate) struct ClientHandle {
     pub(crate) connected_at_ms: u64,
     name: Mutex<Arc<[u8]>>,
     user: Mutex<Arc<str>>,
+    /// The name and version of the client library, from `CLIENT SETINFO`.
+    pub(crate) library: Mutex<(Box<str>, Box<str>)>,
     pub(crate) database: AtomicU8,
     pub(crate) subscribed: Subscribed,
     /// Number of commands queued by `MULTI`, or -1 outside a transaction.
@@ -112,6 +114,8 @@ pub(crate) struct ClientHandle {
     pub(crate) no_evict: AtomicBool,
     /// Whether the mailbox may have messages although the client has no subscription.
     pub(crate) gets_invalidations: AtomicBool,
+    /// Set by `CLIENT NO-TOUCH`.
+    pub(crate) no_touch: AtomicBool,
     /// Size of the client's buffers in bytes. Tracked only once they are large.
     pub(crate) buffers: AtomicUsize,
     mailbox: Mailbox,
@@ -131,6 +135,7 @@ impl ClientHandle {
             connected_at_ms: now_ms,
             name: Mutex::new(Arc::default()),
             user: Mutex::new("default".into()),
+            library: Mutex::default(),
             database: AtomicU8::new(0),
             subscribed: Subscribed::default(),
             queued: AtomicI64::new(-1),
@@ -146,6 +151,7 @@ impl ClientHandle {
             unblocked: AtomicU8::new(0),
             no_evict: AtomicBool::new(false),
             gets_invalidations: AtomicBool::new(false),
+            no_touch: AtomicBool::new(false),
             buffers: AtomicUsize::new(0),
             mailbox: Mailbox::default(),
             orders: AtomicU8::new(0),

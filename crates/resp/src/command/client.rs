@@ -4,6 +4,7 @@ mod kill;
 mod listing;
 mod tracking;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::answer::Answer;
@@ -62,6 +63,8 @@ const HELP: &[&str] = &[
     "      Kill connections authenticated by <username>.",
     "    * SKIPME (YES|NO)",
     "      Skip killing current connection (default: yes).",
+    "    * MAXAGE <seconds>",
+    "      Kill connections that are at least this old.",
     "LIST [options ...]",
     "    Return information about client connections. Options:",
     "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
@@ -74,6 +77,8 @@ const HELP: &[&str] = &[
     "    Control the replies sent to the current connection.",
     "SETNAME <name>",
     "    Assign the name <name> to the current connection.",
+    "SETINFO (LIB-NAME|LIB-VER) <value>",
+    "    Record the name or version of the client library.",
     "UNBLOCK <clientid> [TIMEOUT|ERROR]",
     "    Unblock the specified blocked client.",
     "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]",
@@ -107,13 +112,13 @@ pub(super) fn client(session: &mut Session, args: Args<'_>) -> Answer {
         b"getname" if session.name().is_empty() => Answer::NULL,
         b"getname" => Reply::bulk(session.name()).into(),
         b"setname" => set_name(session, arg(args, 2)),
-        b"setinfo" => set_info(arg(args, 2), arg(args, 3)),
+        b"setinfo" => set_info(session, arg(args, 2), arg(args, 3)),
         b"info" => listing::info(session),
         b"list" => listing::list(session, args.skip(2)),
         b"kill" => kill::kill(session, args.skip(2)),
         b"reply" => reply(session, arg(args, 2)),
-        b"no-evict" => no_evict(session, arg(args, 2)),
-        b"no-touch" => on_or_off(arg(args, 2)).map_or(error_reply::SYNTAX, |_| Answer::OK),
+        b"no-evict" => set_flag(&session.client_handle().no_evict, arg(args, 2)),
+        b"no-touch" => set_flag(&session.client_handle().no_touch, arg(args, 2)),
         b"pause" => pause(session.host(), args.skip(2)),
         b"unpause" => {
             session.host().pause.end();
@@ -138,9 +143,8 @@ fn set_name(session: &mut Session, name: &[u8]) -> Answer {
     }
 }
 
-/// `CLIENT SETINFO`. The library name and version are validated but not stored, because nothing displays
-/// them.
-fn set_info(attribute: &[u8], value: &[u8]) -> Answer {
+/// `CLIENT SETINFO LIB-NAME|LIB-VER value`
+fn set_info(session: &Session, attribute: &[u8], value: &[u8]) -> Answer {
     if !is("LIB-NAME", attribute) && !is("LIB-VER", attribute) {
         return error_reply::with_quoted_input("ERR Unrecognized option '", attribute, "'");
     }
@@ -148,6 +152,9 @@ fn set_info(attribute: &[u8], value: &[u8]) -> Answer {
         let text = " cannot contain spaces, newlines or special characters.";
         return error_reply::with_quoted_input("ERR ", attribute, text);
     }
+    let mut library = session.client_handle().library.lock();
+    let field = if is("LIB-NAME", attribute) { &mut library.0 } else { &mut library.1 };
+    *field = String::from_utf8_lossy(value).into();
     Answer::OK
 }
 
@@ -172,9 +179,9 @@ fn on_or_off(word: &[u8]) -> Option<bool> {
     if is("ON", word) { Some(true) } else { is("OFF", word).then_some(false) }
 }
 
-fn no_evict(session: &Session, word: &[u8]) -> Answer {
+fn set_flag(flag: &AtomicBool, word: &[u8]) -> Answer {
     let Some(on) = on_or_off(word) else { return error_reply::SYNTAX };
-    session.client_handle().no_evict.store(on, Relaxed);
+    flag.store(on, Relaxed);
     Answer::OK
 }
 

@@ -54,6 +54,7 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "info", arity: 2 },
     Subcommand { name: "keyslot", arity: 3 },
     Subcommand { name: "myid", arity: 2 },
+    Subcommand { name: "myshardid", arity: 2 },
     Subcommand { name: "nodes", arity: 2 },
     Subcommand { name: "shards", arity: 2 },
     Subcommand { name: "slots", arity: 2 },
@@ -101,7 +102,8 @@ pub(super) fn cluster(session: &mut Session, args: Args<'_>) -> Answer {
     let names = of.as_ref().map(|of| of.names().to_vec()).unwrap_or_default();
     let map = host.topology().map(|topology| topology.map(&names)).unwrap_or_default();
     let ranges = of.as_ref().map(|of| ranges(of, &map)).unwrap_or_default();
-    if is("MYID", arg(args, 1)) {
+    // Each node is reported as a shard without replicas.
+    if is("MYID", arg(args, 1)) || is("MYSHARDID", arg(args, 1)) {
         let own = map.nodes.iter().find(|node| node.is_this);
         return own.map_or(Answer::NULL, |own| Reply::bulk(&own.id).into());
     }

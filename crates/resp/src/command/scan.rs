@@ -20,7 +20,7 @@ pub(super) fn scan<T: CollectionType>(
         Err(refusal) => return refusal.into(),
     };
     // Redis reports invalid options only after it has checked that the key exists and has the right type.
-    let options = scan_options(from, args.skip(3), false);
+    let options = scan_options(from, args.skip(3), args.name());
     read(arg(args, 1), move |collection| match (collection, options) {
         (None, _) => page_reply(0, Vec::new()),
         (Some(collection), Ok(scan)) => page(&scan, collection),

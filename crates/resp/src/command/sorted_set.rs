@@ -154,22 +154,32 @@ pub(super) fn zmscore<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 }
 
 fn rank<'a>(args: Args<'a>, reversed: bool) -> Plan<'a> {
+    let with_score = match args.len() {
+        3 => false,
+        4 if is("WITHSCORE", arg(args, 3)) => true,
+        4 => return error_reply::SYNTAX.into(),
+        _ => return error_reply::arity(if reversed { "zrevrank" } else { "zrank" }).into(),
+    };
     let member = arg(args, 2).to_vec();
     read(arg(args, 1), move |set: Option<&SortedSet>| {
         let rank = set.and_then(|set| {
             let rank = set.rank(&member)?;
             Some(if reversed { set.len() - 1 - rank } else { rank })
         });
-        rank.map_or(Answer::NULL, number)
+        if !with_score {
+            return rank.map_or(Answer::NULL, number);
+        }
+        let pair = |rank: usize| Reply::Array(vec![Reply::Int(rank as i64), score_reply(set, &member)]);
+        rank.map_or(Reply::NullArray, pair).into()
     })
 }
 
-/// `ZRANK key member`
+/// `ZRANK key member [WITHSCORE]`
 pub(super) fn zrank<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     rank(args, false)
 }
 
-/// `ZREVRANK key member`
+/// `ZREVRANK key member [WITHSCORE]`
 pub(super) fn zrevrank<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     rank(args, true)
 }

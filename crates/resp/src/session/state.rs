@@ -196,6 +196,7 @@ impl Session {
         self.client_handle.set_user(self.user.name().clone());
         self.authenticated = !self.host.users.need_password();
         self.client_handle.no_evict.store(false, Relaxed);
+        self.client_handle.no_touch.store(false, Relaxed);
         self.refresh_state();
     }
 

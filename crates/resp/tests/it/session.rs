@@ -12,6 +12,7 @@ mod hash;
 mod key;
 mod late;
 mod loading;
+mod newer_options;
 mod random;
 mod sort;
 mod sorted_set;

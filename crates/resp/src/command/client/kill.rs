@@ -15,24 +15,33 @@ struct Filters<'a> {
     local: Option<&'a [u8]>,
     kind: Option<ClientType>,
     user: Option<&'a [u8]>,
+    min_age_seconds: u64,
     skip_self: bool,
 }
 
 impl Filters<'_> {
-    fn fit(&self, client: &ClientHandle) -> bool {
+    fn fit(&self, client: &ClientHandle, now_ms: u64) -> bool {
         self.id.is_none_or(|id| id == client.id)
             && self.address.is_none_or(|address| address == client.peer.as_bytes())
             && self.local.is_none_or(|local| local == client.local.as_bytes())
             && self.kind.is_none_or(|kind| kind == ClientType::of(client))
             && self.user.is_none_or(|user| user == client.user().as_bytes())
+            && now_ms.saturating_sub(client.connected_at_ms) / 1000 >= self.min_age_seconds
             // A client that is already closing is not killed twice.
             && client.ordered().is_none()
     }
 }
 
 fn parse<'a>(session: &Session, args: Args<'a>) -> Result<Filters<'a>, Answer> {
-    let mut filters =
-        Filters { id: None, address: None, local: None, kind: None, user: None, skip_self: true };
+    let mut filters = Filters {
+        id: None,
+        address: None,
+        local: None,
+        kind: None,
+        user: None,
+        min_age_seconds: 0,
+        skip_self: true,
+    };
     if args.len() == 1 {
         filters.address = Some(arg(args, 0));
         filters.skip_self = false;
@@ -55,6 +64,10 @@ fn parse<'a>(session: &Session, args: Args<'a>) -> Result<Filters<'a>, Answer> {
                 return Err(error_reply::with_quoted_input("ERR No such user '", value, "'"));
             }
             filters.user = Some(value);
+        } else if is("MAXAGE", option) {
+            let age = integer(value).ok_or(Answer::error("ERR maxage is not an integer or out of range"))?;
+            let age = u64::try_from(age).ok().filter(|age| *age > 0);
+            filters.min_age_seconds = age.ok_or(Answer::error("ERR maxage should be greater than 0"))?;
         } else if is("SKIPME", option) {
             filters.skip_self = if is("YES", value) {
                 true
@@ -77,8 +90,8 @@ pub(super) fn kill(session: &mut Session, args: Args<'_>) -> Answer {
         Ok(filters) => filters,
         Err(refusal) => return refusal,
     };
-    let mut killed = 0;
-    for client in session.host().clone().client_registry.iter().filter(|client| filters.fit(client)) {
+    let (mut killed, now_ms) = (0, session.host().monotonic_ms());
+    for client in session.host().clone().client_registry.iter().filter(|client| filters.fit(client, now_ms)) {
         if client.id != session.id() {
             client.order(CloseReason::Kill);
         } else if filters.skip_self {

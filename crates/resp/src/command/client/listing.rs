@@ -73,17 +73,21 @@ fn line(client: &ClientHandle, now_ms: u64, text: &mut String) {
     if client.no_evict.load(Relaxed) {
         flags.push('e');
     }
+    if client.no_touch.load(Relaxed) {
+        flags.push('T');
+    }
     if flags.is_empty() {
         flags.push('N');
     }
     let unread = client.unread.load(Relaxed);
     let waiting = client.waiting_bytes();
+    let (library, version) = client.library.lock().clone();
     // Writing to a string cannot fail.
     let _ = writeln!(
         text,
         "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} tsub={} \
          multi={} watch={} qbuf={unread} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={waiting} \
-         tot-mem={} events=r cmd={} user={} redir=-1 resp={}",
+         tot-mem={} events=r cmd={} user={} redir=-1 resp={} lib-name={library} lib-ver={version}",
         client.id,
         client.peer,
         client.local,

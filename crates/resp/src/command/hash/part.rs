@@ -11,9 +11,12 @@ use crate::command::random_elements::RandomCount;
 use crate::command::scan::{page, scan};
 use crate::protocol::{Args, Reply};
 
-/// `HSCAN key cursor [MATCH pattern] [COUNT count]`
+/// `HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]`
 pub(in crate::command) fn hscan<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     scan(args, |scan, hash| {
+        if !scan.with_values {
+            return page(scan, hash, |element| vec![Reply::bulk(element.field())]);
+        }
         page(scan, hash, |element| vec![Reply::bulk(element.field()), Reply::bulk(element.value())])
     })
 }

@@ -37,6 +37,7 @@ pub(crate) struct Scan {
     pub(crate) from: u64,
     pub(crate) count: usize,
     pub(crate) pattern: Option<Vec<u8>>,
+    pub(crate) with_values: bool,
     kind: Option<Vec<u8>>,
 }
 
@@ -61,14 +62,22 @@ pub(crate) fn cursor(text: &[u8]) -> Result<u64, Answer> {
     Ok(if negative { number.wrapping_neg() } else { number })
 }
 
-/// Parses `[MATCH pattern] [COUNT count]` and, for key scans, `[TYPE type]`.
+/// Parses `[MATCH pattern] [COUNT count]`, with `[TYPE type]` for `SCAN` and `[NOVALUES]` for `HSCAN`.
 ///
 /// # Errors
 /// Returns the error reply for the client.
-pub(crate) fn scan_options(from: u64, options: Args<'_>, of_keys: bool) -> Result<Scan, Answer> {
-    let mut scan = Scan { from, count: 10, pattern: None, kind: None };
+pub(crate) fn scan_options(from: u64, options: Args<'_>, command: &[u8]) -> Result<Scan, Answer> {
+    let mut scan = Scan { from, count: 10, pattern: None, with_values: true, kind: None };
     let mut place = 0;
     while let Some(option) = options.get(place) {
+        if is("NOVALUES", option) {
+            if !is("HSCAN", command) {
+                return Err(Answer::error("ERR NOVALUES option can only be used in HSCAN"));
+            }
+            scan.with_values = false;
+            place += 1;
+            continue;
+        }
         let Some(value) = options.get(place + 1) else { return Err(error_reply::SYNTAX) };
         place += 2;
         if is("COUNT", option) {
@@ -76,7 +85,7 @@ pub(crate) fn scan_options(from: u64, options: Args<'_>, of_keys: bool) -> Resul
             scan.count = usize::try_from(count).ok().filter(|count| *count > 0).ok_or(error_reply::SYNTAX)?;
         } else if is("MATCH", option) {
             scan.pattern = (value != b"*").then(|| value.to_vec());
-        } else if of_keys && is("TYPE", option) {
+        } else if is("SCAN", command) && is("TYPE", option) {
             scan.kind = Some(value.to_vec());
         } else {
             return Err(error_reply::SYNTAX);
@@ -94,7 +103,7 @@ pub(crate) fn position_among(partitions: usize, cursor: u64) -> u64 {
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(in crate::command) fn scan<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
-    match cursor(arg(args, 1)).and_then(|from| scan_options(position_among(1, from), args.skip(2), true)) {
+    match cursor(arg(args, 1)).and_then(|from| scan_options(position_among(1, from), args.skip(2), b"SCAN")) {
         Ok(scan) => ask(context, KeyQuery::Scan(scan)),
         Err(refusal) => refusal.into(),
     }

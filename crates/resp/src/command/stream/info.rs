@@ -106,6 +106,7 @@ fn full(stream: &Stream, shown: usize) -> Reply {
             map(vec![
                 ("name", Reply::bulk(name)),
                 ("seen-time", long(*seen_ms)),
+                ("active-time", long(*seen_ms)),
                 ("pel-count", count(own().count())),
                 ("pending", Reply::Array(pending.collect())),
             ])
@@ -134,6 +135,7 @@ fn consumers(group: &Group, now_ms: u64) -> Reply {
             ("name", Reply::bulk(name)),
             ("pending", count(own)),
             ("idle", long(now_ms.saturating_sub(*seen_ms))),
+            ("inactive", long(now_ms.saturating_sub(*seen_ms))),
         ])
     };
     Reply::Array(group.consumers.iter().map(consumer).collect())

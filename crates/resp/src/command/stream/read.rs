@@ -5,7 +5,7 @@ use mnemon_store::op::{GroupStep, StreamStep};
 use mnemon_store::{Op, OpError, Outcome, Row, TableOp};
 use mnemon_table::Table;
 
-use super::{entry_reply, id_of, owned_entry_reply};
+use super::{entry_reply, id_of, last_entry, owned_entry_reply};
 use crate::answer::Answer;
 use crate::command::START_IDS;
 use crate::command::argument::{arg, integer, is};
@@ -108,7 +108,7 @@ pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
                         option.";
             return Answer::error(text).into();
         }
-        if id != b"$"
+        if !matches!(id, b"$" | b"+")
             && let Err(refusal) = id_of(id, 0)
         {
             return refusal.into();
@@ -123,8 +123,11 @@ pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
                 Ok(stream) => stream,
                 Err(refusal) => return refusal,
             };
-            // `$` refers to the last entry, so there is nothing to read yet.
-            let first = id_of(id, 0).ok().and_then(StreamId::next);
+            let first = match id {
+                b"+" => stream.and_then(last_entry).map(|entry| entry.id()),
+                // `$` refers to the last entry, so there is nothing to read yet.
+                _ => id_of(id, 0).ok().and_then(StreamId::next),
+            };
             let entries: Vec<Reply> = stream
                 .zip(first)
                 .into_iter()
@@ -187,11 +190,14 @@ pub(in crate::command) fn xreadgroup<'a>(context: &Context<'_>, args: Args<'a>) 
     for (key, id) in reading.keys.iter().zip(reading.ids) {
         let behind = match id {
             b">" => None,
-            b"$" => {
-                let text = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of \
-                            this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID \
-                            would just return an empty result set.";
-                return Answer::error(text).into();
+            b"$" | b"+" => {
+                let id = id.escape_ascii();
+                let text = format!(
+                    "ERR The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of \
+                     this consumer by specifying a proper ID, or use the > ID to get new messages. The {id} ID \
+                     would just return an empty result set."
+                );
+                return Answer::failure(text).into();
             }
             id => match id_of(id, 0) {
                 Ok(id) => Some(id),

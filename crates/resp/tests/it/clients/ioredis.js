@@ -22,6 +22,12 @@ async function main() {
   assert.equal(await r.pfmerge('week', 'monday', 'tuesday'), 'OK');
   assert.equal(await r.pfcount('week'), 3);
 
+  assert.deepEqual(await r.hscan('h', 0, 'NOVALUES'), ['0', ['x', 'y']]);
+  await r.zadd('scores', 1.5, 'ada');
+  assert.deepEqual(await r.zrank('scores', 'ada', 'WITHSCORE'), [0, '1.5']);
+  const id = await r.xadd('events', '*', 'f', 'v');
+  assert.deepEqual(await r.xread('STREAMS', 'events', '+'), [['events', [[id, ['f', 'v']]]]]);
+
   const sub = r.duplicate();
   const heard = new Promise((done) => {
     const all = [];

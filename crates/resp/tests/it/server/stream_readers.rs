@@ -64,3 +64,13 @@ fn a_reader_gets_null_when_its_time_is_up() {
     assert_eq!(client.say("XREAD BLOCK 10 STREAMS s $"), Reply::NullArray);
     assert_eq!(client.say("XREADGROUP GROUP g a BLOCK 10 STREAMS s >"), Reply::NullArray);
 }
+
+#[test]
+fn a_reader_of_the_last_entry_waits_only_if_the_stream_is_empty() {
+    let server = serve(|config| config.threads = 1);
+    let mut other = Client::connect(server.local_addr());
+    let mut clients = waiting(&server, &mut other, &["XREAD BLOCK 0 STREAMS s +"]);
+    other.say("XADD s 1-0 f v");
+    assert_eq!(clients[0].receive().0, entry("1-0"));
+    assert_eq!(other.say("XREAD BLOCK 0 STREAMS s +"), entry("1-0"));
+}

@@ -88,5 +88,5 @@ fn clients_have_numbers_and_names() {
         ],
     );
     let info = one.say("CLIENT INFO");
-    assert!(info.contains("name=ada ") && info.contains("resp=2\n"), "{info}");
+    assert!(info.contains("name=ada ") && info.contains("resp=2 "), "{info}");
 }

@@ -62,6 +62,8 @@ impl Random {
                 ]);
             }
             12 | 13 => {
+                // Redis accepts `+` only from version 7.4 on.
+                let [id, other] = [id, other].map(|id| if id == "+" { "$" } else { id });
                 let mut words = vec!["XREAD"];
                 words.extend(count);
                 words.extend(["STREAMS", key, self.pick(&STREAMS), id, other]);
