@@ -49,6 +49,7 @@ use crate::server::Launch;
 /// The systems to compare with, and the load generator, as found on this machine.
 struct Peers {
     redis: Presence<Redis>,
+    valkey: Presence<Redis>,
     generator: Presence<LoadGenerator>,
     erlang: Presence<Erlang>,
 }
@@ -70,7 +71,12 @@ fn main() -> ExitCode {
 
 /// Runs the selected benchmarks and returns the number of failures.
 fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, Error> {
-    let peers = Peers { redis: Redis::find(), generator: LoadGenerator::find(), erlang: Erlang::find() };
+    let peers = Peers {
+        redis: Redis::find("redis"),
+        valkey: Redis::find("valkey"),
+        generator: LoadGenerator::find(),
+        erlang: Erlang::find(),
+    };
     let over_resp = Bench::OVER_RESP.iter().any(|(bench, _)| options.wants(*bench));
     let needs_server = over_resp
         || [Bench::Backup, Bench::Cluster, Bench::ClusterRam, Bench::Transfers, Bench::Partitioned]
@@ -163,6 +169,12 @@ fn header(options: &Options, peers: &Peers, mnemon: Option<&Launch>) -> Record {
                 .with("redis_command", redis.launch.command("PORT").to_string()),
             Presence::Absent(reason) => record.with("redis", format!("absent: {reason}")),
         };
+        record = match &peers.valkey {
+            Presence::Present(valkey) => record
+                .with("valkey", valkey.name.as_str())
+                .with("valkey_command", valkey.launch.command("PORT").to_string()),
+            Presence::Absent(reason) => record.with("valkey", format!("absent: {reason}")),
+        };
         if let Some(generator) = peers.generator.present().filter(|_| options.wants(Bench::Resp)) {
             let load = options.plan().load("set", &[], 1);
             record = record.with("load_command", generator.command("PORT", load).to_string());
@@ -196,7 +208,8 @@ fn measure_server(
     peers: &Peers,
     mnemon: &Launch,
 ) -> Result<(), Error> {
-    let peer = peers.redis.present().map(|redis| Peer { name: &redis.name, launch: &redis.launch });
+    let [peer, valkey] = [&peers.redis, &peers.valkey]
+        .map(|server| server.present().map(|found| Peer { name: &found.name, launch: &found.launch }));
     for (bench, name) in Bench::OVER_RESP {
         if !options.wants(bench) {
             continue;
@@ -209,7 +222,7 @@ fn measure_server(
                 report.absent(name, "redis-benchmark", reason)
             }
             (Bench::Resp, Presence::Present(generator)) => {
-                resp::run(report, generator, mnemon, peer, options.plan())
+                resp::run(report, generator, mnemon, peer, valkey, options.plan())
             }
             (Bench::Types, Presence::Present(generator)) => {
                 resp::types::run(report, generator, mnemon, peer, options.plan())
@@ -225,7 +238,7 @@ fn measure_server(
             (Bench::Disc, Presence::Present(generator)) => {
                 disc::over_resp::run(report, generator, mnemon, peer, options.plan())
             }
-            _ => memory::run(report, mnemon, peer, options.plan()),
+            _ => memory::run(report, mnemon, peer, valkey, options.plan()),
         };
         if let Err(error) = outcome {
             report.failed(name, "all", &error)?;

@@ -18,7 +18,7 @@ const COUNTS: [u64; 3] = [900_000, 1_000_000, 1_200_000];
 /// Bytes per key at each count, with one value per run.
 type Side = [Vec<f64>; COUNTS.len()];
 
-/// Measures both sides in turn and reports one line per key count.
+/// Measures the servers in turn and reports one line per key count.
 ///
 /// # Errors
 /// Fails if a server cannot be started or filled, or if the results cannot be written.
@@ -26,17 +26,21 @@ pub(crate) fn run(
     report: &mut Report<impl Write>,
     mnemon: &Launch,
     peer: Option<Peer<'_>>,
+    valkey: Option<Peer<'_>>,
     plan: Plan,
 ) -> Result<(), Error> {
     let counts = if plan.quick { COUNTS.map(|count| count / 10) } else { COUNTS };
-    let (mut ours, mut theirs) = (Side::default(), Side::default());
+    let (mut ours, mut theirs, mut valkey_side) = (Side::default(), Side::default(), Side::default());
     for _ in 0..plan.runs {
         measure(mnemon, counts, &mut ours)?;
         if let Some(peer) = peer {
             measure(peer.launch, counts, &mut theirs)?;
         }
+        if let Some(valkey) = valkey {
+            measure(valkey.launch, counts, &mut valkey_side)?;
+        }
     }
-    for ((keys, ours), theirs) in counts.iter().zip(&ours).zip(&theirs) {
+    for (((keys, ours), theirs), valkey_side) in counts.iter().zip(&ours).zip(&theirs).zip(&valkey_side) {
         let pairs = ratios(ours, theirs);
         let record = Record::new("memory")
             .with("keys", *keys)
@@ -45,7 +49,9 @@ pub(crate) fn run(
             .with("peer", peer.map(|peer| peer.name))
             .figure("peer_bytes_per_key", median(theirs))
             .figure("ratio", median(&pairs))
-            .figures("ratios", &pairs);
+            .figures("ratios", &pairs)
+            .figure("valkey_bytes_per_key", median(valkey_side))
+            .figure("valkey_ratio", median(&ratios(ours, valkey_side)));
         report.add(record)?;
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! Commands over RESP: requests per second and server CPU time per request, compared with a peer under the
-//! same load generator.
+//! Commands over RESP: requests per second and server CPU time per request, compared with Redis and Valkey under
+//! the same load generator.
 //!
-//! Both servers stay running and are measured alternately. Each ratio comes from two consecutive runs, so a
+//! The servers stay running and are measured in turn. Each ratio comes from two consecutive runs, so a
 //! slowdown of the machine affects both servers. Each command has a separate run, because the CPU time of a
 //! mixed run could not be split by command.
 
@@ -114,23 +114,24 @@ pub(crate) fn run(
     generator: &LoadGenerator,
     mnemon: &Launch,
     peer: Option<Peer<'_>>,
+    valkey: Option<Peer<'_>>,
     plan: Plan,
 ) -> Result<(), Error> {
     let ours = Server::start(mnemon)?;
-    let theirs = match peer {
-        Some(peer) => Some((peer.name, Server::start(peer.launch)?)),
-        None => None,
-    };
-    for server in std::iter::once(&ours).chain(theirs.as_ref().map(|(_, server)| server)) {
+    let theirs = peer.map(|peer| Server::start(peer.launch)).transpose()?;
+    let valkey = valkey.map(|peer| Server::start(peer.launch)).transpose()?;
+    // Mnemon is in the middle, so that its run is adjacent to that of each peer.
+    let servers = [("valkey", valkey.as_ref()), ("mnemon", Some(&ours)), ("the peer", theirs.as_ref())];
+    for server in servers.into_iter().filter_map(|(_, server)| server) {
         prepare(server)?;
     }
     for pipeline in PIPELINES {
         for (command, words) in COMMANDS {
             let load = plan.load(command, words, pipeline);
-            match measure(generator, &ours, theirs.as_ref().map(|(_, server)| server), load, plan.runs) {
-                Ok((our_side, their_side)) => {
-                    let name = theirs.as_ref().map(|(name, _)| *name);
-                    report.add(record(load, name, &our_side, &their_side))?;
+            match measure_in_turn(generator, servers, load, plan.runs) {
+                Ok([valkey_side, our_side, their_side]) => {
+                    let record = record(load, peer.map(|peer| peer.name), &our_side, &their_side);
+                    report.add(with_valkey(record, &our_side, &valkey_side))?;
                 }
                 Err((side, error)) => {
                     let what = format!("{command} with pipeline {pipeline} on {side}");
@@ -155,20 +156,42 @@ pub(crate) fn measure(
     load: Load,
     runs: u32,
 ) -> Result<(Side, Side), (&'static str, Error)> {
-    let (mut our_side, mut their_side) = (Side::default(), Side::default());
+    let [our_side, their_side] =
+        measure_in_turn(generator, [("mnemon", Some(ours)), ("the peer", theirs)], load, runs)?;
+    Ok((our_side, their_side))
+}
+
+/// The results of each named server, which are empty if it is absent, or the name and error of the one that failed.
+fn measure_in_turn<const N: usize>(
+    generator: &LoadGenerator,
+    servers: [(&'static str, Option<&Server>); N],
+    load: Load,
+    runs: u32,
+) -> Result<[Side; N], (&'static str, Error)> {
+    let mut sides = servers.map(|_| Side::default());
     // An unmeasured warm-up run creates the keys and grows the buffers.
     let warm_up = Load { requests: load.requests / 10, ..load };
-    generator.run(ours.port(), warm_up).map_err(|error| ("mnemon", error))?;
-    if let Some(server) = theirs {
-        generator.run(server.port(), warm_up).map_err(|error| ("the peer", error))?;
+    for (name, server) in servers {
+        let Some(server) = server else { continue };
+        generator.run(server.port(), warm_up).map_err(|error| (name, error))?;
     }
     for _ in 0..runs {
-        our_side.measure(ours, generator, load).map_err(|error| ("mnemon", error))?;
-        if let Some(server) = theirs {
-            their_side.measure(server, generator, load).map_err(|error| ("the peer", error))?;
+        for (side, (name, server)) in sides.iter_mut().zip(servers) {
+            let Some(server) = server else { continue };
+            side.measure(server, generator, load).map_err(|error| (name, error))?;
         }
     }
-    Ok((our_side, their_side))
+    Ok(sides)
+}
+
+fn with_valkey(record: Record, ours: &Side, valkey: &Side) -> Record {
+    let pairs = ratios(&ours.ops, &valkey.ops);
+    record
+        .figure("valkey_ops", median(&valkey.ops))
+        .figure("valkey_ratio", median(&pairs))
+        .figures("valkey_ratios", &pairs)
+        .figure("valkey_cpu_us", median(&valkey.cpu_us))
+        .figure("valkey_cpu_ratio", median(&ratios(&ours.cpu_us, &valkey.cpu_us)))
 }
 
 fn record(load: Load, peer: Option<&str>, ours: &Side, theirs: &Side) -> Record {
@@ -201,6 +224,7 @@ mod tests {
         let mut report = Report::new(&mut out, crate::report::Format::Json);
         report.add(record(load, Some("peer"), &ours, &theirs)).unwrap();
         report.add(record(load, None, &ours, &Side::default())).unwrap();
+        report.add(with_valkey(Record::new("resp"), &ours, &theirs)).unwrap();
         report.finish().unwrap();
         let lines: Vec<serde_json::Value> =
             String::from_utf8(out).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -208,5 +232,7 @@ mod tests {
         assert_eq!(lines[0]["mnemon_ops"], 100.0);
         assert_eq!(lines[0]["cpu_ratio"], 0.5);
         assert!(lines[1]["ratio"].is_null() && lines[1]["peer"].is_null());
+        assert_eq!(lines[2]["valkey_ratio"], 2.0);
+        assert_eq!(lines[2]["valkey_cpu_ratio"], 0.5);
     }
 }

@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_server_is_ready_when_started_and_gone_when_dropped() {
-        let redis = Redis::find();
+        let redis = Redis::find("redis");
         let Some(redis) = redis.present() else {
             assert!(std::env::var_os("MNEMON_REQUIRE_PEERS").is_none(), "redis-server is required here");
             return;

@@ -1,5 +1,5 @@
-//! Locates and runs `redis-server`, which Mnemon is compared with, and `redis-benchmark`, which loads both
-//! servers.
+//! Locates and runs `redis-server` and `valkey-server`, which Mnemon is compared with, and `redis-benchmark`, which
+//! loads all servers.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::command::{CommandLine, find_program};
 use crate::error::{Error, tail};
 use crate::server::Launch;
 
-/// A Redis server and its name in results.
+/// A Redis or Valkey server and its name in results.
 #[derive(Clone, Debug)]
 pub(crate) struct Redis {
     /// Its launch command. Persistence is off, because the comparison is in-memory.
@@ -19,13 +19,13 @@ pub(crate) struct Redis {
 }
 
 impl Redis {
-    /// The `redis-server` in `PATH`.
-    pub(crate) fn find() -> Presence<Self> {
-        let Some(program) = find_program("redis-server") else {
-            return Presence::Absent("redis-server is not in PATH".to_owned());
+    /// The server of `product`, which is `redis` or `valkey`, in `PATH`.
+    pub(crate) fn find(product: &str) -> Presence<Self> {
+        let Some(program) = find_program(&format!("{product}-server")) else {
+            return Presence::Absent(format!("{product}-server is not in PATH"));
         };
         match CommandLine::new(&program, ["--version"]).run(Duration::from_secs(10)) {
-            Ok(text) => Presence::Present(Self { launch: launch(program), name: name(&text) }),
+            Ok(text) => Presence::Present(Self { launch: launch(program), name: name(product, &text) }),
             Err(error) => Presence::Absent(error.to_string()),
         }
     }
@@ -38,9 +38,9 @@ fn launch(program: PathBuf) -> Launch {
 }
 
 /// Derives a name such as `redis-7.0.15` from the version line `Redis server v=7.0.15 sha=…`.
-fn name(version: &str) -> String {
+fn name(product: &str, version: &str) -> String {
     let number = version.split_ascii_whitespace().find_map(|word| word.strip_prefix("v="));
-    format!("redis-{}", number.unwrap_or("unknown"))
+    format!("{product}-{}", number.unwrap_or("unknown"))
 }
 
 /// One call of the load generator, with 40-byte values.
@@ -119,8 +119,12 @@ mod tests {
 
     #[test]
     fn the_version_names_the_peer() {
-        assert_eq!(name("Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0"), "redis-7.0.15");
-        assert_eq!(name(""), "redis-unknown");
+        assert_eq!(
+            name("redis", "Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0"),
+            "redis-7.0.15"
+        );
+        assert_eq!(name("valkey", "Valkey server v=9.1.0 sha=00000000:0"), "valkey-9.1.0");
+        assert_eq!(name("redis", ""), "redis-unknown");
     }
 
     #[test]

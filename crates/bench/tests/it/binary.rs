@@ -208,3 +208,16 @@ fn walks_messages_idle_connections_and_fields_are_measured_on_both_sides() {
     // Field and value take 58 bytes, and several times that would be implausible.
     assert!((58.0..400.0).contains(&figure(&records[5], "mnemon_bytes_per_field")), "{records:?}");
 }
+
+#[test]
+fn valkey_is_measured_if_it_is_in_the_path() {
+    let Some(stand_in) = StandIn::make("valkey", "") else {
+        return;
+    };
+    let valkey = stand_in.directory().join("valkey-server");
+    std::os::unix::fs::symlink(find("redis-server").unwrap(), valkey).unwrap();
+    let mut command = bench();
+    command.args(["--only", "memory", "--server"]).arg(stand_in.program());
+    let records = records(&command.env("PATH", stand_in.directory()).output().unwrap());
+    assert!((0.9..1.1).contains(&figure(records.last().unwrap(), "valkey_ratio")), "{records:?}");
+}
