@@ -1,6 +1,5 @@
 //! Streams: entries ordered by the time at which they were added.
 
-pub(in crate::command) mod auto_claim;
 pub(in crate::command) mod group;
 pub(in crate::command) mod info;
 pub(crate) mod read;

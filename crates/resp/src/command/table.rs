@@ -12,9 +12,9 @@ use crate::command::entry::{Command, Family, MovableKeys, Run, Subcommand};
 use crate::command::splitting::Splitting;
 use crate::command::{
     acl, bits, channel, client, cluster, config, connection, counter, database, hash, hyperloglog, info,
-    introspection, key, list, script, sentinel, server, set, slowlog, sort, sorted_set, stream, string, subscription,
-    table_backup, table_changes, table_conflicts, table_query, table_row, table_schema, table_transform,
-    table_wait, transaction,
+    introspection, key, list, script, sentinel, server, set, slowlog, sort, sorted_set, stream, string,
+    subscription, table_backup, table_changes, table_conflicts, table_query, table_row, table_schema,
+    table_transform, table_wait, transaction,
 };
 
 /// Key positions.
@@ -284,7 +284,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("xack", -4, WRITE | FAST, ONE_KEY, Stream, Run::Data(stream::group::xack), "Acknowledge entries").cost("O(log n) per entry"),
     entry("xpending", -3, READONLY, ONE_KEY, Stream, Run::Data(stream::group::xpending), "List the pending entries of a group").cost("O(n) in the pending entries"),
     entry("xclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Data(stream::group::xclaim), "Transfer pending entries to a consumer").cost("O(log n) per entry"),
-    entry("xautoclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Stepwise(stream::auto_claim::xautoclaim), "Transfer idle pending entries to a consumer").cost("O(m log n) in the entries examined"),
+    entry("xautoclaim", -6, WRITE | FAST, ONE_KEY, Stream, Run::Data(stream::group::xautoclaim), "Transfer idle pending entries to a consumer").cost("O(m log n) in the entries examined"),
     entry("xinfo", -2, READONLY, SECOND_KEY, Stream, Run::Data(stream::info::xinfo), "Inspect a stream").with(stream::info::SUBCOMMANDS).cost("O(n) in the entries shown and the pending entries").differs("Radix tree counts are always 0, because streams do not use radix trees. Consumers have the `inactive` and `active-time` fields of Redis 7.2, which always equal `idle` and `seen-time`."),
     entry("pfadd", -2, WRITE | DENYOOM | FAST, ONE_KEY, HyperLogLog, Run::Stepwise(hyperloglog::pfadd), "Add elements to a HyperLogLog").cost("O(1) per element").differs("Rejects a corrupt sparse value even if the affected register is intact."),
     entry("pfcount", -2, READONLY, ALL_KEYS, HyperLogLog, Run::Data(hyperloglog::pfcount), "Estimate the number of distinct elements in the union of HyperLogLogs").cost("O(1) per key").differs("Never writes, so it does not cache the count in the value."),
@@ -301,7 +301,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("auth", -2, CONTROL | NO_AUTH, NO_KEYS, Connection, Run::Session(connection::auth), "Authenticate").cost("O(1)"),
     entry("quit", -1, CONTROL | NO_AUTH | SUBSCRIBER, NO_KEYS, Connection, Run::Control(connection::quit), "Close the connection").cost("O(1)"),
     entry("reset", 1, CONTROL | NO_AUTH | SUBSCRIBER, NO_KEYS, Connection, Run::Control(connection::reset), "Reset the connection").cost("O(1)"),
-    entry("client", -2, 0, NO_KEYS, Connection, Run::Session(client::client), "Inspect and control connections").with(client::SUBCOMMANDS).cost("O(1), O(n) in the number of clients for LIST and KILL").differs("TRACKING ignores NOLOOP, tracks only the declared keys of a script, and is not shown by LIST."),
+    entry("client", -2, 0, NO_KEYS, Connection, Run::Session(client::client), "Inspect and control connections").with(client::SUBCOMMANDS).cost("O(1), O(n) in the number of clients for LIST and KILL").differs("TRACKING ignores NOLOOP, tracks only the declared keys of a script, and is not shown by LIST. NO-TOUCH has no effect on eviction."),
     entry("command", -1, LOADING | STALE, NO_KEYS, Connection, Run::Session(introspection::command), "Describe the commands").with(introspection::SUBCOMMANDS).cost("O(n) in the number of commands").differs("DOCS returns the summary, group, complexity and differences from Redis. GETKEYSANDFLAGS is not supported."),
     entry("info", -1, LOADING | STALE | DANGEROUS, NO_KEYS, Server, Run::Session(info::info), "Get server information and statistics").cost("O(n) in the number of tables").differs("Reports the fields that apply to Mnemon; the persistence and replication sections are short. Each table created by T.CREATE has a line `tableN:name=…,records=…`, where N is its position in name order and may change."),
     entry("subscribe", -2, PUBSUB | NOSCRIPT | LOADING | STALE | SUBSCRIBER, NO_KEYS, PubSub, Run::Session(channel::subscribe), "Subscribe to channels").splits(Splitting::AnyNode).cost("O(n) in the number of channels"),

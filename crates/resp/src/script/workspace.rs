@@ -224,9 +224,6 @@ impl<'h> Workspace<'h> {
             Run::Schema(change) if !self.is_script => {
                 change(&context(self.host, &self.database), args).err().unwrap_or(Answer::ZERO)
             }
-            Run::Stepwise(run) if command.family == Family::Stream => {
-                self.delegate(command, args).unwrap_or_else(|| run(self, args))
-            }
             Run::Stepwise(run) => run(self, args),
             _ => NOT_ALLOWED,
         }
@@ -234,15 +231,6 @@ impl<'h> Workspace<'h> {
 
     fn caller(&self) -> Caller {
         Caller { database: self.selected(), version: self.version, ..self.base.caller(self.host) }
-    }
-
-    /// In a transaction over several groups, runs a single-key command on the node that has its row, if that is large.
-    fn delegate(&mut self, command: &Command, args: Args<'_>) -> Option<Answer> {
-        let mut rows = self.commit.cross_group.take()?;
-        let context = Context { is_cross_group: true, ..context(self.host, &self.database) };
-        let delegated = rows.delegate_if_large(&self.caller(), &context, command, args);
-        self.commit.cross_group = Some(rows);
-        if let Delegation::Done(answer) = delegated { Some(answer) } else { None }
     }
 
     fn run_on_fetched_rows<'a>(
@@ -305,11 +293,6 @@ impl<'h> Workspace<'h> {
     pub(crate) fn may_take_long(&mut self) -> bool {
         self.needs_blocking_thread |= self.is_on_io_thread;
         !self.is_on_io_thread
-    }
-
-    /// The current time, in milliseconds since the epoch.
-    pub(crate) fn now_ms(&self) -> u64 {
-        self.host.catalog.now_ms()
     }
 
     /// Whether there is anything to commit.

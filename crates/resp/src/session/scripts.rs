@@ -110,8 +110,8 @@ impl Session {
     /// `EXEC` for a transaction with scripts. All its commands run in sequence, as if they were one script.
     pub(super) fn exec_with_scripts(&mut self, queue: Box<Queue>, watches: Watches) -> Execution {
         if queue.commands.iter().any(|(command, _)| command.family == Family::Table) {
-            let text = "ERR a transaction cannot contain both scripts and T. commands (SORT, PFADD, PFMERGE and \
-                        XAUTOCLAIM count as scripts); nothing was applied";
+            let text = "ERR a transaction cannot contain both scripts and T. commands (SORT, PFADD and PFMERGE \
+                        count as scripts); nothing was applied";
             return Execution::Done(Answer::error(text));
         }
         let base = self.base().into_owned();

@@ -47,7 +47,7 @@ fn operations_keep_their_tags() {
     assert_tags::<StreamStep<'_>>("0:Add 1:Delete 2:Trim 3:SetMetadata 4:Group");
     assert_tags::<GroupStep<'_>>(
         "0:Create 1:SetLast 2:Destroy 3:AddConsumer 4:RemoveConsumer 5:Read 6:Acknowledge 7:Claim \
-         8:ClaimAny",
+         8:ClaimAny 9:AutoClaim",
     );
     assert_tags::<Check<'_>>("0:Key 1:Scan 2:Schema 3:Swapped 4:SchemaEpoch 5:Definition 6:Locked 7:Unused");
     assert_tags::<BitAction>("0:Get 1:Set 2:Add");

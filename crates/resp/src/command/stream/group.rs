@@ -1,4 +1,4 @@
-//! Consumer groups: `XGROUP`, `XACK`, `XPENDING`, `XCLAIM`.
+//! Consumer groups: `XGROUP`, `XACK`, `XPENDING`, `XCLAIM`, `XAUTOCLAIM`.
 
 use mnemon_store::collection::{Claim, Group, Stream, StreamId};
 use mnemon_store::op::{GroupStep, StreamStep};
@@ -46,7 +46,7 @@ const HELP: &[&str] = &[
 ];
 
 /// The `NOGROUP` error for a missing key or consumer group.
-pub(super) fn no_group(key: &[u8], group: &[u8]) -> Answer {
+fn no_group(key: &[u8], group: &[u8]) -> Answer {
     Answer::RawError([b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"].concat())
 }
 
@@ -120,7 +120,7 @@ pub(in crate::command) fn xgroup<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a
     })
 }
 
-pub(super) fn on_group<'a>(args: Args<'a>, step: GroupStep<'a>) -> Op<'a> {
+fn on_group<'a>(args: Args<'a>, step: GroupStep<'a>) -> Op<'a> {
     Op::ChangeStream { key: bytes(args, 1), step: Box::new(StreamStep::Group { name: bytes(args, 2), step }) }
 }
 
@@ -223,6 +223,12 @@ fn finish_claim(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) ->
     let show = |(id, fields)| if only_ids { id_reply(id) } else { owned_entry_reply((id, fields)) };
     match outcome {
         Ok(Outcome::Entries(entries)) => Reply::Array(entries.into_iter().map(show).collect()).into(),
+        Ok(Outcome::Claimed(claimed)) => Reply::Array(vec![
+            id_reply(claimed.next),
+            Reply::Array(claimed.entries.into_iter().map(show).collect()),
+            Reply::Array(claimed.deleted.into_iter().map(id_reply).collect()),
+        ])
+        .into(),
         Ok(_) => Reply::Array(Vec::new()).into(),
         Err(OpError::Missing | OpError::NoGroup) => no_group(arg(args, 1), arg(args, 2)),
         Err(error) => refused(error),
@@ -230,7 +236,7 @@ fn finish_claim(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) ->
 }
 
 /// Parses an `XCLAIM` idle time. Negative values become 0.
-pub(super) fn idle(text: &[u8]) -> Result<u64, Answer> {
+fn idle(text: &[u8]) -> Result<u64, Answer> {
     const NO_TIME: Answer = Answer::error("ERR Invalid min-idle-time argument for XCLAIM");
     Ok(u64::try_from(integer(text).ok_or(NO_TIME)?).unwrap_or(0))
 }
@@ -283,6 +289,43 @@ fn claim_step<'a>(context: &Context<'_>, args: Args<'a>) -> Result<GroupStep<'a>
 /// `XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]`
 pub(in crate::command) fn xclaim<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     match claim_step(context, args) {
+        Ok(step) => Plan::on_database(on_group(args, step), finish_claim),
+        Err(refusal) => refusal.into(),
+    }
+}
+
+fn claim_any_step<'a>(context: &Context<'_>, args: Args<'a>) -> Result<GroupStep<'a>, Answer> {
+    /// The largest `COUNT` that Redis accepts.
+    const MAX_COUNT: u64 = (1 << 59) - 1;
+    let (mut count, mut only_ids, mut place) = (100, false, 6);
+    while let Some(option) = args.get(place) {
+        if is("JUSTID", option) {
+            only_ids = true;
+        } else if is("COUNT", option) && args.get(place + 1).is_some() {
+            let wanted = integer(arg(args, place + 1)).and_then(|count| u64::try_from(count).ok());
+            count = wanted
+                .filter(|count| (1..=MAX_COUNT).contains(count))
+                .ok_or(Answer::error("ERR COUNT must be > 0"))?;
+            place += 1;
+        } else {
+            return Err(error_reply::SYNTAX);
+        }
+        place += 1;
+    }
+    let idle_ms =
+        idle(arg(args, 4)).map_err(|_| Answer::error("ERR Invalid min-idle-time argument for XAUTOCLAIM"))?;
+    let claim = Claim { idle_ms, given_ms: None, count: None, force: false, only_ids };
+    let (consumer, from) = (bytes(args, 3), bound(arg(args, 5), false)?);
+    Ok(if context.database.has_cache_features() {
+        GroupStep::AutoClaim { consumer, from, count, claim }
+    } else {
+        GroupStep::ClaimAny { consumer, from, count, claim }
+    })
+}
+
+/// `XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]`
+pub(in crate::command) fn xautoclaim<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
+    match claim_any_step(context, args) {
         Ok(step) => Plan::on_database(on_group(args, step), finish_claim),
         Err(refusal) => refusal.into(),
     }

@@ -172,8 +172,10 @@ fn run(group: &mut Group, entries: &Stream, step: &GroupStep<'_>, now_ms: u64) -
                 ids.iter().filter_map(|id| claimed(group, entries, *id, consumer, claim, now_ms)).collect(),
             )
         }
-        GroupStep::ClaimAny { consumer, from, count, claim } => {
-            claim_any(group, entries, (consumer, *from, *count), claim, now_ms)
+        GroupStep::ClaimAny { consumer, from, count, claim }
+        | GroupStep::AutoClaim { consumer, from, count, claim } => {
+            let counts_deleted = matches!(step, GroupStep::AutoClaim { .. });
+            claim_any(group, entries, (consumer, *from, *count), counts_deleted, claim, now_ms)
         }
     }
 }
@@ -244,6 +246,7 @@ fn claim_any(
     group: &mut Group,
     entries: &Stream,
     (consumer, from, count): (&[u8], StreamId, u64),
+    counts_deleted: bool,
     claim: &Claim,
     now_ms: u64,
 ) -> Outcome {
@@ -253,7 +256,7 @@ fn claim_any(
         group.pending.range(from..).take(count.saturating_mul(10)).map(|(id, _)| *id).collect();
     let (mut taken, mut deleted, mut next) = (Vec::new(), Vec::new(), None);
     for id in &looked_at {
-        if taken.len() == count {
+        if taken.len() + usize::from(counts_deleted) * deleted.len() == count {
             next = Some(*id);
             break;
         }

@@ -107,6 +107,18 @@ pub enum GroupStep<'a> {
         /// The options for claiming the entries.
         claim: Claim,
     },
+    /// Like `ClaimAny`, but deleted entries count towards the maximum, as in Redis.
+    AutoClaim {
+        /// The new owner.
+        #[serde(borrow, with = "serde_bytes")]
+        consumer: Bytes<'a>,
+        /// The ID at which the search starts.
+        from: StreamId,
+        /// The maximum number of claimed and deleted entries.
+        count: u64,
+        /// The options for claiming the entries.
+        claim: Claim,
+    },
 }
 
 impl StreamStep<'_> {
@@ -149,6 +161,9 @@ impl GroupStep<'_> {
             Self::Acknowledge(ids) => GroupStep::Acknowledge(ids),
             Self::Claim { consumer, ids, claim, last } => {
                 GroupStep::Claim { consumer: own(consumer), ids, claim, last }
+            }
+            Self::AutoClaim { consumer, from, count, claim } => {
+                GroupStep::AutoClaim { consumer: own(consumer), from, count, claim }
             }
             Self::ClaimAny { consumer, from, count, claim } => {
                 GroupStep::ClaimAny { consumer: own(consumer), from, count, claim }
