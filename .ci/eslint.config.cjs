@@ -7,5 +7,5 @@ const globals = require("globals");
 module.exports = [
   js.configs.recommended,
   { languageOptions: { globals: globals.browser } },
-  { files: ["deploy/**", ".ci/**"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
+  { files: ["deploy/**", "crates/*/tests/**", ".ci/**"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
 ];

@@ -4,6 +4,7 @@
 //! A feature must give the same result everywhere, except as listed in `limitations.rs`. That list must be
 //! exact, and `docs/features.md` is generated from it. The list and the scripts are in `mnemon_sim::conformance`.
 
+mod cache;
 mod clients;
 mod matrix;
 mod nodes;
@@ -73,7 +74,7 @@ fn surprises(nodes: &Nodes, placement: Placement, features: &[Feature]) -> Vec<S
 
 #[test]
 fn every_feature_works_on_every_placement_unless_it_is_listed() {
-    let (nodes, features) = (&Nodes::start(), &features());
+    let (nodes, features) = (&Nodes::start("conformance"), &features());
     let mut found: Vec<String> = std::thread::scope(|scope| {
         let runs = Placement::ALL.map(|placement| scope.spawn(move || surprises(nodes, placement, features)));
         runs.into_iter().flat_map(|run| run.join().expect("the checks do not panic")).collect()

@@ -28,6 +28,7 @@ mod eventual;
 #[cfg(unix)]
 mod eventual_leave;
 mod eventual_partitions;
+mod failover;
 mod fetch;
 mod full;
 #[cfg(unix)]

@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::process::{Running, binary};
 
 /// Python with the packages from a separate directory.
-fn python(script: &str) -> Command {
+pub(crate) fn python(script: &str) -> Command {
     let mut python = Command::new("python3");
     if let Some(packages) = std::env::var_os("MNEMON_PYTHON_PACKAGES") {
         python.env("PYTHONPATH", packages);

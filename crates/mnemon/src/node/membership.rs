@@ -130,6 +130,13 @@ impl NodeBuilder {
     pub fn resp_cluster(self, address: SocketAddr) -> Self {
         Self(self.0.resp_cluster(address))
     }
+
+    /// Answers Sentinel clients that ask for the master with this name, at the [`resp`](Self::resp) address. The node
+    /// then disconnects its Redis clients when it is cut off from the cluster. Default: off.
+    #[cfg(feature = "cluster")]
+    pub fn sentinel(self, name: impl Into<String>) -> Self {
+        Self(self.0.sentinel(name))
+    }
 }
 
 impl Node {

@@ -12,6 +12,7 @@ mod stopping;
 mod stream;
 mod stream_readers;
 mod subscriber_counts;
+mod tracking;
 mod waiting;
 
 #[test]

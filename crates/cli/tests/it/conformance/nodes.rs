@@ -27,7 +27,7 @@ const CREATOR: usize = 1;
 type PartitionReplicas = BTreeMap<String, BTreeSet<u64>>;
 
 pub(super) struct Nodes {
-    nodes: Vec<Node>,
+    pub(super) nodes: Vec<Node>,
     /// `None` if Elixir is not installed.
     pub(super) elixir: Option<Mutex<Elixir>>,
     pub(super) runtime: Runtime,
@@ -63,8 +63,8 @@ impl Tables {
 }
 
 impl Nodes {
-    pub(super) fn start() -> Self {
-        let (directory, epmd) = (place("conformance"), has_program("elixir").then(Epmd::start));
+    pub(super) fn start(test: &str) -> Self {
+        let (directory, epmd) = (place(test), has_program("elixir").then(Epmd::start));
         let runtime = Runtime::new().expect("a runtime can be created");
         let mut nodes: Vec<Node> = Vec::new();
         for name in ["n1", "n2", "n3"] {
@@ -93,12 +93,15 @@ impl Nodes {
         front_end != FrontEnd::Erlang || self.elixir.is_some()
     }
 
+    /// Places the databases of a placement, and returns the name of the first.
+    pub(super) fn place_databases(&self, placement: Placement) -> String {
+        placement.place_commands().iter().for_each(|place| Resp::connect(&self.nodes[CREATOR]).must(place));
+        placement.database()
+    }
+
     pub(super) fn create_tables(&self, placement: Placement) -> Tables {
-        let (database, bucket) = (placement.database(), format!("line.b{}", placement as u8));
+        let (database, bucket) = (self.place_databases(placement), format!("line.b{}", placement as u8));
         let mut creator = Resp::connect(&self.nodes[CREATOR]);
-        for place in placement.place_commands() {
-            creator.must(&place);
-        }
         creator.must(&format!("T.CREATE {bucket} ATTRS key,value {}", placement.table_options()));
         Tables { database, records: self.create_table(placement), bucket }
     }

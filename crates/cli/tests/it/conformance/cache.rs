@@ -1,0 +1,66 @@
+//! Eviction and client-side caching. They change the state of a whole node, so the placements take turns.
+
+use mnemon::Node;
+use mnemon_sim::conformance::{FrontEnd, Placement};
+
+use super::clients::{self, Client, Resp};
+use super::nodes::{Nodes, Site};
+use crate::process::{DEADLINE, wait_until};
+
+const MAX_MEMORY: u64 = 100_000;
+const PERMANENT_KEYS: &str = "a b c d";
+
+fn say(client: &mut dyn Client, command: &str) -> String {
+    client.send(command);
+    client.receive(DEADLINE).unwrap_or_else(|deviation| panic!("{command}: {deviation}"))
+}
+
+fn check_tracking(site: &Site<'_>) {
+    let [mut reader, mut listener, mut writer] =
+        [site.node, site.node, site.other_node].map(|node| clients::connect(FrontEnd::Redis, site, node));
+    say(&mut *reader, &format!("CLIENT TRACKING ON REDIRECT {}", say(&mut *listener, "CLIENT ID")));
+    say(&mut *listener, "SUBSCRIBE __redis__:invalidate");
+    // The keys are in different partitions. The start of a remote subscription invalidates all keys instead of one.
+    for key in ["a", "b"] {
+        wait_until(|| {
+            say(&mut *reader, &format!("GET {key}"));
+            say(&mut *writer, &format!("INCR {key}"));
+            listener.receive(DEADLINE).is_ok_and(|message| message.ends_with(&format!("[{key}]]")))
+        });
+    }
+}
+
+/// Writes four times the limit. `limited` are the nodes that have the limit.
+fn check_eviction(site: &Site<'_>, limited: &[&Node], policy: &str) {
+    let configure = |max: u64| {
+        let command = format!("CONFIG SET maxmemory {max} maxmemory-policy {policy}");
+        limited.iter().for_each(|node| Resp::connect(node).must(&command));
+    };
+    let mut client = clients::connect(FrontEnd::Redis, site, site.node);
+    PERMANENT_KEYS.split(' ').for_each(|key| drop(say(&mut *client, &format!("SET {key} 1"))));
+    configure(MAX_MEMORY);
+    (0..100).for_each(|key| client.send(&format!("SET {key} {key:04000} EX 1000")));
+    (0..100).for_each(|_| assert_eq!(client.receive(DEADLINE).ok().as_deref(), Some("OK"), "{}", site.table));
+    wait_until(|| limited.iter().all(|node| node.catalog().memory_bytes() <= MAX_MEMORY));
+    if policy.starts_with("volatile") {
+        assert_eq!(say(&mut *client, &format!("EXISTS {PERMANENT_KEYS}")), "4", "{}", site.table);
+    }
+    configure(0);
+    say(&mut *client, "FLUSHDB");
+}
+
+#[test]
+fn eviction_and_tracking_work_on_every_placement() {
+    let nodes = Nodes::start("conformance-cache");
+    for placement in Placement::ALL {
+        let database = nodes.place_databases(placement);
+        println!("{}", placement.title());
+        for &has_replica in placement.replica_cases() {
+            let site = nodes.site(&database, has_replica);
+            check_tracking(&site);
+            check_eviction(&site, &Vec::from_iter(&nodes.nodes), "allkeys-lru");
+            // This node is usually not the leader.
+            check_eviction(&site, &[site.node], "volatile-lru");
+        }
+    }
+}

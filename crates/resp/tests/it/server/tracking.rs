@@ -1,0 +1,75 @@
+//! `CLIENT TRACKING` on one node. The invalidations of a database arrive in order, so the next one shows that
+//! earlier writes have caused none.
+
+use mnemon_resp::Server;
+use mnemon_resp::protocol::Reply;
+
+use crate::client::{Client, serve};
+
+fn run(client: &mut Client, commands: &str) {
+    commands.split("; ").for_each(|command| assert!(!client.say(command).is_error(), "{command}"));
+}
+
+/// Returns a client that has run `commands`, and another one.
+fn start(commands: &str) -> (Server, Client, Client) {
+    let server = serve(|config| config.users = vec!["ada:pw:r:db0".parse().unwrap()]);
+    let [mut reader, writer] = [(); 2].map(|()| Client::connect(server.local_addr()));
+    run(&mut reader, &format!("HELLO 3; {commands}"));
+    (server, reader, writer)
+}
+
+#[track_caller]
+fn expect(client: &mut Client, keys: &[&str]) {
+    for key in keys {
+        let keys = if *key == "*" { Reply::Null } else { Reply::Array(vec![Reply::bulk(key)]) };
+        assert_eq!(client.receive().0, Reply::Push(vec![Reply::bulk("invalidate"), keys]));
+    }
+}
+
+#[test]
+fn each_read_key_is_invalidated_once() {
+    let (_server, mut reader, mut writer) = start("CLIENT TRACKING ON; MGET a b; MULTI; HGET h f; EXEC");
+    run(&mut writer, "SET unread 1; SET a 1; SET a 2; HSET h f v; FLUSHDB");
+    expect(&mut reader, &["a", "h", "*"]);
+}
+
+#[test]
+fn the_invalidation_of_a_clients_own_write_follows_its_reply() {
+    let (_server, mut reader, _) = start("CLIENT TRACKING ON; GET a; SET a 1");
+    reader.send(&["PING"]);
+    expect(&mut reader, &["a"]);
+}
+
+#[test]
+fn caching_applies_to_the_next_command_or_transaction() {
+    for (mode, choice, keys) in [("OPTIN", "YES", ["a", "c", "*"]), ("OPTOUT", "NO", ["b", "d", "*"])] {
+        let caching = format!("CLIENT CACHING {choice}");
+        let (_server, mut reader, mut writer) = start(&format!(
+            "CLIENT TRACKING ON {mode}; {caching}; GET a; GET b; {caching}; MULTI; GET c; EXEC; GET d"
+        ));
+        run(&mut writer, "MSET a 1 b 1 c 1 d 1; FLUSHDB");
+        expect(&mut reader, &keys);
+    }
+}
+
+#[test]
+fn a_broadcast_covers_its_prefixes_in_the_databases_that_the_user_may_read() {
+    let (server, mut reader, mut writer) = start("AUTH ada pw; CLIENT TRACKING ON BCAST PREFIX user:");
+    let mut admin = Client::connect(server.local_addr());
+    run(&mut admin, "HELLO 3; CLIENT TRACKING ON BCAST");
+    run(&mut writer, "SELECT 1; SET user:secret 1");
+    expect(&mut admin, &["user:secret"]);
+    run(&mut writer, "SELECT 0; SET other 1; SET user:1 1; SET user:1 2");
+    expect(&mut reader, &["user:1", "user:1"]);
+}
+
+#[test]
+fn contradictory_options_are_refused_and_reset_ends_tracking() {
+    let (_server, mut reader, _) = start("CLIENT TRACKING ON");
+    for options in ["BCAST", "PREFIX a", "OPTIN OPTOUT", "REDIRECT 999"] {
+        assert!(reader.say(&format!("CLIENT TRACKING ON {options}")).is_error(), "{options}");
+    }
+    assert_eq!(reader.say("CLIENT GETREDIR"), Reply::Int(0));
+    run(&mut reader, "RESET");
+    assert_eq!(reader.say("CLIENT GETREDIR"), Reply::Int(-1));
+}
