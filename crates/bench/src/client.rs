@@ -264,6 +264,61 @@ impl Client {
         self.expect("CONFIG SET", "+OK")
     }
 
+    /// Sets the server's `maxmemory` and eviction policy.
+    ///
+    /// # Errors
+    /// Fails if the server rejects the settings.
+    pub(crate) fn limit_memory(&mut self, bytes: u64, policy: &str) -> Result<(), Error> {
+        let (mut request, bytes) = (Vec::new(), bytes.to_string());
+        let words = ["CONFIG", "SET", "maxmemory", bytes.as_str(), "maxmemory-policy", policy];
+        push_command(&mut request, &words.map(str::as_bytes));
+        self.send(&request)?;
+        self.expect("CONFIG SET", "+OK")
+    }
+
+    /// Returns the number of keys in the database.
+    ///
+    /// # Errors
+    /// Fails if the reply is not a number.
+    pub(crate) fn count_keys(&mut self) -> Result<u64, Error> {
+        self.send(b"*1\r\n$6\r\nDBSIZE\r\n")?;
+        self.number("DBSIZE", ':')
+    }
+
+    /// Reads `keys` in pipelines, and after each pipeline sets the missing keys to `value`, which must not
+    /// contain a line break. Returns the number of misses.
+    ///
+    /// # Errors
+    /// Fails if a key has another value, or at the first error reply.
+    pub(crate) fn look_aside(&mut self, keys: &[u64], value: &[u8]) -> Result<usize, Error> {
+        let (mut requests, mut total) = (Vec::new(), 0);
+        for batch in keys.chunks(BATCH as usize) {
+            requests.clear();
+            for key in batch {
+                write!(requests, "*2\r\n$3\r\nGET\r\n$16\r\nkey:{key:012}\r\n")?;
+            }
+            self.send(&requests)?;
+            requests.clear();
+            let mut misses = 0;
+            for key in batch {
+                let reply = self.line()?;
+                if reply == "$-1" {
+                    push_command(&mut requests, &[b"SET", format!("key:{key:012}").as_bytes(), value]);
+                    misses += 1;
+                } else if !reply.starts_with('$') || self.line()?.as_bytes() != value {
+                    let expected = "the stored value or nil";
+                    return Err(Error::Reply { port: self.port, request: "GET", expected, reply });
+                }
+            }
+            self.send(&requests)?;
+            for _ in 0..misses {
+                self.expect("SET", "+OK")?;
+            }
+            total += misses;
+        }
+        Ok(total)
+    }
+
     /// Reads a number that follows the type prefix `sign`.
     fn number(&mut self, request: &'static str, sign: char) -> Result<u64, Error> {
         let text = self.line()?;

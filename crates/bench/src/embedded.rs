@@ -2,7 +2,7 @@
 
 mod cache;
 mod contention;
-mod load;
+pub(crate) mod load;
 
 use std::io::Write;
 

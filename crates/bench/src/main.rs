@@ -13,6 +13,7 @@ mod connections;
 mod disc;
 mod embedded;
 mod error;
+mod eviction;
 mod fetch;
 mod hash;
 mod machine;
@@ -234,6 +235,7 @@ fn measure_server(
             (Bench::Walk, _) => resp::walk::run(report, mnemon, peer, options.plan()),
             (Bench::Publish, _) => resp::publish::run(report, mnemon, peer, options.plan()),
             (Bench::Idle, _) => resp::idle::run(report, mnemon, peer, options.plan()),
+            (Bench::Eviction, _) => eviction::run(report, mnemon, peer, valkey, options.plan()),
             (Bench::Fields, _) => resp::fields::run(report, mnemon, peer, options.plan()),
             (Bench::Disc, Presence::Present(generator)) => {
                 disc::over_resp::run(report, generator, mnemon, peer, options.plan())

@@ -52,6 +52,8 @@ pub(crate) enum Bench {
     Memory,
     /// Resident bytes per element of a large collection, compared with Redis
     Fields,
+    /// Hit rate of a cache with a memory limit, compared with Redis at equal resident memory
+    Eviction,
     /// In-process table operations, compared with ETS and Mnesia
     Embedded,
     /// Calls, casts, spawning and restarts of processes, compared with Erlang
@@ -80,7 +82,7 @@ pub(crate) enum Bench {
 
 impl Bench {
     /// The benchmarks that need the server, in execution order, with their names in results.
-    pub(crate) const OVER_RESP: [(Self, &'static str); 10] = [
+    pub(crate) const OVER_RESP: [(Self, &'static str); 11] = [
         (Self::Resp, "resp"),
         (Self::Answers, "answers"),
         (Self::Types, "types"),
@@ -89,6 +91,7 @@ impl Bench {
         (Self::Idle, "idle"),
         (Self::Memory, "memory"),
         (Self::Fields, "fields"),
+        (Self::Eviction, "eviction"),
         (Self::Hash, "hash"),
         (Self::Disc, "disc"),
     ];

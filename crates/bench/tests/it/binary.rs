@@ -221,3 +221,22 @@ fn valkey_is_measured_if_it_is_in_the_path() {
     let records = records(&command.env("PATH", stand_in.directory()).output().unwrap());
     assert!((0.9..1.1).contains(&figure(records.last().unwrap(), "valkey_ratio")), "{records:?}");
 }
+
+#[test]
+fn evicting_peers_are_limited_to_the_memory_that_mnemon_used() {
+    let Some(stand_in) = StandIn::make("eviction", "") else {
+        return;
+    };
+    let output = bench().args(["--only", "eviction", "--server"]).arg(stand_in.program()).output().unwrap();
+    let records = records(&output);
+    assert!(output.status.success(), "{records:?}");
+    let (ours, peers) = records.split_first().unwrap();
+    assert_eq!(ours["server"], "mnemon");
+    assert!((8.0..12.0).contains(&(figure(ours, "keys") / figure(ours, "keys_held"))), "{ours}");
+    assert_eq!(peers[0]["policy"], "allkeys-lru");
+    assert_eq!(peers[1]["policy"], "allkeys-lfu");
+    assert!(peers.iter().all(|peer| peer["maxmemory"] == ours["resident_growth_bytes"]), "{records:?}");
+    for record in &records {
+        assert!((0.4..0.9).contains(&figure(record, "hit_rate")) && figure(record, "ops") > 0.0, "{record}");
+    }
+}
