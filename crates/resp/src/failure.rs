@@ -3,9 +3,15 @@
 //! Retries are decided by this type alone. An error that comes from a script, from a command's arguments or from
 //! stored data has no [`Failure`], so it is never retried, whatever its text says.
 
-use mnemon_table::TableError;
+use mnemon_store::StoreError;
 use mnemon_table::router::{Outcome, Rejected};
+use mnemon_table::{Table, TableError};
 use serde::{Deserialize, Serialize};
+
+use crate::answer::Answer;
+use crate::command::argument::arg;
+use crate::command::{Command, Family};
+use crate::protocol::Args;
 
 /// Whether a command that failed may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,4 +33,26 @@ impl Failure {
             Outcome::Done => matches!(error, TableError::DiscFull(_)).then_some(Self::DiscFull),
         }
     }
+}
+
+/// The error for a whole transaction or script, if one of its commands could not reach its rows. Only an error that
+/// is due to the request or the data lets the other commands commit.
+pub(crate) fn unavailability(
+    answer: &Answer,
+    command: &Command,
+    args: Args<'_>,
+    database: &Table,
+) -> Option<TableError> {
+    let Answer::Failed(Failure::Rejected(rejected), text) = answer else { return None };
+    let table = match command.family {
+        Family::Table => String::from_utf8_lossy(arg(args, 1)).into_owned(),
+        _ => database.name(),
+    };
+    Some(match rejected {
+        Rejected::NoTable | Rejected::Unsupported => return None,
+        Rejected::Loading => TableError::Loading { table, percent: 0 },
+        Rejected::Locked | Rejected::NoReplica | Rejected::StaleSchema => TableError::Transforming(table),
+        Rejected::NoQuorum => StoreError::NoQuorum(format!("cannot read table {table:?}")).into(),
+        Rejected::Unavailable => TableError::Aborted(text.to_string()),
+    })
 }

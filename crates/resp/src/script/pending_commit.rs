@@ -34,6 +34,8 @@ pub(super) struct PendingCommit {
     may_be_stale: bool,
     /// A table whose rows a command needed, but that are outside the script's partition or node.
     pub(super) out_of_reach: Option<String>,
+    /// Set if a command could not run, in which case the writes of the others must not be committed.
+    pub(super) unavailable: Option<Box<TableError>>,
     /// Replaces the overlay in a transaction over several partitions or groups.
     pub(super) cross_group: Option<Box<CrossGroupRows>>,
 }
@@ -47,6 +49,7 @@ impl PendingCommit {
             now_ms,
             may_be_stale: false,
             out_of_reach: None,
+            unavailable: None,
             cross_group: None,
         }
     }
@@ -67,6 +70,9 @@ impl PendingCommit {
         contender: Option<&mut Contender>,
         further: Vec<Check<'_>>,
     ) -> CommitResult<Result<Applied, TableError>> {
+        if let Some(cause) = self.unavailable.take().filter(|_| self.has_writes()) {
+            return CommitResult::Ready(Err(*cause));
+        }
         // A single read is consistent without validation.
         let unchecked = usize::from(!self.may_be_stale);
         if self.ops.is_empty() && further.is_empty() && self.overlay.checks().count() <= unchecked {

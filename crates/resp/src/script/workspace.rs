@@ -23,6 +23,7 @@ use crate::command::script::parse_script_call;
 use crate::command::stream::read::timeout_index;
 use crate::command::{Command, Context, Family, Plan, Run, find, flag};
 use crate::error_reply;
+use crate::failure::unavailability;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::routing::{Caller, Delegation};
@@ -167,6 +168,17 @@ impl<'h> Workspace<'h> {
 
     /// Runs a command whose arity and permissions have been checked.
     pub(crate) fn run_allowed(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
+        let answer = self.dispatch(command, args);
+        if let Some(cause) = unavailability(&answer, command, args, &self.database) {
+            match &mut self.commit.cross_group {
+                Some(rows) => return rows.interrupt(cause),
+                None => self.commit.unavailable = Some(Box::new(cause)),
+            }
+        }
+        answer
+    }
+
+    fn dispatch(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
         if let Err(refusal) = blocking_timeout(command, args) {
             return refusal;
         }

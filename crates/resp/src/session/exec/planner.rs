@@ -11,6 +11,7 @@ use super::guarded_reads::GuardedReads;
 use crate::answer::Answer;
 use crate::command::{FinishMany, FinishOne, FinishRead, Plan, Request, Run, TableKey, Target, connection};
 use crate::error_reply;
+use crate::failure::unavailability;
 use crate::host::Host;
 use crate::protocol::Args;
 use crate::session::guard::{self, Decider};
@@ -39,6 +40,8 @@ struct Planned<'q> {
     pieces: Vec<PlannedReply>,
     ops: Vec<TableOp<'q>>,
     reads: GuardedReads<'q>,
+    /// Set if a command could not be planned because its table is unavailable.
+    unavailable: Option<TableError>,
 }
 
 /// A transaction that was planned and submitted.
@@ -61,8 +64,8 @@ impl Planner<'_> {
     /// Plans all commands against the current rows and submits them.
     pub(super) fn attempt(self, queue: &Queue, watches: &Watches) -> Attempt {
         let epoch = self.host.catalog.schema_epoch();
-        let Planned { pieces, mut ops, reads } = self.plan_all(queue);
-        let read = match reads.into_checks() {
+        let Planned { pieces, mut ops, reads, unavailable } = self.plan_all(queue);
+        let read = match unavailable.map_or_else(|| reads.into_checks(), Err) {
             Ok(read) => read,
             Err(error) => {
                 return Attempt { pieces, is_guarded: false, submitted: CommitResult::Ready(Err(error)) };
@@ -132,6 +135,11 @@ impl Planner<'_> {
                     PlannedReply::Answered(error_reply::SYNTAX)
                 }
             };
+            if let PlannedReply::Answered(answer) = &piece
+                && planned.unavailable.is_none()
+            {
+                planned.unavailable = unavailability(answer, command, args, &database);
+            }
             planned.pieces.push(piece);
         }
         planned

@@ -61,6 +61,31 @@ fn a_loading_database_replies_loading_while_others_serve() {
 }
 
 #[test]
+fn a_transaction_or_script_applies_nothing_if_one_of_its_tables_is_loading() {
+    let disc = FaultyDisc::new();
+    let (first, loading, workers) = node(&disc);
+    first.catalog.load(loading, |_| ()).unwrap();
+    first.client().set_up(&["SET credit 0"]);
+    workers.close().unwrap();
+
+    let (second, _loading, _workers) = node(&disc.restart(Fate::Kept));
+    let mut client = second.client();
+    client.set_up(&["SELECT 1"]);
+    let reply = client
+        .say(r#"EVAL 'redis.call("DECR", "debit") redis.call("SELECT", 0) redis.pcall("INCR", "credit")' 0"#);
+    assert!(reply.starts_with("-LOADING"), "{reply}");
+
+    client.set_up(&["MULTI"]);
+    ask(&mut client, "DECR debit", "+QUEUED\r\n");
+    ask(&mut client, "T.COUNTER accounts 1 n 1", "+QUEUED\r\n");
+    // Any table that the node does not have yet counts as loading.
+    second.catalog.expect_groups();
+    let reply = client.say("EXEC");
+    assert!(reply.starts_with("-LOADING"), "{reply}");
+    ask(&mut client, "EXISTS debit", ":0\r\n");
+}
+
+#[test]
 fn a_damaged_database_answers_with_its_file_until_it_is_flushed_and_others_serve() {
     let disc = FaultyDisc::new();
     let (first, loading, workers) = node(&disc);
