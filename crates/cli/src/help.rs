@@ -26,6 +26,8 @@ const EXAMPLES: &[&str] = &[
     "ctl splits -o json",
     "ctl audit -o json",
     "ctl logs --level warn --follow",
+    "ctl log-level debug",
+    "ctl trace --table db0 --slower-than 10",
     "ctl tables -o json",
     "ctl table users",
     "ctl changes -o json",
