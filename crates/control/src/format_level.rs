@@ -28,8 +28,10 @@ impl FormatLevel {
     pub const TWO_PHASE_COMMIT: Self = Self(9);
     /// Adds writes that keep the last attributes of the stored record.
     pub const KEPT_ATTRIBUTES: Self = Self(9);
+    /// Adds cache features, such as the expiry of hash fields.
+    pub const CACHE_FEATURES: Self = Self(10);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 }
 
 impl Default for FormatLevel {

@@ -55,9 +55,13 @@ pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
     }
     let is_mergeable = |collection: &Collection| {
         matches!(collection, Collection::Hash(_) | Collection::Set(_) | Collection::Bag(_))
+            && !collection.has_field_expiry()
     };
     match op {
-        Op::ChangeList { .. } | Op::ChangeSortedSet { .. } | Op::ChangeStream { .. } => {
+        Op::ChangeList { .. }
+        | Op::ChangeSortedSet { .. }
+        | Op::ChangeStream { .. }
+        | Op::ChangeFieldExpiry { .. } => {
             return Err(StoreError::Unmergeable(table));
         }
         Op::PutCollection { collection, .. } if !is_mergeable(collection) => {

@@ -13,12 +13,12 @@ use crate::{Value, checksum, is_known, stream};
 const NO_EXPIRY: i64 = -1;
 const DUPLICATE_ELEMENT: RdbError = RdbError::Damaged("a set, sorted set or hash has a duplicate element");
 const INVALID_SCORE: RdbError = RdbError::Damaged("a sorted set score is not a number");
-const FIELD_EXPIRY: RdbError = RdbError::Unsupported("hash fields with individual expiry times");
+const INVALID_EXPIRY: RdbError = RdbError::Damaged("a hash field has a negative expiry time");
 
 /// Decodes a `DUMP` payload: a type, the value, the version and a checksum.
 ///
 /// # Errors
-/// `Checksum`, `Damaged`, or `Unsupported` for arrays, module values and hashes with expiring fields.
+/// `Checksum`, `Damaged`, or `Unsupported` for arrays and module values.
 pub fn restore(payload: &[u8]) -> Result<Value> {
     let (checked, sum) = payload.split_last_chunk().ok_or(RdbError::Checksum)?;
     let (value, version) = checked.split_last_chunk().ok_or(RdbError::Checksum)?;
@@ -180,28 +180,55 @@ fn hash_of_expiring(mut elements: Elements<'_>) -> Result<Collection> {
     while let Some(field) = elements.next() {
         let (value, expiry) =
             (elements.next().ok_or(TRUNCATED_ENTRY)??, elements.next().ok_or(TRUNCATED_ENTRY)??);
-        if expiry.number()? != 0 {
-            return Err(FIELD_EXPIRY);
+        let field = field?;
+        reject_duplicate(hash.insert(&field.bytes(), &value.bytes()))?;
+        match expiry.number()? {
+            0 => {}
+            at_ms => hash.expire_at(&field.bytes(), u64::try_from(at_ms).map_err(|_| INVALID_EXPIRY)?),
         }
-        reject_duplicate(hash.insert(&field?.bytes(), &value.bytes()))?;
     }
     non_empty(hash)
 }
 
 fn hash_by_fields(input: &mut &[u8], kind: Kind) -> Result<Collection> {
     let mut hash = Hash::default();
-    if kind == Kind::HashExpiring(true) {
-        input.take_bytes(8)?;
-    }
+    // A stored time of 0 means no expiry, and 1 stands for `first_ms`.
+    let first_ms = if kind == Kind::HashExpiring(true) { u64::from_le_bytes(input.array()?) } else { 1 };
     for _ in 0..input.number()? {
-        if matches!(kind, Kind::HashExpiring(_)) && input.number()? != 0 {
-            return Err(FIELD_EXPIRY);
-        }
+        let time = if matches!(kind, Kind::HashExpiring(_)) { input.number()? } else { 0 };
         let field = input.string()?.into_owned();
         reject_duplicate(hash.insert(&field, &input.string()?))?;
-        if kind == Kind::HashExpiringValkey && i64::from_le_bytes(input.array()?) != NO_EXPIRY {
-            return Err(FIELD_EXPIRY);
+        if time != 0 {
+            hash.expire_at(&field, first_ms.saturating_add(time - 1));
+        }
+        if kind == Kind::HashExpiringValkey {
+            match i64::from_le_bytes(input.array()?) {
+                NO_EXPIRY => {}
+                at_ms => hash.expire_at(&field, u64::try_from(at_ms).map_err(|_| INVALID_EXPIRY)?),
+            }
         }
     }
     non_empty(hash)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dump;
+    use crate::writing::finish;
+
+    #[test]
+    fn field_expiry_is_read_from_both_encodings_of_redis() {
+        // From Redis 8, after `HPEXPIREAT key 4000000000001 FIELDS 1 a`.
+        let table = b"\x18\x01@\x94R\xa3\x03\x00\x00\x02\x00\x01b\xc0\x02\x01\x01a\xc0\x01";
+        let packed =
+            b"\x19\x01@\x94R\xa3\x03\x00\x00$$\x00\x00\x00\t\x00\x81a\x02\x01\x01\xf4\x01@\x94R\xa3\x03\
+                       \x00\x00\t\x81b\x02\x02\x01\x00\x01\x81c\x02\x03\x01\x00\x01\xff";
+        for bytes in [table.to_vec(), packed.to_vec()] {
+            let value = restore(&finish(bytes, 12)).unwrap();
+            let Value::Collection(Collection::Hash(hash)) = &value else { panic!("{value:?}") };
+            assert_eq!((hash.expires_at(b"a"), hash.expires_at(b"b")), (Some(4_000_000_000_001), None));
+            assert_eq!(restore(&dump(&value)).unwrap(), value);
+        }
+    }
 }

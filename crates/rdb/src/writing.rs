@@ -9,6 +9,7 @@ use crate::{Value, checksum, stream};
 const BASE_VERSION: u16 = 6;
 const SORTED_SET_VERSION: u16 = 8;
 const STREAM_VERSION: u16 = 10;
+const FIELD_EXPIRY_VERSION: u16 = 12;
 
 /// Writes a value as `DUMP` does.
 #[must_use]
@@ -46,6 +47,21 @@ pub fn dump_collection(collection: &Collection) -> Vec<u8> {
             head(2);
             set.iter().for_each(|member| put_string(&mut out, member));
             BASE_VERSION
+        }
+        Collection::Hash(hash) if hash.next_expiry_ms().is_some() => {
+            let first_ms = hash.next_expiry_ms().unwrap_or(0);
+            out.push(24);
+            out.extend(first_ms.to_le_bytes());
+            put_number(&mut out, hash.len() as u64);
+            for element in hash.iter() {
+                put_number(
+                    &mut out,
+                    hash.expires_at(element.field()).map_or(0, |at_ms| at_ms - first_ms + 1),
+                );
+                put_string(&mut out, element.field());
+                put_string(&mut out, element.value());
+            }
+            FIELD_EXPIRY_VERSION
         }
         Collection::Hash(hash) => {
             head(4);

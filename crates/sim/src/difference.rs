@@ -12,7 +12,7 @@ pub(crate) fn same_row(one: &Row, other: &Row) -> bool {
             (Value::Bytes(one), Value::Bytes(other)) => one == other,
             // Hash equality ignores field order, which readers can observe.
             (Value::Collection(Collection::Hash(one)), Value::Collection(Collection::Hash(other))) => {
-                one.iter().eq(other.iter())
+                one == other && one.iter().eq(other.iter())
             }
             (Value::Collection(Collection::Set(one)), Value::Collection(Collection::Set(other))) => {
                 one.iter().eq(other.iter())

@@ -19,12 +19,12 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
     if op.is_read() {
         let live = slot.row().filter(|row| !row.is_expired(slot.now_ms()));
         live.iter().for_each(|row| slot.record_access(row));
-        return Ok(Outcome::Row(live.cloned()));
+        return Ok(Outcome::Row(live.and_then(|row| row.clone().live_at(slot.now_ms()))));
     }
     slot.begin_write(op);
     // The most common operations check expiry themselves, which saves a lookup.
-    if !matches!(op, Op::Put { .. } | Op::Increment { .. }) {
-        slot.expire();
+    if !matches!(op, Op::Put { .. } | Op::Increment { .. }) && slot.expire() {
+        hash::apply::purge_named(slot, op);
     }
     match op {
         Op::Put { body, expiry, when, over_bytes_only, .. } => {
@@ -57,6 +57,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         Op::ChangeSet { step, .. } => set::apply::change(slot, step),
         Op::ChangeSortedSet { step, .. } => sorted_set::apply::change(slot, step),
         Op::ChangeStream { step, .. } => stream::apply::change(slot, step),
+        Op::ChangeFieldExpiry { step, .. } => hash::apply::change_expiry(slot, step),
         Op::Assemble { length, .. } => assemble(slot, *length),
         // `Get` is handled above. Whole-table operations are handled by the commit code.
         Op::Get { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
@@ -68,6 +69,17 @@ pub(crate) fn condition_holds(when: When, present: bool) -> bool {
         When::Always | When::KeepsFields | When::KeepsAttributes(_) => true,
         When::Absent => !present,
         When::Present => present,
+    }
+}
+
+/// Whether the expiry time `new` may replace `old`.
+pub(crate) fn expiry_condition_holds(when: ExpireWhen, old: Option<u64>, new: u64) -> bool {
+    match when {
+        ExpireWhen::Always => true,
+        ExpireWhen::None => old.is_none(),
+        ExpireWhen::Some => old.is_some(),
+        ExpireWhen::Later => old.is_some_and(|old| new > old),
+        ExpireWhen::Earlier => old.is_none_or(|old| new < old),
     }
 }
 
@@ -103,14 +115,7 @@ fn expire_at(slot: &mut impl RowSlot, at_ms: Option<u64>, when: ExpireWhen) -> b
         slot.free(old);
         return true;
     };
-    let allowed = match when {
-        ExpireWhen::Always => true,
-        ExpireWhen::None => old.is_none(),
-        ExpireWhen::Some => old.is_some(),
-        ExpireWhen::Later => old.is_some_and(|old| new > old),
-        ExpireWhen::Earlier => old.is_none_or(|old| new < old),
-    };
-    if !allowed {
+    if !expiry_condition_holds(when, old, new) {
         return false;
     }
     let old = if new <= slot.now_ms() {

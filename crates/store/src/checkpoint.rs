@@ -352,7 +352,7 @@ impl Store {
         let meta = self.image_of(copy, clock).encode()?;
         let meta = if meta.len() <= MAX_META_BYTES { meta } else { Vec::new() };
         let mut writer = directory.write_checkpoint(table, clock, meta, options).map_err(failed)?;
-        let mut scan = Scan::all();
+        let mut scan = Scan::for_replay();
         let mut bytes = Vec::new();
         let has_rows = !copy.is_vacated();
         while has_rows && let Some(page) = scan.next_page(self, copy, Some(snapshot))? {

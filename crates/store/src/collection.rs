@@ -24,6 +24,7 @@ pub use bag::Bag;
 use formats::Formats;
 pub use formats::bytes_of_term;
 pub use hash::Hash;
+use hash::formats::ExpiringImage;
 pub use list::{End, List, ListEdit, positions};
 pub use sequence::Sequence;
 pub use set::Set;
@@ -48,11 +49,6 @@ macro_rules! collection_types {
         #[non_exhaustive]
         pub enum Collection {
             $($(#[$doc])* $name($name),)*
-        }
-
-        #[derive(Serialize, Deserialize)]
-        enum Image<'a> {
-            $($name(#[serde(borrow)] <$name as Formats>::Image<'a>),)*
         }
 
         impl Collection {
@@ -86,11 +82,17 @@ macro_rules! collection_types {
             }
 
             fn to_image(&self) -> Image<'_> {
+                if let Some(image) = Hash::of(self).and_then(ExpiringImage::of) {
+                    return Image::ExpiringHash(image);
+                }
                 match self { $(Self::$name(own) => Image::$name(own.to_image()),)* }
             }
 
             fn from_image(image: Image<'_>) -> Self {
-                match image { $(Image::$name(own) => Self::$name($name::from_image(own)),)* }
+                match image {
+                    $(Image::$name(own) => Self::$name($name::from_image(own)),)*
+                    Image::ExpiringHash(own) => Self::Hash(own.into_hash()),
+                }
             }
         }
 
@@ -110,7 +112,18 @@ macro_rules! collection_types {
     };
 }
 
-// The position of a type is its tag in logs, checkpoints and backups, so add new types at the end.
+/// The position of a variant is its tag in logs, checkpoints and backups, so add new ones at the end.
+#[derive(Serialize, Deserialize)]
+enum Image<'a> {
+    Hash(#[serde(borrow)] <Hash as Formats>::Image<'a>),
+    Bag(#[serde(borrow)] <Bag as Formats>::Image<'a>),
+    List(#[serde(borrow)] <List as Formats>::Image<'a>),
+    Set(#[serde(borrow)] <Set as Formats>::Image<'a>),
+    SortedSet(#[serde(borrow)] <SortedSet as Formats>::Image<'a>),
+    Stream(#[serde(borrow)] <Stream as Formats>::Image<'a>),
+    ExpiringHash(#[serde(borrow)] ExpiringImage<'a>),
+}
+
 collection_types! {
     /// Fields and their values, Redis's hash.
     Hash,
@@ -127,6 +140,13 @@ collection_types! {
 }
 
 impl Collection {
+    /// Whether this is a hash that stores a field with an expiry time.
+    #[must_use]
+    #[inline]
+    pub fn has_field_expiry(&self) -> bool {
+        Hash::of(self).is_some_and(Hash::has_field_expiry)
+    }
+
     /// Estimates the memory used by the elements and by the collection itself, which dominates in a small
     /// collection.
     #[must_use]

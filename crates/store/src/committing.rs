@@ -408,7 +408,8 @@ impl LockSet<'_, '_> {
             }
             _ => {
                 let live = check.key().and_then(|key| self.live(location, key, now_ms));
-                if still_holds(check, self.copies[place], live) { Ok(()) } else { Err(conflict(check.key())) }
+                let holds = still_holds(check, self.copies[place], live, now_ms);
+                if holds { Ok(()) } else { Err(conflict(check.key())) }
             }
         }
     }
@@ -423,7 +424,7 @@ impl LockSet<'_, '_> {
             Some(key) => {
                 let row = self.live(location, key, now_ms);
                 row.iter().for_each(|row| self.copies[location.copy].record_access(row));
-                Outcome::Row(row.cloned())
+                Outcome::Row(row.and_then(|row| row.clone().live_at(now_ms)))
             }
             None => Outcome::Int(self.count(location.copy)),
         }

@@ -129,8 +129,8 @@ pub enum StoreError {
     Eventual(TableId),
     /// The table is eventually consistent, and values of this type have no merge rule.
     #[error(
-        "the table with ID {} is eventually consistent and cannot hold lists, sorted sets or streams; use a \
-         strongly consistent database",
+        "the table with ID {} is eventually consistent and cannot hold lists, sorted sets, streams or expiring \
+         hash fields; use a strongly consistent database",
         .0.0
     )]
     Unmergeable(TableId),

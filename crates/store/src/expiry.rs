@@ -1,4 +1,4 @@
-//! Rows with a time to live, ordered by expiry time. There is one queue per shard.
+//! Rows with a time to live or expiring fields, ordered by their earliest time. There is one queue per shard.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -47,7 +47,7 @@ impl Default for ExpiryQueue {
 
 impl ExpiryQueue {
     pub(crate) fn add(&mut self, row: &Row) {
-        let Some(at_ms) = row.expires_at() else { return };
+        let Some(at_ms) = row.due_ms() else { return };
         match self {
             Self::Here(queue) => drop(queue.insert(Due { at_ms, row: row.clone() })),
             Self::DiscOnly(queue) => drop(queue.insert(&disc_only_key(at_ms, row.key()), row.clone())),
@@ -55,7 +55,7 @@ impl ExpiryQueue {
     }
 
     pub(crate) fn remove(&mut self, row: &Row) {
-        let Some(at_ms) = row.expires_at() else { return };
+        let Some(at_ms) = row.due_ms() else { return };
         match self {
             Self::Here(queue) => drop(queue.remove(&Due { at_ms, row: row.clone() })),
             Self::DiscOnly(queue) => {

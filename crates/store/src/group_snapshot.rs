@@ -119,7 +119,7 @@ impl Store {
         let header = CheckpointHeader { table, clock, node, meta: Vec::new() };
         let mut writer =
             CheckpointWriter::create(disc.clone(), &header, CheckpointOptions::default()).map_err(failed)?;
-        let (mut scan, mut bytes) = (Scan::all(), Vec::new());
+        let (mut scan, mut bytes) = (Scan::for_replay(), Vec::new());
         while let Some(page) = scan.next_page(self, copy, Some(&image.snapshot))? {
             for row in &page.rows {
                 bytes.clear();

@@ -17,6 +17,7 @@ use crate::encoding;
 use crate::event::{Cause, TableId};
 use crate::row::Row;
 
+pub use crate::collection::hash::step::FieldExpiryStep;
 pub use crate::collection::list::step::ListStep;
 pub use crate::collection::set::step::SetStep;
 pub use crate::collection::sorted_set::step::{ScoreWhen, Scores, SortedSetStep};
@@ -313,6 +314,14 @@ pub enum Op<'a> {
         /// The length of the image.
         length: u64,
     },
+    /// Changes the expiry of hash fields. The outcome depends on `step`.
+    ChangeFieldExpiry {
+        /// The row's key.
+        #[serde(borrow, with = "serde_bytes")]
+        key: Bytes<'a>,
+        /// The operation on the fields.
+        step: FieldExpiryStep<'a>,
+    },
 }
 
 impl Op<'_> {
@@ -338,6 +347,7 @@ impl Op<'_> {
             | Self::Bits { key, .. }
             | Self::PutCollection { key, .. }
             | Self::Assemble { key, .. }
+            | Self::ChangeFieldExpiry { key, .. }
             | Self::ChangeList { key, .. }
             | Self::ChangeSet { key, .. }
             | Self::ChangeSortedSet { key, .. }

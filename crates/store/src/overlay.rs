@@ -143,7 +143,7 @@ impl Overlay {
         let position = self.entry(table, key);
         let entry = &mut self.entries[position];
         if matches!(entry.state, State::Unknown) {
-            entry.seen = Some(row.as_ref().map_or(0, Row::version));
+            entry.seen = Some(row.as_ref().map_or(0, Row::read_version));
             entry.state = State::Loaded(row);
         }
     }

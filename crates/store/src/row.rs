@@ -3,6 +3,8 @@
 //! A `Row` is immutable and cheap to clone (one reference count). Readers can take it from a shard and use it
 //! after releasing the lock, and before-images and events need no copy. A changed row is a new `Row`.
 
+mod expiry;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 
@@ -15,6 +17,7 @@ use crate::freeing;
 const OVERHEAD: usize = 8 + size_of::<Header>() + 8;
 const EXPIRY_LEN: usize = 8;
 const HAS_EXPIRY: u8 = 1;
+const HAS_FIELD_EXPIRY: u8 = 2;
 /// The maximum read count that the eviction policy tracks per row.
 const HEAT_MAX: u8 = 3;
 /// Payloads up to this size are assembled on the stack.
@@ -41,6 +44,11 @@ impl Drop for Header {
             freeing::free(collection);
         }
     }
+}
+
+#[inline]
+fn flags_of(collection: &Collection) -> u8 {
+    if collection.has_field_expiry() { HAS_FIELD_EXPIRY } else { 0 }
 }
 
 /// Concatenates `parts` into `into`, which must have exactly their total length.
@@ -104,11 +112,12 @@ impl Row {
         body: &[u8],
         collection: Option<Arc<Collection>>,
     ) -> Self {
+        let flags = collection.as_deref().map_or(0, flags_of);
         let header = Header {
             version,
             collection,
             key_len: u32::try_from(key.len()).expect("front ends limit a key's length far below 4 GiB"),
-            flags: if expires_at.is_some() { HAS_EXPIRY } else { 0 },
+            flags: if expires_at.is_some() { flags | HAS_EXPIRY } else { flags },
             heat: AtomicU8::new(0),
             hint_batch: AtomicU16::new(0),
         };
@@ -195,12 +204,6 @@ impl Row {
         Some(u64::from_le_bytes(bytes))
     }
 
-    /// Whether the row has expired at `now_ms`. A row is live up to, but not including, its expiry time.
-    #[must_use]
-    pub fn is_expired(&self, now_ms: u64) -> bool {
-        self.expires_at().is_some_and(|at| at <= now_ms)
-    }
-
     /// Returns the row's memory use: its allocation plus, for a collection, an estimate for the elements.
     #[must_use]
     pub fn memory(&self) -> usize {
@@ -251,7 +254,9 @@ impl Row {
                 return Err(change);
             }
             header.version = version;
-            Ok((change(collection), collection.is_empty()))
+            let result = change(collection);
+            header.flags = (header.flags & HAS_EXPIRY) | flags_of(collection);
+            Ok((result, collection.is_empty()))
         })
     }
 

@@ -93,13 +93,17 @@ impl RowSlot for RowGuard<'_, '_> {
         self.copy.arrivals.notify_key(self.at.key);
     }
 
-    fn expire(&mut self) {
+    fn expire(&mut self) -> bool {
         if self.shard.expiring() > 0
-            && self.shard.get(self.at).is_some_and(|row| row.is_expired(self.context.now_ms))
+            && let Some(row) = self.shard.get(self.at)
         {
+            if !row.is_expired(self.context.now_ms) {
+                return row.count_expired_fields(self.context.now_ms) > 0;
+            }
             let expired = self.remove(Cause::Expired);
             self.free(expired);
         }
+        false
     }
 
     /// Whether a write can skip reading the old row: the table is not a bag and has no indexes or
@@ -216,8 +220,11 @@ impl RowSlot for RowGuard<'_, '_> {
         self.count(i64::from(new.is_some()) - i64::from(existed), before);
         self.reindex(kept.as_ref(), new.as_ref());
         if self.subscribed && is_hash {
-            let (table, key) = (self.copy.id(), self.at.key.into());
-            self.context.changes.push(Change::Fields { table, key, fields: fields() });
+            let (table, fields) = (self.copy.id(), fields());
+            // A change to expiry times alone is not reported.
+            if !fields.is_empty() {
+                self.context.changes.push(Change::Fields { table, key: self.at.key.into(), fields });
+            }
         } else if new.is_some() {
             self.report(Cause::Write, kept.as_ref(), new);
         } else {

@@ -32,8 +32,9 @@ pub(crate) trait RowSlot {
 
     fn remove(&mut self, cause: Cause) -> Option<Row>;
 
-    /// Deletes the row if it has expired, so that later code sees only live rows.
-    fn expire(&mut self);
+    /// Deletes the row if it has expired, so that later code sees only live rows. Returns whether a live row still
+    /// stores expired fields.
+    fn expire(&mut self) -> bool;
 
     /// Modifies the row's collection, creating it with `empty` if necessary. The row is deleted if the
     /// collection ends up empty. `fields` returns the changes to report to subscribers of a hash.

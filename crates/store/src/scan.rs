@@ -38,6 +38,7 @@ pub struct Scan {
     /// The shard being walked; `None` before the first page.
     shard: Option<usize>,
     done: bool,
+    keeps_expired_fields: bool,
 }
 
 /// Some rows of a scan.
@@ -57,12 +58,26 @@ impl Scan {
         Self::new(Source::Rows, Bound::Unbounded, Bound::Unbounded, false)
     }
 
+    /// A scan of all rows that keeps expired fields, because commits that are replayed on its rows have earlier times.
+    pub(crate) fn for_replay() -> Self {
+        Self { keeps_expired_fields: true, ..Self::all() }
+    }
+
     /// Creates a scan between two positions: keys of an `ordered_set`, composite keys of an index, or results
     /// of [`TableReplica::position`].
     #[must_use]
     pub fn new(source: Source, from: Bound<&[u8]>, to: Bound<&[u8]>, reverse: bool) -> Self {
         let own = |bound: Bound<&[u8]>| bound.map(SmallVec::from_slice);
-        Self { source, from: own(from), to: own(to), reverse, most: usize::MAX, shard: None, done: false }
+        Self {
+            source,
+            from: own(from),
+            to: own(to),
+            reverse,
+            most: usize::MAX,
+            shard: None,
+            done: false,
+            keeps_expired_fields: false,
+        }
     }
 
     /// Limits pages to `most` rows, for callers that need only a few. This makes pages of hashed rows cheaper
@@ -144,11 +159,15 @@ impl Scan {
                 _ => self.done = true,
             },
         }
-        let now_ms = page.rows.iter().any(|row| row.expires_at().is_some()).then(|| store.now_ms());
+        let now_ms = page.rows.iter().any(Row::can_expire).then(|| store.now_ms());
         let mut rows = page.rows;
         if let Some(now_ms) = now_ms {
             let now_ms = at.map_or(now_ms, |snapshot| snapshot.time_ms(now_ms));
-            rows.retain(|row| !row.is_expired(now_ms));
+            if self.keeps_expired_fields {
+                rows.retain(|row| row.expires_at().is_none_or(|at_ms| at_ms > now_ms));
+            } else {
+                rows = rows.into_iter().filter_map(|row| row.live_at(now_ms)).collect();
+            }
         }
         Ok(Some(ScanPage { rows, last_removal: page.last_removal }))
     }

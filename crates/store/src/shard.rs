@@ -99,7 +99,7 @@ impl Shard {
         self.bytes
     }
 
-    /// Rows with a time to live.
+    /// Rows with a time to live or with expiring fields.
     pub(crate) fn expiring(&self) -> usize {
         self.expiry.len()
     }
@@ -123,7 +123,7 @@ impl Shard {
         keeping: Option<VersionRetention>,
     ) -> Option<Row> {
         self.bytes += row.memory();
-        let new = (row.expires_at().is_some() || self.policy.is_some()).then(|| row.clone());
+        let new = (row.can_expire() || self.policy.is_some()).then(|| row.clone());
         let old = self.rows.insert(at, row, keeping);
         if let Some(old) = &old {
             self.bytes = self.bytes.saturating_sub(old.memory());
@@ -162,6 +162,10 @@ impl Shard {
         let Some(row) = row else { return Err(change) };
         let before = row.memory();
         let result = row.change_collection(version, is_wanted, change)?;
+        // The row was not shared, so it was not queued, but it may have gained its first expiring field.
+        if row.has_field_expiry() {
+            self.expiry.add(row);
+        }
         if self.policy.is_some() {
             row.record_read();
         }
@@ -238,7 +242,7 @@ impl Shard {
         other.rows.last_removal = version;
     }
 
-    /// Returns expired rows, earliest first. Empty for a disk-only shard.
+    /// Returns rows that have expired or have expired fields, earliest first. Empty for a disk-only shard.
     pub(crate) fn due(&self, now_ms: u64, limit: usize) -> Vec<Row> {
         self.expiry.due(now_ms, limit)
     }

@@ -283,13 +283,13 @@ impl Store {
             return Err(StoreError::NoTable(copy.id()));
         }
         at.check()?;
-        Ok(row.filter(|row| row.expires_at().is_none_or(|at_ms| at_ms > at.time_ms(self.now_ms()))))
+        Ok(row.and_then(|row| row.live_by(|| at.time_ms(self.now_ms()))))
     }
 
-    /// Filters out an expired row. The clock is read only for rows with an expiry.
+    /// Filters out an expired row or expired fields. The clock is read only for rows with an expiry.
     #[inline]
     fn live(&self, row: Option<Row>) -> Option<Row> {
-        row.filter(|row| row.expires_at().is_none_or(|at_ms| at_ms > self.now_ms()))
+        row?.live_by(|| self.now_ms())
     }
 
     /// Opens a snapshot that is closed at the latest after `ttl_ms`.
@@ -364,7 +364,7 @@ impl Store {
             return self.commit_on_general_path(copy, given, time_ms, op);
         };
         if op.is_read() {
-            let row = copy.get(key)?.0.filter(|row| !row.is_expired(time_ms));
+            let row = copy.get(key)?.0.and_then(|row| row.live_at(time_ms));
             return Ok(((self.clock(), Ok(Outcome::Row(row))), None));
         }
         if copy.is_disc_only() {

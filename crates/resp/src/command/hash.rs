@@ -1,5 +1,6 @@
 //! Hashes: fields with values under one key.
 
+pub(in crate::command) mod expiry;
 pub(in crate::command) mod part;
 
 use mnemon_store::collection::Hash;

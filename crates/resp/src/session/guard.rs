@@ -93,7 +93,7 @@ pub(super) fn checks<'a>(
     swapped: Vec<(TableId, u64)>,
     rows: &[Option<Row>],
 ) -> Vec<Check<'a>> {
-    let version = |row: &Option<Row>| row.as_ref().map_or(0, Row::version);
+    let version = |row: &Option<Row>| row.as_ref().map_or(0, Row::read_version);
     let both = places.iter().zip(rows);
     let keys = both.map(|((table, key), row)| Check::Key {
         table: table.id(),

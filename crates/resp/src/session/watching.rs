@@ -99,7 +99,7 @@ impl Session {
         self.watches.keys.entry((self.database.id(), key.into())).or_insert_with(|| {
             let table = self.database.clone();
             let (clock, swapped) = (table.clock(), table.swapped());
-            let version = table.get(key).map_or(0, |row| row.version());
+            let version = table.get(key).map_or(0, |row| row.read_version());
             Watch { table, version, swapped, clock }
         })
     }

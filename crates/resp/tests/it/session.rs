@@ -8,6 +8,7 @@ mod channel;
 mod command_table;
 mod dump;
 mod eviction;
+mod field_expiry;
 mod hash;
 mod key;
 mod late;

@@ -105,12 +105,16 @@ pub const ALL: &[Limitation] = &[
     },
     Limitation {
         title: "No merge rule",
-        reason: "Eventual databases cannot hold lists, sorted sets or streams, because concurrent changes to\n\
-                 them cannot be merged.",
+        reason: "Eventual databases cannot hold lists, sorted sets, streams or expiring hash fields, because\n\
+                 concurrent changes to them cannot be merged.",
         placements: EVENTUAL,
         is_on_all_nodes: true,
         errors: UNSUPPORTED,
-        features: &[(Redis, "Lists, sorted sets and streams"), (Redis, "Blocking commands")],
+        features: &[
+            (Redis, "Lists, sorted sets and streams"),
+            (Redis, "Blocking commands"),
+            (Redis, "Hash field expiry"),
+        ],
     },
     Limitation {
         title: "Fixed placement",

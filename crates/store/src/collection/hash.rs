@@ -4,13 +4,17 @@
 //! hash becomes a persistent trie of pages, ordered by field hash.
 
 pub(crate) mod apply;
-mod formats;
+mod expiry;
+pub(super) mod formats;
+pub(crate) mod step;
 mod walk;
 
 use crate::collection::pages::page::Page;
 use crate::collection::pages::{Elements, FieldRank, Pages, Rank};
+use expiry::FieldExpiry;
 
 pub use crate::collection::pages::Element;
+pub use expiry::MAX_FIELD_EXPIRY_MS;
 pub use walk::HashPage;
 
 /// Maximum number of fields in a small hash (Redis: `hash-max-listpack-entries`).
@@ -44,18 +48,23 @@ enum Form {
 pub struct Hash {
     form: Form,
     bytes: usize,
+    /// Present only while a stored field has an expiry time.
+    expiry: Option<Box<FieldExpiry>>,
 }
 
 impl Default for Hash {
     fn default() -> Self {
-        Self { form: Form::Small(Page::default()), bytes: 0 }
+        Self { form: Form::Small(Page::default()), bytes: 0, expiry: None }
     }
 }
 
 impl PartialEq for Hash {
     fn eq(&self, other: &Self) -> bool {
         self.len() == other.len()
-            && self.iter().all(|element| other.get(element.field()) == Some(element.value()))
+            && self.iter().all(|element| {
+                other.get(element.field()) == Some(element.value())
+                    && other.expires_at(element.field()) == self.expires_at(element.field())
+            })
     }
 }
 
@@ -76,6 +85,11 @@ impl Hash {
     /// Returns the number of fields.
     #[must_use]
     pub fn len(&self) -> usize {
+        self.stored_len() - self.count_hidden()
+    }
+
+    /// Returns the number of fields, including expired ones that are hidden.
+    pub(crate) fn stored_len(&self) -> usize {
         match &self.form {
             Form::Small(page) => page.len(),
             Form::Large(pages) => pages.len(),
@@ -91,6 +105,9 @@ impl Hash {
     /// Returns the field's value. O(log n); a small hash scans one tag byte per field.
     #[must_use]
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
+        if self.hides(field) {
+            return None;
+        }
         match &self.form {
             Form::Small(page) => page.find(tag(field), field).map(|at| page.get(at).value()),
             Form::Large(pages) => pages.get(field),
@@ -106,8 +123,14 @@ impl Hash {
     }
 
     /// Sets a field and returns whether it is new. O(log n), plus copying a page of at most a few KiB if it
-    /// is shared or full.
+    /// is shared or full. The field loses its expiry time.
     pub fn insert(&mut self, field: &[u8], value: &[u8]) -> bool {
+        self.persist(field);
+        self.set_value(field, value)
+    }
+
+    /// Like `insert`, but keeps the field's expiry time.
+    fn set_value(&mut self, field: &[u8], value: &[u8]) -> bool {
         self.grow_for(field, value);
         let old = match &mut self.form {
             Form::Small(page) => {
@@ -132,6 +155,7 @@ impl Hash {
 
     /// Removes a field and returns whether it existed. O(log n); may copy a page, like `insert`.
     pub fn remove(&mut self, field: &[u8]) -> bool {
+        self.persist(field);
         let old = match &mut self.form {
             Form::Small(page) => page.find(tag(field), field).map(|at| page.remove(at)),
             Form::Large(pages) => pages.remove(field),
@@ -165,6 +189,10 @@ impl Hash {
 
     /// Iterates over the elements: in insertion order for a small hash, and in hash order otherwise.
     pub fn iter(&self) -> impl Iterator<Item = Element<'_>> {
+        self.iter_stored().filter(|element| !self.hides(element.field()))
+    }
+
+    fn iter_stored(&self) -> impl Iterator<Item = Element<'_>> {
         match &self.form {
             Form::Small(page) => Elements::of_page(page),
             Form::Large(pages) => pages.iter(),
@@ -174,7 +202,9 @@ impl Hash {
     /// An estimate of the bytes the hash takes.
     #[must_use]
     pub fn memory(&self) -> usize {
-        self.bytes + self.len() * ELEMENT_OVERHEAD
+        self.bytes
+            + self.stored_len() * ELEMENT_OVERHEAD
+            + self.expiry.as_ref().map_or(0, |expiry| size_of::<FieldExpiry>() + expiry.bytes)
     }
 }
 

@@ -38,9 +38,9 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
 }
 
 /// Whether a row check or table-level check still holds. Scan checks cannot be evaluated here.
-pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&Row>) -> bool {
+pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&Row>, now_ms: u64) -> bool {
     match check {
-        Check::Key { version, .. } => live.map_or(0, Row::version) == *version,
+        Check::Key { version, .. } => live.map_or(0, |row| row.read_version_at(now_ms)) == *version,
         Check::Schema { version, .. } => copy.schema_version() == *version,
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
         Check::Definition { digest, .. } => copy.definition_digest() == *digest,
@@ -113,7 +113,7 @@ impl Store {
         } else {
             copy.check_open()?;
             let live = shard.get(at).filter(|row| !row.is_expired(time_ms));
-            if let Some(broken) = checks.iter().find(|check| !still_holds(check, copy, live)) {
+            if let Some(broken) = checks.iter().find(|check| !still_holds(check, copy, live, time_ms)) {
                 return Err(StoreError::Conflict { table: copy.id(), key: broken.key().map(Into::into) });
             }
             // A write-locked table accepts writes only from a commit that checks its schema version.

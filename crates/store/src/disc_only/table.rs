@@ -235,7 +235,7 @@ impl TableReplica {
         let Some(shard) = self.shards.first() else { return Ok(Vec::new()) };
         let keys = shard.read().due_keys(now_ms, limit).map_err(|cause| self.read_failed(&cause))?;
         // Check the expiry again: the row may have been rewritten since its key was looked up.
-        let due = |row: &Row| row.is_expired(now_ms);
+        let due = |row: &Row| row.due_ms().is_some_and(|at_ms| at_ms <= now_ms);
         keys.iter()
             .filter_map(|key| self.get_disc_only(key).map(|(row, _)| row.filter(due)).transpose())
             .collect()

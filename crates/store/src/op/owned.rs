@@ -52,6 +52,9 @@ impl Op<'_> {
                 Op::PutCollection { key: own(key), collection, expiry }
             }
             Self::Assemble { key, length } => Op::Assemble { key: own(key), length },
+            Self::ChangeFieldExpiry { key, step } => {
+                Op::ChangeFieldExpiry { key: own(key), step: step.into_owned() }
+            }
             Self::Count => Op::Count,
             Self::Swap { with } => Op::Swap { with },
             Self::ChangeList { key, step } => Op::ChangeList { key: own(key), step: step.into_owned() },

@@ -50,8 +50,10 @@ impl RowSlot for OverlaySlot<'_> {
         self.row.take()
     }
 
-    fn expire(&mut self) {
-        self.row.take_if(|row| row.is_expired(self.now_ms));
+    /// Also hides expired fields, because readers get the overlay's rows as they are.
+    fn expire(&mut self) -> bool {
+        self.row = self.row.take().and_then(|row| row.live_at(self.now_ms));
+        self.row().is_some_and(|row| row.count_expired_fields(self.now_ms) > 0)
     }
 
     fn change_collection<R>(

@@ -3,7 +3,9 @@
 
 use mnemon_store::bits::{BitAction, Overflow};
 use mnemon_store::collection::{End, LexBound, Span, StreamTrim};
-use mnemon_store::op::{GroupStep, ListStep, NewId, ScoreWhen, SetStep, SortedSetStep, StreamStep};
+use mnemon_store::op::{
+    FieldExpiryStep, GroupStep, ListStep, NewId, ScoreWhen, SetStep, SortedSetStep, StreamStep,
+};
 use mnemon_store::{Cause, Check, Collection, ExpireWhen, Expiry, Op, When, row_image};
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor, value::Error};
 
@@ -39,8 +41,9 @@ fn operations_keep_their_tags() {
         "0:Get 1:Put 2:Delete 3:DeleteObject 4:Counter 5:ExpireAt 6:Increment 7:IncrementFloat 8:Append \
          9:FieldPut 10:FieldDelete 11:FieldIncrement 12:FieldIncrementFloat 13:Clear 14:SetRange 15:Bits \
          16:PutCollection 17:Count 18:Swap 19:BoundedCounter 20:ChangeList 21:ChangeSet \
-         22:ChangeSortedSet 23:ChangeStream 24:Assemble",
+         22:ChangeSortedSet 23:ChangeStream 24:Assemble 25:ChangeFieldExpiry",
     );
+    assert_tags::<FieldExpiryStep<'_>>("0:Set 1:Persist 2:Purge");
     assert_tags::<ListStep<'_>>("0:Push 1:Pop 2:Set 3:Insert 4:Remove 5:Trim");
     assert_tags::<SetStep<'_>>("0:Add 1:Remove 2:Pop");
     assert_tags::<SortedSetStep<'_>>("0:Add 1:Increment 2:Remove 3:RemoveSpan 4:Pop");
@@ -65,13 +68,14 @@ fn operations_keep_their_tags() {
 }
 
 /// A one-element value of each type. The first byte is the tag.
-const IMAGES: [(&str, &[u8]); 6] = [
+const IMAGES: [(&str, &[u8]); 7] = [
     ("hash", &[0, 0, 1, 1, b'f', 1, b'v']),
     ("bag", &[1, 1, 1, b'o']),
     ("list", &[2, 1, 1, b'e']),
     ("set", &[3, 0, 1, 1, b'm']),
     ("zset", &[4, 0, 1, 0, 0, 0, 0, 0, 0, 0xf8, 0x3f, 1, b'm']),
     ("stream", &[5, 7, 3, 0, 0, 1, 1, 7, 3, 2, 1, b'f', 1, b'v', 0]),
+    ("hash", &[6, 0, 1, 1, b'f', 1, b'v', 1, 1, 7, 0]),
 ];
 
 #[test]

@@ -4,6 +4,7 @@
 mod cold;
 mod damage;
 mod exchanging;
+mod field_expiry;
 mod full;
 mod moving;
 mod node;

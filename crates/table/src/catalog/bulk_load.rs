@@ -287,6 +287,9 @@ impl<'c> BulkLoad<'c> {
     /// # Errors
     /// `DiscFull`, `Store`, `OutcomeUnknown`.
     pub async fn put(&mut self, rows: &[Row]) -> Result<(), TableError> {
+        if rows.iter().any(Row::has_field_expiry) {
+            self.table.require_field_expiry().await?;
+        }
         let now_ms = self.table.now_ms();
         let (mut ops, mut count, mut bytes) = (Vec::new(), 0, 0);
         for row in rows.iter().filter(|row| !row.is_expired(now_ms)) {

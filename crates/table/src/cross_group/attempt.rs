@@ -249,7 +249,7 @@ impl CrossGroupAttempt {
                 Found::Omitted => continue,
                 Found::Absent => (0, None, None),
                 Found::Large { version, bytes } => (version, Some(bytes), None),
-                Found::Row(row) if is_database => (row.version(), None, Some(row)),
+                Found::Row(row) if is_database => (row.read_version(), None, Some(row)),
                 // Version 0 means that the record has the handle's current schema.
                 Found::Row(row) => (row.version(), None, Some(row.restamped(0, row.expires_at()))),
             };

@@ -113,7 +113,7 @@ impl Found {
         let bytes = row.memory();
         let limit = if row.as_collection().is_some() { LARGE_COLLECTION_BYTES } else { LARGE_STRING_BYTES };
         if extent == Extent::Small && bytes > limit {
-            return Self::Large { version: row.version(), bytes };
+            return Self::Large { version: row.read_version(), bytes };
         }
         if extent == Extent::Location || *used > 0 && *used + bytes > REPLY_BYTES {
             return Self::Omitted;

@@ -27,6 +27,24 @@ impl TableVersion {
         self.ask(Request::Expire { key, ttl_ms }).await?.flag()
     }
 
+    /// Checks that all nodes can read expiring hash fields. Call this before writing one.
+    ///
+    /// # Errors
+    /// `Unsupported` if the cluster's format level is too low.
+    pub fn check_field_expiry(&self) -> Result<(), TableError> {
+        if self.router.has_level(FormatLevel::CACHE_FEATURES) {
+            return Ok(());
+        }
+        let cause = "expiring hash fields need format level 10; upgrade and start all nodes, or raise their \
+                     max_format_level";
+        Err(TableError::Unsupported { table: self.name(), cause })
+    }
+
+    /// Like `check_field_expiry`, but first tries to raise the level.
+    pub(crate) async fn require_field_expiry(&self) -> Result<(), TableError> {
+        self.router.require_level(FormatLevel::CACHE_FEATURES).await
+    }
+
     /// Fails if a request could reach a node that is too old for it.
     pub(crate) async fn require_record_options(&self) -> Result<(), TableError> {
         if self.is_remote() { self.router.require_level(FormatLevel::RECORD_OPTIONS).await } else { Ok(()) }

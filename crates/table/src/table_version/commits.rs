@@ -197,8 +197,8 @@ impl TableVersion {
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
             StoreError::Eventual(_) => TableError::eventual(&self.name()),
             StoreError::Unmergeable(_) => {
-                let cause = "an eventually consistent database cannot merge concurrent writes to lists, sorted sets \
-                 or streams; keep them in a database with consistency strong";
+                let cause = "an eventually consistent database cannot merge concurrent writes to lists, sorted sets, \
+                 streams or expiring hash fields; keep them in a database with consistency strong";
                 TableError::Unsupported { table: self.name(), cause }
             }
             StoreError::KeyTooLong { bytes, limit, .. } => {

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
+use mnemon_store::op::FieldExpiryStep;
 use mnemon_store::{Applied, Cause, Commit, CommitResult, Op, Outcome, Row, StoreError, TableOp};
 use parking_lot::Mutex;
 
@@ -23,6 +24,9 @@ const PROPOSED_EVICTIONS: usize = 64;
 
 /// Maximum number of unanswered proposals before eviction waits. Lowering a bound can leave millions of victims.
 const MAX_PENDING_REMOVALS: usize = 1_024;
+
+/// Maximum number of expired fields that one operation removes from a hash.
+const PURGED_FIELDS: u32 = 1_024;
 
 /// The approximate time limit of one expiry pass over a table.
 const EXPIRY_PASS_MS: u64 = 100;
@@ -124,10 +128,17 @@ impl TableVersion {
         while !shards.is_empty() && self.store().monotonic_ms() < until_ms {
             shards.retain(|shard| {
                 let due = self.copy.due(*shard, now_ms, limit);
-                let expired = due.iter().filter(|row| self.delete_expired(row, now_ms)).count();
+                let (mut expired, mut is_purging) = (0, false);
+                for row in due.iter().filter(|row| self.delete_expired(row, now_ms)) {
+                    if row.is_expired(now_ms) {
+                        expired += 1;
+                    } else {
+                        is_purging = true;
+                    }
+                }
                 gone += expired;
                 // If no row of the shard can be deleted now, leave it to the next pass.
-                expired > 0 && due.len() >= limit
+                is_purging || (expired > 0 && due.len() >= limit)
             });
         }
         if gone > 0 {
@@ -147,12 +158,9 @@ impl TableVersion {
         }
     }
 
-    /// Deletes an expired row. Returns `true` if it was deleted or has been overwritten.
+    /// Deletes an expired row, or expired fields of a live one. Returns `true` if the commit was applied.
     fn delete_expired(&self, row: &Row, now_ms: u64) -> bool {
-        matches!(
-            self.replica.commit_one(&self.copy, now_ms, &delete(row, Cause::Expired)).ready(),
-            Some(Ok(_))
-        )
+        matches!(self.replica.commit_one(&self.copy, now_ms, &expire(row, now_ms)).ready(), Some(Ok(_)))
     }
 
     /// Proposes enough evictions to bring the table within its limits, allowing for removals already
@@ -200,7 +208,8 @@ impl TableVersion {
     }
 
     fn propose_removal(&self, rows: &[Row], cause: Cause, time_ms: u64) -> Removal {
-        let ops = rows.iter().map(|row| TableOp { table: self.id(), op: delete(row, cause) }).collect();
+        let op = |row| if cause == Cause::Expired { expire(row, time_ms) } else { delete(row, cause) };
+        let ops = rows.iter().map(|row| TableOp { table: self.id(), op: op(row) }).collect();
         let commit = Commit { time_ms, checks: Vec::new(), ops, with_before: false };
         Removal {
             cause,
@@ -234,4 +243,12 @@ impl TableVersion {
 /// An operation that deletes the row unless it has been overwritten.
 fn delete(row: &Row, cause: Cause) -> Op<'_> {
     Op::Delete { key: row.key().into(), cause, version: row.version() }
+}
+
+/// An operation that deletes an expired row, or some expired fields of a live one.
+fn expire(row: &Row, now_ms: u64) -> Op<'_> {
+    if row.is_expired(now_ms) {
+        return delete(row, Cause::Expired);
+    }
+    Op::ChangeFieldExpiry { key: row.key().into(), step: FieldExpiryStep::Purge { limit: PURGED_FIELDS } }
 }

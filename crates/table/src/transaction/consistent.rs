@@ -86,7 +86,7 @@ impl AttemptView<'_> {
             };
             let is_locked = self.store.pending.covers(entry.table, Some(entry.key()));
             let (row, last_removal) = self.store.get_versioned(&copy, entry.key())?;
-            if is_locked || row.as_ref().map_or(0, Row::version) != seen {
+            if is_locked || row.as_ref().map_or(0, Row::read_version) != seen {
                 let (table, key) = (entry.table, entry.key().to_vec());
                 return Err(self.attempt.mark_conflict(table, Some(&key)));
             }
@@ -279,7 +279,7 @@ impl View for AttemptView<'_> {
             }
             let found = self.store.get_versioned(table.copy(), key);
             let (row, last_removal) = found.map_err(|cause| self.refused(table, cause))?;
-            let version = row.as_ref().map_or(0, Row::version);
+            let version = row.as_ref().map_or(0, Row::read_version);
             if seen.is_some_and(|seen| seen != version) {
                 return Err(self.attempt.mark_conflict(table.id(), Some(key)));
             }

@@ -124,7 +124,7 @@ impl Contender {
             self.catalog.tables().into_iter().map(|table| (table.id(), table)).collect();
         let before = self.rows.len();
         for (id, key, version) in std::mem::take(&mut self.reads) {
-            let current = |table: &Arc<Table>| table.get(&key).map_or(0, |row| row.version());
+            let current = |table: &Arc<Table>| table.get(&key).map_or(0, |row| row.read_version());
             if !self.rows.contains(&(id, None)) && tables.get(&id).map(current) != Some(version) {
                 self.rows.insert((id, Some(key)));
             }
@@ -154,7 +154,7 @@ mod tests {
 
     fn read<'a>(catalog: &Catalog, key: &'a [u8]) -> Vec<Check<'a>> {
         let table = catalog.database(0);
-        let version = table.get(key).map_or(0, |row| row.version());
+        let version = table.get(key).map_or(0, |row| row.read_version());
         vec![Check::Key { table: table.id(), key: key.into(), version }]
     }
 

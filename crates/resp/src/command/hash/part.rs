@@ -30,6 +30,8 @@ pub(in crate::command) fn hrandfield<'a>(context: &Context<'_>, args: Args<'a>) 
 }
 
 fn drawn(draw: &RandomCount, hash: Option<&Hash>) -> Answer {
+    let compacted = hash.and_then(Hash::compacted);
+    let hash = compacted.as_ref().or(hash);
     let places = match draw.places(hash.map_or(0, Hash::len), hash.map_or(0, Hash::memory)) {
         Ok(places) => places,
         Err(refusal) => return refusal,

@@ -13,6 +13,10 @@ async function main(RESP) {
   assert.equal(await r.get('k'), 'v');
   await r.hSet('h', { x: '1', y: '2' });
   assert.deepEqual({ ...(await r.hGetAll('h')) }, { x: '1', y: '2' });
+  assert.deepEqual(await r.hExpire('h', ['x', 'none'], 100, 'NX'), [1, -2]);
+  assert.ok((await r.hTTL('h', 'x'))[0] > 0);
+  assert.deepEqual(await r.hPersist('h', ['x', 'y']), [1, -1]);
+  assert.deepEqual(await r.hpExpireAt('h', 'y', 1), [2]);
   assert.deepEqual(await r.multi().set('n', '1').incr('n').get('none').exec(), ['OK', 2, null]);
   assert.deepEqual(await Promise.all([r.incr('p'), r.incr('p'), r.incr('p')]), [1, 2, 3]);
   await assert.rejects(r.incr('h'), /WRONGTYPE/);

@@ -1,10 +1,10 @@
 //! Applies field operations to the hashes of `db0`…`db15`.
 
-use crate::apply::{condition_holds, elements};
+use crate::apply::{condition_holds, elements, expiry_condition_holds};
 use crate::collection::{Collection, Hash};
 use crate::decimal;
 use crate::event::FieldChange;
-use crate::op::{Bytes, OpError, When};
+use crate::op::{Bytes, FieldExpiryStep, Op, OpError, Outcome, When};
 use crate::row_slot::RowSlot;
 
 fn hash(slot: &impl RowSlot) -> Result<Option<&Hash>, OpError> {
@@ -76,7 +76,7 @@ pub(crate) fn delete(slot: &mut impl RowSlot, fields: &[Bytes<'_>]) -> Result<i6
 fn set(slot: &mut impl RowSlot, field: &[u8], value: &str) {
     change(
         slot,
-        |hash| hash.insert(field, value.as_bytes()),
+        |hash| hash.set_value(field, value.as_bytes()),
         || vec![(field.into(), Some(value.as_bytes().into()))],
     );
 }
@@ -96,4 +96,79 @@ pub(crate) fn increment_float(slot: &mut impl RowSlot, field: &[u8], by: &[u8]) 
     let sum = decimal::add(present, by)?;
     set(slot, field, &sum);
     Ok(sum)
+}
+
+/// Removes the expired fields that `op` names, so that it can treat every stored field as live.
+#[cold]
+pub(crate) fn purge_named(slot: &mut impl RowSlot, op: &Op<'_>) {
+    let Ok(Some(present)) = hash(slot) else { return };
+    let mut named: Vec<&Bytes<'_>> = match op {
+        Op::FieldPut { fields, .. } => fields.iter().map(|(field, _)| field).collect(),
+        Op::FieldIncrement { field, .. } | Op::FieldIncrementFloat { field, .. } => vec![field],
+        Op::FieldDelete { fields, .. }
+        | Op::ChangeFieldExpiry {
+            step: FieldExpiryStep::Set { fields, .. } | FieldExpiryStep::Persist(fields),
+            ..
+        } => fields.iter().collect(),
+        _ => return,
+    };
+    named.retain(|field| present.has_expired(field, slot.now_ms()));
+    remove_stored(slot, &named);
+}
+
+/// Removes up to `limit` expired fields, and returns their number.
+fn purge(slot: &mut impl RowSlot, limit: usize) -> Result<usize, OpError> {
+    let Some(present) = hash(slot)? else { return Ok(0) };
+    let expired: Vec<Box<[u8]>> = present.expired_fields(slot.now_ms()).take(limit).map(Box::from).collect();
+    Ok(remove_stored(slot, &expired))
+}
+
+fn remove_stored(slot: &mut impl RowSlot, fields: &[impl AsRef<[u8]>]) -> usize {
+    if fields.is_empty() {
+        return 0;
+    }
+    change(
+        slot,
+        |hash| fields.iter().map(|field| usize::from(hash.remove(field.as_ref()))).sum(),
+        || fields.iter().map(|field| (field.as_ref().into(), None)).collect(),
+    )
+}
+
+pub(crate) fn change_expiry(slot: &mut impl RowSlot, step: &FieldExpiryStep<'_>) -> Result<Outcome, OpError> {
+    match step {
+        FieldExpiryStep::Set { fields, at_ms, when } => {
+            // Reclaim more fields than are added, so that writers cannot outrun the background expiry.
+            purge(slot, 2 * fields.len())?;
+            let (at_ms, has_passed) = (*at_ms, *at_ms <= slot.now_ms());
+            for_each_field(slot, fields, |slot, field, old| {
+                if !expiry_condition_holds(*when, old, at_ms) {
+                    0
+                } else if has_passed {
+                    remove_stored(slot, &[field]);
+                    2
+                } else {
+                    change(slot, |hash| hash.expire_at(field, at_ms), Vec::new);
+                    1
+                }
+            })
+        }
+        FieldExpiryStep::Persist(fields) => for_each_field(slot, fields, |slot, field, old| {
+            if old.is_some() && change(slot, |hash| hash.persist(field), Vec::new) { 1 } else { -1 }
+        }),
+        FieldExpiryStep::Purge { limit } => purge(slot, *limit as usize).map(elements::number),
+    }
+}
+
+/// Calls `each` with every field that exists and its expiry time, and collects the results.
+fn for_each_field<S: RowSlot>(
+    slot: &mut S,
+    fields: &[Bytes<'_>],
+    each: impl Fn(&mut S, &[u8], Option<u64>) -> i64,
+) -> Result<Outcome, OpError> {
+    let mut results = Vec::with_capacity(fields.len());
+    for field in fields {
+        let old = hash(slot)?.filter(|hash| hash.get(field).is_some()).map(|hash| hash.expires_at(field));
+        results.push(old.map(|old| each(slot, field, old)));
+    }
+    Ok(Outcome::Integers(results))
 }

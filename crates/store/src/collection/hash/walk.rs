@@ -29,6 +29,14 @@ impl Hash {
     /// a small one. An element that exists throughout a scan is returned at least once. O(count + log n).
     #[must_use]
     pub fn page(&self, position: u64, count: usize) -> HashPage<'_> {
+        let mut page = self.stored_page(position, count);
+        if self.has_field_expiry() {
+            page.elements.retain(|element| !self.hides(element.field()));
+        }
+        page
+    }
+
+    fn stored_page(&self, position: u64, count: usize) -> HashPage<'_> {
         let pages = match &self.form {
             Form::Small(page) => return HashPage { elements: page.iter().collect(), next: 0 },
             Form::Large(pages) => pages,
@@ -56,9 +64,13 @@ impl Hash {
         self.nth(usize::try_from(random.checked_rem(self.len() as u64)?).ok()?)
     }
 
-    /// Returns the element at index `place` in iteration order. O(log n).
+    /// Returns the element at index `place` in iteration order. O(log n), but O(n) if expired fields are hidden;
+    /// see [`compacted`](Self::compacted).
     #[must_use]
     pub fn nth(&self, place: usize) -> Option<Element<'_>> {
+        if self.count_hidden() > 0 {
+            return self.iter().nth(place);
+        }
         match &self.form {
             Form::Small(page) => (place < page.len()).then(|| page.get(place)),
             Form::Large(pages) => pages.nth(place),
