@@ -38,7 +38,7 @@ pub struct Scan {
     /// The shard being walked; `None` before the first page.
     shard: Option<usize>,
     done: bool,
-    keeps_expired_fields: bool,
+    keeps_expired: bool,
 }
 
 /// Some rows of a scan.
@@ -58,9 +58,9 @@ impl Scan {
         Self::new(Source::Rows, Bound::Unbounded, Bound::Unbounded, false)
     }
 
-    /// A scan of all rows that keeps expired fields, because commits that are replayed on its rows have earlier times.
+    /// A scan that includes expired rows and fields, because a commit that is replayed on them may predate their expiry.
     pub(crate) fn for_replay() -> Self {
-        Self { keeps_expired_fields: true, ..Self::all() }
+        Self { keeps_expired: true, ..Self::all() }
     }
 
     /// Creates a scan between two positions: keys of an `ordered_set`, composite keys of an index, or results
@@ -76,7 +76,7 @@ impl Scan {
             most: usize::MAX,
             shard: None,
             done: false,
-            keeps_expired_fields: false,
+            keeps_expired: false,
         }
     }
 
@@ -159,15 +159,11 @@ impl Scan {
                 _ => self.done = true,
             },
         }
-        let now_ms = page.rows.iter().any(Row::can_expire).then(|| store.now_ms());
+        let now_ms = (!self.keeps_expired && page.rows.iter().any(Row::can_expire)).then(|| store.now_ms());
         let mut rows = page.rows;
         if let Some(now_ms) = now_ms {
             let now_ms = at.map_or(now_ms, |snapshot| snapshot.time_ms(now_ms));
-            if self.keeps_expired_fields {
-                rows.retain(|row| row.expires_at().is_none_or(|at_ms| at_ms > now_ms));
-            } else {
-                rows = rows.into_iter().filter_map(|row| row.live_at(now_ms)).collect();
-            }
+            rows = rows.into_iter().filter_map(|row| row.live_at(now_ms)).collect();
         }
         Ok(Some(ScanPage { rows, last_removal: page.last_removal }))
     }

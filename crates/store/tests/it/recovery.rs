@@ -4,7 +4,7 @@
 mod cold;
 mod damage;
 mod exchanging;
-mod field_expiry;
+mod expiry;
 mod full;
 mod moving;
 mod node;

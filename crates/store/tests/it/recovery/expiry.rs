@@ -1,4 +1,4 @@
-//! The expiry times of hash fields survive a restart.
+//! The expiry times of keys and hash fields survive a restart.
 
 use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_store::collection::{CollectionType, Hash};
@@ -48,4 +48,25 @@ fn field_expiry_is_replayed_from_a_checkpoint_at_any_step() {
         assert_eq!(again.copy().due(0, START_MS + 10, 8).len(), 1, "the field d is still to be removed");
         again.workers.close().unwrap();
     }
+}
+
+/// A checkpoint reads its snapshot some time after opening it, so later commits in the log can have earlier times.
+#[test]
+fn a_key_whose_ttl_is_extended_during_a_checkpoint_survives() {
+    let disc = FaultyDisc::new();
+    let mut node = Node::start(&disc, 1).unwrap();
+    node.create(Kind::Set);
+    let expire =
+        |in_ms| Op::ExpireAt { key: b"h".into(), at_ms: Some(START_MS + in_ms), when: ExpireWhen::Always };
+    for step in [steps().remove(0), Step::One(expire(10)), Step::Advance(10), Step::Maintain] {
+        node.perform(&step).unwrap();
+    }
+    assert!(node.store().commit_one(&node.copy(), START_MS + 9, &expire(1_000)).is_ok());
+    node.sync();
+
+    let again = Node::start(&disc.restart(Fate::Lost), 1).unwrap();
+    assert_eq!(
+        again.store().get(&again.copy(), b"h").and_then(|row| row.expires_at()),
+        Some(START_MS + 1_000)
+    );
 }
