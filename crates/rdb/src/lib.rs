@@ -6,8 +6,8 @@
 //! [`restore`].
 //!
 //! All format versions up to Redis 8 and Valkey 9 can be read. [`dump`] writes the oldest encoding that
-//! supports the type, so that any Redis can read it. Input is untrusted: a declared length causes no
-//! allocation until the bytes are present.
+//! supports the type, so that any Redis with that type can read it. Input is untrusted: a declared length
+//! causes no allocation until the bytes are present.
 //!
 //! ```
 //! use mnemon_rdb::{Value, dump, restore};
@@ -34,7 +34,7 @@ use mnemon_store::Collection;
 
 pub use error::RdbError;
 pub use snapshot::{Item, Snapshot};
-pub use snapshot_writer::SnapshotWriter;
+pub use snapshot_writer::{Dialect, SnapshotWriter};
 pub use value::restore;
 pub use writing::{dump, dump_collection, dump_string};
 

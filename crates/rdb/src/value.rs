@@ -10,7 +10,7 @@ use crate::kind::Kind;
 use crate::{Value, checksum, is_known, stream};
 
 /// Valkey's marker for a field that does not expire.
-const NO_EXPIRY: i64 = -1;
+pub(crate) const NO_EXPIRY: i64 = -1;
 const DUPLICATE_ELEMENT: RdbError = RdbError::Damaged("a set, sorted set or hash has a duplicate element");
 const INVALID_SCORE: RdbError = RdbError::Damaged("a sorted set score is not a number");
 const INVALID_EXPIRY: RdbError = RdbError::Damaged("a hash field has a negative expiry time");

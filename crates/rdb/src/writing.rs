@@ -1,9 +1,11 @@
 //! Encodes values as `DUMP` payloads.
 
 use mnemon_store::Collection;
+use mnemon_store::collection::Hash;
 
 use crate::packing::{put_number, put_string};
-use crate::{Value, checksum, stream};
+use crate::value::NO_EXPIRY;
+use crate::{VALKEY, Value, checksum, stream};
 
 /// The format version to write, which is the oldest that supports the type.
 const BASE_VERSION: u16 = 6;
@@ -92,6 +94,21 @@ pub fn dump_collection(collection: &Collection) -> Vec<u8> {
         _ => return Vec::new(),
     };
     finish(out, version)
+}
+
+/// Writes a hash with expiring fields as Valkey's `DUMP` does.
+pub(crate) fn dump_valkey_hash(hash: &Hash) -> Vec<u8> {
+    let mut out = vec![22];
+    put_number(&mut out, hash.len() as u64);
+    for element in hash.iter() {
+        put_string(&mut out, element.field());
+        put_string(&mut out, element.value());
+        let at_ms = hash
+            .expires_at(element.field())
+            .map_or(NO_EXPIRY, |at_ms| i64::try_from(at_ms).unwrap_or(i64::MAX));
+        out.extend(at_ms.to_le_bytes());
+    }
+    finish(out, VALKEY)
 }
 
 pub(crate) fn finish(mut out: Vec<u8>, version: u16) -> Vec<u8> {

@@ -176,8 +176,8 @@ fn damaged_values_are_refused_whatever_is_damaged() {
 #[test]
 fn every_value_of_the_newest_servers_is_restored_or_unsupported() {
     for (file, expected) in [
-        (REDIS_TYPES, ["plain produced stream", "array array-inserted array-ring hash hash-long"]),
-        (VALKEY_TYPES, ["plain stream", "hash hash-long"]),
+        (REDIS_TYPES, ["hash hash-long plain produced stream", "array array-inserted array-ring"]),
+        (VALKEY_TYPES, ["hash hash-long plain stream", ""]),
     ] {
         let (mut restored, mut unsupported) = (Vec::new(), Vec::new());
         for ((_, key), (_, payload)) in read(file).unwrap() {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use mnemon_backup::text::TextFormat;
 use mnemon_backup::{BackupError, Scope};
+use mnemon_rdb::Dialect;
 
 use super::{percent_encode, redis};
 use crate::error::CliError;
@@ -37,6 +38,9 @@ pub(super) struct ExportArgs {
     /// Writes db0 to db15 to this RDB file, which Redis 7.0 or later and Valkey can load.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["table", "file", "format", "expiry", "spreadsheet"])]
     rdb: Option<PathBuf>,
+    /// With --rdb, writes for redis (7.4 or later) or valkey (9 or later) only. Required if hash fields have TTLs.
+    #[arg(long = "for", value_name = "SERVER", value_parser = parse_dialect, requires = "rdb", conflicts_with = "table")]
+    dialect: Option<Dialect>,
     /// With --rdb, omits the local databases of other nodes, and reads each partition at its own point in time.
     #[arg(long, requires = "rdb", conflicts_with = "table")]
     this_node: bool,
@@ -94,6 +98,14 @@ pub(super) fn format(text: &str) -> Result<TextFormat, String> {
     text.parse().map_err(|error: BackupError| error.to_string())
 }
 
+fn parse_dialect(text: &str) -> Result<Dialect, String> {
+    match text {
+        "redis" => Ok(Dialect::Redis),
+        "valkey" => Ok(Dialect::Valkey),
+        _ => Err("expected redis or valkey".to_owned()),
+    }
+}
+
 /// Writes a table to a file or to standard output, or all databases to an RDB file.
 ///
 /// # Errors
@@ -101,7 +113,8 @@ pub(super) fn format(text: &str) -> Result<TextFormat, String> {
 pub(super) fn export(wanted: &ExportArgs) -> Result<(), CliError> {
     if let Some(file) = &wanted.rdb {
         let scope = if wanted.this_node { Scope::Node } else { Scope::Cluster };
-        return redis::export_file(&wanted.target, file, scope, wanted.key_file.as_deref());
+        let dialect = wanted.dialect.unwrap_or(Dialect::Common);
+        return redis::export_file(&wanted.target, file, dialect, scope, wanted.key_file.as_deref());
     }
     if wanted.spreadsheet && wanted.format() != TextFormat::Csv {
         return Err(CliError::Refused(

@@ -122,3 +122,21 @@ fn an_rdb_export_needs_the_key_of_encrypted_backups() {
     refused(&node, &["ctl", "export", "--rdb", &file], "--key-file");
     done(&node, &["ctl", "export", "--rdb", &file, "--key-file", &key]);
 }
+
+#[test]
+fn expiring_hash_fields_are_exported_only_for_a_chosen_server() {
+    let node = start(&place("rdb-fields"));
+    let (_, file) = destination("rdb-fields-out");
+    let mut client = client_of(&node);
+    run::<()>(&mut client, "HSET h a x b y");
+    run::<()>(&mut client, "HPEXPIREAT h 4000000000001 FIELDS 1 a");
+    refused(&node, &["ctl", "export", "--rdb", &file], "--for valkey");
+    for (server, head) in [("redis", b"REDIS0012\xfe\0\x18"), ("valkey", b"VALKEY080\xfe\0\x16")] {
+        done(&node, &["ctl", "export", "--rdb", &file, "--for", server]);
+        assert!(fs::read(&file).unwrap().starts_with(head), "{server}");
+        run::<()>(&mut client, "DEL h");
+        done(&node, &["ctl", "import", &file]);
+        let times: Vec<i64> = run(&mut client, "HPEXPIRETIME h FIELDS 2 a b");
+        assert_eq!(times, [4_000_000_000_001, -1], "{server}");
+    }
+}

@@ -299,5 +299,24 @@ fn arrays_are_listed_as_skipped_and_the_other_keys_are_imported() {
     let node = start(&place("redis-arrays"));
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../rdb/tests/data/redis-8.8-types.rdb");
     refused(&node, &["ctl", "import", file], "does not support arrays");
-    assert_eq!(run::<u64>(&mut client_of(&node), "EXISTS plain produced stream"), 3);
+    assert_eq!(run::<u64>(&mut client_of(&node), "EXISTS hash hash-long plain produced stream"), 5);
+}
+
+#[cfg(unix)]
+#[test]
+fn hyperloglog_commands_are_replicated_during_an_import() {
+    let Some(redis) = Redis::start() else { return };
+    let (mut theirs, node) = (redis.client(), start(&place("redis-hyperloglog")));
+    let mut ours = client_of(&node);
+    run::<()>(&mut theirs, "PFADD one a b");
+    let follower = follow(&node, &redis);
+    wait_until(|| ours.exists("one").unwrap());
+    for command in ["PFCOUNT one", "MULTI", "PFADD two b c", "PFMERGE both one two", "EXEC"] {
+        run::<()>(&mut theirs, command);
+    }
+    wait_until(|| ours.exists("both").unwrap());
+    follower.signal("INT");
+    let (status, log) = follower.end();
+    assert!(status.success(), "{log}");
+    assert_eq!(run::<u64>(&mut ours, "PFCOUNT both"), 3);
 }

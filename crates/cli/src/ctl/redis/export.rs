@@ -12,7 +12,7 @@ use mnemon_backup::{
     BackupError, BackupKey, BackupReader, BackupReport, Part, Scope, open_file_with_key, table_of_label,
 };
 use mnemon_http::api::NewBackup;
-use mnemon_rdb::SnapshotWriter;
+use mnemon_rdb::{Dialect, SnapshotWriter};
 use mnemon_table::{DATABASES, database_number};
 
 use crate::ctl::backup::done;
@@ -22,16 +22,18 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, print};
 
+const DIALECT_HINT: &str = "pass --for redis (7.4 or later) or --for valkey (9 or later)";
 const THIS_NODE_HINT: &str = "pass --this-node to export only the databases that this node serves";
 
 /// Writes `db0`…`db15` to an RDB file. `key_file` is needed if the node encrypts its backups.
 ///
 /// # Errors
-/// `Usage`, `Unreachable`; `Refused` if the backup fails or is partial, or if several nodes have their own keys
-/// in one database. An existing file is unchanged in these cases.
+/// `Usage`, `Unreachable`; `Refused` if the backup fails or is partial, if several nodes have their own keys
+/// in one database, or if `dialect` cannot hold a value. An existing file is unchanged in these cases.
 pub(in super::super) fn export_file(
     target: &Target,
     file: &Path,
+    dialect: Dialect,
     scope: Scope,
     key_file: Option<&Path>,
 ) -> Result<(), CliError> {
@@ -45,7 +47,7 @@ pub(in super::super) fn export_file(
         fetch_backup(target, scope, &name, &copy)?;
         let converted = open_file_with_key(&copy, key.as_ref())
             .map_err(refused)
-            .and_then(|backup| convert(backup, out, file));
+            .and_then(|backup| convert(backup, out, file, dialect));
         if let Err(cause) = std::fs::remove_file(&copy) {
             note(&format!("cannot delete the temporary file {}: {cause}", copy.display()));
         }
@@ -78,8 +80,13 @@ fn fetch_backup(target: &Target, scope: Scope, name: &str, copy: &Path) -> Resul
 }
 
 /// Writes the databases of a backup to `out`, and returns the number of keys. `file` names `out` in errors.
-fn convert(mut backup: BackupReader<impl Read>, out: impl Write, file: &Path) -> Result<u64, CliError> {
-    let mut writer = SnapshotWriter::new(out).map_err(file_error(file))?;
+fn convert(
+    mut backup: BackupReader<impl Read>,
+    out: impl Write,
+    file: &Path,
+    dialect: Dialect,
+) -> Result<u64, CliError> {
+    let mut writer = SnapshotWriter::new(out, dialect).map_err(file_error(file))?;
     let (mut sources, mut keys) = (BTreeMap::new(), 0);
     while let Some(part) = backup.next_part().map_err(refused)? {
         let Part::Rows(block) = part else { continue };
@@ -93,6 +100,12 @@ fn convert(mut backup: BackupReader<impl Read>, out: impl Write, file: &Path) ->
         }
         for row in block.rows() {
             let row = row.map_err(refused)?;
+            if !dialect.supports(row.value()) {
+                return Err(CliError::Refused(format!(
+                    "the hash {} in db{database} has expiring fields; {DIALECT_HINT}",
+                    row.key().escape_ascii()
+                )));
+            }
             writer
                 .push(database as u64, row.key(), row.value(), row.expires_at())
                 .map_err(file_error(file))?;
