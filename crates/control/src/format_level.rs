@@ -28,7 +28,7 @@ impl FormatLevel {
     pub const TWO_PHASE_COMMIT: Self = Self(9);
     /// Adds writes that keep the last attributes of the stored record.
     pub const KEPT_ATTRIBUTES: Self = Self(9);
-    /// Adds cache features, such as the expiry of hash fields.
+    /// Adds the expiry of hash fields, and the stream operation `AutoClaim`.
     pub const CACHE_FEATURES: Self = Self(10);
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(10);

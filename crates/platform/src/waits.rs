@@ -96,21 +96,27 @@ impl WaitMeter {
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
+    use std::task::{Context, Waker};
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn each_wait_is_charged_to_its_cause() {
-        let pass = |ms| Box::pin(tokio::time::sleep(Duration::from_millis(ms)));
+        let pass = || Box::pin(tokio::task::yield_now());
         let mut request = pin!(async {
-            Wait::Lock.during(Wait::Network.during(pass(1))).await;
-            pass(2).await;
-            Wait::Leader.during(pass(12)).await;
+            Wait::Lock.during(Wait::Network.during(pass())).await;
+            pass().await;
+            Wait::Leader.during(pass()).await;
             report_sync_time(8_000);
-            Wait::Network.during(pass(16)).await;
+            Wait::Network.during(pass()).await;
         });
         let (mut meter, mut total) = (WaitMeter::default(), WaitTimes::default());
-        poll_fn(|context| meter.poll(&mut total, || request.as_mut().poll(context))).await;
+        for ms in [1, 2, 12, 16, 0] {
+            let polled =
+                meter.poll(&mut total, || request.as_mut().poll(&mut Context::from_waker(Waker::noop())));
+            assert_eq!(polled.is_ready(), ms == 0);
+            tokio::time::advance(Duration::from_millis(ms)).await;
+        }
         assert_eq!(total, WaitTimes([1_000, 4_000, 16_000, 8_000]));
     }
 }

@@ -34,14 +34,15 @@ impl Eq for Due {}
 
 /// The rows of a shard that will expire.
 pub(crate) enum ExpiryQueue {
-    Here(BTreeSet<Due>),
+    /// Also has the number of rows that have a time to live of their own.
+    Here(BTreeSet<Due>, usize),
     /// For a disk-only table: the expiry time and key of each row.
     DiscOnly(Box<DiscOnlyRows>),
 }
 
 impl Default for ExpiryQueue {
     fn default() -> Self {
-        Self::Here(BTreeSet::new())
+        Self::Here(BTreeSet::new(), 0)
     }
 }
 
@@ -49,7 +50,10 @@ impl ExpiryQueue {
     pub(crate) fn add(&mut self, row: &Row) {
         let Some(at_ms) = row.due_ms() else { return };
         match self {
-            Self::Here(queue) => drop(queue.insert(Due { at_ms, row: row.clone() })),
+            Self::Here(queue, with_ttl) => {
+                *with_ttl +=
+                    usize::from(queue.insert(Due { at_ms, row: row.clone() }) && row.expires_at().is_some())
+            }
             Self::DiscOnly(queue) => drop(queue.insert(&disc_only_key(at_ms, row.key()), row.clone())),
         }
     }
@@ -57,7 +61,10 @@ impl ExpiryQueue {
     pub(crate) fn remove(&mut self, row: &Row) {
         let Some(at_ms) = row.due_ms() else { return };
         match self {
-            Self::Here(queue) => drop(queue.remove(&Due { at_ms, row: row.clone() })),
+            Self::Here(queue, with_ttl) => {
+                let removed = queue.take(&Due { at_ms, row: row.clone() });
+                *with_ttl -= usize::from(removed.is_some_and(|due| due.row.expires_at().is_some()));
+            }
             Self::DiscOnly(queue) => {
                 let key = disc_only_key(at_ms, row.key());
                 queue.hold(&key, row);
@@ -69,7 +76,7 @@ impl ExpiryQueue {
     /// Returns expired rows, earliest first. Empty for a disk-only table; see [`ExpiryQueue::due_keys`].
     pub(crate) fn due(&self, now_ms: u64, limit: usize) -> Vec<Row> {
         match self {
-            Self::Here(queue) => {
+            Self::Here(queue, _) => {
                 let due = queue.iter().take_while(|due| due.at_ms <= now_ms).take(limit);
                 due.map(|due| due.row.clone()).collect()
             }
@@ -79,7 +86,7 @@ impl ExpiryQueue {
 
     /// The rows in the order in which they expire. Empty for a disk-only table.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> {
-        let queue = if let Self::Here(queue) = self { Some(queue) } else { None };
+        let queue = if let Self::Here(queue, _) = self { Some(queue) } else { None };
         queue.into_iter().flatten().map(|due| &due.row)
     }
 
@@ -102,22 +109,27 @@ impl ExpiryQueue {
     /// row has one.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         match self {
-            Self::Here(queue) => queue.first().map(|due| due.at_ms),
+            Self::Here(queue, _) => queue.first().map(|due| due.at_ms),
             Self::DiscOnly(queue) => (queue.len() > 0).then_some(0),
         }
     }
 
     pub(crate) fn len(&self) -> usize {
         match self {
-            Self::Here(queue) => queue.len(),
+            Self::Here(queue, _) => queue.len(),
             Self::DiscOnly(queue) => queue.len(),
         }
+    }
+
+    /// The number of rows with a time to live. For a disk-only table, it includes hashes with expiring fields.
+    pub(crate) fn with_ttl(&self) -> usize {
+        if let Self::Here(_, with_ttl) = self { *with_ttl } else { self.len() }
     }
 
     /// Empties the queue and returns its contents, for the caller to free after releasing its lock.
     pub(crate) fn take(&mut self) -> Self {
         let empty = match self {
-            Self::Here(_) => Self::default(),
+            Self::Here(..) => Self::default(),
             Self::DiscOnly(queue) => Self::DiscOnly(Box::new(queue.emptied())),
         };
         std::mem::replace(self, empty)

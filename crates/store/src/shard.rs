@@ -104,6 +104,11 @@ impl Shard {
         self.expiry.len()
     }
 
+    /// Rows with a time to live.
+    pub(crate) fn with_ttl(&self) -> usize {
+        self.expiry.with_ttl()
+    }
+
     /// Returns the earliest expiry time, or 0 for disk-only rows.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         self.expiry.next_due_ms()

@@ -83,7 +83,7 @@ impl TableReplica {
                 let shard = shard.read();
                 known.rows += shard.len();
                 known.bytes += shard.bytes();
-                known.expiring += shard.expiring();
+                known.expiring += shard.with_ttl();
                 known.next_due_ms = earlier(known.next_due_ms, shard.next_due_ms());
             }
         }

@@ -33,7 +33,7 @@ impl Diagnostics {
     }
 
     /// Records a conflict on a row or, without a key, on a search.
-    pub(crate) fn record_conflict(&self, table: TableId, key: Option<&[u8]>) {
+    pub fn record_conflict(&self, table: TableId, key: Option<&[u8]>) {
         self.conflicts.add((table, key.map(|key| key[..key.len().min(keys::BYTES_MAX)].into())), 1);
     }
 

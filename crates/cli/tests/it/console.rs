@@ -322,8 +322,9 @@ fn any_node_shows_the_tables_versions_and_links_of_the_whole_cluster() {
 
     cluster.kill(1);
     let node = cluster.node(0);
-    let report = |name: &str| json!({ "name": name, "version": env!("CARGO_PKG_VERSION"), "unreachable": ["n2"], "changes": [] });
-    wait_until(|| list(node, "cluster", "nodes") == [report("n1"), report("n3")]);
+    let report = |name: &str| json!([name, env!("CARGO_PKG_VERSION"), ["n2"], []]);
+    let summary = |of: &Value| json!([of["name"], of["version"], of["unreachable"], of["changes"]]);
+    wait_until(|| list(node, "cluster", "nodes").iter().map(summary).eq([report("n1"), report("n3")]));
     let tables = list(node, "cluster/tables", "tables");
     assert!(tables.iter().any(|of| of["name"] == "far" && of["is_complete"] == false), "{tables:?}");
     assert_eq!(api(node, "GET", "cluster/tables/far", "")["is_partial"], true);

@@ -161,9 +161,8 @@ fn monitor_streams_commands_in_both_protocols_until_a_reset() {
 
 #[test]
 fn the_wait_for_a_local_sync_is_part_of_a_write() {
-    let node = start("diagnostics-sync", &LOG_ALL);
+    let node = start("diagnostics-sync", &[&LOG_ALL[..], &["--default-durability", "commit"]].concat());
     let mut client = node.connect();
-    client.ask("T.STORAGE db0 disc DURABILITY commit", "+OK\r\n");
     // A sync may end before the connection begins to wait for it.
     wait_until(|| {
         client.ask("SET k 1", "+OK\r\n");

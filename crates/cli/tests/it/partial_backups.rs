@@ -26,7 +26,9 @@ fn scheduled_backups_that_lack_a_table_count_as_failed_and_displace_no_complete_
     wait_until(|| backups(&data).iter().any(|(_, has_orders)| *has_orders));
 
     ask::<()>(&mut client, &["T.COPY", "DROP", "orders", "n1"]).unwrap();
-    wait_until(|| !crate::operator::get(cluster.node(0), "/metrics").contains("table=\"orders\""));
+    wait_until(|| {
+        !crate::operator::get(cluster.node(0), "/metrics").contains("mnemon_table_bytes{table=\"orders\"")
+    });
     // The third node keeps the cluster available while the table's only replica is down.
     cluster.kill(1);
     // The second partial backup proves that old backups were pruned after the first one.

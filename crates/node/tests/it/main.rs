@@ -86,11 +86,11 @@ async fn ten_nodes_in_one_process_have_separate_metrics() {
         }
         let labels = format!("node=\"n{number}\"");
         assert!(metrics.contains(&labels), "{labels}");
-        // A connection's first command is timed, and stands in for untimed commands of the same family.
+        // A timed command stands in for the untimed ones before it, and the gaps between them grow.
         let timed = metrics.lines().find_map(|line| {
             line.strip_prefix("mnemon_resp_command_duration_seconds_count{family=\"string\"} ")
         });
-        assert_eq!(timed, Some("64"), "n{number}");
+        assert_eq!(timed, Some(["1", "2", "2", "4", "4", "4", "7", "7", "7", "7"][number]), "n{number}");
     }
     for node in nodes {
         node.shutdown().await;

@@ -156,7 +156,7 @@ impl Session {
         if self.is_routed(&queue, &watches) {
             return self.exec_routed(queue, &watches);
         }
-        if watches.absent_key_was_created() {
+        if watches.absent_key_was_created(&self.host) {
             return Execution::Done(Reply::NullArray.into());
         }
         self.touched = true;

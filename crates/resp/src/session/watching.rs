@@ -68,9 +68,14 @@ impl Watches {
     }
 
     /// Whether a key that was absent has existed since it was watched.
-    pub(super) fn absent_key_was_created(&self) -> bool {
-        let mut watches = self.keys.iter();
-        watches.any(|((_, key), watch)| watch.version == 0 && watch.table.may_have_been(key, watch.clock))
+    pub(super) fn absent_key_was_created(&self, host: &Host) -> bool {
+        let created = self
+            .keys
+            .iter()
+            .find(|((_, key), watch)| watch.version == 0 && watch.table.may_have_been(key, watch.clock));
+        created
+            .inspect(|((table, key), _)| host.catalog.diagnostics.record_conflict(*table, Some(key)))
+            .is_some()
     }
 
     /// Whether all watched keys are unchanged.

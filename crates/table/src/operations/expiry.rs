@@ -27,12 +27,18 @@ impl TableVersion {
         self.ask(Request::Expire { key, ttl_ms }).await?.flag()
     }
 
+    /// Whether all nodes can apply the operations of format level 10.
+    #[must_use]
+    pub fn has_cache_features(&self) -> bool {
+        self.router.has_level(FormatLevel::CACHE_FEATURES)
+    }
+
     /// Checks that all nodes can read expiring hash fields. Call this before writing one.
     ///
     /// # Errors
     /// `Unsupported` if the cluster's format level is too low.
     pub fn check_field_expiry(&self) -> Result<(), TableError> {
-        if self.router.has_level(FormatLevel::CACHE_FEATURES) {
+        if self.has_cache_features() {
             return Ok(());
         }
         let cause = "expiring hash fields need format level 10; upgrade and start all nodes, or raise their \

@@ -37,6 +37,8 @@ fn a_full_cache_keeps_its_hot_keys_during_a_scan() {
 fn a_volatile_policy_never_evicts_a_key_without_a_ttl() {
     for policy in ["volatile-lru", "volatile-ttl"] {
         let (node, mut client) = cache(policy);
+        client.say("HSET h f v");
+        assert_eq!(client.say("HEXPIRE h 100 FIELDS 1 f"), "*1\r\n:1\r\n");
         fill(&mut client, 0..500, "EX 100");
         fill(&mut client, 0..1_000, "");
         assert_eq!(client.say("EXPIRE 999 100"), ":1\r\n");
