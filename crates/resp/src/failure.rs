@@ -5,12 +5,12 @@
 
 use mnemon_store::StoreError;
 use mnemon_table::router::{Outcome, Rejected};
-use mnemon_table::{Table, TableError};
+use mnemon_table::{TableError, table_of_partition};
 use serde::{Deserialize, Serialize};
 
 use crate::answer::Answer;
 use crate::command::argument::arg;
-use crate::command::{Command, Family};
+use crate::command::{Command, Context, Family};
 use crate::protocol::Args;
 
 /// Whether a command that failed may have been applied.
@@ -41,14 +41,22 @@ pub(crate) fn unavailability(
     answer: &Answer,
     command: &Command,
     args: Args<'_>,
-    database: &Table,
+    context: &Context<'_>,
 ) -> Option<TableError> {
     let Answer::Failed(Failure::Rejected(rejected), text) = answer else { return None };
     let table = match command.family {
         Family::Table => String::from_utf8_lossy(arg(args, 1)).into_owned(),
-        _ => database.name(),
+        _ => context.database.name(),
     };
+    let has_moved = || context.catalog.is_replicated(table_of_partition(&table).unwrap_or(&table));
+    let was_partitioned = || !context.is_cross_group && context.catalog.partitioned_table(&table).is_some();
     Some(match rejected {
+        Rejected::NoTable if has_moved() => TableError::Transforming(table),
+        Rejected::Unsupported if was_partitioned() => TableError::Transforming(table),
+        // The format level is too low for field expiry, and the fields must not be written without it.
+        Rejected::Unsupported if command.family == Family::Hash => {
+            return context.database.check_field_expiry().err();
+        }
         Rejected::NoTable | Rejected::Unsupported => return None,
         Rejected::Loading => TableError::Loading { table, percent: 0 },
         Rejected::Locked | Rejected::NoReplica | Rejected::StaleSchema => TableError::Transforming(table),

@@ -70,9 +70,6 @@ impl PendingCommit {
         contender: Option<&mut Contender>,
         further: Vec<Check<'_>>,
     ) -> CommitResult<Result<Applied, TableError>> {
-        if let Some(cause) = self.unavailable.take().filter(|_| self.has_writes()) {
-            return CommitResult::Ready(Err(*cause));
-        }
         // A single read is consistent without validation.
         let unchecked = usize::from(!self.may_be_stale);
         if self.ops.is_empty() && further.is_empty() && self.overlay.checks().count() <= unchecked {

@@ -169,7 +169,11 @@ impl<'h> Workspace<'h> {
     /// Runs a command whose arity and permissions have been checked.
     pub(crate) fn run_allowed(&mut self, command: &'static Command, args: Args<'_>) -> Answer {
         let answer = self.dispatch(command, args);
-        if let Some(cause) = unavailability(&answer, command, args, &self.database) {
+        let context = Context {
+            is_cross_group: self.commit.cross_group.is_some(),
+            ..context(self.host, &self.database)
+        };
+        if let Some(cause) = unavailability(&answer, command, args, &context) {
             match &mut self.commit.cross_group {
                 Some(rows) => return rows.interrupt(cause),
                 None => self.commit.unavailable = Some(Box::new(cause)),
@@ -342,7 +346,9 @@ impl<'h> Workspace<'h> {
             let text = " command is not allowed with BLOCK option from scripts";
             return Some(error_reply::with_quoted_input("ERR ", args.name(), text));
         }
+        // As in Redis, a script that has begun to write may finish, because its earlier writes would be committed.
         if command.has(flag::DENYOOM)
+            && self.bytes == 0
             && let Some(refusal) = self.host.oom_error(args.extent())
         {
             return Some(refusal);
@@ -365,6 +371,11 @@ impl<'h> Workspace<'h> {
             && self.host.catalog.is_transactional(&table)
         {
             return CommitResult::Ready(Err(TableError::CrossGroup(table)));
+        }
+        if let Some(cause) = self.commit.unavailable.take()
+            && (self.has_written() || !self.messages.is_empty())
+        {
+            return CommitResult::Ready(Err(*cause));
         }
         self.commit.submit(&self.host.catalog, contender, further)
     }

@@ -147,6 +147,7 @@ fn field_expiry_is_refused_below_its_format_level() {
         let reply = client.say(command);
         assert!(matches!(&reply, Reply::Error(text) if text.contains("format level 10")), "{reply:?}");
     }
-    assert_eq!(client.say("HTTL h FIELDS 1 f"), Reply::Array(vec![Reply::Int(-1)]));
+    assert!(exec(client, &["HSET h token v", "HEXPIRE h 5 FIELDS 1 token"]).is_error());
+    assert_eq!(client.say("HTTL h FIELDS 2 f token"), Reply::Array(vec![Reply::Int(-1), Reply::Int(-2)]));
     runtime.block_on(node.shutdown());
 }

@@ -114,7 +114,8 @@ impl Catalog {
     }
 
     /// Whether the name belongs to a table of the cluster, as opposed to a local or missing one.
-    pub(crate) fn is_replicated(&self, name: &str) -> bool {
+    #[must_use]
+    pub fn is_replicated(&self, name: &str) -> bool {
         // While a move is being applied, its table may have neither a placeholder nor a handle.
         let _following = self.following.lock();
         self.group_of(name).is_some() || self.handle_here(name).is_some_and(|table| table.is_shared())

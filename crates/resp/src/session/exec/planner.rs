@@ -138,7 +138,7 @@ impl Planner<'_> {
             if let PlannedReply::Answered(answer) = &piece
                 && planned.unavailable.is_none()
             {
-                planned.unavailable = unavailability(answer, command, args, &database);
+                planned.unavailable = unavailability(answer, command, args, &context(self.host, &database));
             }
             planned.pieces.push(piece);
         }

@@ -61,6 +61,16 @@ fn above_maxmemory_only_non_allocating_commands_run() {
 }
 
 #[test]
+fn a_script_that_has_written_may_finish_above_the_memory_limit() {
+    let mut client = Node::new().client();
+    client.say("RPUSH waiting job");
+    client.set_up(&["CONFIG SET maxmemory 1"]);
+    assert!(client.say(r#"EVAL 'return redis.call("RPUSH", "active", "other")' 0"#).starts_with("-OOM"));
+    client.say(r#"EVAL 'return redis.call("RPUSH", "active", redis.call("RPOP", "waiting"))' 0"#);
+    assert_eq!(client.strings("LRANGE active 0 -1"), ["job"]);
+}
+
+#[test]
 fn the_memory_reserve_stays_free() {
     const MIB: u64 = 1 << 20;
     let node = Node::new();
