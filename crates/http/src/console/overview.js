@@ -35,7 +35,7 @@ function note(name, sample) {
 }
 
 /** How many more node failures the cluster can tolerate. */
-function survival(nodes, groups) {
+function survival({ members: nodes, groups, statuses }) {
   const voters = nodes.filter((node) => node.role !== "follower");
   const up = voters.filter((node) => node.state === "up").length;
   const spareVoters = up - (Math.floor(voters.length / 2) + 1);
@@ -55,6 +55,8 @@ function survival(nodes, groups) {
   }
   const spare = Math.min(spareVoters, fewest);
   if (spare === 0) return el("p", { class: "warn" }, "The cluster cannot tolerate another node failure.");
+  const isRunning = (name) => statuses.some((status) => status.name === name);
+  if (statuses.some((status) => status.unreachable?.some(isRunning))) return el("p", { class: "warn" }, "A link is cut, so a node failure may cause an outage.");
   return el("p", { class: "good" }, spare === 1 ? "The cluster can tolerate one node failure." : `The cluster can tolerate ${spare} node failures.`);
 }
 
@@ -71,7 +73,7 @@ function nodeList(cluster) {
   ], rows, "");
   if (!members.length) return el("section", {}, list, el("p", { class: "dim" }, "This node is not in a cluster."));
   return el("section", { class: "cluster" }, topology(cluster),
-    el("div", {}, survival(members, groups), list, el("p", {}, el("a", { href: "#/restart" }, "Rolling restart"))));
+    el("div", {}, survival(cluster), list, el("p", {}, el("a", { href: "#/restart" }, "Rolling restart"))));
 }
 
 export async function overview(place) {

@@ -77,7 +77,7 @@ export async function performance(place) {
   };
   await refresh();
   fill(place, el("h1", {}, "Performance"), warnings,
-    el("section", {}, el("div", { class: "row" }, el("h2", { class: "wide" }, "Slow operations"), order), slow),
+    el("section", { class: "slow" }, el("div", { class: "row" }, el("h2", { class: "wide" }, "Slow operations"), order), slow),
     el("div", { class: "columns" }, el("section", {}, el("h2", {}, "Hot keys in the last minute"), hot), el("section", {}, el("h2", {}, "Conflicts in the last minute"), contended)),
     may("operator") && bigKeys());
   return refresh;
