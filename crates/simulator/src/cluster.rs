@@ -41,8 +41,6 @@ pub(crate) struct Cluster {
     pub(crate) leader: Cell<usize>,
     /// The machine that received the most recent operation.
     pub(crate) coordinator: Cell<usize>,
-    /// Announces the machine of each transfer that begins.
-    pub(crate) transfers: tokio::sync::watch::Sender<usize>,
     /// The highest format level of the version that is installed on the machines. Nodes get it when they start.
     pub(crate) installed_level: Cell<FormatLevel>,
     /// The number of ticks in which some node has synced a file.
@@ -117,8 +115,7 @@ impl Cluster {
         let nodes = (0..machines).map(node).collect();
         let founders: Vec<usize> = (0..scenario.nodes).collect();
         let tables = scenario.tables.iter().map(|spec| Table::new(spec, &founders)).collect();
-        let (history, calm, leader, coordinator, transfers, steps, syncs, burst_until_ms, burst) =
-            Default::default();
+        let (history, calm, leader, coordinator, steps, syncs, burst_until_ms, burst) = Default::default();
         let level =
             if scenario.settings.start_on_old_version { FormatLevel::OLDEST } else { FormatLevel::NEWEST };
         Self {
@@ -131,7 +128,6 @@ impl Cluster {
             calm,
             leader,
             coordinator,
-            transfers,
             steps,
             syncs,
             burst_until_ms,

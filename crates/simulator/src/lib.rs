@@ -7,6 +7,7 @@
 mod calm;
 mod client;
 mod cluster;
+mod commit_phases;
 mod conformance;
 mod faults;
 mod history;

@@ -125,11 +125,13 @@ pub enum Trigger {
         /// The number of steps since the fence.
         step: u64,
     },
-    /// A moment during a transfer of the bank workload. If no transfer begins soon, the fault starts anyway.
-    Transfer {
-        /// The transfer is the first after this time.
+    /// A moment during a two-phase commit. If none occurs soon, the fault starts anyway.
+    Commit {
+        /// The commit is the first after this time.
         at_ms: u64,
-        /// The number of ticks since it began.
+        /// Whether the ticks count from its decision, or from when it is prepared.
+        is_decided: bool,
+        /// The delay in ticks.
         ticks: u64,
     },
 }
@@ -137,7 +139,7 @@ pub enum Trigger {
 /// The nodes that a fault affects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
-    /// The node that received the most recent operation, or the transfer of a [`Trigger::Transfer`].
+    /// The node that received the most recent operation, or that runs the commit of a [`Trigger::Commit`].
     Coordinator,
     /// The leader of the main group.
     Leader,

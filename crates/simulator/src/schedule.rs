@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::{Cluster, POLL};
+use crate::commit_phases;
 use crate::invariants::termination;
 use crate::machine;
 use crate::operations::{NodeOperation, Operation};
@@ -17,8 +18,8 @@ use crate::timeline::{self, note};
 
 /// How long an operation still counts as in progress after its reply, because nodes clean up afterwards.
 const TAIL: Duration = Duration::from_millis(500);
-/// How long a fault waits for a transfer.
-const TRANSFER_WITHIN: Duration = Duration::from_secs(1);
+/// How long a fault waits for a two-phase commit.
+const COMMIT_WITHIN: Duration = Duration::from_secs(1);
 /// How many times an operation that needs a calm cluster checks for one.
 const CALM_CHECKS: usize = 150;
 
@@ -133,14 +134,12 @@ impl Schedule {
     async fn wait_for(&self, trigger: Trigger) -> Option<usize> {
         let cluster = &self.cluster;
         let is_reached = match trigger {
-            Trigger::Transfer { at_ms, ticks } => {
+            Trigger::Commit { at_ms, is_decided, ticks } => {
                 sleep(Duration::from_millis(at_ms)).await;
                 cluster.stir();
-                let mut transfers = cluster.transfers.subscribe();
-                drop(timeout(TRANSFER_WITHIN, transfers.changed()).await);
-                let node = *transfers.borrow();
+                let coordinator = timeout(COMMIT_WITHIN, commit_phases::next(is_decided)).await;
                 sleep(Duration::from_millis(ticks.saturating_mul(cluster.scenario.settings.tick_ms))).await;
-                return Some(node);
+                return Some(coordinator.unwrap_or(cluster.coordinator.get()));
             }
             Trigger::At(at_ms) => {
                 let lead_ms = at_ms.min(cluster.scenario.settings.burst_ms / 2);

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
+use crate::commit_phases;
 use crate::invariants::no_crashes;
 use crate::machine;
 use crate::report::{Report, Violation};
@@ -119,10 +120,16 @@ impl Subscriber for NodeLogs {
         } else {
             self.0
         };
-        metadata.is_event() && *metadata.level() <= level && metadata.target().starts_with("mnemon")
+        let is_wanted = *metadata.level() <= level || commit_phases::channel(metadata.target()).is_some();
+        metadata.is_event() && is_wanted && metadata.target().starts_with("mnemon")
     }
 
     fn event(&self, event: &Event<'_>) {
+        let node = STATE.lock().node;
+        if let Some(phase) = commit_phases::channel(event.metadata().target()) {
+            phase.send_replace(node.unwrap_or_default());
+            return;
+        }
         let mut line = event.metadata().level().to_string();
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
             // Writing to a string cannot fail.
@@ -131,7 +138,6 @@ impl Subscriber for NodeLogs {
                 name => write!(line, " {name}={value:?}"),
             };
         });
-        let node = STATE.lock().node;
         note(&node.map(machine::name).unwrap_or_default(), &line);
         no_crashes::check_log(event.metadata(), &line);
     }

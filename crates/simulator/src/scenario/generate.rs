@@ -43,17 +43,20 @@ impl Scenario {
             scenario.faults.push(PlannedFault { trigger, target, fault, for_ms });
         }
         scenario.add_background_fault(random);
-        scenario.aim_at_fences(random).aim_at_transfers(random)
+        scenario.aim_at_fences(random).aim_at_commits(random)
     }
 
-    /// Moves most timed faults into a transfer. Each phase of a two-phase commit lasts only a few ticks.
-    fn aim_at_transfers(mut self, random: &mut Random) -> Self {
-        for planned in self.faults.iter_mut().filter(|_| self.workloads.contains(&Workload::Bank)) {
+    /// Moves most timed faults into a two-phase commit, whose phases last only a few ticks.
+    fn aim_at_commits(mut self, random: &mut Random) -> Self {
+        let has_commits =
+            [Workload::Bank, Workload::SpreadLists].iter().any(|one| self.workloads.contains(one));
+        for planned in self.faults.iter_mut().filter(|_| has_commits) {
             if let Trigger::At(at_ms @ 1..) = planned.trigger
                 && random.chance(80)
             {
-                let most_ticks = random.pick(&[10, 20, 60]);
-                planned.trigger = Trigger::Transfer { at_ms, ticks: random.below(most_ticks) };
+                let most_ticks = random.pick(&[2, 4, 10]);
+                planned.trigger =
+                    Trigger::Commit { at_ms, is_decided: random.chance(60), ticks: random.below(most_ticks) };
                 if random.chance(60) {
                     planned.target = Target::Coordinator;
                 }
@@ -103,7 +106,7 @@ impl Scenario {
             // Shortly after the previous fault, and often on the same nodes.
             (0..25, _, Some(previous)) => {
                 let trigger = match previous.trigger {
-                    Trigger::At(at_ms) | Trigger::Transfer { at_ms, .. } => {
+                    Trigger::At(at_ms) | Trigger::Commit { at_ms, .. } => {
                         Trigger::At(at_ms + random.below(previous.for_ms + 1_000))
                     }
                     Trigger::Step { operation, step } | Trigger::Fenced { operation, step } => {

@@ -52,9 +52,6 @@ impl TableClient {
         let mut transfer =
             vec![(self.random.index(ACCOUNTS), amount), (self.random.index(ACCOUNTS), -amount)];
         transfer.retain(|_| is_transfer);
-        if is_transfer {
-            self.cluster.transfers.send_replace(node);
-        }
         let result = if has_records && self.random.chance(60) {
             self.bank_closure(bank, transfer).await
         } else {

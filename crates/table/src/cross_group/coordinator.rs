@@ -170,7 +170,11 @@ impl Coordinator {
         let (running, decider) = (catalog.router.coordinators.running.read().await, primary.0);
         let mut prepared: Groups = parts.keys().copied().collect();
         let result = match self.prepare(parts, decider).await {
-            Ok(()) => self.decide(primary, prepared.clone()).await,
+            Ok(()) => {
+                tracing::trace!(target: "mnemon::prepared", ?id, "prepared a transaction");
+                let decided = self.decide(primary, prepared.clone()).await;
+                decided.inspect(|_| tracing::trace!(target: "mnemon::decided", ?id, "decided a transaction"))
+            }
             // A duplicate is final only if the reads in the primary are still valid too.
             Err(duplicate @ TableError::Duplicate { .. }) => {
                 prepared.push(decider);
