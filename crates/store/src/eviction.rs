@@ -5,7 +5,7 @@ mod s3fifo;
 mod victim;
 
 pub(crate) use bounds::Bounds;
-pub(crate) use s3fifo::{Probe, S3Fifo};
+pub(crate) use s3fifo::{Lengths, Probe, S3Fifo, Search};
 
 use crate::kind::Kind;
 use crate::row::Row;
@@ -58,6 +58,14 @@ impl Policy {
             Self::Hashed(queues) | Self::Expiring(queues) => queues.insert(at.hash),
             Self::Ordered(queues) => queues.insert(at.key.into()),
             Self::NextToExpire => {}
+        }
+    }
+
+    pub(crate) fn lengths(&self) -> Lengths {
+        match self {
+            Self::Hashed(queues) | Self::Expiring(queues) => queues.lengths(),
+            Self::Ordered(queues) => queues.lengths(),
+            Self::NextToExpire => Lengths::default(),
         }
     }
 

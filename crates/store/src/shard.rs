@@ -5,7 +5,7 @@ use mnemon_disc::DiscError;
 use crate::change_tracker::Trackers;
 use crate::collection::Collection;
 use crate::disc_only::DiscOnlyRows;
-use crate::eviction::{Policy, Probe};
+use crate::eviction::{Lengths, Policy, Probe, Search};
 use crate::expiry::ExpiryQueue;
 use crate::freeing;
 use crate::lease::Leases;
@@ -258,7 +258,7 @@ impl Shard {
     }
 
     /// Returns the next row to evict, other than `spared`. A caller that does not remove it must call `keep`.
-    pub(crate) fn victim(&mut self, spared: Option<HashedKey<'_>>) -> Option<Row> {
+    pub(crate) fn victim(&mut self, search: Search, spared: Option<HashedKey<'_>>) -> Option<Row> {
         let rows = &self.rows.rows;
         let needs_expiry = matches!(self.policy, Some(Policy::Expiring(_)));
         let probe = |row: Option<&Row>| match (row, spared) {
@@ -275,19 +275,27 @@ impl Shard {
             }
             Policy::Hashed(queues) | Policy::Expiring(queues) => {
                 let hash = queues.victim(
+                    search,
                     |hash| probe(find_hash(rows, *hash)),
                     |hash, heat| cool(find_hash(rows, *hash), heat),
                 )?;
                 find_hash(rows, hash).cloned()
             }
             Policy::Ordered(queues) => {
-                let key = queues
-                    .victim(|key| probe(find_key(rows, key)), |key, heat| cool(find_key(rows, key), heat))?;
+                let key = queues.victim(
+                    search,
+                    |key| probe(find_key(rows, key)),
+                    |key, heat| cool(find_key(rows, key), heat),
+                )?;
                 find_key(rows, &key).cloned()
             }
         }?;
         self.pending_victims += 1;
         Some(victim)
+    }
+
+    pub(crate) fn queue_lengths(&self) -> Lengths {
+        self.policy.as_ref().map(Policy::lengths).unwrap_or_default()
     }
 
     /// Replaces the eviction policy, and returns the old one.

@@ -28,6 +28,22 @@ pub(crate) enum Probe {
     Heat(u8),
 }
 
+/// How far a search for a victim goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Search {
+    /// Until it finds one.
+    Full,
+    /// It examines one row. The lengths decide from which queue.
+    Step(Lengths),
+}
+
+/// The lengths of the queues of one or more shards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lengths {
+    pub(crate) small: usize,
+    pub(crate) main: usize,
+}
+
 /// The S3-FIFO state of one shard: the small, main and ghost queues.
 pub(crate) struct S3Fifo<T> {
     small: VecDeque<T>,
@@ -48,6 +64,10 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
 
     pub(crate) fn clear(&mut self) {
         *self = Self::new();
+    }
+
+    pub(crate) fn lengths(&self) -> Lengths {
+        Lengths { small: self.small.len(), main: self.main.len() }
     }
 
     /// Adds a row that is new to the shard.
@@ -78,9 +98,14 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
     /// Selects the row to evict. `probe` reports whether a row exists and its read count; `cool` sets that
     /// count. Rows that must not be evicted keep their queue positions, and there is no victim if only such
     /// rows remain. Amortised O(1): each step removes a queue entry or decrements a read count.
-    pub(crate) fn victim(&mut self, probe: impl Fn(&T) -> Probe, cool: impl Fn(&T, u8)) -> Option<T> {
+    pub(crate) fn victim(
+        &mut self,
+        search: Search,
+        probe: impl Fn(&T) -> Probe,
+        cool: impl Fn(&T, u8),
+    ) -> Option<T> {
         let mut spared = [Vec::new(), Vec::new()];
-        let victim = self.next_victim(&mut spared, probe, cool);
+        let victim = self.next_victim(search, &mut spared, probe, cool);
         for (queue, names) in [&mut self.small, &mut self.main].into_iter().zip(spared) {
             names.into_iter().rev().for_each(|name| queue.push_front(name));
         }
@@ -91,14 +116,16 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
     /// that the caller can put them back.
     fn next_victim(
         &mut self,
+        search: Search,
         [spared_small, spared_main]: &mut [Vec<T>; 2],
         probe: impl Fn(&T) -> Probe,
         cool: impl Fn(&T, u8),
     ) -> Option<T> {
-        loop {
-            let names = self.small.len() + self.main.len();
-            let from_small = self.small.len() * SMALL_SHARE >= names;
-            if from_small && let Some(name) = self.small.pop_front() {
+        for _ in 0..if search == Search::Full { usize::MAX } else { 1 } {
+            let Lengths { small, main } =
+                if let Search::Step(lengths) = search { lengths } else { self.lengths() };
+            if small * SMALL_SHARE >= small + main {
+                let name = self.small.pop_front()?;
                 match probe(&name) {
                     Probe::Gone => {}
                     Probe::Protected => spared_small.push(name),
@@ -124,6 +151,7 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
                 }
             }
         }
+        None
     }
 
     /// Removes the queue entries of deleted rows once they outnumber the `live` rows. Amortised O(1) per
@@ -159,6 +187,7 @@ mod tests {
             }
             if heat.borrow().len() >= capacity {
                 let victim = queues.victim(
+                    Search::Full,
                     |name| heat.borrow().get(name).map_or(Probe::Gone, |heat| Probe::Heat(*heat)),
                     |name, value| {
                         heat.borrow_mut().insert(*name, value);
@@ -233,7 +262,7 @@ mod tests {
         (1..=3u64).for_each(|name| queues.insert(name));
         let sparing =
             |spared: u64| move |name: &u64| if *name == spared { Probe::Protected } else { Probe::Heat(0) };
-        let mut victim = |spared| queues.victim(sparing(spared), |_, _| ());
+        let mut victim = |spared| queues.victim(Search::Full, sparing(spared), |_, _| ());
         assert_eq!(
             [victim(1), victim(3), victim(3), victim(3), victim(0)],
             [Some(2), Some(1), None, None, Some(3)]
@@ -242,6 +271,6 @@ mod tests {
 
     #[test]
     fn an_empty_policy_has_no_victim() {
-        assert_eq!(S3Fifo::<u64>::new().victim(|_| Probe::Gone, |_, _| ()), None);
+        assert_eq!(S3Fifo::<u64>::new().victim(Search::Full, |_| Probe::Gone, |_, _| ()), None);
     }
 }

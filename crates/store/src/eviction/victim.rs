@@ -6,11 +6,18 @@
 
 use std::sync::atomic::Ordering;
 
+use super::{Lengths, Search};
 use crate::copy::TableReplica;
 use crate::row::Row;
+use crate::rows::HashedKey;
 
 /// How many shards are compared with one that is smaller than average.
 const SAMPLES: u64 = 4;
+/// Below this average number of rows, a shard may well have only hot ones.
+const SPARSE_ROWS: usize = 32;
+/// How many sparse shards are searched as one, and how many such searches are made.
+const WINDOW: usize = 64;
+const WINDOWS_MAX: usize = 8;
 
 impl TableReplica {
     /// Picks a row to evict after the key `near` was written. The row comes from that key's shard if the shard
@@ -22,11 +29,17 @@ impl TableReplica {
         let near = self.at(near);
         let (own, count) = (self.shard_of(near), self.shards.len());
         let entries = usize::try_from(self.entries.load(Ordering::Relaxed)).unwrap_or(0);
+        if count > 1
+            && entries < count * SPARSE_ROWS
+            && let Some(row) = (0..WINDOWS_MAX).find_map(|_| self.victim_in_window(near))
+        {
+            return Some(row);
+        }
         let own_len = {
             let mut shard = self.shards[own].write();
             let len = shard.len_after_evictions();
             if len.saturating_mul(count) >= entries
-                && let Some(row) = shard.victim(Some(near))
+                && let Some(row) = shard.victim(Search::Full, Some(near))
             {
                 return Some(row);
             }
@@ -35,8 +48,21 @@ impl TableReplica {
         let (other_len, other) = self.largest_sampled_shard();
         let first = if other_len > own_len { other } else { own };
         (0..count)
-            .find_map(|step| self.shards[(first + step) % count].write().victim(Some(near)))
-            .or_else(|| self.shards[own].write().victim(None))
+            .find_map(|step| self.shards[(first + step) % count].write().victim(Search::Full, Some(near)))
+            .or_else(|| self.shards[own].write().victim(Search::Full, None))
+    }
+
+    /// Examines one row in each of the next shards, as if they shared their queues.
+    fn victim_in_window(&self, spared: HashedKey<'_>) -> Option<Row> {
+        let (first, count) = (self.shards_sampled.load(Ordering::Relaxed) as usize, self.shards.len());
+        let mut window = (0..count.min(WINDOW)).map(|step| &self.shards[first.wrapping_add(step) % count]);
+        let add =
+            |sum: Lengths, own: Lengths| Lengths { small: sum.small + own.small, main: sum.main + own.main };
+        let lengths = window.clone().map(|shard| shard.read().queue_lengths()).fold(Lengths::default(), add);
+        window.find_map(|shard| {
+            self.shards_sampled.fetch_add(1, Ordering::Relaxed);
+            shard.write().victim(Search::Step(lengths), Some(spared))
+        })
     }
 
     /// Returns the size and index of the largest shard in a deterministic pseudo-random sample.

@@ -34,6 +34,17 @@ fn a_full_cache_keeps_its_hot_keys_during_a_scan() {
 }
 
 #[test]
+fn hot_keys_survive_in_a_cache_with_about_one_key_per_shard() {
+    let (node, mut client) = cache("allkeys-lru");
+    client.set_up(&["CONFIG SET maxmemory 12000"]);
+    node.catalog.maintain();
+    for batch in 0..100 {
+        fill(&mut client, batch * 10..batch * 10 + 10, "");
+        assert_eq!(present(&mut client, 0..10), 10, "batch {batch}");
+    }
+}
+
+#[test]
 fn a_volatile_policy_never_evicts_a_key_without_a_ttl() {
     for policy in ["volatile-lru", "volatile-ttl"] {
         let (node, mut client) = cache(policy);
