@@ -148,7 +148,7 @@ fn secret_from(args: Args<'_>) -> usize {
     let name = args.name();
     if name.eq_ignore_ascii_case(b"AUTH") {
         1
-    } else if ["HELLO", "CONFIG", "ACL"]
+    } else if ["HELLO", "CONFIG", "ACL", "SENTINEL"]
         .iter()
         .any(|with_secrets| name.eq_ignore_ascii_case(with_secrets.as_bytes()))
     {

@@ -11,7 +11,7 @@ use crate::signals::{STOPPED, Signals, StopCheck};
 use crate::{bit, json, msgpack, number_text, pack, search};
 
 /// The Redis version reported to scripts.
-const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);
+const VERSION: (&str, u32) = ("7.4.0", 0x0007_0400);
 /// Lua's out-of-memory error message.
 pub(crate) const NO_MEMORY: &str = "not enough memory";
 /// The maximum output size, in bytes, of one `cjson`, `cmsgpack` or `struct` call. The interpreter's memory

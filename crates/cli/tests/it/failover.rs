@@ -37,7 +37,7 @@ fn sentinel_clients_leave_a_node_that_is_cut_off_or_killed() {
     let Some(modules) = std::env::var_os("MNEMON_NODE_MODULES") else {
         return println!("skipped: MNEMON_NODE_MODULES is not set");
     };
-    let mut cluster = three_nodes("sentinel", &["--sentinel", "shop"]);
+    let mut cluster = three_nodes("sentinel", &["--lab", "--sentinel", "shop"]);
     let knows_all = |at| {
         ask::<Vec<Value>>(&mut cluster.client(at), &["SENTINEL", "SENTINELS", "shop"])
             .is_ok_and(|others| others.len() == 2)
@@ -64,7 +64,7 @@ fn sentinel_clients_leave_a_node_that_is_cut_off_or_killed() {
 
 #[test]
 fn without_a_quorum_caches_are_dropped_and_blocking_commands_keep_waiting() {
-    let cluster = three_nodes("outage", &[]);
+    let cluster = three_nodes("outage", &["--lab"]);
     let at = (cluster.leader(0) + 1) % 3;
     let others = [(at + 1) % 3, (at + 2) % 3];
     let [mut reader, mut listener, mut worker] = [(); 3].map(|()| cluster.client(at));

@@ -7,8 +7,8 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply, Version};
 use crate::session::{Execution, Session};
 
-/// The Redis version whose commands and messages this server implements.
-pub(crate) const REDIS_VERSION: &str = "7.0.15";
+/// The Redis version that the server reports. redis-py refuses client-side caching below 7.4.
+pub(crate) const REDIS_VERSION: &str = "7.4.0";
 
 /// `PING [message]`
 pub(super) fn ping(session: &mut Session, args: Args<'_>) -> Answer {

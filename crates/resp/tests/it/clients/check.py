@@ -77,7 +77,7 @@ for name in ["loading", "role", "redis_version"]:
     assert r.execute_command("T.CREATE", name) in (True, "OK")
 info = r.info()
 assert (info["loading"], info["role"], info["table0"]["name"]) == (0, "master", "loading"), info
-assert r.info()["redis_version"] == "7.0.15" and r.info("clients")["connected_clients"] >= 1
+assert r.info()["redis_version"] == "7.4.0" and r.info("clients")["connected_clients"] >= 1
 assert r.info("commandstats")["cmdstat_ping"]["calls"] >= 1
 assert r.info("keyspace")["db0"]["keys"] == r.dbsize()
 assert r.config_set("slowlog-log-slower-than", -1) and r.slowlog_reset()

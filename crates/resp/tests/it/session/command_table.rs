@@ -54,7 +54,7 @@ fn info_shows_the_sections_that_are_asked_for() {
     let all = client.say("INFO");
     for part in [
         "# Server",
-        "redis_version:7.0.15",
+        "redis_version:7.4.0",
         "# Memory",
         "used_memory:",
         "db0:keys=1,expires=1",
