@@ -181,7 +181,9 @@ impl Transaction {
         catalog: Arc<Catalog>,
         names: BTreeSet<&str>,
     ) -> Result<(), TableError> {
-        let tables: Vec<_> = names.into_iter().flat_map(|name| catalog.table_as_whole(name)).collect();
+        // An attempt that lacks one of the snapshots would only conflict again.
+        let open = |name| catalog.table_as_whole(name).map_err(|_| TableError::Conflict);
+        let tables = names.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let mut sites = Sites::new(catalog, true, self.0.deadline_ms, 0);
         sites.open_together(&tables).await?;
         self.0.attempt.lock().remote = Some(RemoteAttempt::new(sites));

@@ -111,11 +111,14 @@ impl Catalog {
             };
             loop {
                 retry.record_conflict(&mut touched)?;
-                let (next, mut tables) = (begin(), retry.contention.tables());
+                let mut tables = retry.contention.tables();
                 tables.retain(|name| self.is_transactional(name));
                 if tables.is_empty() {
-                    return Ok(next);
+                    // The tables are moving or gone. Without a pause, the retries would block this thread.
+                    tokio::time::sleep(TRANSFORMATION_PAUSE).await;
+                    return Ok(begin());
                 }
+                let next = begin();
                 match next.open_snapshots(catalog.clone(), tables).await {
                     Err(TableError::Conflict | TableError::Transforming(_)) => {
                         tokio::time::sleep(TRANSFORMATION_PAUSE).await
