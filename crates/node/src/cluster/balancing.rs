@@ -10,12 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica};
+use mnemon_store::Replica as _;
 use mnemon_table::schema::Placement;
 use tokio::time::sleep;
 
 use super::groups::GroupController;
+use super::service::{Request, encode};
 use planner::{Assignment, NodeState, Plan, Step};
 
 /// Pause between steps, to limit the impact on clients.
@@ -24,6 +27,8 @@ const STEP_EVERY: Duration = Duration::from_millis(200);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node must be known to be stopped before its RAM partitions are considered lost.
 const ENDED_AFTER: Duration = Duration::from_secs(3);
+/// How long the nodes of a lost partition have to answer before it is recreated.
+const PROBE_WITHIN: Duration = Duration::from_millis(200);
 /// Default time that a node may be absent before its replicas are placed on other nodes.
 pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
@@ -44,12 +49,7 @@ impl GroupController {
                     .next_steps(&main, |table, name| failed.contains(name) || self.is_busy(table, name), 1)
                     .and_then(|mut steps| steps.pop())
             {
-                let done = if step.is_empty {
-                    self.renew(&partition, &step.nodes).await
-                } else {
-                    self.hand_on(&partition, &step.nodes).await
-                };
-                if let Err(cause) = done {
+                if let Err(cause) = self.take_step(&main, &partition, &step).await {
                     if cause != last_warning {
                         tracing::warn!(partition, cause, "cannot move a partition yet; retrying");
                         last_warning = cause;
@@ -115,6 +115,31 @@ impl GroupController {
             }
             _ => NodeState::Away,
         })
+    }
+
+    /// Runs a step, unless it was planned with an outdated view, as after a pause of this node.
+    async fn take_step(&self, main: &RaftReplica, partition: &str, step: &Step) -> Result<(), String> {
+        let placement = || (self.catalog.group_of(partition), self.holders(partition));
+        let planned = placement();
+        if step.is_empty {
+            let ask =
+                |node: &u128| self.peers.links().call(NodeId(*node), encode(&Request::Meet), PROBE_WITHIN);
+            let members = self.copies.members();
+            let holders =
+                planned.1.iter().flatten().filter(|node| members.iter().any(|of| of.node == **node));
+            if join_all(holders.map(ask)).await.iter().any(Result::is_ok) {
+                return Err("one of its nodes has returned".to_owned());
+            }
+        }
+        main.read().await.map_err(|cause| cause.to_string())?;
+        if main.leader() != Some(main.membership().member) || placement() != planned {
+            return Err("another node has taken over the move".to_owned());
+        }
+        if step.is_empty {
+            self.renew(partition, &step.nodes).await
+        } else {
+            self.hand_on(partition, &step.nodes).await
+        }
     }
 
     /// Recreates a partition, empty, after all of its nodes have stopped.
