@@ -1,6 +1,7 @@
 //! Eviction from full tables. [`S3Fifo`] ranks the rows of each shard of a bounded table.
 
 mod bounds;
+mod ghosts;
 mod s3fifo;
 mod victim;
 

@@ -1,16 +1,18 @@
-//! S3-FIFO, a scan-resistant eviction policy with three queues.
+//! S3-FIFO, a scan-resistant eviction policy.
 //!
 //! A new row enters the small queue, which holds a tenth of the rows. If it reaches the end without being
 //! read, it is evicted. Otherwise it moves to the main queue, where each read earns it one more pass. Rows
-//! evicted from the small queue are remembered in the ghost queue, and enter the main queue directly if they
+//! evicted from the small queue are remembered as ghosts, and enter the main queue directly if they
 //! return soon. A scan reads each row once, so its rows pass through the small queue without displacing
 //! others.
 //!
 //! The queues hold row identifiers (called names here), not rows. The identifier of a deleted row stays
 //! queued until eviction reaches it.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::Hash;
+
+use super::ghosts::Ghosts;
 
 /// The small queue holds one in `SMALL_SHARE` of the rows.
 const SMALL_SHARE: usize = 10;
@@ -44,22 +46,16 @@ pub(crate) struct Lengths {
     pub(crate) main: usize,
 }
 
-/// The S3-FIFO state of one shard: the small, main and ghost queues.
+/// The S3-FIFO state of one shard.
 pub(crate) struct S3Fifo<T> {
     small: VecDeque<T>,
     main: VecDeque<T>,
-    ghosts: VecDeque<T>,
-    ghost_count: HashMap<T, u32>,
+    ghosts: Ghosts,
 }
 
 impl<T: Clone + Eq + Hash> S3Fifo<T> {
     pub(crate) fn new() -> Self {
-        Self {
-            small: VecDeque::new(),
-            main: VecDeque::new(),
-            ghosts: VecDeque::new(),
-            ghost_count: HashMap::new(),
-        }
+        Self { small: VecDeque::new(), main: VecDeque::new(), ghosts: Ghosts::default() }
     }
 
     pub(crate) fn clear(&mut self) {
@@ -72,26 +68,18 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
 
     /// Adds a row that is new to the shard.
     pub(crate) fn insert(&mut self, name: T) {
-        if self.ghost_count.contains_key(&name) {
+        if self.ghosts.contains(&name) {
             self.main.push_back(name);
         } else {
             self.small.push_back(name);
         }
     }
 
-    fn remember(&mut self, name: T) {
-        *self.ghost_count.entry(name.clone()).or_insert(0) += 1;
-        self.ghosts.push_back(name);
-        while self.ghosts.len() > self.main.len().max(self.small.len()).max(1) {
-            let Some(oldest) = self.ghosts.pop_front() else {
-                break;
-            };
-            if let Some(count) = self.ghost_count.get_mut(&oldest) {
-                *count -= 1;
-                if *count == 0 {
-                    self.ghost_count.remove(&oldest);
-                }
-            }
+    fn remember(&mut self, name: &T) {
+        self.ghosts.insert(name, self.small.len() + self.main.len());
+        // The small queue has held all rows while the table was filling.
+        if self.small.capacity() > 4 * self.small.len() + SLACK {
+            self.small.shrink_to(2 * self.small.len());
         }
     }
 
@@ -130,7 +118,7 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
                     Probe::Gone => {}
                     Probe::Protected => spared_small.push(name),
                     Probe::Heat(0) => {
-                        self.remember(name.clone());
+                        self.remember(&name);
                         return Some(name);
                     }
                     Probe::Heat(_) => {
@@ -171,6 +159,7 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
+    use std::collections::HashMap;
 
     use super::*;
 
