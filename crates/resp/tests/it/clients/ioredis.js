@@ -54,7 +54,7 @@ async function main() {
   assert.equal(await follower.get('k'), 'v');
 
   assert.match(await r.client('LIST'), /name=ioredis /);
-  assert.match(await r.info(), /redis_version:7\.0\.15/);
+  assert.match(await r.info(), /redis_version:7\.4\.0/);
   assert.deepEqual(await r.config('GET', 'databases'), ['databases', '16']);
 
   const ada = new Redis({ port, username: 'ada', password: 'pw', lazyConnect: true });
