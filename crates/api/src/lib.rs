@@ -342,8 +342,11 @@ pub struct Group {
     /// The names in `tables` that belong to partitions. Older versions do not report it.
     #[serde(default)]
     pub partitions: std::collections::BTreeSet<String>,
-    /// The nodes that should hold copies.
+    /// The nodes that should hold copies, except for `learners`.
     pub nodes: Vec<String>,
+    /// The nodes with a RAM replica, if other replicas are on disk. They cannot keep the tables available.
+    #[serde(default)]
+    pub learners: Vec<String>,
     /// The nodes in `nodes` that are reachable.
     pub up: Vec<String>,
     /// The reachable nodes that have not confirmed a current replica, for example because they are still
@@ -359,6 +362,11 @@ pub struct Group {
 }
 
 impl Group {
+    /// All nodes that should hold copies, including the learners.
+    pub fn holders(&self) -> Vec<String> {
+        [&self.nodes[..], &self.learners].concat()
+    }
+
     /// How many more of its nodes may fail, or `None` if too many have already failed.
     pub fn spare(&self) -> Option<usize> {
         let spare = self.up.len().checked_sub(self.needed.max(1))?;

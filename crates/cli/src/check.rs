@@ -126,6 +126,12 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
 fn describe_group_at_risk(group: &Group) -> String {
     let (tables, up) = (group.tables.join(", "), group.up.join(", "));
     match group.nodes.len() {
+        1 if !group.learners.is_empty() => format!(
+            "{} has the only disk replica of {tables}, and the RAM replicas on {} do not take over while it is down; \
+             add a disk replica with T.COPY STORAGE\n",
+            group.nodes.concat(),
+            group.learners.join(", ")
+        ),
         _ if up.is_empty() => {
             format!("no node that stores {tables} is reachable: start {}\n", group.nodes.join(", "))
         }
@@ -244,6 +250,7 @@ mod tests {
                 up: names(up),
                 catching_up: Vec::new(),
                 needed: nodes.len().div_ceil(2),
+                learners: Vec::new(),
                 moving: [].into(),
                 partitions: [].into(),
             })
@@ -264,6 +271,7 @@ mod tests {
             nodes,
             catching_up: vec!["n3".to_owned()],
             needed: 1,
+            learners: Vec::new(),
             moving: [].into(),
             partitions: [].into(),
         };

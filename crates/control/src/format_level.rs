@@ -30,8 +30,10 @@ impl FormatLevel {
     pub const KEPT_ATTRIBUTES: Self = Self(9);
     /// Adds the expiry of hash fields, and the stream operation `AutoClaim`.
     pub const CACHE_FEATURES: Self = Self(10);
+    /// Adds groups with disk-only replicas or mixed storage, and annotations of tables.
+    pub const REPLICA_STORAGE: Self = Self(11);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
 }
 
 impl Default for FormatLevel {

@@ -1,7 +1,9 @@
 //! The storage and placement options of `create_table`.
 //!
-//! Mnesia has a storage type per node, and Mnemon has one per table. The options are combined so that no copy is less durable than
-//! requested: the table is placed on all named nodes, and it is `disc` if the storage types differ.
+//! A node in a list such as `ram_copies` gets that list's storage. Where options contradict each other, the storage is
+//! `disc`, so that no replica is less durable than requested.
+
+use std::collections::BTreeMap;
 
 use mnemon_table::schema::{Placement, SchemaBuilder, Storage};
 
@@ -13,14 +15,18 @@ use crate::reason::Reason;
 pub(crate) struct Copies {
     storage: Option<Storage>,
     placement: Option<Placement>,
+    by_node: BTreeMap<String, Storage>,
     has_empty_list: bool,
+}
+
+fn combine(earlier: Option<Storage>, storage: Storage) -> Storage {
+    if earlier.is_some_and(|earlier| earlier != storage) { Storage::Disc } else { storage }
 }
 
 impl Copies {
     /// Adds a storage type.
     pub(crate) fn add_storage(&mut self, storage: Storage) {
-        let is_mixed = self.storage.is_some_and(|earlier| earlier != storage);
-        self.storage = Some(if is_mixed { Storage::Disc } else { storage });
+        self.storage = Some(combine(self.storage, storage));
     }
 
     /// Adds nodes, given in the text form of a [`Placement`]. If the list is empty, `storage` is ignored too.
@@ -33,6 +39,11 @@ impl Copies {
             return Ok(());
         }
         let added: Placement = nodes.parse()?;
+        if let (Placement::Nodes(names), Some(storage)) = (&added, storage) {
+            for name in names {
+                self.by_node.insert(name.clone(), combine(self.by_node.get(name).copied(), storage));
+            }
+        }
         self.placement = Some(match (self.placement.take(), added) {
             (Some(Placement::Nodes(mut names)), Placement::Nodes(mut added)) => {
                 added.retain(|name| !names.contains(name));
@@ -60,7 +71,13 @@ impl Copies {
         if let Some(storage) = self.storage {
             builder = builder.storage(storage);
         }
+        let is_mixed = self.by_node.values().any(|storage| self.by_node.values().next() != Some(storage));
         match self.placement {
+            Some(Placement::Nodes(names)) if is_mixed => {
+                let replica =
+                    |name: &String| (name.clone(), self.by_node.get(name).copied().unwrap_or(Storage::Disc));
+                Ok(builder.placement(Placement::Mixed(names.iter().map(replica).collect())))
+            }
             Some(placement) => Ok(builder.placement(placement)),
             None if self.has_empty_list => Err(ErrorReply::new(
                 Reason::BadSchema,

@@ -236,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn mixed_copies_are_on_disc_on_all_named_nodes() {
+    fn each_node_gets_the_storage_of_its_list() {
         let (ram, disc, disc_only) = ("ram_copies", "disc_copies", "disc_only_copies");
         let (n1, n2) = (|| nodes(&["n1"]), || nodes(&["n2"]));
         let table = [
-            ([(disc, n1()), (ram, n2())], "disc on n1,n2"),
-            ([(ram, n1()), (disc, n2())], "disc on n1,n2"),
-            ([(disc_only, n1()), (ram, n2())], "disc on n1,n2"),
-            ([(disc, n1()), (ram, nodes(&["n1", "n2"]))], "disc on n1,n2"),
+            ([(disc, n1()), (ram, n2())], "disc on n1:disc,n2:ram"),
+            ([(ram, n1()), (disc, n2())], "disc on n1:ram,n2:disc"),
+            ([(disc_only, n1()), (ram, n2())], "disc on n1:disc_only,n2:ram"),
+            ([(disc, n1()), (ram, nodes(&["n1", "n2"]))], "disc on n1:disc,n2:ram"),
             ([(disc, n1()), ("storage", Term::atom("ram"))], "disc on n1"),
             ([(disc, n1()), ("copies", n2())], "disc on n1,n2"),
             ([(ram, n1()), (ram, n2())], "ram on n1,n2"),

@@ -103,7 +103,7 @@ impl Reports {
             }
         }
         for group in node.placement() {
-            all.placed.extend(group.tables.into_iter().map(|table| (table, group.nodes.clone())));
+            all.placed.extend(group.tables.iter().map(|table| (table.clone(), group.holders())));
         }
         all
     }

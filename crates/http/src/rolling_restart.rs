@@ -210,6 +210,7 @@ mod tests {
             up: names(&["n2"]),
             catching_up: Vec::new(),
             needed: 1,
+            learners: Vec::new(),
             moving: [].into(),
             partitions: [].into(),
         };

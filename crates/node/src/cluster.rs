@@ -30,6 +30,7 @@ mod lost_quorum;
 mod membership;
 mod names;
 mod neighbours;
+mod node_choice;
 mod outages;
 mod outdated;
 mod peers;
@@ -39,6 +40,7 @@ mod processes;
 #[cfg(feature = "http")]
 mod questions;
 mod ram_groups;
+mod ram_learners;
 mod read_hints;
 mod readiness;
 mod recovering;

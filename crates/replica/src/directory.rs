@@ -8,14 +8,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, volume};
-use mnemon_store::{Store, StoreError};
+use mnemon_store::{GroupSnapshot, Store, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::entry::encode;
 use crate::error::GroupError;
+use crate::group_storage::GroupStorage;
 use crate::log::SnapshotMark;
 use crate::members::Member;
 use crate::registry::ReplicaRegistry;
+use crate::snapshots::Writing;
 use crate::staging::Staging;
 use crate::state_machine::StateMachine;
 use crate::wire::{HardStateRecord, Voters};
@@ -58,7 +60,8 @@ impl SnapshotMeta {
         let groups = || self.machine.groups.placed.iter();
         let registries: BTreeMap<u32, &ReplicaRegistry> =
             groups().map(|(group, placed)| (*group, &placed.registry)).collect();
-        let in_ram: BTreeSet<u32> = groups().filter(|(_, of)| of.in_ram).map(|(group, _)| *group).collect();
+        let in_ram: BTreeSet<u32> =
+            groups().filter(|(_, of)| of.is_in_ram()).map(|(group, _)| *group).collect();
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
         bytes.extend(encode(&(registries, &self.machine.guards))?);
         bytes.extend(encode(&self.machine.recent_writes)?);
@@ -66,6 +69,9 @@ impl SnapshotMeta {
         bytes.extend(encode(&self.machine.jobs)?);
         bytes.extend(encode(&self.machine.level)?);
         bytes.extend(encode(&self.machine.transactions)?);
+        let storages: BTreeMap<u32, &GroupStorage> =
+            groups().map(|(group, of)| (*group, &of.storage)).collect();
+        bytes.extend(encode(&storages)?);
         Ok(bytes)
     }
 
@@ -98,8 +104,10 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     machine.level = take_or_default(&mut rest)?;
     machine.transactions = take_or_default(&mut rest)?;
     machine.transactions.rebuild_locks();
+    let mut storages: BTreeMap<u32, GroupStorage> = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
-        placed.in_ram = in_ram.contains(group);
+        let uniform = if in_ram.contains(group) { GroupStorage::RAM } else { GroupStorage::DISC };
+        placed.storage = storages.remove(group).unwrap_or(uniform);
         placed.registry = registries.remove(group).unwrap_or_default();
     }
     Ok(())
@@ -226,6 +234,20 @@ impl GroupDirectory {
             machine: StateMachine::with_members(0, members),
             tables: store.group_snapshot()?.tables().to_vec(),
         })
+    }
+
+    /// Initializes the directory with another replica's state and rows. A crash leaves it uninitialized.
+    pub(crate) fn adopt(
+        mut self,
+        snapshot: SnapshotMeta,
+        tables: GroupSnapshot,
+        store: &Store,
+    ) -> Result<(), GroupError> {
+        if self.snapshot.is_some() {
+            return Err(GroupError::AlreadyMember);
+        }
+        let writing = Writing { snapshot, tables, known: Vec::new(), place: place(&self.directory) };
+        writing.run(store)?.publish(&mut self.directory, 1)
     }
 
     fn begin(&mut self, snapshot: SnapshotMeta) -> Result<(), GroupError> {

@@ -82,6 +82,7 @@ pub(crate) enum Input {
     HandOver(u64),
     Summarize(tokio::sync::oneshot::Sender<LogSummary>),
     Recover(Survivors),
+    Save(Box<crate::GroupDirectory>, tokio::sync::oneshot::Sender<Result<(), GroupError>>),
     /// These members were excluded from voting.
     Excluded(BTreeSet<u64>),
     Fence,
@@ -249,6 +250,7 @@ impl Engine {
             Input::Change(change) => self.change_members(change)?,
             Input::HandOver(to) => self.hand_over(to),
             Input::Summarize(reply) => drop(reply.send(self.summarize_log())),
+            Input::Save(directory, reply) => drop(reply.send(self.save_to(*directory))),
             Input::Recover(survivors) => self.recover(survivors)?,
             Input::Excluded(members) => self.continue_without(&members)?,
             Input::Fence => self.close_fence(),

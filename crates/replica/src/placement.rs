@@ -3,19 +3,16 @@
 //! Invariant: a group is founded once, by its first node. The other nodes join after the main group has
 //! recorded that. A node that returns without its disk has a new ID and joins like any other node.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
+mod proposing;
 
-use mnemon_control::AttemptId;
+use std::collections::{BTreeMap, BTreeSet};
+
 use mnemon_store::StoreError;
 use mnemon_store::group::EVENTUAL_GROUP;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 
-use crate::entry::{Body, JobStep};
-use crate::members::Member;
-use crate::proposals::Answer;
-use crate::raft_replica::{RaftReplica, ended};
+use crate::group_storage::{GroupStorage, ReplicaStorage};
+use crate::members::{Member, Status};
 use crate::registry::{RegistryChange, ReplicaPhase, ReplicaRegistry};
 
 /// The placement of one group.
@@ -27,18 +24,37 @@ pub struct Placed {
     pub copies: Option<u16>,
     /// Whether the founding has been recorded.
     pub is_founded: bool,
-    /// The IDs of members excluded from voting; see [`RaftReplica::exclude_member`].
+    /// The IDs of members excluded from voting; see [`crate::RaftReplica::exclude_member`].
     pub excluded: BTreeSet<u64>,
-    /// Whether the group's tables are in RAM only. Snapshots append this field at the end of their metadata.
+    /// How the replicas are stored. Snapshots append this field at the end of their metadata.
     #[serde(skip)]
-    pub in_ram: bool,
+    pub storage: GroupStorage,
     /// The replicas of a RAM group. A disk group lists only a replica that is starting a new generation.
-    /// Snapshots store this after `in_ram`.
+    /// Snapshots append this field too.
     #[serde(skip)]
     pub registry: ReplicaRegistry,
 }
 
 impl Placed {
+    /// Whether all replicas are in RAM only.
+    #[must_use]
+    pub fn is_in_ram(&self) -> bool {
+        self.storage == GroupStorage::RAM
+    }
+
+    /// The assigned nodes, except for the RAM replicas of a mixed group.
+    #[must_use]
+    pub fn voting_nodes(&self) -> Vec<u128> {
+        self.nodes.iter().copied().filter(|node| self.storage.may_vote(*node)).collect()
+    }
+
+    /// Whether a node is a member of the group and has its final role.
+    #[must_use]
+    pub fn is_settled(&self, node: u128, now: &Status) -> bool {
+        let member = now.members.iter().find(|member| member.node == node);
+        member.is_some_and(|member| !self.storage.may_vote(node) || now.is_settled(member.number))
+    }
+
     /// Whether the group has fewer nodes than requested and `node` could be added. A group without nodes is
     /// lost: there is no source for its rows.
     #[must_use]
@@ -69,11 +85,15 @@ pub(crate) enum GroupChange {
     Registry { group: u32, change: RegistryChange },
     /// Adds this node to the groups that have too few replicas, if it is a member.
     Reinstate(u128),
-    /// Removes this node from all groups, except those that would have no node left.
+    /// Removes this node from all groups, except those that would have no voter left.
     Drain(u128),
     /// Lets `member` on `node` start the generation of a disk group that follows `generation`, and excludes the
     /// `others`.
     Generation { group: u32, generation: u64, member: u64, node: u128, others: Vec<u64> },
+    /// Creates a group with any storage on these nodes, or reuses an existing one.
+    MakeWithStorage { nodes: Vec<u128>, copies: Option<u16>, storage: GroupStorage },
+    /// Records that a RAM replica of a mixed group has become a disk replica.
+    SavedToDisc { group: u32, node: u128 },
 }
 
 /// All groups except the main group, by number.
@@ -102,7 +122,7 @@ impl Groups {
                 let before = self.placed.clone();
                 self.vacate(node, members);
                 for (placed, before) in self.placed.values_mut().zip(before.into_values()) {
-                    if placed.nodes.is_empty() {
+                    if placed.voting_nodes().is_empty() {
                         placed.nodes = before.nodes;
                     }
                 }
@@ -114,8 +134,14 @@ impl Groups {
                 self.fill(&candidates);
                 Ok(0)
             }
-            GroupChange::Make { nodes, copies } => self.make(nodes, copies, false),
-            GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, true),
+            GroupChange::Make { nodes, copies } => self.make(nodes, copies, GroupStorage::DISC),
+            GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, GroupStorage::RAM),
+            GroupChange::MakeWithStorage { nodes, copies, storage } => self.make(nodes, copies, storage),
+            GroupChange::SavedToDisc { group, node } => {
+                let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
+                placed.storage.set(node, ReplicaStorage::Disc);
+                Ok(group)
+            }
             GroupChange::FoundAnew(group) => Ok(group),
             GroupChange::Registry { group, change } => {
                 let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
@@ -153,7 +179,8 @@ impl Groups {
             }
             GroupChange::Exclude { group, member, by } => {
                 let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
-                let is_retired = placed.in_ram && placed.registry.phase(by) != Some(ReplicaPhase::Active);
+                let is_retired =
+                    placed.is_in_ram() && placed.registry.phase(by) != Some(ReplicaPhase::Active);
                 if is_retired || placed.excluded.contains(&by) {
                     return Err(StoreError::Closed);
                 }
@@ -161,10 +188,10 @@ impl Groups {
                 Ok(group)
             }
             GroupChange::Place { group, nodes, copies } => {
-                let in_ram = self.placed.get(&group).ok_or(StoreError::NoGroup(group))?.in_ram;
+                let storage = &self.placed.get(&group).ok_or(StoreError::NoGroup(group))?.storage;
                 // Several lost groups can all have an empty node list, so that list need not be unique.
                 if !nodes.is_empty()
-                    && self.group_of(&nodes, copies, in_ram).is_some_and(|other| other != group)
+                    && self.group_of(&nodes, copies, storage).is_some_and(|other| other != group)
                 {
                     return Err(StoreError::Exists("a replica group on these nodes".to_owned()));
                 }
@@ -175,8 +202,13 @@ impl Groups {
         }
     }
 
-    fn make(&mut self, nodes: Vec<u128>, copies: Option<u16>, in_ram: bool) -> Result<u32, StoreError> {
-        if let Some(group) = self.group_of(&nodes, copies, in_ram) {
+    fn make(
+        &mut self,
+        nodes: Vec<u128>,
+        copies: Option<u16>,
+        storage: GroupStorage,
+    ) -> Result<u32, StoreError> {
+        if let Some(group) = self.group_of(&nodes, copies, &storage) {
             return Ok(group);
         }
         if self.made + 1 >= EVENTUAL_GROUP {
@@ -184,13 +216,14 @@ impl Groups {
             return Err(StoreError::Exists(cause));
         }
         self.made += 1;
-        self.placed.insert(self.made, Placed { nodes, copies, in_ram, ..Placed::default() });
+        self.placed.insert(self.made, Placed { nodes, copies, storage, ..Placed::default() });
         Ok(self.made)
     }
 
-    fn group_of(&self, nodes: &[u128], copies: Option<u16>, in_ram: bool) -> Option<u32> {
+    fn group_of(&self, nodes: &[u128], copies: Option<u16>, storage: &GroupStorage) -> Option<u32> {
         let is_same = |placed: &Placed| {
-            (placed.copies, placed.in_ram) == (copies, in_ram)
+            placed.copies == copies
+                && placed.storage.matches(storage, nodes)
                 && placed.nodes.len() == nodes.len()
                 && nodes.iter().all(|node| placed.nodes.contains(node))
         };
@@ -226,7 +259,12 @@ impl Groups {
             match by {
                 // No other node has the rows, so the group is lost.
                 Some(_) if placed.nodes.len() == 1 && placed.is_founded => placed.nodes.clear(),
-                Some(by) => placed.nodes[place] = by,
+                Some(by) => {
+                    placed.nodes[place] = by;
+                    if let Some(storage) = placed.storage.on(gone) {
+                        placed.storage.set(by, storage);
+                    }
+                }
                 None => drop(placed.nodes.remove(place)),
             }
         }
@@ -265,167 +303,6 @@ impl Groups {
         let placed = self.placed.get(&group)?;
         let others = members.values().filter(|member| !has(placed, member));
         others.min_by_key(|member| (load(member), member.number)).map(|member| member.node)
-    }
-}
-
-/// Whether a conditional change has had an effect.
-async fn is_applied(answer: impl Future<Output = Result<u32, StoreError>>) -> Result<bool, StoreError> {
-    match answer.await {
-        Ok(_) => Ok(true),
-        Err(StoreError::Cancelled) => Ok(false),
-        Err(cause) => Err(cause),
-    }
-}
-
-impl RaftReplica {
-    /// Watches the placement of the groups, by number. Only the main group has this state.
-    #[must_use]
-    pub fn groups(&self) -> watch::Receiver<BTreeMap<u32, Placed>> {
-        self.shared.groups.subscribe()
-    }
-
-    /// Returns the number of the group on these nodes, creating it if necessary. See [`Placed`] for `copies`
-    /// and `in_ram`.
-    ///
-    /// # Errors
-    /// `NoQuorum`, `OutcomeUnknown`, `Closed`, or `Exists` if there are too many groups.
-    pub fn make_group(
-        &self,
-        nodes: Vec<u128>,
-        copies: Option<u16>,
-        in_ram: bool,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(match in_ram {
-            true => GroupChange::MakeInRam { nodes, copies },
-            false => GroupChange::Make { nodes, copies },
-        })
-    }
-
-    /// Changes the registry of a RAM group. Returns `false` if the change was outdated and had no effect.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`.
-    pub fn change_registry(
-        &self,
-        group: u32,
-        change: RegistryChange,
-    ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
-        is_applied(self.propose_group_change(GroupChange::Registry { group, change }))
-    }
-
-    /// Chooses `survivor` to [recover](Self::recover) a disk group, and excludes the members `others`. Returns
-    /// `false` if the group is no longer in `generation`, or another survivor has not been released yet.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`.
-    pub fn start_disc_generation(
-        &self,
-        group: u32,
-        generation: u64,
-        survivor: &Member,
-        others: Vec<u64>,
-    ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
-        let (member, node) = (survivor.number, survivor.node);
-        is_applied(self.propose_group_change(GroupChange::Generation {
-            group,
-            generation,
-            member,
-            node,
-            others,
-        }))
-    }
-
-    /// Records that a group was founded.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`.
-    pub fn group_was_founded(
-        &self,
-        group: u32,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Founded(group))
-    }
-
-    /// Excludes `member` at the request of the group's other voter, `by`, which then continues
-    /// alone ([`Self::continue_without`]). If both ask concurrently, one is refused.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`; `Closed` if `by` was itself excluded.
-    pub fn exclude_member(
-        &self,
-        group: u32,
-        member: u64,
-        by: u64,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Exclude { group, member, by })
-    }
-
-    /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement, and keep
-    /// the node if it is their last one.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group).
-    pub fn vacate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Drain(node))
-    }
-
-    /// Adds a member to every group that [needs](Placed::needs) it. Has no effect if the node was removed.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group).
-    pub fn reinstate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Reinstate(node))
-    }
-
-    /// Moves a group to other nodes. Its tables stay available during the move.
-    ///
-    /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`; `Exists` if these nodes already have another group.
-    pub fn place_group(
-        &self,
-        group: u32,
-        nodes: Vec<u128>,
-        copies: Option<u16>,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Place { group, nodes, copies })
-    }
-
-    /// Moves a group to other nodes, unless a table was added after log index `as_of`, at which the caller
-    /// checked the group's tables.
-    ///
-    /// # Errors
-    /// As `place_group`; `Cancelled` if any table has been created or reserved since, or the attempt has ended.
-    pub fn place_group_as_of(
-        &self,
-        attempt: AttemptId,
-        group: u32,
-        nodes: Vec<u128>,
-        copies: Option<u16>,
-        as_of: u64,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        let change = GroupChange::Place { group, nodes, copies };
-        self.propose_for_group(&Body::JobStep(attempt, JobStep::MoveGroup { change, as_of }))
-    }
-
-    fn propose_group_change(
-        &self,
-        change: GroupChange,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_for_group(&Body::Group(change))
-    }
-
-    fn propose_for_group(
-        &self,
-        body: &Body<'_>,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        let proposed = self.propose(self.applied(), body);
-        async move {
-            match proposed?.await {
-                Ok(Answer::Group(answer)) => answer,
-                Ok(Answer::Failed(cause)) => Err(cause),
-                _ => Err(ended()),
-            }
-        }
     }
 }
 

@@ -73,7 +73,7 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    fn run(self, store: &Store) -> Result<UnpublishedSnapshot, StoreError> {
+    pub(crate) fn run(self, store: &Store) -> Result<UnpublishedSnapshot, StoreError> {
         let files = Staging::new(&self.place, "local");
         let disc: Arc<dyn Disc> = files.clone();
         let checkpoints = store.write_snapshot(&self.tables, &self.known, &disc, self.place.1)?;

@@ -7,7 +7,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::directory::GroupDirectory;
+use crate::engine::Input;
+use crate::error::GroupError;
 use crate::members::Member;
+use crate::raft_replica::{RaftReplica, ended};
 
 /// What a replica knows about its own log and configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +44,12 @@ impl LogSummary {
         index <= self.committed.1 || own.is_some_and(|(own, _)| *own == term)
     }
 
+    /// Whether this log has every entry that `other` knows to be committed.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        self.contains(other.committed)
+    }
+
     /// Whether `survivors` can elect this replica without a recovery.
     #[must_use]
     pub fn is_electable(&self, survivors: &[Self]) -> bool {
@@ -58,7 +68,7 @@ impl LogSummary {
         survivors.iter().max_by_key(|log| {
             (
                 log.is_one_of_two && !excluded.contains(&log.member),
-                survivors.iter().all(|other| log.contains(other.committed)),
+                survivors.iter().all(|other| log.covers(other)),
                 log.last_entry(),
                 Reverse(log.member),
             )
@@ -75,6 +85,19 @@ pub struct Survivors {
     pub learners: BTreeSet<u64>,
     /// The highest member ID that any survivor knows. No ID up to this one is assigned again.
     pub last_member: u64,
+}
+
+impl RaftReplica {
+    /// Writes the applied state of a RAM learner to an empty directory. Once this replica is closed, that directory
+    /// can be opened as a disk replica with the same member ID.
+    ///
+    /// # Errors
+    /// `Disc`, `AlreadyMember`; `Store` if the replica has closed.
+    pub async fn save_to(&self, directory: GroupDirectory) -> Result<(), GroupError> {
+        let (reply, saved) = tokio::sync::oneshot::channel();
+        self.send_input(Input::Save(Box::new(directory), reply));
+        saved.await.map_err(|_| ended())?
+    }
 }
 
 #[cfg(test)]

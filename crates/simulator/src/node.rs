@@ -114,8 +114,7 @@ async fn create_table(catalog: Arc<Catalog>, TableSpec { name, placement }: Tabl
         let schema = schema.attributes(parse_attributes(ATTRIBUTES).expect("they are valid"));
         let schema = match placement.storage {
             _ if placement.is_eventual => schema.consistency(Consistency::Eventual),
-            Storage::Ram => schema.storage(Storage::Ram),
-            _ => schema,
+            storage => schema.storage(storage),
         };
         match catalog.create(schema.build().expect("the schema is valid")).await {
             Ok(_) | Err(TableError::TableExists(_)) => return,

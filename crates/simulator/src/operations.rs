@@ -215,10 +215,10 @@ impl TableOperation {
             Self::Recreate(_) | Self::ChangeSetting(_) | Self::Transform => has_records,
             Self::Place(_) | Self::Partition { .. } => is_strong,
             Self::AddCopy(_) | Self::DropCopy(_) => is_whole && !matches!(placement.copies, Copies::Local(_)),
-            Self::MoveCopy(..) => is_whole && matches!(placement.copies, Copies::Count(_) | Copies::Named(_)),
-            Self::ChangeStorage(Storage::DiscOnly) => {
-                has_records && matches!(placement.copies, Copies::Local(_))
+            Self::MoveCopy(..) => {
+                is_whole && matches!(placement.copies, Copies::Count(_) | Copies::Named(_) | Copies::Mixed(_))
             }
+            Self::ChangeStorage(Storage::DiscOnly) => has_records && is_strong,
             Self::ChangeStorage(_) => {
                 is_strong && (has_records || !matches!(placement.copies, Copies::Local(_)))
             }

@@ -201,6 +201,7 @@ impl Table {
         for placement in self.placements.borrow_mut().iter_mut() {
             match &mut placement.copies {
                 Copies::Named(machines) => machines.retain(|named| *named != machine),
+                Copies::Mixed(replicas) => replicas.retain(|named, _| *named != machine),
                 Copies::Count(count) => *count = members.min(*count),
                 Copies::Local(_) | Copies::All => {}
             }
@@ -211,10 +212,7 @@ impl Table {
     pub(crate) fn note_lost_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
         // A node that is leaving may have given up its replica already.
         let is_last = |of: &Placement| {
-            let given_up = match &of.copies {
-                Copies::Named(named) => leaving.iter().filter(|node| named.contains(node)).count(),
-                _ => 0,
-            };
+            let given_up = of.copies.named_voters().iter().filter(|node| leaving.contains(node)).count();
             of.may_use(machine) && of.replicas(members + 1) <= 1 + given_up
         };
         let is_only_there = |of: &Placement| {

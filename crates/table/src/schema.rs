@@ -10,15 +10,17 @@ mod choice;
 mod defaults;
 mod definition;
 mod indexes;
+mod placement;
 mod record_type;
 mod settings;
 mod unknown_fields;
 
 pub use attribute::{Attribute, AttributeType, parse_attributes};
 pub use builder::SchemaBuilder;
-pub use choice::{AccessMode, Consistency, Placement, Storage, durability_text, parse_durability};
+pub use choice::{AccessMode, Consistency, Storage, durability_text, parse_durability};
 pub use indexes::IndexSpec;
 pub use mnemon_store::Kind;
+pub use placement::Placement;
 pub use record_type::{FieldOrder, FieldSource, FieldType, RecordType, read_as, recode, write_as};
 pub use unknown_fields::keep_unknown_fields;
 
@@ -120,9 +122,25 @@ impl Schema {
         self.0.access
     }
 
-    /// Where rows are stored.
+    /// Where rows are stored. It is `Disc` if the replicas differ.
     pub fn storage(&self) -> Storage {
         self.0.storage
+    }
+
+    /// The storage of the replica on the named node.
+    pub fn storage_on(&self, node: &str) -> Storage {
+        let own = self.placement().storages().iter().find(|(name, _)| name == node);
+        own.map_or(self.storage(), |(_, storage)| *storage)
+    }
+
+    /// Whether any replica is disk-only.
+    pub fn has_disc_only_replica(&self) -> bool {
+        self.0.has_disc_only_replica()
+    }
+
+    /// The text that a client has stored with the table. Mnemon does not interpret it.
+    pub fn annotation(&self) -> Option<&str> {
+        self.0.annotation.as_deref()
     }
 
     /// When commits are synced, if the table is kept on disk.
@@ -158,7 +176,7 @@ impl Schema {
     /// Whether the table belongs in the main replication group, which spans all nodes and stores its tables
     /// on disk.
     pub(crate) fn belongs_to_main_group(&self) -> bool {
-        *self.placement() == Placement::All && self.storage() != Storage::Ram
+        *self.placement() == Placement::All && self.storage() == Storage::Disc
     }
 
     /// The default time to live of a row, measured from its last write.
@@ -204,13 +222,13 @@ impl Schema {
 
     /// The options that the store needs for this table.
     pub fn copy_spec(&self) -> TableOptions {
-        // Replicated tables are logged by their group instead.
+        // Replicated tables are logged by their group instead, which also decides which replicas are disk-only.
         let is_logged_here = self.0.placement == Placement::Local && self.0.storage.is_on_disc();
         TableOptions {
             max_entries: self.0.max_entries,
             max_bytes: self.0.max_bytes,
             disc: is_logged_here.then_some(self.0.durability),
-            disc_only: self.0.storage == Storage::DiscOnly,
+            disc_only: is_logged_here && self.0.storage == Storage::DiscOnly,
             ..TableOptions::new(self.0.kind)
         }
     }

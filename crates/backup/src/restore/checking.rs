@@ -182,7 +182,7 @@ pub(super) fn check_against(
 /// Checks that a row of the backup is valid for the existing table.
 fn fits(table: &BackedTable, present: &Schema, row: &Row) -> Result<(), BackupError> {
     // A `disc_only` table has additional limits.
-    if present.attributes() == table.schema.attributes() && present.storage() != Storage::DiscOnly {
+    if present.attributes() == table.schema.attributes() && !present.has_disc_only_replica() {
         return Ok(());
     }
     check_row(present, table.database, row)

@@ -26,7 +26,7 @@ pub(super) fn list_groups(groups: &[Group]) -> String {
     let rows = groups.iter().map(|group| {
         let absent: Vec<&str> =
             group.nodes.iter().filter(|node| !group.up.contains(node)).map(String::as_str).collect();
-        vec![shown(group), group.nodes.join(", "), absent.join(", ")]
+        vec![shown(group), group.holders().join(", "), absent.join(", ")]
     });
     table(&["tables", "nodes", "unreachable"], rows) + &list_moves(groups)
 }
@@ -67,7 +67,7 @@ fn shown(group: &Group) -> String {
 pub(super) fn list_locations(groups: &[Group]) -> String {
     let line = |group: &Group| {
         let names = shown(group);
-        (!names.is_empty()).then(|| format!("on {}: {names}\n", group.nodes.join(", ")))
+        (!names.is_empty()).then(|| format!("on {}: {names}\n", group.holders().join(", ")))
     };
     groups.iter().filter_map(line).collect()
 }

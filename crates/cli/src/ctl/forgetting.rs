@@ -38,7 +38,7 @@ impl AtRisk {
     fn without(name: &str, groups: &[Group]) -> Self {
         let mut at_risk = Self::default();
         for group in groups.iter().filter(|group| group.depends_on(name)) {
-            if group.nodes.len() == 1 {
+            if group.holders().len() == 1 {
                 at_risk.lost.extend_from_slice(&group.tables);
             } else {
                 at_risk.incomplete.extend_from_slice(&group.tables);
@@ -76,6 +76,7 @@ mod tests {
             up: names(up),
             catching_up: names(catching_up),
             needed,
+            learners: Vec::new(),
             moving: [].into(),
             partitions: [].into(),
         };

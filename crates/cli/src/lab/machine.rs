@@ -287,7 +287,8 @@ impl Machine {
         let own = format!("n{}", self.number);
         let begin = format!("{PARTITIONED}:");
         let groups = target.read::<Placement>("/api/v1/placement")?.groups;
-        let own = groups.iter().filter(|group| group.nodes.contains(&own)).flat_map(|group| &group.tables);
+        let own =
+            groups.iter().filter(|group| group.holders().contains(&own)).flat_map(|group| &group.tables);
         Ok(own.filter(|table| table.starts_with(&begin)).count() as u64)
     }
 

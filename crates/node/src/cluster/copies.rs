@@ -56,6 +56,11 @@ impl Copies {
         self.place.join(group.to_string())
     }
 
+    /// The directory in which a RAM learner receives snapshots. It is never opened again after a restart.
+    pub(super) fn learner_directory(&self, group: u32) -> PathBuf {
+        self.place.join(format!("{group}.ram"))
+    }
+
     /// The path of the marker that records this node's request to leave. The removal may still be committed
     /// after the leave command has failed or the node has restarted.
     pub(super) fn leave_marker(&self) -> PathBuf {
@@ -73,7 +78,7 @@ impl Copies {
     pub(super) fn absence(&self, group: u32) -> Option<u64> {
         let is_empty = self.joining.read().contains(&group)
             || self.get(group).is_some_and(|copy| copy.member.awaits_first_snapshot())
-            || group != MAIN && !self.has_directory(group);
+            || group != MAIN && self.get(group).is_none() && !self.has_directory(group);
         is_empty.then(|| self.deletions.load(Ordering::SeqCst))
     }
 

@@ -1,14 +1,15 @@
 //! Transport for one Raft group: maps member IDs to nodes and sends messages to them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mnemon_links::{Class, NodeId};
-use mnemon_replica::{Member, RaftReplica};
+use mnemon_replica::{Member, Placed, RaftReplica};
 use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use super::peers::{CONSENSUS, Peers};
 use super::service::{Reply, Request, decode, encode};
@@ -57,6 +58,8 @@ pub(super) struct GroupLinks {
     /// This node's own number in the group.
     own: AtomicU64,
     numbers: Arc<MemberMap>,
+    /// For a data group, the placement of all groups.
+    placement: Option<watch::Receiver<BTreeMap<u32, Placed>>>,
 }
 
 /// This node's replica of a group, with its links to the other members.
@@ -69,7 +72,12 @@ pub(super) struct GroupCopy {
 impl GroupLinks {
     pub(super) fn new(peers: &Arc<Peers>, group: u32) -> Self {
         let numbers = if group == MAIN { peers.members.clone() } else { Arc::default() };
-        Self { peers: peers.clone(), group, own: AtomicU64::new(0), numbers }
+        Self { peers: peers.clone(), group, own: AtomicU64::new(0), numbers, placement: None }
+    }
+
+    /// The links of a data group, whose placement is in the main group.
+    pub(super) fn of_data_group(main: &GroupCopy, group: u32) -> Self {
+        Self { placement: Some(main.member.groups()), ..Self::new(&main.links.peers, group) }
     }
 
     /// Sets this node's member ID.
@@ -151,6 +159,13 @@ impl mnemon_replica::Links for GroupLinks {
         let Some(node) = self.numbers.node_of(member) else { return Some(0) };
         let absence = self.peers.absence(node)?;
         Some(u64::try_from(absence.since.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn may_vote(&self, member: &Member) -> bool {
+        // An outdated placement only delays a promotion, because no replica changes from disk to RAM.
+        self.placement.as_ref().is_none_or(|groups| {
+            groups.borrow().get(&self.group).is_some_and(|placed| placed.storage.may_vote(member.node))
+        })
     }
 
     fn members_changed(&self, members: &[Member]) {

@@ -95,7 +95,12 @@ impl GroupController {
             // Subscribe first, so that no later change is missed.
             let status = copy.as_ref().map(|copy| copy.status());
             let failure = match &placed {
-                Some(placed) if placed.in_ram => self.reconcile_ram_group(&main, group, placed).await.err(),
+                Some(placed) if placed.is_in_ram() => {
+                    self.reconcile_ram_group(&main, group, placed).await.err()
+                }
+                Some(placed) if !placed.storage.may_vote(self.peers.own().0) => {
+                    self.reconcile_ram_learner(&main, group, placed).await.err()
+                }
                 Some(placed) => self.reconcile_disc_group(&main, group, placed).await.err(),
                 None => None,
             };
@@ -154,7 +159,7 @@ impl GroupController {
             && now.leader.is_some()
             && now.members.len() == placed.nodes.len()
             && now.members.iter().all(is_in_place)
-            && (!placed.in_ram || has_registered_members(&placed.registry, &now))
+            && (!placed.is_in_ram() || has_registered_members(&placed.registry, &now))
     }
 
     /// Performs the next reconciliation step for a disk group.
@@ -234,7 +239,7 @@ impl GroupController {
                         Err(cause)
                     };
                 }
-            } else if placed.nodes.first() == Some(&own.node) {
+            } else if placed.voting_nodes().first() == Some(&own.node) {
                 let first = Member { number: 1, ..own };
                 let cluster = main.membership().cluster;
                 directory.found((cluster, group), 1, &[first], &store).map_err(|cause| cause.to_string())?;
@@ -299,7 +304,7 @@ impl GroupController {
         removed.map_err(|stopped| stopped.to_string())?.map_err(|cause| cause.to_string())
     }
 
-    async fn join(
+    pub(super) async fn join(
         &self,
         directory: &mut GroupDirectory,
         store: &Store,
@@ -386,8 +391,9 @@ impl GroupController {
             member.is_some_and(|member| !is_excluded(member) && now.is_settled(member.number))
         };
         // Otherwise the removal would leave the group without a quorum.
-        let reachable = placed.nodes.iter().filter(|node| self.peers.can_reach(NodeId(**node))).count();
-        let are_all_settled = 2 * reachable > placed.nodes.len() && placed.nodes.iter().all(is_settled);
+        let voting = placed.voting_nodes();
+        let reachable = voting.iter().filter(|node| self.peers.can_reach(NodeId(**node))).count();
+        let are_all_settled = 2 * reachable > voting.len() && voting.iter().all(is_settled);
         let is_in_cluster =
             |node: u128| node == self.peers.own().0 || self.peers.members.number_of(NodeId(node)).is_some();
         let is_removable = |member: &&Member| {
@@ -413,7 +419,7 @@ impl GroupController {
     }
 
     /// Asks other nodes whether this replica was removed. Raft may never notify a removed member.
-    async fn was_removed(&self, copy: &GroupCopy, is_wanted: bool) -> bool {
+    pub(super) async fn was_removed(&self, copy: &GroupCopy, is_wanted: bool) -> bool {
         let (group, number) = (copy.links.group(), copy.member.membership().member);
         let silence_ms = copy.member.without_leader_ms();
         if is_wanted && silence_ms.is_none_or(|silence_ms| silence_ms < SILENCE_MS) {
@@ -439,14 +445,18 @@ impl GroupController {
 
     /// Closes and deletes a replica that was removed from its group.
     pub(super) async fn end(&self, copy: &GroupCopy) -> Result<(), String> {
-        let (member, group) = (copy.member.clone(), copy.links.group());
-        self.copies.remove(group);
-        let replica: Arc<dyn Group> = member.clone();
-        self.catalog.remove_group(&replica);
-        mnemon_platform::spawn_blocking(move || member.close())
-            .await
-            .map_err(|stopped| stopped.to_string())?;
+        let group = copy.links.group();
+        self.close(copy).await?;
         tracing::info!(group, "removed this node's replica of a group; its tables are on other nodes");
         self.remove_directory(group).await
+    }
+
+    /// Closes a replica, and keeps its files.
+    pub(super) async fn close(&self, copy: &GroupCopy) -> Result<(), String> {
+        let member = copy.member.clone();
+        self.copies.remove(copy.links.group());
+        let replica: Arc<dyn Group> = member.clone();
+        self.catalog.remove_group(&replica);
+        mnemon_platform::spawn_blocking(move || member.close()).await.map_err(|stopped| stopped.to_string())
     }
 }

@@ -166,18 +166,19 @@ impl ClusterStatus {
         voters.map(ask).collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect()
     }
 
-    /// Refuses to leave if a table was placed by name on this node alone.
+    /// Refuses to leave if a table was placed by name, and this node has its only voter.
     fn check_no_last_copy(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         let placed = main.groups().borrow().clone();
-        let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.nodes == [own]);
+        let alone =
+            placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.voting_nodes() == [own]);
         let last = alone.flat_map(|(group, _)| self.catalog.tables_of_group(*group));
         let last: Vec<String> = last.filter(|table| !self.catalog.is_partition(table)).collect();
         if !last.is_empty() {
             let last = last.join(", ");
             let message = format!(
-                "cannot leave the cluster, because only this node has {last}; first copy each table to \
-                 another node with T.COPY ADD or T.PLACE (in Rust, `Node::place_table`)"
+                "cannot leave the cluster, because only this node has {last}, or has it on disk; first copy each \
+                 table to another node with T.COPY ADD or T.PLACE (in Rust, `Node::place_table`)"
             );
             return Err(refused("LASTCOPY", message));
         }
@@ -196,7 +197,8 @@ impl ClusterStatus {
             let placed = main.groups().borrow().clone();
             let is_awaited = |group: u32| {
                 placed.get(&group).is_some_and(|placed| {
-                    placed.nodes == [own] || !placed.nodes.is_empty() && self.copies.has_directory(group)
+                    placed.voting_nodes() == [own]
+                        || !placed.nodes.is_empty() && self.copies.has_directory(group)
                 })
             };
             let mut claims =

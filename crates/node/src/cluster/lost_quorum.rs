@@ -22,8 +22,13 @@ use super::survey::Holding;
 /// How long a replica must be leaderless before it asks the other nodes for their replicas.
 const SILENCE_MS: u64 = 2_000;
 
+/// The logs from which the group could continue. A RAM learner counts only if no disk replica has all its rows.
 fn logs_of(holdings: &[Holding]) -> Vec<LogSummary> {
-    holdings.iter().filter_map(Holding::log).cloned().collect()
+    let is_on_disc = |log: &LogSummary| {
+        holdings.iter().any(|other| matches!(other, Holding::Replica(other) if other.covers(log)))
+    };
+    let is_candidate = |holding: &&Holding| !matches!(holding, Holding::RamLearner(log) if is_on_disc(log));
+    holdings.iter().filter(is_candidate).filter_map(Holding::log).cloned().collect()
 }
 
 impl GroupController {
@@ -34,17 +39,8 @@ impl GroupController {
         copy: &GroupCopy,
         placed: &Placed,
     ) -> Result<(), String> {
-        let is_silent = copy.member.without_leader_ms().is_some_and(|silence_ms| silence_ms >= SILENCE_MS);
-        if !is_silent || !placed.registry.replicas.is_empty() {
-            return Ok(());
-        }
         let (group, own) = (copy.links.group(), copy.member.membership().member);
-        let is_own_turn = |holdings: &[Holding]| {
-            let logs = logs_of(holdings);
-            logs.iter().all(|log| !log.has_leader && !log.is_electable(&logs))
-                && LogSummary::most_advanced(&logs, &placed.excluded).is_some_and(|log| log.member == own)
-        };
-        let Some(holdings) = self.stable_survey(main, group, placed, is_own_turn).await? else {
+        let Some(holdings) = self.survey_if_most_advanced(main, copy, placed).await? else {
             return Ok(());
         };
         let voter = self.as_member(own, self.peers.own().0).ok_or("this node is not in the cluster")?;
@@ -58,6 +54,26 @@ impl GroupController {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// The holdings of all nodes, if the group cannot elect a leader and `copy` is its most advanced replica.
+    pub(super) async fn survey_if_most_advanced(
+        &self,
+        main: &RaftReplica,
+        copy: &GroupCopy,
+        placed: &Placed,
+    ) -> Result<Option<Vec<Holding>>, String> {
+        let is_silent = copy.member.without_leader_ms().is_some_and(|silence_ms| silence_ms >= SILENCE_MS);
+        if !is_silent || !placed.registry.replicas.is_empty() {
+            return Ok(None);
+        }
+        let (group, own) = (copy.links.group(), copy.member.membership().member);
+        let is_own_turn = |holdings: &[Holding]| {
+            let logs = logs_of(holdings);
+            logs.iter().all(|log| !log.has_leader && !log.is_electable(&logs))
+                && LogSummary::most_advanced(&logs, &placed.excluded).is_some_and(|log| log.member == own)
+        };
+        self.stable_survey(main, group, placed, is_own_turn).await
     }
 
     /// Allows further generations once this node has started one. Any later survey shows its effect.

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use mnemon_control::{AttemptId, FormatLevel, JobLog};
 use mnemon_links::{NodeId, Reachability};
-use mnemon_replica::{Member, Placed};
+use mnemon_replica::{GroupStorage, Member, Placed, ReplicaStorage};
 use mnemon_store::{Group as _, Replica as _, StoreError};
 use mnemon_table::router::{Router, Transport as _};
-use mnemon_table::schema::{Placement, Schema};
+use mnemon_table::schema::{Placement, Schema, Storage};
 use mnemon_table::{Catalog, GroupPlace, Placer, Placing, Redundancy, TableError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::format_level;
 use super::group_links::{GroupCopy, MAIN};
 use super::groups::GroupController;
+use super::node_choice::{ALL_NODES, chosen, group_storage, replica_storage};
 use super::service::{Reply, Request, decode, encode};
 
 /// Timeout for a new group to start on its nodes.
@@ -120,77 +121,17 @@ fn outcome_of(reply: &[u8], router: &Router, table: &str) -> Option<Result<(), T
     })
 }
 
-/// The replica count that means one replica on every node, including nodes that join later.
-const ALL_NODES: u16 = u16::MAX;
-
-/// Chooses the nodes for a table, founder first. `placed` holds the existing groups with the same storage.
-///
-/// # Errors
-/// `BadSchema` when the cluster lacks the requested nodes.
-fn chosen(
-    placement: &Placement,
-    members: &[Member],
-    placed: &BTreeMap<u32, Placed>,
-    can_reach: impl Fn(u128) -> bool,
-    own: u128,
-) -> Result<(Vec<u128>, Option<u16>), TableError> {
-    // A group without nodes is lost, or was never founded. It is not reused.
-    let with_copies =
-        |copies| placed.values().find(|placed| placed.copies == Some(copies) && !placed.nodes.is_empty());
-    let names = || members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
-    match placement {
-        Placement::Nodes(wanted) => {
-            let node = |name: &String| {
-                let found = members.iter().find(|member| member.name == *name).map(|member| member.node);
-                found.ok_or_else(|| {
-                    TableError::BadSchema(format!(
-                        "the cluster has no node {name:?}; its nodes are {}",
-                        names()
-                    ))
-                })
-            };
-            Ok((wanted.iter().map(node).collect::<Result<_, _>>()?, None))
-        }
-        Placement::Count(count) => {
-            // Tables with the same replica count share a group, so that a transaction on them is one log entry.
-            if let Some(known) = with_copies(*count) {
-                return Ok((known.nodes.clone(), Some(*count)));
-            }
-            if usize::from(*count) > members.len() {
-                let has = members.len();
-                return Err(TableError::BadSchema(format!(
-                    "{count} copies require one node each, but the cluster has {has}: {}",
-                    names()
-                )));
-            }
-            let load = |node: u128| placed.values().filter(|placed| placed.nodes.contains(&node)).count();
-            let mut nodes: Vec<u128> = members.iter().map(|member| member.node).collect();
-            nodes.sort_by_key(|node| (*node != own, !can_reach(*node), load(*node)));
-            nodes.truncate(usize::from(*count));
-            Ok((nodes, Some(*count)))
-        }
-        Placement::All => {
-            let mut nodes: Vec<u128> = members.iter().map(|member| member.node).collect();
-            nodes.sort_by_key(|node| (*node != own, !can_reach(*node)));
-            Ok((with_copies(ALL_NODES).map_or(nodes, |known| known.nodes.clone()), Some(ALL_NODES)))
-        }
-        _ => Err(TableError::BadSchema("a local table has no replica group".to_owned())),
-    }
-}
-
-/// Waits for a limited time until all reachable `nodes` have a replica. Returns this node's replica. Without one,
+/// Waits for a limited time until all reachable nodes have a replica. Returns this node's replica. Without one,
 /// only a node that is assigned one waits.
-async fn wait_for_replicas(controller: &GroupController, group: u32, nodes: &[u128]) -> Option<GroupCopy> {
-    let until = Instant::now() + SETTLE_WITHIN;
+async fn wait_for_replicas(controller: &GroupController, group: u32, placed: &Placed) -> Option<GroupCopy> {
+    let (until, nodes) = (Instant::now() + SETTLE_WITHIN, &placed.nodes);
     loop {
         let copy = controller.copies.get(group);
         let is_settled = copy.as_ref().map_or(!nodes.contains(&controller.peers.own().0), |copy| {
             let now = copy.member.status().borrow().clone();
-            let has = |node: &u128| {
-                let member = now.members.iter().find(|member| member.node == *node);
-                member.is_some_and(|member| now.is_settled(member.number))
-            };
-            nodes.iter().all(|node| has(node) || !controller.peers.can_reach(NodeId(*node)))
+            nodes
+                .iter()
+                .all(|node| placed.is_settled(*node, &now) || !controller.peers.can_reach(NodeId(*node)))
         });
         if is_settled || Instant::now() >= until {
             return copy;
@@ -200,16 +141,17 @@ async fn wait_for_replicas(controller: &GroupController, group: u32, nodes: &[u1
 }
 
 impl Placer for ClusterTables {
-    fn group(&self, table: &str, placement: &Placement, in_ram: bool) -> Placing<GroupPlace> {
+    fn group(&self, table: &str, placement: &Placement, storage: Storage) -> Placing<GroupPlace> {
         let this = Self { controller: self.controller.clone() };
         let (table, placement) = (table.to_owned(), placement.clone());
         Box::pin(async move {
             let (main, controller) = (this.current_main(&table).await?, &this.controller);
             let (mut placed, own) = (this.placed(), controller.peers.own().0);
-            placed.retain(|_, placed| placed.in_ram == in_ram);
+            placed.retain(|_, placed| placed.storage == GroupStorage::Uniform(replica_storage(storage)));
             let can_reach = |node| controller.peers.can_reach(NodeId(node));
             let (nodes, copies) = chosen(&placement, &this.members(), &placed, can_reach, own)?;
-            let number = main.member.make_group(nodes.clone(), copies, in_ram).await?;
+            let storage = group_storage(&placement, &nodes, storage);
+            let number = main.member.make_group(nodes.clone(), copies, storage.clone()).await?;
             // A group that moves before its founding is recorded would be founded again, without its rows.
             let mut groups = main.member.groups();
             let is_founded =
@@ -222,7 +164,8 @@ impl Placer for ClusterTables {
                 return Ok(GroupPlace { number, here: None });
             }
             let cause = "timed out waiting for the table's nodes to form a replica group; retry";
-            let copy = wait_for_replicas(controller, number, &nodes).await;
+            let copy =
+                wait_for_replicas(controller, number, &Placed { nodes, storage, ..Placed::default() }).await;
             let copy = copy.ok_or_else(|| StoreError::NoQuorum(cause.to_owned()))?;
             copy.member.read().await?;
             Ok(GroupPlace { number, here: Some(copy.member) })
@@ -255,7 +198,7 @@ impl Placer for ClusterTables {
             let Some(now) = others.remove(&group) else {
                 return Err(TableError::Loading { table, percent: 0 });
             };
-            others.retain(|_, placed| placed.in_ram == now.in_ram);
+            others.retain(|_, placed| placed.storage == now.storage);
             let can_reach = |node| controller.peers.can_reach(NodeId(node));
             let (nodes, copies) = chosen(&placement, &this.members(), &others, can_reach, own)?;
             this.check_any_reachable(&nodes)?;
@@ -271,7 +214,7 @@ impl Placer for ClusterTables {
                 }
                 match main.member.place_group_as_of(attempt, group, kept.clone(), copies, as_of).await {
                     Ok(_) => {
-                        wait_for_replicas(controller, group, &kept).await;
+                        wait_for_replicas(controller, group, &Placed { nodes: kept, ..now }).await;
                         return Ok(true);
                     }
                     Err(StoreError::Cancelled) => {}
@@ -315,11 +258,15 @@ impl Placer for ClusterTables {
         let Some(placed) = self.placed().remove(&group) else { return false };
         let peers = &self.controller.peers;
         let loses_rows =
-            peers.own_removal.receiver_count() > 0 || placed.in_ram && peers.stopping.has(peers.own());
-        if placed.nodes == [peers.own().0] && loses_rows {
+            peers.own_removal.receiver_count() > 0 || placed.is_in_ram() && peers.stopping.has(peers.own());
+        if placed.voting_nodes() == [peers.own().0] && loses_rows {
             return false;
         }
         match placement {
+            Placement::Mixed(wanted) => {
+                BTreeMap::from_iter(self.storages(group)) == BTreeMap::from_iter(wanted.clone())
+            }
+            _ if placed.storage.is_mixed() => false,
             Placement::Nodes(wanted) => {
                 let nodes = self.controller.copies.names_of(&placed.nodes);
                 placed.copies.is_none() && BTreeSet::from_iter(&nodes) == BTreeSet::from_iter(wanted)
@@ -351,7 +298,10 @@ impl Placer for ClusterTables {
                 copies: main.member.status().borrow().members.len(),
             });
         }
-        let of = |placed: &Placed| Redundancy { is_on_disc: !placed.in_ram, copies: placed.nodes.len() };
+        let of = |placed: &Placed| Redundancy {
+            is_on_disc: !placed.is_in_ram(),
+            copies: placed.voting_nodes().len(),
+        };
         Some(main.member.groups().borrow().get(&group).map(of).unwrap_or_default())
     }
 
@@ -411,6 +361,19 @@ impl Placer for ClusterTables {
         self.controller.copies.names_of(&self.controller.nodes_of(group).unwrap_or_default())
     }
 
+    fn storages(&self, group: u32) -> Vec<(String, Storage)> {
+        let Placed { nodes, storage, .. } = self.placed().remove(&group).unwrap_or_default();
+        let replica = |node: u128| {
+            let storage = match storage.on(node)? {
+                ReplicaStorage::Ram => Storage::Ram,
+                ReplicaStorage::Disc => Storage::Disc,
+                ReplicaStorage::DiscOnly => Storage::DiscOnly,
+            };
+            Some((self.controller.copies.names_of(&[node]).pop()?, storage))
+        };
+        nodes.into_iter().filter_map(replica).collect()
+    }
+
     fn is_to_be_here(&self, group: u32) -> bool {
         // While an eventual partition is loading here, requests go to its other replicas.
         let own = self.controller.peers.own().0;
@@ -422,33 +385,6 @@ impl Placer for ClusterTables {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn tables_with_as_many_copies_are_on_the_same_nodes() {
-        let member = |number: u64| Member {
-            number,
-            node: u128::from(number) * 10,
-            name: format!("n{number}"),
-            address: String::new(),
-        };
-        let members: Vec<Member> = (1..=4).map(member).collect();
-        let mut placed = BTreeMap::new();
-        let choose = |placement: &str, placed: &BTreeMap<u32, Placed>, own| {
-            chosen(&placement.parse().unwrap(), &members, placed, |node| node != 20, own)
-        };
-        assert_eq!(choose("2", &placed, 30), Ok((vec![30, 10], Some(2))), "this node and one that answers");
-        placed.insert(
-            1,
-            Placed { nodes: vec![30, 10], copies: Some(2), is_founded: true, ..Placed::default() },
-        );
-        assert_eq!(choose("2", &placed, 40), Ok((vec![30, 10], Some(2))));
-        assert_eq!(choose("3", &placed, 10), Ok((vec![10, 40, 30], Some(3))), "those that have few first");
-        assert_eq!(choose("n4,n2", &placed, 10), Ok((vec![40, 20], None)));
-        assert_eq!(choose("all", &placed, 30), Ok((vec![30, 10, 40, 20], Some(ALL_NODES))));
-        let refused = |placement| choose(placement, &placed, 10).unwrap_err().to_string();
-        assert!(refused("5").contains("the cluster has 4"));
-        assert!(refused("n4,n9").contains("no node \"n9\"; its nodes are n1, n2, n3, n4"));
-    }
 
     #[test]
     fn a_change_on_another_node_fails_with_its_own_error() {
@@ -464,12 +400,5 @@ mod tests {
         }
         assert_eq!(outcome_of(&encode(&Reply::Later(String::new())), &router, "t"), None);
         assert!(matches!(outcome_of(&[], &router, "t"), Some(Err(TableError::OutcomeUnknown(_)))));
-    }
-
-    #[test]
-    fn a_group_without_nodes_is_not_reused() {
-        let members = [Member { number: 1, node: 10, name: "n1".to_owned(), address: String::new() }];
-        let placed = BTreeMap::from([(1, Placed { copies: Some(ALL_NODES), ..Placed::default() })]);
-        assert_eq!(chosen(&Placement::All, &members, &placed, |_| true, 10), Ok((vec![10], Some(ALL_NODES))));
     }
 }

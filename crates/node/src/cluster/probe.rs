@@ -50,7 +50,7 @@ impl ReplicaState {
         // One of two voters can continue alone only after both have stored the removal of any third.
         let is_becoming_a_pair = match self.voters.len() {
             2 => !self.has_confirmed_members,
-            voters => voters > 2 && placed.nodes.len() == 2,
+            voters => voters > 2 && placed.voting_nodes().len() == 2,
         };
         self.has_leader
             && !placed.excluded.contains(&self.member)
@@ -89,10 +89,10 @@ impl GroupController {
         false
     }
 
-    /// The assigned nodes that report a current replica of a group.
+    /// The voting nodes that report a current replica of a group.
     pub(super) async fn current_replicas(&self, group: u32, placed: &Placed) -> Vec<u128> {
         let mut states = Vec::new();
-        for &node in &placed.nodes {
+        for node in placed.voting_nodes() {
             states.extend(self.replica_state(NodeId(node), group).await.map(|state| (node, state)));
         }
         let views: Vec<&ReplicaState> = states.iter().map(|(_, state)| state).collect();

@@ -97,20 +97,22 @@ impl GroupController {
         self.missing.send_modify(|missing| missing.retain(|other, _| *other != group));
     }
 
-    /// Whether the node can stop waiting for this replica: it has all committed entries, and is a voter
-    /// unless the group has enough voters. Also true for a failed disk replica, which is not loaded again.
+    /// Whether the node can stop waiting for this replica: it has all committed entries, and its final
+    /// role. Also true for a failed disk replica, which is not loaded again.
     async fn has_finished_loading(&self, group: u32, placed: &Placed) -> bool {
         if self.copies.unreadable.read().contains(&group) {
             return true;
         }
         let Some(copy) = self.copies.get(group) else { return false };
         if copy.member.closed().is_some() {
-            return !placed.in_ram;
+            return !placed.is_in_ram();
         }
         let (status, own) = (copy.member.status(), copy.member.membership().member);
         let is_settled = || {
             let now = status.borrow();
-            now.leader.is_some() && now.address_of(own).is_some() && now.is_settled(own)
+            now.leader.is_some()
+                && now.address_of(own).is_some()
+                && placed.is_settled(self.peers.own().0, &now)
         };
         // An excluded replica is about to be replaced, so it does not count. Check the status again after the
         // read, because it may have been outdated.
@@ -120,7 +122,7 @@ impl GroupController {
     /// Whether the group has a leader that can send the rows, or is able to recover without help.
     async fn has_source(&self, group: u32, placed: &Placed) -> bool {
         let mut holders = placed.registry.replicas.values().map(|replica| NodeId(replica.node));
-        placed.in_ram && holders.all(|node| self.peers.can_reach(node))
+        placed.is_in_ram() && holders.all(|node| self.peers.can_reach(node))
             || self.has_leader(group, placed).await
     }
 }

@@ -87,7 +87,7 @@ impl GroupController {
     }
 
     /// Asks the other assigned nodes to remove this node's member. Returns whether the group has confirmed that.
-    async fn request_own_removal(&self, group: u32, placed: &Placed) -> bool {
+    pub(super) async fn request_own_removal(&self, group: u32, placed: &Placed) -> bool {
         for &node in &placed.nodes {
             let node = NodeId(node);
             if node == self.peers.own() || !self.peers.can_reach(node) {

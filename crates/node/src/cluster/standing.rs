@@ -45,7 +45,7 @@ pub(super) async fn describe(main: &GroupCopy, catalog: &Catalog, node: NodeId) 
         return Reply::Later("the node's replica of the main group has closed".to_owned());
     };
     let mut groups = main.member.groups().borrow().clone();
-    groups.retain(|_, placed| placed.is_founded && !placed.in_ram && placed.nodes == [node.0]);
+    groups.retain(|_, placed| placed.is_founded && !placed.is_in_ram() && placed.voting_nodes() == [node.0]);
     let peers = main.links.peers();
     let connected = peers.links().found().into_iter().find(|(found, _)| *found == node);
     let recorded = members.iter().find(|member| member.node == node.0 && peers.can_reach(node));

@@ -33,7 +33,7 @@ impl GroupController {
             groups
                 .borrow()
                 .get(group)
-                .is_some_and(|placed| placed.in_ram && placed.nodes == [self.peers.own().0])
+                .is_some_and(|placed| placed.is_in_ram() && placed.nodes == [self.peers.own().0])
         };
         // Counted first, because they may become current at any time.
         let staged =

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::copies::Copies;
+use super::group_links::MAIN;
 use super::groups::GroupController;
 use super::service::{Reply, Request, decode, encode};
 
@@ -26,6 +27,8 @@ pub(super) enum Holding {
         /// The ID of a member that has not received its first snapshot.
         member: Option<u64>,
     },
+    /// A running RAM replica of a mixed group.
+    RamLearner(LogSummary),
 }
 
 impl Holding {
@@ -36,18 +39,22 @@ impl Holding {
             Some(token) => {
                 Some(Self::Nothing { token, member: copy.map(|copy| copy.member.membership().member) })
             }
-            None => timeout(REPLY_WITHIN, copy?.member.summarize_log()).await.ok()?.map(Self::Replica),
+            None => {
+                let log = timeout(REPLY_WITHIN, copy?.member.summarize_log()).await.ok()??;
+                let is_on_disc = group == MAIN || copies.has_directory(group);
+                Some(if is_on_disc { Self::Replica(log) } else { Self::RamLearner(log) })
+            }
         }
     }
 
     pub(super) fn log(&self) -> Option<&LogSummary> {
-        if let Self::Replica(log) = self { Some(log) } else { None }
+        if let Self::Replica(log) | Self::RamLearner(log) = self { Some(log) } else { None }
     }
 
     /// The highest member ID that the node knows.
     pub(super) fn last_member(&self) -> u64 {
         match self {
-            Self::Replica(log) => log.last_member,
+            Self::Replica(log) | Self::RamLearner(log) => log.last_member,
             Self::Nothing { member, .. } => member.unwrap_or(0),
         }
     }

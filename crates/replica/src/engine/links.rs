@@ -32,6 +32,11 @@ pub trait Links: Send + Sync + 'static {
     /// How long the member has been unreachable, or `None` if it is reachable.
     fn unreachable_ms(&self, member: u64) -> Option<u64>;
 
+    /// Whether a learner of a data group may become a voter.
+    fn may_vote(&self, _member: &Member) -> bool {
+        true
+    }
+
     /// Reports the current members and their addresses.
     fn members_changed(&self, members: &[Member]);
 }

@@ -113,7 +113,10 @@ impl Engine {
         if self.machine.group > 0 {
             // Outside the main group, every replica up to `VOTERS_MAX` becomes a voter, so that the group can
             // tolerate the loss of any one replica.
-            let next = self.member.next_voters().first().copied();
+            let may_vote = |number: &u64| {
+                self.machine.members.get(number).is_some_and(|member| self.context.links.may_vote(member))
+            };
+            let next = self.member.next_voters().into_iter().find(may_vote);
             return next
                 .filter(|_| self.member.voters().voters.len() < VOTERS_MAX)
                 .map(MemberChange::Promote);

@@ -6,15 +6,18 @@
 //! recovery.
 
 use super::Engine;
+use crate::directory::{GroupDirectory, SnapshotMeta};
 use crate::error::GroupError;
 use crate::members::MemberChange;
 use crate::survivors::{LogSummary, Survivors};
+use crate::wire::HardStateRecord;
 
 impl Engine {
     pub(super) fn summarize_log(&self) -> LogSummary {
         let (log, index) = (self.member.log(), self.member.log().hard().commit);
         let mut tail: Vec<(u64, u64)> = Vec::new();
-        for entry in log.after(index) {
+        // A RAM replica saves only the entries that it has applied.
+        for entry in log.after(index).filter(|_| !self.journal.is_in_ram()) {
             tail.pop_if(|(term, _)| *term == entry.term);
             tail.push((entry.term, entry.index));
         }
@@ -27,6 +30,23 @@ impl Engine {
             has_leader: self.leader().1 > 0,
             is_one_of_two: self.only_other_voter().is_some(),
         }
+    }
+
+    /// Writes the applied state to a new directory. This blocks the engine, whose group has no leader anyway.
+    pub(super) fn save_to(&self, directory: GroupDirectory) -> Result<(), GroupError> {
+        let (store, index) = (&self.context.shared.store, self.context.shared.applied());
+        let tables = store.group_snapshot()?;
+        let snapshot = SnapshotMeta {
+            index,
+            term: raft::Storage::term(self.member.log(), index)
+                .map_err(|_| GroupError::SnapshotSuperseded)?,
+            voters: self.member.voters().clone(),
+            hard: HardStateRecord { commit: index, ..self.member.log().hard() },
+            machine: self.machine.clone(),
+            tables: tables.tables().to_vec(),
+            ..self.base.clone()
+        };
+        directory.adopt(snapshot, tables, store)
     }
 
     /// Starts a recovery, unless other voters follow a leader.

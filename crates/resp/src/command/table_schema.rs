@@ -48,6 +48,29 @@ fn kind(word: &[u8]) -> Result<Kind, Answer> {
     })
 }
 
+fn storage(word: &[u8]) -> Result<Storage, Answer> {
+    String::from_utf8_lossy(word)
+        .to_ascii_lowercase()
+        .parse()
+        .map_err(|error| error_reply::from_table_error(&error))
+}
+
+/// Rejects options that give a storage both for the table and for each node.
+fn check_one_storage(args: Args<'_>) -> Result<(), Answer> {
+    let value = |option| {
+        (2..args.len())
+            .step_by(2)
+            .find(|place| is(option, arg(args, *place)))
+            .map(|place| text(args, place + 1))
+    };
+    match (value("STORAGE"), value("COPIES").map(|copies| copies.parse())) {
+        (Some(_), Some(Ok(Placement::Mixed(_)))) => Err(Answer::failure(
+            "BADSCHEMA COPIES already gives the storage of each node; omit STORAGE".to_owned(),
+        )),
+        _ => Ok(()),
+    }
+}
+
 fn access(word: &[u8]) -> Result<AccessMode, Answer> {
     if is("rw", word) {
         return Ok(AccessMode::ReadWrite);
@@ -64,7 +87,7 @@ fn access(word: &[u8]) -> Result<AccessMode, Answer> {
 const CREATE_USAGE: &str = "'; usage: T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...] \
                             [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro] \
                             [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] [LOADORDER n] \
-                            [COPIES all|local|N|node,...] [PARTITIONS n] [CONSISTENCY strong|eventual]";
+                            [COPIES all|local|N|node[:storage],...] [PARTITIONS n] [CONSISTENCY strong|eventual]";
 
 /// `T.CREATE name [KIND k] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...]
 /// [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro]
@@ -81,6 +104,7 @@ pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutu
         once.insert_unique(option)?;
         place += 2;
     }
+    check_one_storage(args)?;
     if once.was_given("STORAGE") && !once.was_given("DURABILITY") {
         // The node's default durability belongs to its default storage, so do not inherit it when `STORAGE`
         // is given.
@@ -136,8 +160,7 @@ fn apply_create_option(
     } else if is("ACCESS", option) {
         access(value).map(|access| builder.access(access))
     } else if is("STORAGE", option) {
-        let storage: Result<Storage, TableError> = words.to_ascii_lowercase().parse();
-        storage.map(|storage| builder.storage(storage)).map_err(|error| error_reply::from_table_error(&error))
+        storage(value).map(|storage| builder.storage(storage))
     } else if is("LOADORDER", option) {
         let order = words.parse().map_err(|_| {
             error_reply::with_quoted_input(
@@ -227,7 +250,7 @@ pub(super) fn set_bounds(context: &Context<'_>, args: Args<'_>) -> Result<Schema
 pub(super) fn set_storage(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let refused = |error: TableError| error_reply::from_table_error(&error);
     let name = text(args, 1);
-    let storage: Storage = text(args, 2).to_ascii_lowercase().parse().map_err(refused)?;
+    let storage = storage(arg(args, 2))?;
     let durability = match (args.get(3), args.get(4)) {
         (None, _) => Durability::default(),
         (Some(option), Some(value)) if is("DURABILITY", option) && args.len() == 5 => {
@@ -245,26 +268,30 @@ pub(super) fn set_storage(context: &Context<'_>, args: Args<'_>) -> Result<Schem
     ))
 }
 
-/// `T.COPY ADD table node`, `T.COPY DROP table node`, `T.COPY MOVE table from to`
+/// `T.COPY ADD table node [storage]`, `T.COPY DROP table node`, `T.COPY MOVE table from to`,
+/// `T.COPY STORAGE table node storage`
 pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let (what, name, node) = (arg(args, 1), text(args, 2), text(args, 3));
     let change_of_copies = match args.len() {
         4 if is("ADD", what) => CopyChange::Add(node),
+        5 if is("ADD", what) => CopyChange::AddAs(node, storage(arg(args, 4))?),
+        5 if is("STORAGE", what) => CopyChange::Store(node, storage(arg(args, 4))?),
         4 if is("DROP", what) => CopyChange::Drop(node),
         5 if is("MOVE", what) => CopyChange::Move { from: node, to: text(args, 4) },
         _ => {
-            let usage = "'; usage: T.COPY ADD table node, T.COPY DROP table node, or T.COPY MOVE table from-node to-node";
+            let usage = "'; usage: T.COPY ADD table node [storage], T.COPY DROP table node, \
+                         T.COPY MOVE table from-node to-node, or T.COPY STORAGE table node storage";
             return Err(error_reply::with_quoted_input("ERR unknown or incomplete option '", what, usage));
         }
     };
     Ok(change(context, |catalog| async move { catalog.change_copies(&name, change_of_copies).await }))
 }
 
-/// `T.PLACE name [PARTITIONS n] COPIES all|N|node,... [STORAGE ram|disc] [CONSISTENCY strong|eventual]`,
+/// `T.PLACE name [PARTITIONS n] COPIES all|N|node[:storage],... [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual]`,
 /// `T.PLACE database CONSISTENCY eventual`
 pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
-    const USAGE: &str = "'; use one of: `T.PLACE name COPIES all|N|node,... [STORAGE ram|disc]`, `T.PLACE name \
-        PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual]`, `T.PLACE database CONSISTENCY eventual`";
+    const USAGE: &str = "'; use one of: `T.PLACE name COPIES all|N|node[:storage],... [STORAGE ram|disc|disc_only]`, `T.PLACE name \
+        PARTITIONS n COPIES n [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual]`, `T.PLACE database CONSISTENCY eventual`";
     let name = text(args, 1);
     if is("CONSISTENCY", arg(args, 2)) && is("EVENTUAL", arg(args, 3)) && args.len() == 4 {
         return Ok(change(context, |catalog| async move { catalog.share_database(&name).await }));
@@ -285,8 +312,8 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
         } else if is("COPIES", option) {
             let placement = text(args, place + 1).parse();
             layout.placement = Some(placement.map_err(|refused| error_reply::from_table_error(&refused))?);
-        } else if is("STORAGE", option) && (is("RAM", value) || is("DISC", value)) {
-            layout.storage = Some(if is("RAM", value) { Storage::Ram } else { Storage::Disc });
+        } else if is("STORAGE", option) {
+            layout.storage = Some(storage(value).map_err(|_| invalid(option))?);
         } else if is("CONSISTENCY", option)
             && is_partitioned
             && (is("STRONG", value) || is("EVENTUAL", value))
@@ -296,6 +323,7 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
             return Err(invalid(option));
         }
     }
+    check_one_storage(args)?;
     if layout.placement.is_none() {
         return Err(invalid(arg(args, 2)));
     }
@@ -322,6 +350,8 @@ pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
         Ok(table) => {
             let mut facts = describe(&table);
             facts.extend(describe_copies(session.host().catalog.holders(&table)));
+            let risk = session.host().catalog.risk_of_mixed(&table.name());
+            facts.extend(risk.map(|risk| (Reply::StaticBulk("risk"), Reply::bulk(risk))));
             Reply::Map(facts).into()
         }
         Err(refusal) => refusal,

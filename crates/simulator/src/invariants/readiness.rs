@@ -20,7 +20,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>, node: usize) {
                 // A leave removes these replicas, and a restart restores them.
                 Copies::All => state.leave_ended_ms.get() <= state.started_ms.get(),
                 // Even an interrupted leave may remove the node from the list permanently.
-                Copies::Named(_) => !state.may_leave.get(),
+                Copies::Named(_) | Copies::Mixed(_) => !state.may_leave.get(),
                 Copies::Local(_) | Copies::Count(_) => false,
             };
             is_assigned

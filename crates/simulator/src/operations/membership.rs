@@ -154,12 +154,9 @@ fn expect_only(cluster: &Cluster, survivors: &[usize]) {
     let survives = |of: &Placement| {
         let has_survivor = match &of.copies {
             Copies::All => true,
-            Copies::Named(machines) => {
-                !of.is_eventual && survivors.iter().any(|node| machines.contains(node))
-            }
-            Copies::Count(_) | Copies::Local(_) => false,
+            named => !of.is_eventual && named.named_voters().iter().any(|node| survivors.contains(node)),
         };
-        has_survivor && of.storage == Storage::Disc
+        has_survivor && of.storage.is_on_disc()
     };
     for table in &cluster.tables {
         if table.placements.borrow().iter().all(survives) && table.turn.try_lock().is_ok() {

@@ -33,6 +33,10 @@ pub(super) async fn run(
             recreate(cluster, table, placement.resolve(&members), via).await
         }
         _ if !table.is_in_service.get() => skipped("the table is not in service"),
+        TableOperation::Place(copies @ Copies::Mixed(_)) => {
+            let to = whole(copies.clone());
+            change(cluster, table, via, &format!("T.PLACE {name} {to}"), to).await
+        }
         TableOperation::Place(copies) => place(whole(copies.clone())).await,
         TableOperation::Partition { partitions, copies } => {
             place(Placement { partitions: Some(*partitions), ..whole(Copies::Count(*copies)) }).await
@@ -50,7 +54,7 @@ pub(super) async fn run(
         TableOperation::ChangeSetting(setting) => super::settings::change(cluster, name, *setting, via).await,
         TableOperation::Transform => super::transforms::add_attribute(cluster, table, via).await,
         TableOperation::ChangeStorage(storage) => {
-            let to = Placement { storage: *storage, ..now.clone() };
+            let to = now.with_storage(*storage);
             change(cluster, table, via, &format!("T.STORAGE {name} {storage}"), to).await
         }
         TableOperation::Clear => {
@@ -147,7 +151,7 @@ pub(super) async fn note_reset(cluster: &Cluster, table: &Table, start: Moment, 
 /// Sends a command that changes the placement of a table, but not its rows.
 async fn change(cluster: &Rc<Cluster>, table: &Table, via: usize, text: &str, to: Placement) -> Done {
     let (start, is_certain) = (timeline::now(), table.placements.borrow().len() == 1);
-    if !is_certain && to.storage == Storage::Disc {
+    if !is_certain && to.storage.is_on_disc() && !to.is_mixed() {
         // `to` has inherited one of the storage types that the table may have.
         let in_ram = table.placements.borrow().iter().any(|placement| placement.storage == Storage::Ram);
         table
@@ -185,6 +189,17 @@ async fn change_copies(
     if (to.is_some() && others.is_empty()) || holders.len() <= usize::from(to.is_none()) {
         return skipped("no node qualifies");
     }
+    let mixed = match &table.placements.borrow()[..] {
+        [Placement { copies: Copies::Mixed(known), .. }]
+            if known.len() == holders.len() && known.keys().all(holds) =>
+        {
+            Some(known.clone())
+        }
+        possible if possible.iter().any(Placement::is_mixed) => {
+            return skipped("the storage of a replica is unknown");
+        }
+        _ => None,
+    };
     let from = from.map(|position| holders.remove(position % holders.len()));
     let to = to.map(|position| others[position % others.len()]);
     holders.extend(to);
@@ -195,6 +210,13 @@ async fn change_copies(
     };
     let nodes: Vec<String> = from.into_iter().chain(to).map(machine::name).collect();
     let text = format!("T.COPY {verb} {} {}", table.name, nodes.join(" "));
-    change(cluster, table, via, &text, Placement { copies: Copies::Named(holders), ..table.placement() })
-        .await
+    let after = match mixed {
+        Some(mut replicas) => {
+            let moved = from.and_then(|from| replicas.remove(&from));
+            replicas.extend(to.map(|to| (to, moved.unwrap_or(Storage::Disc))));
+            Placement::mixed(replicas)
+        }
+        None => Placement { copies: Copies::Named(holders), ..table.placement() },
+    };
+    change(cluster, table, via, &text, after).await
 }

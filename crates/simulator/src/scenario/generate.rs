@@ -136,7 +136,10 @@ impl Scenario {
                 continue;
             };
             let restarts_all = operation == Operation::Nodes(NodeOperation::RollingRestart);
-            self.settings.start_on_old_version |= restarts_all && self.seed.is_multiple_of(2);
+            let needs_new_version =
+                |of: &TableSpec| of.placement.is_mixed() || of.placement.storage == Storage::DiscOnly;
+            self.settings.start_on_old_version |=
+                restarts_all && !self.tables.iter().any(needs_new_version) && self.seed.is_multiple_of(2);
             let is_on_nodes = matches!(operation, Operation::Nodes(_));
             let back = way_back(&operation, &tables[0]).filter(|_| random.chance(35));
             let at_ms = at_ms + random.below(100);
@@ -201,15 +204,18 @@ fn table(number: usize, random: &mut Random) -> TableSpec {
     if random.chance(60) {
         return TableSpec { name: format!("t{number}"), placement };
     }
-    // A local database has no choice of storage.
-    if matches!(placement.copies, Copies::Local(_)) {
+    // A local database has no choice of storage, and no database is disk-only.
+    if matches!(placement.copies, Copies::Local(_)) || placement.storage == Storage::DiscOnly {
         placement.storage = Storage::Disc;
+    }
+    if let Copies::Mixed(replicas) = &mut placement.copies {
+        replicas.values_mut().filter(|of| of.is_on_disc()).for_each(|of| *of = Storage::Disc);
     }
     TableSpec { name: format!("db{number}"), placement }
 }
 
 fn placement(random: &mut Random) -> Placement {
-    let storage = random.pick(&[Storage::Ram, Storage::Disc]);
+    let storage = storage(random);
     let plain = Placement { copies: copies(random), storage, partitions: None, is_eventual: false };
     let partitioned = Placement {
         copies: Copies::Count(random.pick(&[1, 2, 2, 3, 3])),
@@ -229,11 +235,18 @@ fn placement(random: &mut Random) -> Placement {
     }
 }
 
+fn storage(random: &mut Random) -> Storage {
+    random.pick(&[Storage::Ram, Storage::Ram, Storage::Disc, Storage::Disc, Storage::DiscOnly])
+}
+
 /// The first few positions are preferred, so that tables often share a group.
 fn copies(random: &mut Random) -> Copies {
-    match random.below(10) {
+    match random.below(14) {
         0..4 => Copies::All,
         4..7 => Copies::Count(random.pick(&[1, 2, 2, 3, 3])),
+        7..11 => {
+            Copies::Mixed((0..random.pick(&[3, 4, 6])).map(|_| (random.index(4), storage(random))).collect())
+        }
         _ => Copies::Named((0..random.pick(&[1, 2, 2, 3, 4])).map(|_| random.index(4)).collect()),
     }
 }

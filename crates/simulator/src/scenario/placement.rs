@@ -1,5 +1,6 @@
 //! Where and how a table is stored.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use mnemon_table::schema::Storage;
@@ -31,6 +32,21 @@ pub enum Copies {
     Count(usize),
     /// These nodes.
     Named(Vec<usize>),
+    /// These nodes, each with its own storage.
+    Mixed(BTreeMap<usize, Storage>),
+}
+
+impl Copies {
+    /// The named nodes whose replicas vote.
+    pub(crate) fn named_voters(&self) -> Vec<usize> {
+        match self {
+            Self::Named(nodes) => nodes.clone(),
+            Self::Mixed(replicas) => {
+                replicas.iter().filter(|(_, of)| of.is_on_disc()).map(|(node, _)| *node).collect()
+            }
+            Self::Local(_) | Self::All | Self::Count(_) => Vec::new(),
+        }
+    }
 }
 
 impl Placement {
@@ -47,26 +63,53 @@ impl Placement {
                 machines.dedup();
                 Copies::Named(machines)
             }
+            Copies::Mixed(replicas) => {
+                return Self::mixed(replicas.iter().map(|(position, of)| (machine(position), *of)).collect());
+            }
         };
         Self { copies, ..self.clone() }
     }
 
-    /// The number of replicas in a cluster of `members` nodes.
+    /// The placement with these replicas. It is mixed only if their storage differs.
+    pub(crate) fn mixed(replicas: BTreeMap<usize, Storage>) -> Self {
+        let common =
+            replicas.values().next().copied().filter(|first| replicas.values().all(|of| of == first));
+        let copies = if common.is_some() {
+            Copies::Named(replicas.into_keys().collect())
+        } else {
+            Copies::Mixed(replicas)
+        };
+        Self { copies, storage: common.unwrap_or(Storage::Disc), partitions: None, is_eventual: false }
+    }
+
+    pub(crate) fn is_mixed(&self) -> bool {
+        matches!(self.copies, Copies::Mixed(_))
+    }
+
+    /// This placement with the same storage on all its nodes.
+    pub(crate) fn with_storage(&self, storage: Storage) -> Self {
+        match &self.copies {
+            Copies::Mixed(replicas) => Self::mixed(replicas.keys().map(|node| (*node, storage)).collect()),
+            _ => Self { storage, ..self.clone() },
+        }
+    }
+
+    /// The number of voting replicas in a cluster of `members` nodes.
     pub(crate) fn replicas(&self, members: usize) -> usize {
         members.min(match &self.copies {
             Copies::Local(_) => 1,
             Copies::All => members,
             Copies::Count(count) => *count,
-            Copies::Named(machines) => machines.len(),
+            named => named.named_voters().len(),
         })
     }
 
-    /// Whether a machine may have a replica.
+    /// Whether a machine may have a voting replica.
     pub(crate) fn may_use(&self, machine: usize) -> bool {
         match &self.copies {
             Copies::Local(home) => *home == machine,
             Copies::All | Copies::Count(_) => true,
-            Copies::Named(machines) => machines.contains(&machine),
+            named => named.named_voters().contains(&machine),
         }
     }
 
@@ -79,6 +122,9 @@ impl Placement {
 
 impl fmt::Display for Placement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_mixed() {
+            return f.write_str(&self.layout());
+        }
         let consistency = if self.is_eventual { " CONSISTENCY eventual" } else { "" };
         write!(f, "{} STORAGE {}{consistency}", self.layout(), self.storage)
     }
@@ -90,6 +136,11 @@ impl fmt::Display for Copies {
             Self::Local(_) => f.write_str("local"),
             Self::All => f.write_str("all"),
             Self::Count(count) => write!(f, "{count}"),
+            Self::Mixed(replicas) => {
+                let replicas =
+                    replicas.iter().map(|(node, storage)| format!("{}:{storage}", machine::name(*node)));
+                f.write_str(&Vec::from_iter(replicas).join(","))
+            }
             Self::Named(nodes) => {
                 f.write_str(&nodes.iter().copied().map(machine::name).collect::<Vec<_>>().join(","))
             }

@@ -54,8 +54,7 @@ impl Catalog {
             let members = placer.all_nodes();
             let lacks_nodes = match schema.placement() {
                 Placement::Count(copies) => members.len() < usize::from(*copies),
-                Placement::Nodes(names) => !names.iter().all(|name| members.contains(name)),
-                _ => false,
+                other => other.named_nodes().iter().flatten().any(|name| !members.contains(name)),
             };
             if lacks_nodes {
                 placer.await_founders().await?;

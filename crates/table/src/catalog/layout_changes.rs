@@ -6,6 +6,7 @@ use mnemon_control::JobSpec;
 use mnemon_store::SchemaJob;
 use mnemon_store::group::EVENTUAL_GROUP;
 
+use super::copy_change::{Replicas, common_storage};
 use super::jobs::IfBusy;
 use super::placeholders::PARTITIONS;
 use super::{Catalog, CopyChange, LayoutChange};
@@ -24,7 +25,7 @@ impl Catalog {
     /// # Errors
     /// `OutcomeUnknown` if the job is stalled, or this node cannot follow it. Nothing was changed after any other
     /// error: `BadSchema` for an invalid layout; `Occupied` if another node has local data under the name;
-    /// `Unsupported` outside a cluster, for a disk-only or eventual table, for a partition, and for making a table
+    /// `Unsupported` outside a cluster, for an eventual table, for a partition, and for making a table
     /// local; `Transforming` if another job of the table is stalled; `NoTable`, `NoQuorum`, `Loading`, `Cancelled`.
     pub async fn change_layout(&self, name: &str, change: LayoutChange) -> Result<(), TableError> {
         self.check_placeable(name)?;
@@ -65,7 +66,8 @@ impl Catalog {
         self.run_layout_job(name, &|| Ok(change.clone())).await
     }
 
-    /// Changes which nodes store a table, like Mnesia's `add_table_copy`, `del_table_copy` and `move_table_copy`.
+    /// Changes one replica of a table, like Mnesia's `add_table_copy`, `del_table_copy`, `move_table_copy` and
+    /// `change_table_copy_type`.
     ///
     /// # Errors
     /// `BadSchema` for an invalid change, and the errors of [`change_layout`](Self::change_layout).
@@ -73,24 +75,35 @@ impl Catalog {
         Box::pin(async move {
             self.check_placeable(name)?;
             let with_change = || {
-                let nodes = change.clone().apply(self.nodes_of_table(name)?);
-                let nodes =
-                    nodes.map_err(|cause| TableError::BadSchema(format!("table {name:?}: {cause}")))?;
-                Ok(LayoutChange { placement: Some(Placement::Nodes(nodes)), ..LayoutChange::default() })
+                let replicas = change.clone().apply(self.replicas_of_table(name)?);
+                let replicas =
+                    replicas.map_err(|cause| TableError::BadSchema(format!("table {name:?}: {cause}")))?;
+                let storage = common_storage(&replicas);
+                let placement = match storage {
+                    Some(_) => Placement::Nodes(replicas.into_iter().map(|(node, _)| node).collect()),
+                    None => Placement::Mixed(replicas),
+                };
+                Ok(LayoutChange { placement: Some(placement), storage, ..LayoutChange::default() })
             };
             self.run_layout_job(name, &with_change).await
         })
     }
 
     /// The nodes that are assigned a replica. The actual replicas may be ahead of this or behind it.
-    fn nodes_of_table(&self, name: &str) -> Result<Vec<String>, TableError> {
+    ///
+    /// # Errors
+    /// `NoTable`; `Unsupported` for a local or partitioned table.
+    pub fn replicas_of_table(&self, name: &str) -> Result<Replicas, TableError> {
         let cause = match self.group_of(name) {
             Some(PARTITIONS) => {
                 "it is partitioned, so the cluster places its copies; to change their number, use \
                  `Node::partition_table` (command: T.PLACE table PARTITIONS n COPIES n)"
             }
-            Some(group) if group != EVENTUAL_GROUP => return Ok(self.placer(name)?.nodes(group)),
-            _ if self.table(name)?.is_shared() => return Ok(self.placer(name)?.all_nodes()),
+            Some(group) if group != EVENTUAL_GROUP => return Ok(self.placer(name)?.storages(group)),
+            _ if self.table(name)?.is_shared() => {
+                let storage = self.table(name)?.schema().storage();
+                return Ok(self.placer(name)?.all_nodes().into_iter().map(|node| (node, storage)).collect());
+            }
             _ => {
                 "the table exists only on this node; replicate it first with `Node::place_table` (command: T.PLACE table COPIES n)"
             }
@@ -130,10 +143,9 @@ impl Catalog {
     fn first_runner(&self, name: &str, change: &LayoutChange) -> Result<String, TableError> {
         let placer = self.placer(name)?;
         let (own, up) = (placer.own_name(), placer.nodes_up());
-        let keeps =
-            |node: &String| matches!(&change.placement, Some(Placement::Nodes(new)) if new.contains(node));
-        let holders =
-            self.nodes_of_table(name).unwrap_or_default().into_iter().filter(|node| up.contains(node));
-        Ok(holders.min_by_key(|node| (!keeps(node), *node != own)).unwrap_or(own))
+        let new = change.placement.as_ref().and_then(Placement::named_nodes).unwrap_or_default();
+        let holders = self.replicas_of_table(name).unwrap_or_default().into_iter().map(|(node, _)| node);
+        let holders = holders.filter(|node| up.contains(node));
+        Ok(holders.min_by_key(|node| (!new.contains(node), *node != own)).unwrap_or(own))
     }
 }

@@ -39,6 +39,7 @@ impl Catalog {
         let copies = match before.placement() {
             Placement::Count(count) => usize::from(*count),
             Placement::Nodes(nodes) => nodes.len(),
+            Placement::Mixed(replicas) => replicas.len(),
             Placement::Local | Placement::All => up,
         };
         let copies = u16::try_from(copies.min(up).max(1)).unwrap_or(u16::MAX);

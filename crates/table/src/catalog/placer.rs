@@ -9,7 +9,7 @@ use mnemon_store::Group;
 
 use super::Catalog;
 use crate::error::TableError;
-use crate::schema::{Placement, Schema};
+use crate::schema::{Placement, Schema, Storage};
 
 /// The future returned by a `Placer`.
 pub type Placing<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>>;
@@ -18,7 +18,7 @@ pub type Placing<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>
 pub trait Placer: Send + Sync {
     /// Returns the group for this placement and storage, creating it if necessary. The group is ready when
     /// the future completes.
-    fn group(&self, table: &str, placement: &Placement, in_ram: bool) -> Placing<GroupPlace>;
+    fn group(&self, table: &str, placement: &Placement, storage: Storage) -> Placing<GroupPlace>;
 
     /// Waits until the nodes that start together have joined. Fails with `NoQuorum` after the quorum wait.
     fn await_founders(&self) -> Placing<()>;
@@ -82,6 +82,9 @@ pub trait Placer: Send + Sync {
     /// The names of the nodes that have the group.
     fn nodes(&self, group: u32) -> Vec<String>;
 
+    /// The names of the nodes that have a Raft group, each with the storage of its replica.
+    fn storages(&self, group: u32) -> Vec<(String, Storage)>;
+
     /// Whether this node is assigned a replica of the group.
     fn is_to_be_here(&self, group: u32) -> bool;
 }
@@ -91,7 +94,7 @@ pub trait Placer: Send + Sync {
 pub struct Redundancy {
     /// Whether its log is on disk.
     pub is_on_disc: bool,
-    /// The number of nodes that are assigned a replica.
+    /// The number of nodes that are assigned a replica that may vote.
     pub copies: usize,
 }
 
@@ -114,6 +117,16 @@ impl Catalog {
     #[must_use]
     pub fn member_name(&self) -> Option<String> {
         Some(self.router.placer()?.own_name())
+    }
+
+    /// Describes the effect of a node failure on a table with one disk replica and some RAM replicas.
+    #[must_use]
+    pub fn risk_of_mixed(&self, name: &str) -> Option<String> {
+        let replicas = self.replicas_of_table(name).ok()?;
+        let (on_disc, in_ram): (Vec<_>, Vec<_>) =
+            replicas.iter().partition(|(_, storage)| storage.is_on_disc());
+        let ([(node, _)], [_, ..]) = (&on_disc[..], &in_ram[..]) else { return None };
+        Some(format!("one disk replica: while {node} is down, the table is unavailable"))
     }
 
     /// The format level of this node's cluster, if it has one.

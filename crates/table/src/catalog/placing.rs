@@ -14,7 +14,7 @@ use super::reservation::Claim;
 use super::{BulkLoad, Catalog, GroupPlace, database_number, definition};
 use crate::boxed::Boxed;
 use crate::error::TableError;
-use crate::schema::{Schema, Storage};
+use crate::schema::Schema;
 use crate::table::Table;
 
 /// The suffix of a replacement table's temporary name.
@@ -60,7 +60,7 @@ impl Catalog {
         if schema.belongs_to_main_group() {
             return Ok(GroupPlace { number: MAIN, here: Some(self.main_group(name)?) });
         }
-        self.placer(name)?.group(name, schema.placement(), schema.storage() == Storage::Ram).await
+        self.placer(name)?.group(name, schema.placement(), schema.storage()).await
     }
 
     /// Waits until all reachable nodes have applied the current set of tables.

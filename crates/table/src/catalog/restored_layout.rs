@@ -33,9 +33,9 @@ impl Catalog {
                 .placement(Placement::Local)
                 .build();
         };
-        let copies = match schema.placement() {
-            Placement::Count(copies) => usize::from(*copies),
-            Placement::Nodes(names) if !names.iter().all(|name| nodes.contains(name)) => names.len(),
+        let copies = match (schema.placement(), schema.placement().named_nodes()) {
+            (Placement::Count(copies), _) => usize::from(*copies),
+            (_, Some(names)) if !names.iter().all(|name| nodes.contains(name)) => names.len(),
             _ => return Ok(schema.clone()),
         };
         let copies = u16::try_from(copies.min(nodes.len()).max(1)).unwrap_or(u16::MAX);

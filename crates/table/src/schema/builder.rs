@@ -46,6 +46,7 @@ impl SchemaBuilder {
             of_database: false,
             defaults: Vec::new(),
             migrations: Vec::new(),
+            annotation: None,
             record_type: RecordTypeCell::default(),
         };
         Self {
@@ -101,6 +102,12 @@ impl SchemaBuilder {
     /// Records that a named migration was applied.
     pub fn migration(mut self, name: impl Into<String>) -> Self {
         self.definition.migrations.push(name.into());
+        self
+    }
+
+    /// Stores a text with the table; see [`Schema::annotation`].
+    pub fn annotation(mut self, text: impl Into<String>) -> Self {
+        self.definition.annotation = Some(text.into());
         self
     }
 

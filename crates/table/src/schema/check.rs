@@ -6,7 +6,7 @@ use mnemon_store::{Kind, MAX_KEY_BYTES, Row, SHORT_RECORD_BYTES, entry_keys};
 use mnemon_term::{RecordRef, TermRef};
 
 use crate::TableError;
-use crate::schema::{Attribute, AttributeType, FieldType, Schema, Storage};
+use crate::schema::{Attribute, AttributeType, FieldType, Schema};
 
 /// Maximum number of characters of a value shown in an error message.
 const MAX_SHOWN_CHARS: usize = 64;
@@ -46,7 +46,7 @@ impl Schema {
             }
             self.check_attribute(attribute, place == 0, term)?;
         }
-        if self.storage() == Storage::DiscOnly && record.as_bytes().len() > SHORT_RECORD_BYTES {
+        if record.as_bytes().len() > SHORT_RECORD_BYTES && self.has_disc_only_replica() {
             self.check_lengths(record)?;
         }
         Ok(key)

@@ -119,62 +119,6 @@ pub fn durability_text(durability: Durability) -> String {
     }
 }
 
-/// Which nodes hold the rows of a table.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum Placement {
-    /// Only this node.
-    #[default]
-    Local,
-    /// All nodes of the cluster, including ones that join later.
-    All,
-    /// This number of nodes. A node that leaves the cluster permanently is replaced by another.
-    Count(u16),
-    /// The named nodes.
-    Nodes(Vec<String>),
-}
-
-impl fmt::Display for Placement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Local => f.write_str("local"),
-            Self::All => f.write_str("all"),
-            Self::Count(count) => write!(f, "{count}"),
-            Self::Nodes(names) => f.write_str(&names.join(",")),
-        }
-    }
-}
-
-impl FromStr for Placement {
-    type Err = TableError;
-
-    /// # Errors
-    /// `BadSchema` for any text that `Display` does not produce.
-    fn from_str(text: &str) -> Result<Self, TableError> {
-        match text {
-            _ if text.eq_ignore_ascii_case("local") => Ok(Self::Local),
-            _ if text.eq_ignore_ascii_case("all") => Ok(Self::All),
-            _ => parse_nodes(text).ok_or_else(|| {
-                TableError::BadSchema(format!(
-                    "invalid value {text:?} for copies; use all (every node of the cluster), a number of nodes, \
-                     node names such as n1,n2, or local (only this node)"
-                ))
-            }),
-        }
-    }
-}
-
-/// Parses a positive node count or a list of distinct node names.
-fn parse_nodes(text: &str) -> Option<Placement> {
-    if text.starts_with(|first: char| first.is_ascii_digit()) && !text.contains(',') {
-        return text.parse().ok().filter(|count| *count > 0).map(Placement::Count);
-    }
-    let names: Vec<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
-    let is_fine = |(place, name): (usize, &String)| !name.is_empty() && !names[..place].contains(name);
-    names.iter().enumerate().all(is_fine).then(|| Placement::Nodes(names.clone()))
-}
-
 /// The consistency model of a replicated table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

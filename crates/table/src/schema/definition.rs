@@ -55,8 +55,17 @@ pub(crate) struct Definition {
     /// The names of the migrations that were applied, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) migrations: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) annotation: Option<String>,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
+}
+
+impl Definition {
+    pub(super) fn has_disc_only_replica(&self) -> bool {
+        self.storage == Storage::DiscOnly
+            || self.placement.storages().iter().any(|(_, of)| *of == Storage::DiscOnly)
+    }
 }
 
 fn is_zero(count: &u32) -> bool {
@@ -70,6 +79,7 @@ impl TryFrom<Definition> for Schema {
         check_table_name(&definition.name)?;
         check_attributes(&definition)?;
         super::indexes::normalise(&mut definition)?;
+        normalise_storages(&mut definition)?;
         check_bounds(&definition)?;
         check_placement(&definition)?;
         check_partitions(&definition)?;
@@ -133,6 +143,23 @@ fn check_attributes(definition: &Definition) -> Result<(), TableError> {
     Ok(())
 }
 
+/// Sorts a list of storages by node, or replaces it with the table's storage if they are all the same.
+fn normalise_storages(definition: &mut Definition) -> Result<(), TableError> {
+    let Placement::Mixed(mut replicas) = definition.placement.clone() else { return Ok(()) };
+    let names = replicas.iter().map(|(name, _)| name.clone()).collect();
+    replicas.sort_by(|one, other| one.0.cmp(&other.0));
+    let are_distinct = replicas.windows(2).all(|pair| pair[0].0 != pair[1].0);
+    let Some(&(_, first)) = replicas.first().filter(|(name, _)| are_distinct && !name.is_empty()) else {
+        return Err(bad(definition, "copies must name at least one node, and each node only once"));
+    };
+    (definition.placement, definition.storage) = if replicas.iter().all(|(_, storage)| *storage == first) {
+        (Placement::Nodes(names), first)
+    } else {
+        (Placement::Mixed(replicas), Storage::Disc)
+    };
+    Ok(())
+}
+
 fn check_bounds(definition: &Definition) -> Result<(), TableError> {
     let bounds = [
         ("ttl_ms", definition.ttl_ms),
@@ -140,7 +167,7 @@ fn check_bounds(definition: &Definition) -> Result<(), TableError> {
         ("max_bytes", definition.max_bytes),
     ];
     let evicting = bounds[1..].iter().find(|(_, bound)| bound.is_some());
-    if let (Storage::DiscOnly, Some((name, _))) = (definition.storage, evicting) {
+    if let Some((name, _)) = evicting.filter(|_| definition.has_disc_only_replica()) {
         let cause = "disk-only rows are not evicted; remove the limit, set a ttl_ms, or use storage disc";
         return Err(bad(definition, format!("cannot use {name} with storage disc_only: {cause}")));
     }
@@ -174,11 +201,7 @@ fn check_placement(definition: &Definition) -> Result<(), TableError> {
             return Err(bad(definition, cause));
         }
     }
-    if definition.placement == Placement::Local || definition.storage != Storage::DiscOnly {
-        return Ok(());
-    }
-    let cause = "a table with storage disc_only cannot have copies on several nodes; use storage disc or ram";
-    Err(bad(definition, cause.to_owned()))
+    Ok(())
 }
 
 /// Validates the partition count, and that the placement is a number of replicas.
@@ -269,12 +292,10 @@ mod tests {
     }
 
     #[test]
-    fn replicated_tables_cannot_be_disc_only() {
-        let everywhere = || of(&["id"]).placement(Placement::All);
-        for storage in [Storage::Disc, Storage::Ram] {
-            assert!(everywhere().storage(storage).build().is_ok());
-        }
-        assert!(refusal(everywhere().storage(Storage::DiscOnly)).contains("use storage disc or ram"));
+    fn a_disc_only_replica_rules_out_size_limits() {
+        let bounded = |copies: &str| of(&["id"]).max_entries(1).placement(copies.parse().unwrap());
+        assert!(bounded("n1:disc,n2:ram").build().is_ok());
+        assert!(refusal(bounded("n1:disc,n2:disc_only")).contains("not evicted"));
     }
 
     #[test]

@@ -55,8 +55,10 @@ impl Catalog {
             return Ok(false);
         };
         progress.enter("moving replicas", 0);
+        // A mixed group never moves, so that none of its replicas has to change its storage.
+        let may_move = [before, after].iter().all(|of| of.placement().storages().is_empty());
         let is_placed = placer.has_placement(group, after.placement())
-            || placer.move_group(attempt, group, name, after.placement()).await?;
+            || may_move && placer.move_group(attempt, group, name, after.placement()).await?;
         // The job is not done while only the old nodes have the rows. The balancer must not wait for one partition.
         if is_placed && !self.is_partition(name) {
             placer.await_rows(group).await?;

@@ -56,27 +56,20 @@ impl LayoutChange {
         let refused = |cause| Err(TableError::Unsupported { table: before.name().to_owned(), cause });
         let (is_local, is_database) =
             (*before.placement() == Placement::Local, database_number(&name).is_some());
-        let (placement, partitions) = match &self.placement {
-            Some(placement) => (placement, self.partitions),
-            None => (before.placement(), before.partitions()),
+        let (placement, partitions) = match (&self.placement, before.placement().named_nodes()) {
+            (Some(placement), _) => (placement.clone(), self.partitions),
+            // A new storage applies to all replicas.
+            (None, Some(names)) if self.storage.is_some() => (Placement::Nodes(names), None),
+            (None, _) => (before.placement().clone(), before.partitions()),
         };
         let storage = self.storage.unwrap_or(match is_local && is_database {
             true if self.is_eventual => Storage::Ram,
             true => Storage::Disc,
             false => before.storage(),
         });
-        if *placement == Placement::Local {
+        if placement == Placement::Local {
             let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
             return if is_local { Ok(None) } else { refused(cause) };
-        }
-        if before.storage() == Storage::DiscOnly {
-            return refused(
-                "replicated tables must use disc or ram storage; change the table's storage first with \
-                 `Catalog::change_table_storage` (command: T.STORAGE)",
-            );
-        }
-        if storage == Storage::DiscOnly {
-            return refused("replicated tables must use disc or ram storage");
         }
         let is_repartitioned_database = is_database && before.partitions().is_some() && partitions.is_some();
         if is_repartitioned_database && (before.is_eventual() || self.is_eventual) {
@@ -95,16 +88,22 @@ impl LayoutChange {
         }
         // Apply a list of node names even if it is unchanged, because some of those nodes may have been replaced.
         let is_unchanged =
-            (placement, partitions, storage) == (before.placement(), before.partitions(), before.storage());
-        if is_unchanged && !self.resets_lost && !matches!(placement, Placement::Nodes(_)) {
+            (&placement, partitions, storage) == (before.placement(), before.partitions(), before.storage());
+        if is_unchanged && !self.resets_lost && placement.named_nodes().is_none() {
             return Ok(None);
         }
-        let after = before.alter().version(version).placement(placement.clone()).storage(storage);
+        let after = before.alter().version(version).placement(placement).storage(storage);
         let after = if self.is_eventual { after.consistency(Consistency::Eventual) } else { after };
-        match partitions {
-            Some(count) => after.partitioned(count).build().map(Some),
-            None => after.unpartitioned().build().map(Some),
+        let after = match partitions {
+            Some(count) => after.partitioned(count).build()?,
+            None => after.unpartitioned().build()?,
+        };
+        if is_database && after.has_disc_only_replica() {
+            return refused(
+                "a database must use disc or ram storage, because its values are changed in memory",
+            );
         }
+        Ok(Some(after))
     }
 }
 

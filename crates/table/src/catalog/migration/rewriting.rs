@@ -85,6 +85,12 @@ impl Catalog {
         if schema.partitions().is_some() && schema.has_unique_index() {
             self.router.require_level(FormatLevel::TWO_PHASE_COMMIT).await?;
         }
+        if schema.has_disc_only_replica()
+            || !schema.placement().storages().is_empty()
+            || schema.annotation().is_some()
+        {
+            self.router.require_level(FormatLevel::REPLICA_STORAGE).await?;
+        }
         if !schema.migrations().is_empty() {
             self.router.require_level(FormatLevel::MIGRATIONS).await?;
         }
