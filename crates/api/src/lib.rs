@@ -66,6 +66,9 @@ pub struct Status {
     /// The cluster members that this node cannot reach. Absent in older versions.
     #[serde(default)]
     pub unreachable: Option<Vec<String>>,
+    /// The setting `default_copies`, unless it is `local`.
+    #[serde(default)]
+    pub default_copies: Option<String>,
     /// The long-running table changes on this node.
     #[serde(default)]
     pub changes: Vec<Change>,

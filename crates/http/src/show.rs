@@ -41,6 +41,7 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         uptime_s: uptime_ms / 1000,
         uptime_ms: Some(uptime_ms),
         unreachable: Some(unreachable.collect()),
+        default_copies: catalog.default_copies().map(ToString::to_string),
         changes: crate::changes::shown(catalog),
         protected: node.is_protected(),
         resp: node.resp_address(),

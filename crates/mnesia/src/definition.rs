@@ -14,6 +14,8 @@ pub struct Definition {
     pub kind: Kind,
     /// The storage type. It is `Disc` (RAM and disk) if the Mnesia nodes used different types.
     pub storage: Storage,
+    /// The Mnesia nodes that have the table, each with its storage type.
+    pub replicas: Vec<(String, Storage)>,
     /// Whether any Mnesia node keeps the table only in RAM. A backup taken on such a node may hold the
     /// table's last dump to disk instead of its current records.
     pub has_ram_copies: bool,
@@ -40,6 +42,7 @@ impl Definition {
             name: name.to_owned(),
             kind: Kind::Set,
             storage: Storage::Ram,
+            replicas: Vec::new(),
             has_ram_copies: false,
             attributes: Vec::new(),
             indexes: Vec::new(),
@@ -126,9 +129,9 @@ impl Definition {
                     self.attribute(attribute.as_str());
                 }
             }
-            ("ram_copies", _) => copies.ram = !list(key, value)?.is_empty(),
-            ("disc_copies", _) => copies.disc = !list(key, value)?.is_empty(),
-            ("disc_only_copies", _) => copies.disc_only = !list(key, value)?.is_empty(),
+            ("ram_copies", _) => copies.ram = self.add_replicas(&list(key, value)?, Storage::Ram),
+            ("disc_copies", _) => copies.disc = self.add_replicas(&list(key, value)?, Storage::Disc),
+            ("disc_only_copies", _) => copies.disc_only = self.add_replicas(&list(key, value)?, Storage::DiscOnly),
             ("load_order", Term::Int(order)) => {
                 let bound = i64::from(i32::MAX);
                 self.load_order = i32::try_from((*order).clamp(-bound, bound)).unwrap_or_default();
@@ -157,6 +160,16 @@ impl Definition {
             }
             _ => format!("{key}: Mnemon does not know this table property"),
         });
+    }
+
+    /// Adds a replica for each of `nodes`. Returns whether there are any.
+    fn add_replicas(&mut self, nodes: &[Term], storage: Storage) -> bool {
+        for node in nodes {
+            if let Term::Atom(node) = node {
+                self.replicas.push((node.as_str().to_owned(), storage));
+            }
+        }
+        !nodes.is_empty()
     }
 
     /// Adds an attribute by its Mnesia name, which can be any atom.

@@ -45,12 +45,16 @@ struct LogRecord<'a> {
     entries: Vec<LogEntry<'a>>,
 }
 
+/// The start number of a RAM member. Those of a disk member are higher, because it may have begun as a RAM learner.
+const RAM_START: u64 = 1;
+
 /// The state recovered from the log after the snapshot.
 pub(crate) struct RecoveredLog {
     pub(crate) hard: HardStateRecord,
     pub(crate) entries: Vec<Entry>,
 }
 
+#[derive(Clone)]
 struct Unwritten {
     number: u64,
     term: u64,
@@ -129,13 +133,14 @@ impl Journal {
         found.entries.retain(|entry| entry.index > snapshot.index);
         let bytes = encode(&LogRecord { age: snapshot.age, hard: found.hard, entries: Vec::new() })?;
         let start = Unwritten { number: 0, term: found.hard.term, is_awaited: true, bytes };
+        let starts = if opened.log.next() > RAM_START { 1 } else { 2 };
         let journal = Self {
             directory,
             syncs: VecDeque::new(),
             log: Some(opened.log.clone()),
             age: snapshot.age,
             start: None,
-            unwritten: VecDeque::from([start]),
+            unwritten: vec![start; starts].into(),
             unsynced: VecDeque::new(),
             written: 0,
         };
@@ -147,7 +152,7 @@ impl Journal {
     pub(crate) fn start(&self) -> Option<u64> {
         match &self.log {
             Some(log) => self.start.filter(|start| log.is_durable(*start)).map(|start| start.sequence),
-            None => Some(1),
+            None => Some(RAM_START),
         }
     }
 
@@ -191,7 +196,9 @@ impl Journal {
             };
             let durability = if record.is_awaited { Durability::Commit } else { Durability::None };
             let position = log.append(room, STREAM, &record.bytes, durability)?;
-            self.start.get_or_insert(position);
+            if position.sequence > RAM_START {
+self.start.get_or_insert(position);
+}
             self.written += record.bytes.len() as u64;
             self.unsynced.push_back((record.number, record.term, record.is_awaited.then_some(position)));
             if record.is_awaited {

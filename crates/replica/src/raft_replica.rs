@@ -328,7 +328,7 @@ impl RaftReplica {
 
     /// Sends an input to the engine. Send errors are ignored: if the engine has failed, callers learn that
     /// from their results.
-    fn send_input(&self, input: Input) {
+    pub(crate) fn send_input(&self, input: Input) {
         match self.task.get().and_then(Weak::upgrade) {
             Some(task) if matches!(input, Input::Frame(_) | Input::CheckForWork) => task.queue(input),
             _ => drop(self.inbox.send(input)),

@@ -346,6 +346,11 @@ impl Catalog {
         let _ = self.default_placement.set(placement);
     }
 
+    /// The default placement, unless it is local.
+    pub fn default_copies(&self) -> Option<&Placement> {
+        self.default_placement.get().filter(|placement| **placement != Placement::Local)
+    }
+
     fn database_schema(&self, number: usize) -> Schema {
         self.schema(format!("db{number}"))
             .placement(Placement::Local)

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use mnemon_erlang::NodeName;
-use mnemon_http::api::{Command, CommandAnswer, Status};
+use mnemon_http::api::{Command, CommandAnswer, Nodes, Status};
 use mnemon_mnesia::Definition;
 
 use self::counts::{Count, count_records};
@@ -52,6 +52,9 @@ pub(super) struct MnesiaImport {
     /// From Mnesia: renames a table; may be repeated.
     #[arg(long, value_name = "TABLE=NAME", value_parser = renaming, requires = "mnesia")]
     rename: Vec<(String, String)>,
+    /// From Mnesia: gives the Mnemon node NODE the tables of an Erlang node, with the same storage; may be repeated.
+    #[arg(long, value_name = "NAME@HOST=NODE", value_parser = renaming, requires = "mnesia")]
+    map_node: Vec<(String, String)>,
     /// From Mnesia: skips what Mnemon does not support instead of failing.
     #[arg(long, requires = "mnesia")]
     skip_unsupported: bool,
@@ -64,7 +67,7 @@ pub(super) struct MnesiaImport {
 }
 
 fn renaming(text: &str) -> Result<(String, String), String> {
-    let (table, name) = text.split_once('=').ok_or("expected TABLE=NAME")?;
+    let (table, name) = text.split_once('=').ok_or("expected two names, joined by =")?;
     Ok((table.to_owned(), name.to_owned()))
 }
 
@@ -120,7 +123,7 @@ impl MnesiaImport {
     }
 
     fn plan(&self, definitions: Vec<Definition>) -> Result<Plan, CliError> {
-        Plan::new(definitions, self.tables.as_deref(), &self.rename)
+        Plan::new(definitions, self.tables.as_deref(), &self.rename, &self.map_node)
     }
 
     /// Reads the whole backup and prints the import plan.
@@ -167,6 +170,11 @@ fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, 
         );
         return Err(CliError::Refused(cause));
     }
+    let Nodes { nodes, .. } = target.read("/api/v1/nodes")?;
+    let mut named = plan.tables.iter().filter_map(|planned| planned.schema.placement().named_nodes()).flatten();
+    if let Some(unknown) = named.find(|name| nodes.iter().all(|node| node.name != *name)) {
+        return Err(CliError::Refused(format!("--map-node names {unknown:?}, which is not a node of the cluster")));
+    }
     let status: Status = target.read("/api/v1/status")?;
     match plan.tables.iter().find(|planned| planned.schema.storage().is_on_disc()) {
         Some(TablePlan { source, .. }) if status.disc.is_none() => Err(CliError::Refused(format!(
@@ -183,11 +191,12 @@ fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, 
 /// `Refused` if a table cannot be created. If that table is a new one, the tables created before it are
 /// dropped.
 fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliError> {
+    let Status { default_copies, .. } = target.read("/api/v1/status")?;
     let drop_table = |name: &str| run(target, ["T.DROP", name]);
     let exists = |planned: &&TablePlan| existing.iter().any(|name| name == planned.schema.name());
     let (old, new): (Vec<&TablePlan>, Vec<&TablePlan>) = plan.tables.iter().partition(exists);
     for (place, planned) in new.iter().enumerate() {
-        if let Err(cause) = run(target, planned.create_command()) {
+        if let Err(cause) = run(target, planned.create_command(default_copies.as_deref())) {
             for created in new.iter().take(place) {
                 // Ignore a failed drop: the creation error matters more, and a leftover empty table is
                 // harmless.
@@ -198,7 +207,7 @@ fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliEr
     }
     for planned in old {
         drop_table(planned.schema.name())?;
-        run(target, planned.create_command())?;
+        run(target, planned.create_command(default_copies.as_deref()))?;
     }
     Ok(())
 }

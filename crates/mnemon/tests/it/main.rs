@@ -30,6 +30,7 @@ mod record_options;
 mod records;
 mod remote;
 mod remote_commands;
+mod replica_storage;
 mod restores;
 mod service;
 mod sessions;

@@ -2,7 +2,7 @@
 
 use super::front_ends::FrontEnd::{self, Erlang, Redis, Rust, Tables};
 use super::placements::Placement::{
-    self, AllNodes, Eventual, EventualPartitioned, Local, Partitioned, Ram, SomeNodes,
+    self, AllNodes, Eventual, EventualPartitioned, Local, Mixed, Partitioned, Ram, SomeNodes,
 };
 use super::{Deviation, Feature};
 
@@ -42,7 +42,7 @@ pub fn find<C>(feature: &Feature<C>, placement: Placement, has_replica: bool) ->
 
 const EVENTUAL: &[Placement] = &[Eventual, EventualPartitioned];
 const PARTITIONED: &[Placement] = &[Partitioned, EventualPartitioned];
-const SUBSET: &[Placement] = &[SomeNodes, Ram];
+const SUBSET: &[Placement] = &[SomeNodes, Ram, Mixed];
 
 /// The codes of RESP, Rust and Erlang for an unsupported operation.
 const UNSUPPORTED: &[&str] = &["ERR", "Unsupported", "unsupported"];
@@ -61,7 +61,7 @@ pub const ALL: &[Limitation] = &[
     Limitation {
         title: "Local databases only",
         reason: "`SWAPDB` exchanges the rows of two databases on one node, and is not replicated.",
-        placements: &[AllNodes, SomeNodes, Ram, Partitioned, Eventual, EventualPartitioned],
+        placements: &[AllNodes, SomeNodes, Ram, Mixed, Partitioned, Eventual, EventualPartitioned],
         is_on_all_nodes: true,
         errors: &["ERR", "CROSSSLOT"],
         features: &[(Redis, "`SWAPDB`")],

@@ -17,11 +17,13 @@ pub enum Placement {
     Eventual,
     /// Two eventually consistent partitions.
     EventualPartitioned,
+    /// Disk-only on one node and in RAM on another. A database has `disc` instead of `disc_only`.
+    Mixed,
 }
 
 impl Placement {
     /// All placements.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Local,
         Self::AllNodes,
         Self::SomeNodes,
@@ -29,6 +31,7 @@ impl Placement {
         Self::Partitioned,
         Self::Eventual,
         Self::EventualPartitioned,
+Self::Mixed,
     ];
 
     /// The heading of its column.
@@ -42,6 +45,7 @@ impl Placement {
             Self::Partitioned => "Partitioned",
             Self::Eventual => "Eventual",
             Self::EventualPartitioned => "Eventual, partitioned",
+Self::Mixed => "Mixed storage",
         }
     }
 
@@ -56,6 +60,7 @@ impl Placement {
             Self::Partitioned => "PARTITIONS 2 COPIES 1",
             Self::Eventual => "CONSISTENCY eventual",
             Self::EventualPartitioned => "PARTITIONS 2 COPIES 1 CONSISTENCY eventual",
+Self::Mixed => "COPIES n1:disc_only,n2:ram",
         }
     }
 
@@ -82,6 +87,7 @@ impl Placement {
     pub fn place_commands(self) -> Vec<String> {
         let options = match self {
             Self::Local => return Vec::new(),
+Self::Mixed => "COPIES n1:ram,n2:disc",
             other => other.table_options(),
         };
         let numbers = [self as usize, Self::second_database(self as usize)];

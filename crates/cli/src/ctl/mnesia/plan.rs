@@ -1,11 +1,11 @@
 //! The tables that an import creates: one for each table of the backup, with fragments merged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use mnemon_mnesia::Definition;
 use mnemon_table::database_number;
-use mnemon_table::schema::{Attribute, AttributeType, Schema};
+use mnemon_table::schema::{Attribute, AttributeType, Placement, Schema, Storage};
 
 use crate::error::CliError;
 use crate::output::{printable, table};
@@ -53,6 +53,7 @@ fn refused<T>(cause: String) -> Result<T, CliError> {
 
 impl Plan {
     /// Plans the import of the tables in `chosen`, or of all tables by default. `renamed` gives tables new names.
+    /// `nodes` maps Erlang nodes to Mnemon nodes.
     ///
     /// # Errors
     /// `Refused` if a name is not in the backup or is not a valid table name in Mnemon.
@@ -60,12 +61,18 @@ impl Plan {
         definitions: Vec<Definition>,
         chosen: Option<&[String]>,
         renamed: &[(String, String)],
+        nodes: &[(String, String)],
     ) -> Result<Self, CliError> {
         let place_of = |name: &str| definitions.iter().position(|definition| definition.name == name);
         let wanted = chosen.into_iter().flatten().chain(renamed.iter().map(|(table, _)| table));
         if let Some(absent) = wanted.into_iter().find(|name| place_of(name).is_none()) {
             let names: Vec<&str> = definitions.iter().map(|definition| definition.name.as_str()).collect();
             return refused(format!("Mnesia has no table {absent:?}; its tables are {}", names.join(", ")));
+        }
+        let known = BTreeSet::from_iter(definitions.iter().flat_map(|of| &of.replicas).map(|(node, _)| node.as_str()));
+        if let Some((absent, _)) = nodes.iter().find(|(node, _)| !known.contains(node.as_str())) {
+            let known = Vec::from_iter(known).join(", ");
+            return refused(format!("Mnesia has no table on node {absent:?}; its nodes are {known}"));
         }
         // A fragment of a Mnesia table is merged into its base table, if the backup contains the base table.
         let whole_of = |place: usize, definition: &Definition| {
@@ -88,7 +95,7 @@ impl Plan {
             if wholes.get(place) != Some(&place) || !is_chosen {
                 continue;
             }
-            let next = TablePlan::new(definition, renamed)?;
+            let next = TablePlan::new(definition, renamed, placement(definition, nodes)?)?;
             if let Some(other) = tables.iter().find(|table| table.schema.name() == next.schema.name()) {
                 let (one, two) = (&other.source, &next.source);
                 return refused(format!(
@@ -103,8 +110,20 @@ impl Plan {
     }
 }
 
+/// The Mnemon nodes of a table. Without a mapping it is `Local`, which leaves the choice to the node.
+fn placement(definition: &Definition, nodes: &[(String, String)]) -> Result<Placement, CliError> {
+    if nodes.is_empty() {
+        return Ok(Placement::Local);
+    }
+    let replica = |(source, storage): &(String, Storage)| match nodes.iter().find(|(from, _)| from == source) {
+        Some((_, node)) => Ok((node.clone(), *storage)),
+        None => refused(format!("table {} is also on {source}; add --map-node {source}=NODE", definition.name)),
+    };
+    definition.replicas.iter().map(replica).collect::<Result<_, _>>().map(Placement::Mixed)
+}
+
 impl TablePlan {
-    fn new(definition: &Definition, renamed: &[(String, String)]) -> Result<Self, CliError> {
+    fn new(definition: &Definition, renamed: &[(String, String)], placement: Placement) -> Result<Self, CliError> {
         let source = &definition.name;
         let name = renamed.iter().find(|(table, _)| table == source).map_or(source, |(_, name)| name);
         if database_number(name).is_some() {
@@ -117,6 +136,7 @@ impl TablePlan {
             .kind(definition.kind)
             .attributes(attributes)
             .storage(definition.storage)
+            .placement(placement)
             .load_order(definition.load_order);
         let schema = definition.indexes.iter().fold(schema, |schema, name| schema.index(name)).build();
         let schema = schema.or_else(|cause| {
@@ -149,12 +169,19 @@ impl TablePlan {
     }
 
     /// The command that creates the table.
-    pub(super) fn create_command(&self) -> Vec<String> {
+    pub(super) fn create_command(&self, default_copies: Option<&str>) -> Vec<String> {
         let (schema, attributes) = (&self.schema, self.schema.attribute_names().join(","));
         let indexes = self.indexes();
         let (storage, order) = (schema.storage().to_string(), schema.load_order().to_string());
         let mut words = vec!["T.CREATE", schema.name(), "KIND", schema.kind().as_str(), "ATTRS", &attributes];
-        words.extend(["STORAGE", &storage, "LOADORDER", &order]);
+        let named = schema.placement().to_string();
+        // The node applies its default only to `disc` tables.
+        let copies = if *schema.placement() == Placement::Local { default_copies } else { Some(named.as_str()) };
+        words.extend(copies.into_iter().flat_map(|copies| ["COPIES", copies]));
+        if !matches!(copies.map(str::parse), Some(Ok(Placement::Mixed(_)))) {
+            words.extend(["STORAGE", &storage]);
+        }
+        words.extend(["LOADORDER", &order]);
         if !indexes.is_empty() {
             words.extend(["INDEX", &indexes]);
         }
@@ -179,7 +206,10 @@ impl fmt::Display for Plan {
                 planned.source.clone(),
                 schema.name().to_owned(),
                 schema.kind().as_str().to_owned(),
-                schema.storage().to_string(),
+                match schema.placement() {
+                    mixed @ Placement::Mixed(_) => mixed.to_string(),
+                    _ => schema.storage().to_string(),
+                },
                 schema.attribute_names().join(","),
                 indexes.unwrap_or_else(|| "-".to_owned()),
                 planned.records.to_string(),

@@ -1,0 +1,128 @@
+//! Tables whose replicas differ in their storage, and replicated disk-only tables.
+
+use std::time::Duration;
+
+use mnemon::testing::TestCluster;
+use mnemon::{Durability, Error, MembershipError, Node, Placement, Storage, Table};
+use mnemon_table::CopyChange;
+
+type Counters = Table<(String, i64)>;
+
+async fn create(node: &Node, copies: &str) -> Counters {
+    node.create_table("t").copies(copies.parse().unwrap()).await.unwrap()
+}
+
+async fn increment(table: &Counters) {
+    table.update_counter("k", "val", 1).await.unwrap();
+}
+
+/// Reads the counter as soon as the table is available.
+async fn counter(node: &Node) -> i64 {
+    let mut poll = tokio::time::interval(Duration::from_millis(20));
+    let read = async {
+        loop {
+            if let Ok(table) = node.table::<(String, i64)>("t")
+                && let Ok(found) = table.read("k").await
+            {
+                return found.unwrap().1;
+            }
+            poll.tick().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), read).await.unwrap()
+}
+
+fn voters(node: &Node) -> Vec<String> {
+    let mut voters = node.catalog().holders(&node.catalog().table("t").unwrap()).unwrap().voters;
+    voters.sort();
+    voters
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_disk_replicas_vote_and_writes_survive_a_restart_of_all_nodes() {
+    let mut cluster = TestCluster::start(3).await.unwrap();
+    increment(&create(&cluster[0], "n0:ram,n1:disc,n2:disc_only").await).await;
+    assert_eq!(voters(&cluster[0]), ["n1", "n2"]);
+    cluster.restart_all().await.unwrap();
+    for node in 0..3 {
+        assert_eq!(counter(&cluster[node]).await, 1);
+        assert_eq!(cluster[node].catalog().table("t").unwrap().info().disc_bytes.is_some(), node == 2);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ram_replica_takes_over_only_after_the_disk_replica_is_forgotten() {
+    let mut cluster = TestCluster::start(3).await.unwrap();
+    let table = create(&cluster[0], "n0:ram,n1:ram,n2:disc").await;
+    increment(&table).await;
+    assert!(cluster[0].catalog().risk_of_mixed("t").unwrap().contains("while n2 is down"));
+    assert!(matches!(cluster[2].leave().await, Err(MembershipError::Refused(_))));
+    cluster.stop(2).await;
+    assert!(matches!(table.read("k").await, Err(Error::NoQuorum(_))));
+
+    cluster[0].forget("n2").await.unwrap();
+    for node in 0..2 {
+        assert_eq!(counter(&cluster[node]).await, 1 + node as i64);
+        increment(&cluster[node].table("t").unwrap()).await;
+    }
+    let survivor = usize::from(voters(&cluster[0]) == ["n1"]);
+    cluster.restart(survivor).await.unwrap();
+    assert_eq!(counter(&cluster[survivor]).await, 3);
+    assert_eq!(voters(&cluster[survivor]), [cluster[survivor].name()]);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_storage_of_a_replica_changes_while_the_table_is_written() {
+    let cluster = TestCluster::start(3).await.unwrap();
+    let table = create(&cluster[0], "n0,n1").await;
+    let (is_done, mut increments) = (std::cell::Cell::new(false), 0);
+    let writing = async {
+        while !is_done.get() {
+            increment(&table).await;
+            increments += 1;
+        }
+    };
+    let changing = async {
+        for (change, expected) in [
+            (CopyChange::Store("n0".into(), Storage::Ram), &["n1"][..]),
+            (CopyChange::AddAs("n2".into(), Storage::DiscOnly), &["n1", "n2"]),
+            (CopyChange::Store("n1".into(), Storage::Ram), &["n2"]),
+        ] {
+            cluster[1].catalog().change_copies("t", change).await.unwrap();
+            assert_eq!(voters(&cluster[1]), expected);
+        }
+        is_done.set(true);
+    };
+    tokio::join!(writing, changing);
+    assert_eq!(counter(&cluster[2]).await, increments);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_disk_only_table_is_partitioned_and_restarts_without_repeating_increments() {
+    let mut cluster = TestCluster::start(3).await.unwrap();
+    let table: Counters = cluster[0].create_table("t").disc_only(Durability::Commit).await.unwrap();
+    increment(&table).await;
+    cluster[0].catalog().partition_table("t", 3, 2, None).await.unwrap();
+    increment(&table).await;
+    cluster.restart_all().await.unwrap();
+    assert_eq!(counter(&cluster[1]).await, 2);
+    assert_eq!(cluster[1].catalog().table_anywhere("t").unwrap().schema().storage(), Storage::DiscOnly);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_with_an_overlong_key_gets_no_disk_only_replica() {
+    let cluster = TestCluster::start(2).await.unwrap();
+    let (table, record) = (create(&cluster[0], "n0").await, ("k".repeat(100_000), 1));
+    table.write(&record).await.unwrap();
+    let mixed: Placement = "n0:disc,n1:disc_only".parse().unwrap();
+    assert!(cluster[0].place_table("t", mixed.clone()).await.is_err());
+    table.delete(&record.0).await.unwrap();
+    cluster[0].place_table("t", mixed).await.unwrap();
+    assert!(table.write(&record).await.is_err());
+    assert_eq!(table.read(&record.0).await, Ok(None));
+    cluster.shutdown().await;
+}
