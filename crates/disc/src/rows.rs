@@ -6,6 +6,7 @@
 
 mod block;
 mod contents;
+mod linking;
 mod lsm;
 mod merging;
 mod salvage;
@@ -13,6 +14,7 @@ mod walk;
 
 use std::fmt::Debug;
 use std::ops::Bound;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -154,6 +156,18 @@ pub trait RowTrees: Debug + Send + Sync + 'static {
     /// # Errors
     /// `Corrupt`, `Missing`, `Io`.
     fn open(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError>;
+
+    /// Durably copies generation `from` of a table to the unused generation `to`, without rewriting its rows. Later
+    /// changes to either tree do not affect the other.
+    ///
+    /// # Errors
+    /// `Corrupt`, `Missing`, `Io`.
+    fn copy(&self, table: u64, from: u64, to: u64) -> Result<(), DiscError>;
+
+    /// Returns the trees in another directory, with the same block cache. `None` if there is no cache to share.
+    fn beside(&self, _directory: &Path) -> Option<Arc<dyn RowTrees>> {
+        None
+    }
 
     /// Visits the intact keys and values of a tree in order, even if the tree cannot be opened. Never returns
     /// a damaged value, or one that was later overwritten or deleted.

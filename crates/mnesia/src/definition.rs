@@ -131,7 +131,9 @@ impl Definition {
             }
             ("ram_copies", _) => copies.ram = self.add_replicas(&list(key, value)?, Storage::Ram),
             ("disc_copies", _) => copies.disc = self.add_replicas(&list(key, value)?, Storage::Disc),
-            ("disc_only_copies", _) => copies.disc_only = self.add_replicas(&list(key, value)?, Storage::DiscOnly),
+            ("disc_only_copies", _) => {
+                copies.disc_only = self.add_replicas(&list(key, value)?, Storage::DiscOnly)
+            }
             ("load_order", Term::Int(order)) => {
                 let bound = i64::from(i32::MAX);
                 self.load_order = i32::try_from((*order).clamp(-bound, bound)).unwrap_or_default();

@@ -48,6 +48,7 @@ mod refetching;
 mod registration;
 mod rejoining;
 mod relief;
+mod replica_files;
 mod secrets;
 #[cfg(feature = "resp")]
 mod sentinel;

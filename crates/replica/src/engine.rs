@@ -22,6 +22,7 @@ mod resending;
 mod snapshots;
 mod thrifty;
 mod timeouts;
+mod trees;
 mod two_voters;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -289,6 +290,7 @@ impl Engine {
             Frame::Raft { message, .. } if !self.wake_for_message(&message) => {}
             // A snapshot message is handled only once its tables have arrived.
             Frame::Raft { message, .. } if is_snapshot(&message) => {}
+            Frame::Raft { message, .. } if self.lacks_space_for(&message) => {}
             // Do not vote: the current leader may still hold a lease.
             Frame::Raft { message, .. } if is_vote_request(&message) && self.has_recent_leader() => {}
             Frame::Raft { time_ms, message } => {
@@ -326,6 +328,7 @@ impl Engine {
         }
         self.ticks += 1;
         self.check_proposed()?;
+        self.retry_flush();
         self.check_disc_space();
         self.free_names()?;
         self.context.shared.measure(&self.member);
@@ -364,7 +367,8 @@ impl Engine {
         }
         self.work_on(Runner::Thread)?;
         self.check_disc_space();
-        self.make_snapshot()
+        self.make_snapshot()?;
+        self.maintain_trees()
     }
 
     /// Proposes, sends and applies until it reaches work that is too slow for `runner`.
@@ -417,25 +421,6 @@ impl Engine {
             let Some((number, term)) = self.journal.persisted(&self.context.waker)? else { return Ok(()) };
             let released = self.member.persisted(number, term);
             self.send(released);
-        }
-    }
-
-    /// Writes and syncs the appended records. On a full disk it backs off for a few ticks, because each retry
-    /// rewrites all of them.
-    fn write_log(&mut self) -> Result<(), GroupError> {
-        let Some(committer) = self.committer.as_mut().filter(|_| self.ticks >= self.next_write) else {
-            return Ok(());
-        };
-        loop {
-            match committer.step() {
-                Ok(true) => {}
-                Ok(false) => return Ok(()),
-                Err(cause) if cause.is_full() => {
-                    self.next_write = self.ticks + FULL_DISC_TICKS;
-                    return Ok(());
-                }
-                Err(cause) => return Err(cause.into()),
-            }
         }
     }
 

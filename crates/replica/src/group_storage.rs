@@ -55,6 +55,15 @@ impl GroupStorage {
         !self.is_mixed() || self.on(node).is_some_and(|storage| storage != ReplicaStorage::Ram)
     }
 
+    /// Whether any replica is or was disk-only. It never changes for a group.
+    #[must_use]
+    pub fn has_disc_only_replica(&self) -> bool {
+        match self {
+            Self::Uniform(storage) => *storage == ReplicaStorage::DiscOnly,
+            Self::Mixed(by_node) => by_node.values().any(|storage| *storage == ReplicaStorage::DiscOnly),
+        }
+    }
+
     /// Whether the storage is given for each node.
     #[must_use]
     pub fn is_mixed(&self) -> bool {
@@ -64,7 +73,9 @@ impl GroupStorage {
     /// Whether both are of the same kind, and give each of `nodes` the same storage.
     #[must_use]
     pub fn matches(&self, other: &Self, nodes: &[u128]) -> bool {
-        self.is_mixed() == other.is_mixed() && nodes.iter().all(|node| self.on(*node) == other.on(*node))
+        self.is_mixed() == other.is_mixed()
+            && self.has_disc_only_replica() == other.has_disc_only_replica()
+            && nodes.iter().all(|node| self.on(*node) == other.on(*node))
     }
 
     /// Sets the storage of one node of a mixed group.

@@ -197,8 +197,8 @@ impl Journal {
             let durability = if record.is_awaited { Durability::Commit } else { Durability::None };
             let position = log.append(room, STREAM, &record.bytes, durability)?;
             if position.sequence > RAM_START {
-self.start.get_or_insert(position);
-}
+                self.start.get_or_insert(position);
+            }
             self.written += record.bytes.len() as u64;
             self.unsynced.push_back((record.number, record.term, record.is_awaited.then_some(position)));
             if record.is_awaited {

@@ -149,6 +149,7 @@ impl Opening {
                 );
             }
             shared.close(failure);
+            shared.store.stop_flushes_and_compactions();
             committer
         });
         let engine = engine.map_err(GroupError::Thread)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mnemon_disc::checkpoint::{Checkpoint, CheckpointHeader, CheckpointOptions, CheckpointWriter};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId};
-use mnemon_store::{GroupSnapshot, Store, StoreError};
+use mnemon_store::{GroupSnapshot, SavedRows, Store, StoreError};
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
@@ -40,18 +40,27 @@ enum Part<'a> {
 pub(crate) enum Job {
     Write(Box<Writing>),
     Send(Box<SendSnapshotJob>),
+    /// Compacts the trees of a disk-only replica.
+    Compact,
 }
 
 /// The result of a job.
 pub(crate) enum Done {
     Written(Result<Box<UnpublishedSnapshot>, StoreError>),
     Sent { to: u64, transfer: u64, has_arrived: bool },
+    Compacted,
 }
 
 impl Job {
     pub(crate) fn run(self, store: &Store, links: &dyn Links) -> Done {
         match self {
             Self::Write(writing) => Done::Written(writing.run(store).map(Box::new)),
+            Self::Compact => {
+                if let Err(cause) = store.compact_trees() {
+                    tracing::warn!(group = links.group(), %cause, "cannot compact the rows of a disk-only replica");
+                }
+                Done::Compacted
+            }
             Self::Send(sending) => {
                 let (to, transfer, node) = (sending.message.to, sending.transfer, sending.node.clone());
                 let sent = sending.run(links);
@@ -90,6 +99,8 @@ pub(crate) struct SendSnapshotJob {
     transfer: u64,
     snapshot: Vec<u8>,
     tables: Vec<(CheckpointRef, Checkpoint)>,
+    /// The tables that a disk-only replica has saved as trees.
+    trees: Vec<SavedRows>,
 }
 
 impl SendSnapshotJob {
@@ -97,18 +108,26 @@ impl SendSnapshotJob {
     /// `Disc`; `SnapshotSuperseded` if the message refers to an older snapshot.
     pub(crate) fn new(
         directory: &DataDirectory,
+        store: &Store,
         message: Message,
         transfer: u64,
         node: String,
     ) -> Result<Self, GroupError> {
         let manifest = directory.manifest();
-        let snapshot = SnapshotMeta::read(&manifest.meta)?;
+        let mut snapshot = SnapshotMeta::read(&manifest.meta)?;
         if snapshot.index != message.get_snapshot().get_metadata().index {
             return Err(GroupError::SnapshotSuperseded);
         }
         let open = |of: &CheckpointRef| Ok((*of, directory.checkpoint(of)?));
         let tables = manifest.checkpoints.iter().map(open).collect::<Result<_, DiscError>>()?;
-        Ok(Self { node, message, transfer, snapshot: manifest.meta.clone(), tables })
+        let (snapshot, trees) = if store.is_disc_only() {
+            let (exported, trees) = store.export_snapshot(&snapshot.tables)?;
+            snapshot.tables = exported;
+            (snapshot.to_bytes()?, trees)
+        } else {
+            (manifest.meta.clone(), Vec::new())
+        };
+        Ok(Self { node, message, transfer, snapshot, tables, trees })
     }
 
     fn run(self, links: &dyn Links) -> Result<(), String> {
@@ -125,6 +144,12 @@ impl SendSnapshotJob {
                 let block = checkpoint.read_block(number).map_err(|cause| cause.to_string())?;
                 let rows = block.entries().map(Bytes::new).collect();
                 send(&Part::Rows { transfer, table, clock, rows })?;
+            }
+        }
+        for mut tree in self.trees {
+            while let Some(page) = tree.next_page().map_err(|cause| cause.to_string())? {
+                let rows = page.iter().map(Vec::as_slice).map(Bytes::new).collect();
+                send(&Part::Rows { transfer, table: tree.table, clock: tree.clock, rows })?;
             }
         }
         let message = encode_message(0, &self.message).ok_or("cannot encode the snapshot message")?;

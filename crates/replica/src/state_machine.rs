@@ -212,6 +212,8 @@ impl StateMachine {
                         self.run_queued(to, index, own, results)?;
                     }
                 }
+                // A local disk error is not the result of a proposal.
+                to.store.check_trees()?;
                 if self.was_removed(by.member) {
                     // A removed member can keep proposing until it notices its removal. Release its locks and
                     // names now, because no later entry would.

@@ -82,6 +82,7 @@ impl Store {
         commit: &Commit<'_>,
         given: Precondition<'_>,
     ) -> Result<(Applied, Appended), StoreError> {
+        self.check_key_limit(commit)?;
         // Borrow the replicas: reference counting would make all commits on a table contend for one cache
         // line.
         let tables = self.tables();
@@ -178,7 +179,7 @@ impl Store {
         let mut loaded_keys = Vec::new();
         let mut look = |copy: usize, key: &'k [u8]| -> Result<(), StoreError> {
             let of = locations.copies[copy];
-            if of.is_disc_only() && of.is_open() {
+            if of.is_disc_only() && (of.is_open() || self.is_disc_only()) {
                 loaded_keys.push(LoadedKey { copy, key, found_row: of.load_row(key)? });
             }
             Ok(())

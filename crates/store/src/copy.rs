@@ -227,6 +227,12 @@ impl TableReplica {
         self.shard(at).read().rows.rows.position(at).to_vec()
     }
 
+    /// Returns a value that sorts keys in the scan order of an in-memory replica.
+    #[must_use]
+    pub fn order_in_memory<'k>(&self, key: &'k [u8]) -> (u64, &'k [u8]) {
+        (self.at(key).hash, key)
+    }
+
     /// The shard in which a scan from this position begins.
     pub(crate) fn first_shard(&self, from: Bound<&[u8]>) -> usize {
         match from {
@@ -323,6 +329,14 @@ impl TableReplica {
     pub fn get_including_expired(&self, key: &[u8]) -> Option<Row> {
         let at = self.at(key);
         self.shard(at).read().get(at).cloned()
+    }
+
+    /// Like [`Self::get_including_expired`], for any table.
+    ///
+    /// # Errors
+    /// Fails if a disk-only row cannot be read.
+    pub fn read_including_expired(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
+        Ok(if self.is_disc_only() { self.get_disc_only(key)?.0 } else { self.get_including_expired(key) })
     }
 
     /// Whether a commit after `clock` may have written or deleted this key, even if its value is now the same. There

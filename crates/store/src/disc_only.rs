@@ -12,6 +12,8 @@ mod flush;
 mod merge;
 mod meta;
 mod pending;
+mod replicated;
+mod saved_trees;
 mod table;
 mod write_buffer;
 
@@ -30,6 +32,7 @@ pub use flush::FlushReport;
 pub(crate) use merge::{DiscLayer, ReadAhead, SalvagedEntry, check_all, decode_salvaged};
 pub(crate) use meta::Meta;
 pub(crate) use pending::Pending;
+pub use saved_trees::SavedRows;
 pub(crate) use table::{DiscOnlyTable, LoadedKey, OpenedTree};
 pub(crate) use write_buffer::WriteBuffer;
 

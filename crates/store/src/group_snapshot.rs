@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use mnemon_disc::checkpoint::{CheckpointHeader, CheckpointOptions, CheckpointWriter};
 use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
 
-use crate::checkpoint::{StoreImage, TableImage, failed};
+use crate::checkpoint::{StoreImage, failed};
 use crate::commit::{Applied, Commit, TableOp};
 use crate::copy::TableReplica;
 use crate::encoding;
@@ -47,8 +47,9 @@ impl Store {
     /// inclusion in the next snapshot.
     ///
     /// # Errors
-    /// Same as [`Store::commit`], and identical on all replicas.
+    /// Same as [`Store::commit`], and identical on all replicas unless [`Store::check_trees`] fails.
     pub fn commit_agreed(&self, commit: &Commit<'_>) -> Result<Applied, StoreError> {
+        self.flush_trees_if_due()?;
         let applied = self.commit(commit)?;
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
             if let Some(copy) = self.tables().get(&op.table) {
@@ -61,8 +62,9 @@ impl Store {
     /// Like [`Store::commit_agreed`], for a commit of one write and no checks.
     ///
     /// # Errors
-    /// Same as [`Store::commit`], and identical on all replicas.
+    /// Same as [`Store::commit_agreed`].
     pub fn commit_agreed_write(&self, time_ms: u64, write: &TableOp<'_>) -> Result<OpResult, StoreError> {
+        self.flush_trees_if_due()?;
         let tables = self.tables();
         let Some(copy) = tables.get(&write.table) else { return Err(StoreError::NoTable(write.table)) };
         let (clock, outcome) = self.commit_one(copy, time_ms, &write.op)?;
@@ -73,11 +75,12 @@ impl Store {
     /// Opens a snapshot. Must be called by the thread that commits to the store.
     ///
     /// # Errors
-    /// Encoder errors, which do not occur in practice.
+    /// `Disc` or `DiscFull` from a disk-only replica, which blocks while it flushes and saves its trees.
     pub fn group_snapshot(&self) -> Result<GroupSnapshot, StoreError> {
+        self.flush_trees()?;
         let mut copies = self.copies();
         copies.sort_unstable_by_key(|copy| copy.id());
-        let tables = copies.iter().map(|copy| TableImage::of(copy)).collect();
+        let tables = copies.iter().map(|copy| copy.save()).collect::<Result<_, _>>()?;
         let image = StoreImage { clock: self.clock(), time_ms: self.now_ms(), tables };
         // Commits check these clocks, so all replicas need the same ones. Older versions ignore trailing bytes.
         let swap_clocks: Vec<u64> = copies.iter().map(|copy| copy.swapped()).collect();
@@ -98,7 +101,7 @@ impl Store {
         node: NodeId,
     ) -> Result<Vec<CheckpointRef>, StoreError> {
         let mut refs = Vec::new();
-        for copy in &image.copies {
+        for copy in image.copies.iter().filter(|copy| !copy.is_disc_only()) {
             let known = known.iter().find(|of| of.table == u64::from(copy.id().0));
             match known.filter(|of| of.clock >= copy.last_logged.load(Ordering::SeqCst)) {
                 Some(known) => refs.push(*known),
@@ -136,7 +139,7 @@ impl Store {
     /// [loaded](Loading::run). Must be called by the thread that commits to the store.
     ///
     /// # Errors
-    /// `Encoding`.
+    /// `Encoding`; `Disc` or `DiscFull` from a disk-only replica.
     pub fn install_snapshot(
         &self,
         tables: &[u8],
@@ -149,6 +152,7 @@ impl Store {
             rest => postcard::from_bytes(rest).map_err(|cause| StoreError::Encoding(cause.to_string()))?,
         };
         self.expire_snapshots();
+        self.reserve_generations(&image, directory.node());
         for copy in self.copies() {
             if !image.tables.iter().any(|table| table.table == copy.id()) {
                 self.drop_copy(copy.id())?;
@@ -157,10 +161,7 @@ impl Store {
         let mut loads = Vec::new();
         for (position, table) in image.tables.into_iter().enumerate() {
             let id = table.table;
-            let copy = match self.copy(id) {
-                Ok(copy) => copy,
-                Err(_) => self.create(id, table.spec)?,
-            };
+            let copy = self.copy_for_install(&table)?;
             let checkpoint = checkpoints.iter().find(|of| of.table == u64::from(id.0)).copied();
             copy.definition.store(table.definition.into());
             copy.schema_version.store(table.schema_version, Ordering::SeqCst);
@@ -168,8 +169,12 @@ impl Store {
             copy.swaps.reset(swap_clocks.get(position).copied().unwrap_or(0));
             let load = TableLoad::of_image(copy.clone(), checkpoint, table.indexes);
             load.begin();
-            copy.set_indexes(Vec::new());
-            copy.clear_without_events(image.clock);
+            if table.rows.is_some_and(|generation| generation > 0) {
+                copy.shards.iter().for_each(|shard| shard.write().rows.record_removals(image.clock));
+            } else {
+                copy.set_indexes(Vec::new());
+                copy.clear_without_events(image.clock);
+            }
             self.notify_rows_replaced(&copy, image.clock);
             loads.push(load);
         }

@@ -124,7 +124,7 @@ impl TableReplica {
                 let page = shard.rows.page(span, usize::MAX, ahead).map_err(failed)?;
                 let mut entries = index.entries.write();
                 for row in &page.rows {
-                    if self.is_disc_only() {
+                    if self.is_disc_only() || store.limits_keys {
                         self.check_entries(row)?;
                     }
                     index::replace(index, &mut entries, None, Some(row), None, 0);
@@ -132,7 +132,9 @@ impl TableReplica {
                 drop((entries, shard));
                 job.advance(page.rows.len() as u64);
                 job.check()?;
-                if self.is_loading() {
+                if store.is_disc_only() {
+                    store.flush_trees_if_due()?;
+                } else if self.is_loading() {
                     store.flush_loading(self, store.clock())?;
                 } else if self.is_disc_only() {
                     store.flush_if_over_threshold();

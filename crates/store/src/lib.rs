@@ -107,7 +107,7 @@ pub use collection::Collection;
 pub use commit::{Applied, Before, Check, Commit, Seen, TableOp};
 pub use config::{Counters, StoreConfig};
 pub use copy::{TableOptions, TableReplica};
-pub use disc_only::{FlushReport, MAX_KEY_BYTES, SHORT_RECORD_BYTES};
+pub use disc_only::{FlushReport, MAX_KEY_BYTES, SHORT_RECORD_BYTES, SavedRows};
 pub use durability::Durability;
 pub use error::StoreError;
 pub use event::{Batch, Cause, Change, Sink, TableId};

@@ -57,6 +57,8 @@ pub struct Store {
     journal: OnceLock<Journal>,
     /// The storage for disk-only tables.
     pub(crate) space: OnceLock<WriteBuffer>,
+    /// See [`Store::limit_keys`].
+    pub(crate) limits_keys: bool,
     /// The writes of transactions over several groups that are prepared but not resolved.
     pub pending: PendingWrites,
 }
@@ -82,6 +84,7 @@ impl Store {
             snapshot_bytes_max: config.snapshot_bytes_max,
             journal: OnceLock::new(),
             space: OnceLock::new(),
+            limits_keys: false,
             pending: PendingWrites::default(),
         }
     }
@@ -211,7 +214,7 @@ impl Store {
             return Err(StoreError::Exists(format!("the table with ID {}", table.0)));
         }
         let hasher = self.hasher.clone();
-        let copy = Arc::new(if spec.disc_only {
+        let copy = Arc::new(if spec.disc_only || self.is_disc_only() {
             let space = self.space()?;
             TableReplica::disc_table(table, spec, hasher, &self.counters, (space, found))
         } else {
@@ -367,7 +370,7 @@ impl Store {
             let row = copy.get(key)?.0.and_then(|row| row.live_at(time_ms));
             return Ok(((self.clock(), Ok(Outcome::Row(row))), None));
         }
-        if copy.is_disc_only() {
+        if copy.is_disc_only() || self.limits_keys {
             return self.commit_on_general_path(copy, given, time_ms, op);
         }
         self.commit_row(copy, copy.at(key), time_ms, op, &[], given)

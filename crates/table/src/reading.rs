@@ -79,6 +79,25 @@ pub(crate) fn step(
     step: Step,
     key: Option<&Term>,
 ) -> Result<Option<Term>, TableError> {
+    let is_mixed = || !table.schema().placement().storages().is_empty();
+    let found = if table.store().is_disc_only() && is_mixed() && table.kind() != Kind::OrderedSet {
+        next_in_hash_order(view, table, key)?
+    } else {
+        next_in_scan_order(view, table, step, key)?
+    };
+    found
+        .and_then(first_object)
+        .and_then(|object| object.record().key().map(TermRef::to_term))
+        .transpose()
+        .map_err(Into::into)
+}
+
+fn next_in_scan_order(
+    view: &mut impl View,
+    table: &TableVersion,
+    step: Step,
+    key: Option<&Term>,
+) -> Result<Option<Row>, TableError> {
     let reverse = matches!(step, Step::Last | Step::Prev) && table.kind() == Kind::OrderedSet;
     let mut span = Span { reverse, ..Span::all() };
     if let Some(key) = key {
@@ -94,11 +113,27 @@ pub(crate) fn step(
         found = Some(row.clone());
         Walk::Stop
     })?;
-    found
-        .and_then(first_object)
-        .and_then(|object| object.record().key().map(TermRef::to_term))
-        .transpose()
-        .map_err(Into::into)
+    Ok(found)
+}
+
+/// Returns the row that follows `key` on an in-memory replica, where the traversal may continue. O(rows), because a
+/// disk-only replica stores its rows in key order.
+fn next_in_hash_order(
+    view: &mut impl View,
+    table: &TableVersion,
+    key: Option<&Term>,
+) -> Result<Option<Row>, TableError> {
+    let (copy, key) = (table.copy(), key.map(|key| table.key_bytes(key)));
+    let after = key.as_deref().map(|key| copy.order_in_memory(key));
+    let mut found: Option<Row> = None;
+    view.walk(table, &Span::all(), &mut |row| {
+        let order = copy.order_in_memory(row.key());
+        if Some(order) > after && found.as_ref().is_none_or(|best| order < copy.order_in_memory(best.key())) {
+            found = Some(row.clone());
+        }
+        Walk::On
+    })?;
+    Ok(found)
 }
 
 pub(crate) fn range(

@@ -153,10 +153,9 @@ impl Sender {
             let Some(page) = self.scan.next_page(table.store(), table.copy(), snapshot)? else { break };
             self.scanned = page.rows.into_iter();
         }
-        let current = |key: Box<[u8]>| {
-            table.copy().get_including_expired(&key).map_or(RowChange::Delete(key), RowChange::Put)
-        };
-        Ok(self.changed.pop_first().map(current))
+        let Some(key) = self.changed.pop_first() else { return Ok(None) };
+        let row = table.copy().read_including_expired(&key)?;
+        Ok(Some(row.map_or(RowChange::Delete(key), RowChange::Put)))
     }
 }
 

@@ -171,9 +171,12 @@ fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, 
         return Err(CliError::Refused(cause));
     }
     let Nodes { nodes, .. } = target.read("/api/v1/nodes")?;
-    let mut named = plan.tables.iter().filter_map(|planned| planned.schema.placement().named_nodes()).flatten();
+    let mut named =
+        plan.tables.iter().filter_map(|planned| planned.schema.placement().named_nodes()).flatten();
     if let Some(unknown) = named.find(|name| nodes.iter().all(|node| node.name != *name)) {
-        return Err(CliError::Refused(format!("--map-node names {unknown:?}, which is not a node of the cluster")));
+        return Err(CliError::Refused(format!(
+            "--map-node names {unknown:?}, which is not a node of the cluster"
+        )));
     }
     let status: Status = target.read("/api/v1/status")?;
     match plan.tables.iter().find(|planned| planned.schema.storage().is_on_disc()) {

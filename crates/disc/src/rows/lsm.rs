@@ -23,6 +23,7 @@ use lsm_tree::{
 };
 use parking_lot::Mutex;
 
+use super::linking::link_version;
 use super::merging::Interrupt;
 use super::walk::merged;
 use super::{Entries, MAX_ROW_KEY_BYTES, RowChange, RowSpan, RowTree, RowTrees, VisitKey, salvage};
@@ -38,7 +39,7 @@ const RUN_BYTES: u64 = 32 << 20;
 /// can drop older versions and their files immediately.
 const NEWEST: SeqNo = SeqNo::MAX;
 /// The file that identifies the newest list of runs by its number, checksum and checksum type.
-const CURRENT_NAME: &str = "current";
+pub(super) const CURRENT_NAME: &str = "current";
 const CURRENT_LEN: usize = 8 + 16 + 1;
 pub(super) const RUNS_NAME: &str = "tables";
 
@@ -77,6 +78,14 @@ impl LsmTrees {
         }
         fs::create_dir_all(&self.path)?;
         self.path.canonicalize()?.parent().map_or(Ok(()), sync_directory)
+    }
+
+    fn load_existing(&self, table: u64, generation: u64) -> Result<Arc<LsmTree>, DiscError> {
+        let name = tree_name(table, generation);
+        let path = self.path.join(&name);
+        let list = check_current(&path, &name)?;
+        salvage::check_runs(&path, &name, &list)?;
+        self.load(table, generation)
     }
 
     fn load(&self, table: u64, generation: u64) -> Result<Arc<LsmTree>, DiscError> {
@@ -122,13 +131,30 @@ impl RowTrees for LsmTrees {
     }
 
     fn open(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError> {
-        let name = tree_name(table, generation);
-        let path = self.path.join(&name);
-        let list = check_current(&path, &name)?;
-        salvage::check_runs(&path, &name, &list)?;
-        let tree = self.load(table, generation)?;
+        let tree = self.load_existing(table, generation)?;
         self.open.lock().insert((table, generation), Arc::downgrade(&tree));
         Ok(tree)
+    }
+
+    fn copy(&self, table: u64, from: u64, to: u64) -> Result<(), DiscError> {
+        let open = self.open.lock().get(&(table, from)).and_then(Weak::upgrade);
+        let source = open.map_or_else(|| self.load_existing(table, from), Ok)?;
+        let name = tree_name(table, to);
+        let path = self.path.join(&name);
+        remove_tree(&path).map_err(DiscError::io("remove", &name))?;
+        link_version(source.tree()?, &source.path, &path)
+            .map_err(DiscError::io("create hard links in", &name))?;
+        sync_directory(&self.path).map_err(DiscError::io("sync", "rows"))
+    }
+
+    fn beside(&self, directory: &Path) -> Option<Arc<dyn RowTrees>> {
+        Some(Arc::new(Self {
+            path: directory.to_owned(),
+            cache: self.cache.clone(),
+            descriptors: self.descriptors.clone(),
+            open: Mutex::default(),
+            skip_cleanup: self.skip_cleanup,
+        }))
     }
 
     fn salvage(
@@ -160,7 +186,7 @@ impl RowTrees for LsmTrees {
                 // Discard an open tree only if a newer generation is kept. Otherwise it may have been created
                 // after the caller built `kept`.
                 let is_outdated = kept.iter().any(|(table, newer)| *table == of.0 && *newer > of.1);
-                tree.discarded.store(is_outdated, Ordering::SeqCst);
+                tree.discarded.store(is_outdated && !is_kept, Ordering::SeqCst);
             } else if !is_kept {
                 let shown = tree_name(of.0, of.1);
                 remove_tree(&entry.path()).map_err(DiscError::io("remove", &shown))?;
@@ -355,7 +381,7 @@ fn remove_tree(path: &Path) -> io::Result<()> {
     }
 }
 
-fn sync_directory(path: &Path) -> io::Result<()> {
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 

@@ -118,6 +118,14 @@ impl MemoryTrees {
         names.sort_unstable();
         names
     }
+
+    fn rows(&self, table: u64, generation: u64) -> Result<Rows, DiscError> {
+        let Some(rows) = self.0.lock().trees.get(&(table, generation)).cloned() else {
+            let what = "the simulated disk has no such tree".to_owned();
+            return Err(DiscError::Missing { file: format!("rows/{table}.{generation}"), what });
+        };
+        Ok(rows)
+    }
 }
 
 impl RowTrees for MemoryTrees {
@@ -130,11 +138,15 @@ impl RowTrees for MemoryTrees {
     }
 
     fn open(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError> {
-        let Some(rows) = self.0.lock().trees.get(&(table, generation)).cloned() else {
-            let what = "the simulated disk has no such tree".to_owned();
-            return Err(DiscError::Missing { file: format!("rows/{table}.{generation}"), what });
-        };
-        Ok(Arc::new(MemoryTree { rows, trees: self.clone() }))
+        Ok(Arc::new(MemoryTree { rows: self.rows(table, generation)?, trees: self.clone() }))
+    }
+
+    fn copy(&self, table: u64, from: u64, to: u64) -> Result<(), DiscError> {
+        let rows = self.rows(table, from)?.lock().clone();
+        let mut state = self.0.lock();
+        state.check_write()?;
+        state.trees.insert((table, to), Arc::new(Mutex::new(rows)));
+        Ok(())
     }
 
     fn retain(&self, kept: &[(u64, u64)]) -> Result<(), DiscError> {

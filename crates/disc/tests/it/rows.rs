@@ -1,5 +1,6 @@
 //! Tests row trees against a sorted map, across restarts, corruption and failures.
 
+mod copies;
 mod removal;
 mod salvage;
 

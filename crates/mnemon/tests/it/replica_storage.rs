@@ -124,5 +124,11 @@ async fn a_table_with_an_overlong_key_gets_no_disk_only_replica() {
     cluster[0].place_table("t", mixed).await.unwrap();
     assert!(table.write(&record).await.is_err());
     assert_eq!(table.read(&record.0).await, Ok(None));
+
+    let mixed = "n0:ram,n1:disc_only".parse().unwrap();
+    let texts = cluster[0].create_table::<(u8, String)>("texts").copies(mixed).await.unwrap();
+    texts.write(&(1, record.0)).await.unwrap();
+    assert!(cluster[0].catalog().add_table_index("texts", "val").await.is_err());
+    texts.write(&(2, "short".into())).await.unwrap();
     cluster.shutdown().await;
 }

@@ -5,22 +5,18 @@
 //! first node.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_api::Alarm;
-use mnemon_disc::volume;
 use mnemon_links::NodeId;
-use mnemon_replica::{
-    GroupClock, GroupDirectory, Member, Membership, Placed, RaftReplica, Setup, Status, Timing,
-};
+use mnemon_replica::{GroupDirectory, Member, Membership, Placed, RaftReplica, Status, Timing};
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::copies::Copies;
-use super::group_links::{GroupCopy, GroupLinks, MAIN};
+use super::group_links::{GroupCopy, MAIN};
 use super::joining::ANSWER_WITHIN;
 use super::membership::remove;
 use super::peers::Peers;
@@ -222,7 +218,7 @@ impl GroupController {
             .open_step(group, move || GroupDirectory::open(&path, random_uuid))
             .await
             .inspect_err(note_unreadable)?;
-        let (store, clock) = self.new_store();
+        let (store, clock) = self.new_store(group, placed);
         if directory.membership().is_none() {
             if !placed.nodes.contains(&self.peers.own().0) {
                 return self.remove_directory(group).await;
@@ -251,57 +247,6 @@ impl GroupController {
         self.open(group, directory, (store, clock), false).await.inspect_err(note_unreadable)?;
         self.copies.unreadable.write().remove(&group);
         Ok(())
-    }
-
-    /// An empty store for a replica, and its clock.
-    pub(super) fn new_store(&self) -> (Store, Arc<GroupClock>) {
-        let clock = Arc::new(GroupClock::new({
-            let catalog = Arc::downgrade(&self.catalog);
-            let started_ms = self.catalog.now_ms();
-            move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms())
-        }));
-        (Store::new(self.catalog.group_store(Box::new(clock.clone()))), clock)
-    }
-
-    /// Opens and starts the replica in a directory.
-    pub(super) async fn open(
-        &self,
-        group: u32,
-        directory: GroupDirectory,
-        (store, clock): (Store, Arc<GroupClock>),
-        in_ram: bool,
-    ) -> Result<Arc<RaftReplica>, String> {
-        let links = Arc::new(GroupLinks::new(&self.peers, group));
-        let setup = Setup {
-            store,
-            links: links.clone(),
-            watcher: Some(self.catalog.follower()),
-            clock: Some(clock),
-            timing: self.timing,
-            in_ram,
-        };
-        let opening = self.open_step(group, move || RaftReplica::open(directory, setup)).await?;
-        let member = opening.member().clone();
-        links.set_own(member.membership().member);
-        let copy = GroupCopy { member: member.clone(), links };
-        if self.copies.insert(copy.clone()) {
-            self.catalog.add_group(member.clone());
-            let started = self.open_step(group, move || opening.start()).await;
-            if started.is_err() && in_ram {
-                // A replica that failed to start could never report its log position during a recovery, so
-                // delete it.
-                self.end(&copy).await?;
-            }
-            started?;
-        }
-        Ok(member)
-    }
-
-    pub(super) async fn remove_directory(&self, group: u32) -> Result<(), String> {
-        let path = self.copies.directory(group);
-        self.copies.deletions.fetch_add(1, Ordering::SeqCst);
-        let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;
-        removed.map_err(|stopped| stopped.to_string())?.map_err(|cause| cause.to_string())
     }
 
     pub(super) async fn join(

@@ -162,7 +162,7 @@ impl GroupController {
         let Some(member) = registry.member_on(own) else { return Ok(()) };
         let members: Vec<Member> =
             registry.active().filter_map(|(number, node)| self.as_member(number, node)).collect();
-        let (cluster, (store, clock)) = (main.membership().cluster, self.new_store());
+        let (cluster, (store, clock)) = (main.membership().cluster, self.new_store(group, placed));
         let is_founder = registry.first == Some(member);
         let prepared = if is_founder {
             let first = self.as_member(member, own).ok_or("this node is not in the cluster")?;

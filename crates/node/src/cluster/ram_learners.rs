@@ -104,7 +104,7 @@ impl GroupController {
         let path = self.copies.learner_directory(group);
         let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;
         let member = self.as_member(0, own).ok_or("this node is not in the cluster")?;
-        let (store, clock) = self.new_store();
+        let (store, clock) = self.new_store(group, placed);
         self.join(&mut directory, &store, group, placed, member).await?;
         self.open(group, directory, (store, clock), true).await.map(drop)
     }

@@ -22,6 +22,7 @@ impl Engine {
                 self.unapplied.push_front(entry);
                 break;
             }
+            self.context.shared.store.check_trees()?;
             #[cfg(test)]
             self.history.push((
                 entry.index,

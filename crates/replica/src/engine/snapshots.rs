@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use mnemon_store::TableId;
+use mnemon_store::{StoreError, TableId};
 use raft::eraftpb::Message;
 
 use super::membership::AWAY_AFTER;
@@ -34,6 +34,7 @@ impl Engine {
                     self.remove_snapshot();
                 }
             }
+            Done::Compacted => {}
             Done::Written(written) => {
                 let before = std::mem::replace(&mut self.writing, SnapshotState::None);
                 match (written, before) {
@@ -53,7 +54,8 @@ impl Engine {
         let (group, node) = (self.group(), self.node_name(to));
         // The term keeps the IDs unique across restarts, because a restarted member leads only in a new term.
         let transfer = self.transfers.get(&to).map_or(0, |last| last + 1).max(message.term << 32);
-        match SendSnapshotJob::new(&self.journal.directory, message, transfer, node.clone()) {
+        let store = &self.context.shared.store;
+        match SendSnapshotJob::new(&self.journal.directory, store, message, transfer, node.clone()) {
             Ok(sending) => {
                 self.transfers.insert(to, transfer);
                 self.jobs.push(Job::Send(Box::new(sending)));
@@ -96,6 +98,7 @@ impl Engine {
         self.base = snapshot.snapshot.clone();
         self.writing = SnapshotState::None;
         self.discard_obsolete_transfer();
+        self.remove_unused_trees();
         let unneeded = self.member.min_active_match_index();
         self.member.log_mut().set_snapshot(self.base.mark(), unneeded);
         Ok(())
@@ -110,7 +113,10 @@ impl Engine {
             self.shorten_log(index);
         }
         let needs_space = self.full_discs.has(self.base.own) && self.journal.written() > 0;
-        let is_due = is_wanted || needs_space || self.journal.written() >= self.context.timing.snapshot_bytes;
+        let is_due = is_wanted
+            || needs_space
+            || self.has_unsaved_trees()
+            || self.journal.written() >= self.context.timing.snapshot_bytes;
         let may_start = matches!(self.writing, SnapshotState::None) && self.ticks >= self.next_snapshot;
         if !is_due || !may_start || self.unlogged_recovery.is_some() || index <= self.base.index {
             return Ok(());
@@ -126,7 +132,14 @@ impl Engine {
             self.journal.directory.use_reserve();
             self.next_snapshot = self.ticks + RETRY_TICKS;
         }
-        let tables = self.context.shared.store.group_snapshot()?;
+        let tables = match self.context.shared.store.group_snapshot() {
+            Err(cause @ StoreError::DiscFull(_)) => {
+                self.remove_unused_trees();
+                self.delay_snapshot(&cause);
+                return Ok(());
+            }
+            tables => tables?,
+        };
         let snapshot = SnapshotMeta {
             index,
             term,
@@ -185,6 +198,8 @@ impl Engine {
     pub(crate) fn load(&mut self) -> Result<(), GroupError> {
         let EngineContext { shared, .. } = &self.context;
         let directory = &self.journal.directory;
+        // After a restart, this frees the space of the previous working trees.
+        self.remove_unused_trees();
         let previous = shared.store.copies();
         self.base.machine.transactions.announce_writes(&shared.store);
         let loading =
@@ -216,9 +231,10 @@ impl Engine {
             .map(|copy| copy.id())
             .filter(|table| !stays_reserved(*table) && !is_reported(*table))
             .for_each(watch);
-        loading
-            .run(&shared.store, |_| 0, |_| ())
-            .map_err(|failure| GroupError::Damaged(failure.to_string()))?;
+        self.remove_unused_trees();
+        let loaded = loading.run(&shared.store, |_| 0, |_| ());
+        shared.store.check_trees()?;
+        loaded.map_err(|failure| GroupError::Damaged(failure.to_string()))?;
         for copy in shared.store.copies() {
             copy.check_open().map_err(|cause| GroupError::Damaged(cause.to_string()))?;
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mnemon_disc::LogConfig;
 use mnemon_disc::log::{Committer, Preparer};
-use mnemon_disc::testing::{Fate, FaultyDisc};
+use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
 use mnemon_disc::time::ManualMonotonicClock;
 use mnemon_platform::channel::{Receiver, channel};
 use mnemon_store::{ManualClock, Replica, Store, StoreConfig};
@@ -125,6 +125,8 @@ pub(super) struct Node {
     /// Its member ID, or 0 if it is not a member yet.
     pub(super) number: u64,
     pub(super) disc: FaultyDisc,
+    /// The rows of a disk-only replica. Every second node has one.
+    trees: Option<MemoryTrees>,
     pub(super) running: Option<Running>,
     pub(super) part: (u64, bool),
     /// Completes when a quorum has confirmed this member's removal.
@@ -148,6 +150,7 @@ impl Node {
             founders,
             number,
             disc: FaultyDisc::new(),
+            trees: identity.is_multiple_of(2).then(MemoryTrees::default),
             running: None,
             part: (0, false),
             removal_confirmed: None,
@@ -156,7 +159,10 @@ impl Node {
 
     pub(super) fn start(&mut self, frames: &Frames, present: &Present, clock: &Arc<ManualClock>) {
         let config = StoreConfig { shards: 4, ..StoreConfig::new(Box::new(clock.clone())) };
-        let store = Store::new(config);
+        let store = match &self.trees {
+            Some(trees) => Store::disc_only(config, Arc::new(trees.clone()), Arc::new(1 << 10)),
+            None => Store::new(config),
+        };
         let mut directory = GroupDirectory::on(Arc::new(self.disc.clone()), || uuid(self.identity)).unwrap();
         if directory.membership().is_none() {
             if self.identity <= self.founders {

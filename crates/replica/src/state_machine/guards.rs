@@ -135,8 +135,13 @@ impl StateMachine {
                     return Err(StoreError::Conflict { table, key: None });
                 }
                 // A change adds at most one index, so a refusal leaves the table unchanged.
-                for new in indexes.iter().filter(|id| id.is_unique() && !copy.indexed().contains(id)) {
-                    to.store.build_index(&copy, *new, &SchemaJob::default(), Some(self.time_ms))?;
+                for new in indexes.iter().filter(|id| !copy.indexed().contains(id)) {
+                    to.store.build_index(
+                        &copy,
+                        *new,
+                        &SchemaJob::default(),
+                        new.is_unique().then_some(self.time_ms),
+                    )?;
                 }
                 to.store.align_indexes(&copy, &indexes)?;
                 self.change_schema(to, index, &SchemaChange::Define { table, definition }, by)?;

@@ -173,6 +173,8 @@ impl StateMachine {
                 let prepared = all.release(id).and_then(|holder| holder.prepared).filter(|_| is_committed);
                 let applied =
                     prepared.map_or(Ok(()), |prepared| self.apply_prepared(to.store, index, &prepared));
+                // Readers must not proceed if a disk error has prevented the writes.
+                to.store.check_trees()?;
                 to.store.pending.remove(id);
                 applied
                     .inspect_err(|cause| tracing::error!(%cause, "cannot apply a committed transaction"))?;

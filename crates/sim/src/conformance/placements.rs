@@ -31,7 +31,7 @@ impl Placement {
         Self::Partitioned,
         Self::Eventual,
         Self::EventualPartitioned,
-Self::Mixed,
+        Self::Mixed,
     ];
 
     /// The heading of its column.
@@ -45,7 +45,7 @@ Self::Mixed,
             Self::Partitioned => "Partitioned",
             Self::Eventual => "Eventual",
             Self::EventualPartitioned => "Eventual, partitioned",
-Self::Mixed => "Mixed storage",
+            Self::Mixed => "Mixed storage",
         }
     }
 
@@ -60,7 +60,7 @@ Self::Mixed => "Mixed storage",
             Self::Partitioned => "PARTITIONS 2 COPIES 1",
             Self::Eventual => "CONSISTENCY eventual",
             Self::EventualPartitioned => "PARTITIONS 2 COPIES 1 CONSISTENCY eventual",
-Self::Mixed => "COPIES n1:disc_only,n2:ram",
+            Self::Mixed => "COPIES n1:disc_only,n2:ram",
         }
     }
 
@@ -87,7 +87,7 @@ Self::Mixed => "COPIES n1:disc_only,n2:ram",
     pub fn place_commands(self) -> Vec<String> {
         let options = match self {
             Self::Local => return Vec::new(),
-Self::Mixed => "COPIES n1:ram,n2:disc",
+            Self::Mixed => "COPIES n1:ram,n2:disc",
             other => other.table_options(),
         };
         let numbers = [self as usize, Self::second_database(self as usize)];

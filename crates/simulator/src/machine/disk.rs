@@ -23,7 +23,6 @@ const LOG_PREFIX: &str = "log-";
 #[derive(Default)]
 pub(crate) struct Disk {
     directories: RefCell<BTreeMap<PathBuf, Directory>>,
-    rows: RefCell<MemoryTrees>,
     pub(crate) state: Arc<State>,
 }
 
@@ -49,12 +48,20 @@ impl State {
 }
 
 /// A copy of some directories.
-pub(crate) struct Image(Vec<(PathBuf, FaultyDisc)>);
+pub(crate) struct Image(Vec<(PathBuf, Directory)>);
 
 #[derive(Clone, Default)]
 struct Directory {
     files: FaultyDisc,
+    rows: MemoryTrees,
     is_locked: Arc<AtomicBool>,
+}
+
+impl Directory {
+    /// An independent, unlocked copy.
+    fn copy(&self) -> Self {
+        Self { files: self.files.restart(Fate::Kept), rows: self.rows.restart(), is_locked: Arc::default() }
+    }
 }
 
 impl Disk {
@@ -77,20 +84,18 @@ impl Disk {
     /// Erases everything. No process may be running.
     pub(crate) fn wipe(&self) {
         self.directories.take();
-        self.rows.take();
     }
 
     /// Copies the directories at and below `path`. No process may be running.
     pub(crate) fn copy(&self, path: &Path) -> Image {
         let directories = self.directories.borrow();
         let below = directories.iter().filter(|(known, _)| known.starts_with(path));
-        Image(below.map(|(known, directory)| (known.clone(), directory.files.restart(Fate::Kept))).collect())
+        Image(below.map(|(known, directory)| (known.clone(), directory.copy())).collect())
     }
 
     /// Puts copied directories back. No process may be running.
     pub(crate) fn restore(&self, Image(copies): Image) {
-        let unlocked = |(path, files)| (path, Directory { files, is_locked: Arc::default() });
-        self.directories.borrow_mut().extend(copies.into_iter().map(unlocked));
+        self.directories.borrow_mut().extend(copies);
     }
 
     fn directory(&self, path: &Path) -> Directory {
@@ -100,7 +105,7 @@ impl Disk {
 
 impl Volume for Disk {
     fn open(&self, path: &Path) -> Result<Arc<dyn Disc>, DiscError> {
-        let Directory { files, is_locked } = self.directory(path);
+        let Directory { files, is_locked, .. } = self.directory(path);
         if is_locked.swap(true, Relaxed) {
             return Err(DiscError::Locked(path.to_owned()));
         }
@@ -112,9 +117,11 @@ impl Volume for Disk {
         Ok(Arc::new(OpenDirectory { files, state: self.state.clone(), lock: None.into() }))
     }
 
-    fn row_trees(&self, _: &Path, _: u64) -> Arc<dyn RowTrees> {
-        self.rows.replace_with(|rows| rows.restart());
-        Arc::new(self.rows.borrow().clone())
+    fn row_trees(&self, path: &Path, _: u64) -> Arc<dyn RowTrees> {
+        let mut directories = self.directories.borrow_mut();
+        let directory = directories.entry(path.to_owned()).or_default();
+        directory.rows = directory.rows.restart();
+        Arc::new(directory.rows.clone())
     }
 
     fn read(&self, file: &Path) -> io::Result<Box<dyn Read + Send>> {

@@ -13,6 +13,7 @@ use mnemon_disc::DiscError;
 use mnemon_disc::rows::{Entries, RowChange, RowTree};
 
 use super::meta::{IndexMeta, META_KEY};
+use super::replicated::ReplicaTrees;
 use super::{Change, Changes, DiscOnlyRows, DiscOnlyTable, MapKind, Meta, tree_key};
 use crate::checkpoint::failed;
 use crate::copy::TableReplica;
@@ -115,7 +116,7 @@ impl Store {
         let (tree, generation) = match &batch.tree {
             Some(tree) => (tree.clone(), disc_table.generation()),
             None => {
-                *newest += 1;
+                *newest = copy.replica_trees().map_or(*newest + 1, ReplicaTrees::next_generation);
                 let made = disc_table.trees.create(u64::from(copy.id().0), *newest);
                 (made.map_err(failed)?, *newest)
             }
@@ -129,6 +130,11 @@ impl Store {
             part.is_none_or(|(_, changes)| changes.len() >= INDEX_TOMBSTONES_PER_FLUSH)
         });
         copy.release_flushed(disc_table, batch, &tree, generation);
+        if let Some(replica) = &disc_table.replica {
+            disc_table.saved.store(0, Ordering::SeqCst);
+            disc_table.uncompacted.fetch_add(1, Ordering::SeqCst);
+            replica.needs_compaction.store(true, Ordering::SeqCst);
+        }
         *waiting = None;
         Ok(())
     }

@@ -9,6 +9,7 @@ use mnemon_disc::rows::{RowTree, RowTrees};
 use parking_lot::{Mutex, RwLock};
 
 use super::flush::FlushState;
+use super::replicated::ReplicaTrees;
 use super::{
     DiscOnlyRows, LoadedRow, MAX_KEY_BYTES, MapKind, Meta, Pending, Place, SHORT_RECORD_BYTES, WriteBuffer,
 };
@@ -39,6 +40,12 @@ pub(crate) struct DiscOnlyTable {
     pub(super) indexes_changed: AtomicBool,
     /// Numbers of dropped indexes.
     pub(super) dead: Mutex<Vec<u32>>,
+    /// Set for a table of a disk-only replica.
+    pub(super) replica: Option<Arc<ReplicaTrees>>,
+    /// In a replica: the generation of a saved tree that equals the current one, or 0.
+    pub(super) saved: AtomicU64,
+    /// In a replica: the number of batches since the last compaction.
+    pub(super) uncompacted: AtomicU32,
 }
 
 /// An existing on-disk tree, opened at startup.
@@ -50,7 +57,7 @@ pub(crate) struct OpenedTree {
 
 impl DiscOnlyTable {
     /// Creates the state for an empty table, or for one with an existing tree.
-    pub(crate) fn new(trees: Arc<dyn RowTrees>, pending: Pending, found: Option<&OpenedTree>) -> Self {
+    pub(crate) fn new(space: &WriteBuffer, found: Option<&OpenedTree>) -> Self {
         let generation = found.map_or(0, |found| found.generation);
         let meta = found.map(|found| &found.meta);
         // An index whose build was interrupted is rebuilt under a new number.
@@ -59,14 +66,17 @@ impl DiscOnlyTable {
             meta.dead.iter().copied().chain(unfinished.map(|index| index.number)).collect()
         };
         Self {
-            trees,
-            pending: Arc::new(pending),
+            trees: space.trees.clone(),
+            pending: Arc::new(Pending::with_total(space.pending.clone())),
             flushing: Mutex::new(FlushState::after(generation)),
             generation: AtomicU64::new(generation),
             flushed: AtomicU64::new(meta.map_or(0, |meta| meta.clock)),
             indexes_changed: AtomicBool::new(false),
             next_index: AtomicU32::new(meta.map_or(0, |meta| meta.next_index)),
             dead: Mutex::new(meta.map(broken).unwrap_or_default()),
+            replica: space.replica.clone(),
+            saved: AtomicU64::new(0),
+            uncompacted: AtomicU32::new(0),
         }
     }
 
@@ -141,8 +151,7 @@ impl TableReplica {
         counters: &Arc<Counters>,
         (space, found): (&WriteBuffer, Option<&OpenedTree>),
     ) -> Self {
-        let disc_table =
-            DiscOnlyTable::new(space.trees.clone(), Pending::with_total(space.pending.clone()), found);
+        let disc_table = DiscOnlyTable::new(space, found);
         let mut rows = disc_table.rows(MapKind::Rows, spec.kind, found);
         let mut expiry = disc_table.rows(MapKind::Expiry, spec.kind, found);
         let mut bytes = 0;
@@ -169,6 +178,10 @@ impl TableReplica {
     /// Returns the disk-only state, if this is a disk-only table.
     pub(crate) fn disc_only_part(&self) -> Option<&DiscOnlyTable> {
         self.disc_table.as_deref()
+    }
+
+    pub(super) fn replica_trees(&self) -> Option<&ReplicaTrees> {
+        self.disc_only_part()?.replica.as_deref()
     }
 
     /// Whether the rows are stored on disk and may exceed memory.
@@ -224,6 +237,10 @@ impl TableReplica {
             Some(row) => row,
             None => rows.find(key).map_err(|cause| self.read_failed(&cause))?,
         };
+        if row.is_none() && self.replica_trees().is_some() {
+            // A snapshot may be replacing the rows.
+            self.check_open()?;
+        }
         if row.is_none() && self.is_gone() {
             return Err(StoreError::NoTable(self.id()));
         }
@@ -245,8 +262,12 @@ impl TableReplica {
     /// find none.
     ///
     /// # Errors
-    /// `KeyTooLong`.
+    /// `KeyTooLong`; `Unlike` for a swap in a Raft replica.
     pub(crate) fn check_keys(&self, op: &Op<'_>) -> Result<(), StoreError> {
+        if let (Op::Swap { with }, Some(replica)) = (op, self.replica_trees()) {
+            // In-memory replicas may apply the swap.
+            return Err(replica.fail(StoreError::Unlike(self.id(), *with)));
+        }
         let makes_no_row =
             matches!(op, Op::Get { .. } | Op::Delete { .. } | Op::DeleteObject { .. } | Op::ExpireAt { .. });
         let Some(key) = op.key().filter(|_| !makes_no_row) else { return Ok(()) };
@@ -277,8 +298,11 @@ impl TableReplica {
     }
 
     /// Converts the error of a failed disk read. Corruption marks the replica as damaged, so all other
-    /// callers get the same error.
+    /// callers get the same error. Any error fails a disk-only Raft replica.
     pub(crate) fn read_failed(&self, cause: &DiscError) -> StoreError {
+        if let Some(replica) = self.replica_trees() {
+            return replica.fail(StoreError::Disc(cause.to_string()));
+        }
         if !cause.is_damage() {
             return StoreError::Disc(cause.to_string());
         }

@@ -10,6 +10,7 @@ use mnemon_disc::rows::RowTrees;
 use mnemon_platform::Condvar;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
+use super::replicated::ReplicaTrees;
 use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::store::Store;
@@ -37,9 +38,28 @@ pub(crate) struct WriteBuffer {
     background_lock: RwLock<()>,
     /// Set when background flushes and compactions have been stopped.
     pub(super) ended: Arc<AtomicBool>,
+    /// Set in the store of a disk-only replica.
+    pub(super) replica: Option<Arc<ReplicaTrees>>,
+    /// The budget that the local store passes to the node's disk-only replicas.
+    pub(super) replica_budget: Arc<usize>,
 }
 
 impl WriteBuffer {
+    pub(super) fn new(trees: Arc<dyn RowTrees>, pending_bytes_max: usize) -> Self {
+        Self {
+            trees,
+            pending: Arc::default(),
+            pending_bytes_max,
+            flusher: OnceLock::new(),
+            last: Mutex::new(None),
+            freed: Condvar::new(),
+            background_lock: RwLock::new(()),
+            ended: Arc::default(),
+            replica: None,
+            replica_budget: Arc::new(pending_bytes_max),
+        }
+    }
+
     fn is_over(&self, times: usize) -> bool {
         self.pending.load(Ordering::Relaxed) > self.pending_bytes_max.saturating_mul(times)
     }
@@ -68,19 +88,8 @@ impl Store {
     /// Commits wait at twice that amount. Call this before creating the first disk-only table. Only the first
     /// call has an effect.
     pub fn set_row_trees(&self, trees: Arc<dyn RowTrees>, pending_bytes_max: usize) {
-        let (pending, flusher) = (Arc::default(), OnceLock::new());
-        let space = WriteBuffer {
-            trees,
-            pending,
-            pending_bytes_max,
-            flusher,
-            last: Mutex::new(None),
-            freed: Condvar::new(),
-            background_lock: RwLock::new(()),
-            ended: Arc::default(),
-        };
         // A second call is a caller error. Keep the first storage, which may already hold rows.
-        let _ = self.space.set(space);
+        let _ = self.space.set(WriteBuffer::new(trees, pending_bytes_max));
     }
 
     /// Whether disk-only tables are available.

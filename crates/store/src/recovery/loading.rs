@@ -201,7 +201,8 @@ impl Loading {
             queue: Mutex::new(Queue { waiting: loads, reading: Vec::new() }),
             failure: Mutex::new(None),
         };
-        let threads = mnemon_platform::thread::parallelism();
+        // A disk-only replica must not add rows while it flushes, or its buffer could grow without limit.
+        let threads = if store.is_disc_only() { 1 } else { mnemon_platform::thread::parallelism() };
         #[expect(clippy::disallowed_methods, reason = "in a simulation, no other thread is started")]
         thread::scope(|scope| {
             let others: Vec<_> = (1..threads).map(|_| scope.spawn(|| work.run())).collect();
@@ -356,6 +357,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
             // Only the first error is reported.
             let _ = reading.damage.set(cause);
         }
+        self.store.flush_trees_if_due()?;
         // Do not wait for blocks that will never be started.
         let blocks = reading.checkpoint.blocks();
         let mut ended = 1;

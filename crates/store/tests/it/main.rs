@@ -6,6 +6,7 @@
 
 mod clock;
 mod concurrency;
+mod disc_only_replica;
 mod elements;
 mod exchange;
 mod formats;

@@ -67,6 +67,13 @@ impl Catalog {
         StoreConfig { sink, hash_seed, ..StoreConfig::new(clock) }.beside(self.store())
     }
 
+    /// Returns an empty store for a disk-only replica whose trees are in `directory`. It shares the block cache of
+    /// the local tables.
+    #[must_use]
+    pub fn disc_only_group_store(&self, clock: Box<dyn Clock>, directory: &std::path::Path) -> Store {
+        self.store().disc_only_beside(self.group_store(clock), directory)
+    }
+
     /// Returns the seed with which all groups hash keys. Clients must not learn it.
     #[must_use]
     pub fn group_hash_seed(&self) -> [u64; 4] {

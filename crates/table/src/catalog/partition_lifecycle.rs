@@ -27,6 +27,7 @@ const CONCURRENT_CREATIONS: usize = 16;
 pub(super) struct NewPartitions {
     /// The placeholder of the whole table.
     pub(super) reserved: ReservedName,
+    pub(super) schema: Arc<Schema>,
     pub(super) of: Partitioned,
     pub(super) destinations: Vec<Destination>,
     pub(super) duplicates: Box<Duplicates>,
@@ -130,6 +131,7 @@ impl Catalog {
         }
         let destinations = stream::iter(creations).buffered(CONCURRENT_CREATIONS).try_collect().await?;
         Ok(NewPartitions {
+            schema: Arc::new(schema.clone()),
             reserved,
             of,
             destinations,

@@ -109,7 +109,7 @@ impl Catalog {
         let (top, tables) = (self.diagnostics.conflicts.top(limit, 1), self.replicas_here());
         let report = |((id, key), count): ((_, Option<Box<[u8]>>), _)| {
             let table = tables.iter().find(|table| table.id() == id)?;
-            let row = key.as_ref().and_then(|key| table.copy().get_including_expired(key));
+            let row = key.as_ref().and_then(|key| table.copy().read_including_expired(key).ok()?);
             Some(table.report_key(key.as_deref(), row.as_ref(), count))
         };
         top.into_iter().filter_map(report).collect()

@@ -57,9 +57,13 @@ impl Schema {
     fn check_lengths(&self, record: RecordRef<'_>) -> Result<(), TableError> {
         let mut key = Vec::new();
         self.key_of(record, &mut key);
-        let row = Row::bytes(1, None, &key, record.as_bytes());
-        let entries = self.index_ids().iter().flat_map(|index| entry_keys(&row, *index));
-        let longest = entries.map(|entry| entry.len()).chain([key.len()]).max();
+        self.check_row_lengths(&Row::bytes(1, None, &key, record.as_bytes()))
+    }
+
+    /// Like `check_lengths`, for a stored row.
+    pub(crate) fn check_row_lengths(&self, row: &Row) -> Result<(), TableError> {
+        let entries = self.index_ids().iter().flat_map(|index| entry_keys(row, *index));
+        let longest = entries.map(|entry| entry.len()).chain([row.key().len()]).max();
         match longest.filter(|bytes| *bytes > MAX_KEY_BYTES) {
             Some(bytes) => Err(TableError::key_too_long(self.name(), bytes, MAX_KEY_BYTES)),
             None => Ok(()),

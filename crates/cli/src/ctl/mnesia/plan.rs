@@ -69,7 +69,9 @@ impl Plan {
             let names: Vec<&str> = definitions.iter().map(|definition| definition.name.as_str()).collect();
             return refused(format!("Mnesia has no table {absent:?}; its tables are {}", names.join(", ")));
         }
-        let known = BTreeSet::from_iter(definitions.iter().flat_map(|of| &of.replicas).map(|(node, _)| node.as_str()));
+        let known = BTreeSet::from_iter(
+            definitions.iter().flat_map(|of| &of.replicas).map(|(node, _)| node.as_str()),
+        );
         if let Some((absent, _)) = nodes.iter().find(|(node, _)| !known.contains(node.as_str())) {
             let known = Vec::from_iter(known).join(", ");
             return refused(format!("Mnesia has no table on node {absent:?}; its nodes are {known}"));
@@ -115,15 +117,22 @@ fn placement(definition: &Definition, nodes: &[(String, String)]) -> Result<Plac
     if nodes.is_empty() {
         return Ok(Placement::Local);
     }
-    let replica = |(source, storage): &(String, Storage)| match nodes.iter().find(|(from, _)| from == source) {
+    let replica = |(source, storage): &(String, Storage)| match nodes.iter().find(|(from, _)| from == source)
+    {
         Some((_, node)) => Ok((node.clone(), *storage)),
-        None => refused(format!("table {} is also on {source}; add --map-node {source}=NODE", definition.name)),
+        None => {
+            refused(format!("table {} is also on {source}; add --map-node {source}=NODE", definition.name))
+        }
     };
     definition.replicas.iter().map(replica).collect::<Result<_, _>>().map(Placement::Mixed)
 }
 
 impl TablePlan {
-    fn new(definition: &Definition, renamed: &[(String, String)], placement: Placement) -> Result<Self, CliError> {
+    fn new(
+        definition: &Definition,
+        renamed: &[(String, String)],
+        placement: Placement,
+    ) -> Result<Self, CliError> {
         let source = &definition.name;
         let name = renamed.iter().find(|(table, _)| table == source).map_or(source, |(_, name)| name);
         if database_number(name).is_some() {
@@ -176,7 +185,8 @@ impl TablePlan {
         let mut words = vec!["T.CREATE", schema.name(), "KIND", schema.kind().as_str(), "ATTRS", &attributes];
         let named = schema.placement().to_string();
         // The node applies its default only to `disc` tables.
-        let copies = if *schema.placement() == Placement::Local { default_copies } else { Some(named.as_str()) };
+        let copies =
+            if *schema.placement() == Placement::Local { default_copies } else { Some(named.as_str()) };
         words.extend(copies.into_iter().flat_map(|copies| ["COPIES", copies]));
         if !matches!(copies.map(str::parse), Some(Ok(Placement::Mixed(_)))) {
             words.extend(["STORAGE", &storage]);

@@ -36,6 +36,7 @@ impl Target<'_> {
         if changes.iter().any(|change| matches!(change, RowChange::Put(row) if row.has_field_expiry())) {
             source.require_field_expiry().await?;
         }
+        self.check_lengths(changes)?;
         if let Self::Partitions(partitions) = self {
             changes.iter().for_each(|change| partitions.duplicates.record(change));
         }
@@ -57,6 +58,20 @@ impl Target<'_> {
             }
         }
         if ops.is_empty() { Ok(()) } else { self.commit(source, ops).await }
+    }
+
+    /// Rejects rows that a disk-only replica of the target could not store.
+    fn check_lengths(&self, changes: &[RowChange]) -> Result<(), TableError> {
+        let schema = match self {
+            Self::Table(load) => load.table().schema().clone(),
+            Self::Partitions(partitions) => partitions.schema.clone(),
+            // Transformed and restored records have been checked against the schema.
+            Self::Staged(_) => return Ok(()),
+        };
+        changes.iter().try_for_each(|change| match change {
+            RowChange::Put(row) if schema.has_disc_only_replica() => schema.check_row_lengths(row),
+            _ => Ok(()),
+        })
     }
 
     /// Merges bag rows with the target's rows of the same keys.
