@@ -166,6 +166,12 @@ pub enum TableError {
          split the work into smaller transactions"
     )]
     TooLarge(usize),
+    /// A join needs more memory than its limit of this many bytes.
+    #[error(
+        "the join exceeds its memory limit of {0} bytes; put the largest table first, index the joined \
+         attributes, or narrow it with conditions or a limit"
+    )]
+    JoinTooLarge(usize),
     /// The transaction used a local or eventual table together with a table that is stored differently.
     #[error(
         "table {0:?} cannot share a transaction with the other tables, because one of them is local or eventual; \

@@ -12,6 +12,7 @@ mod feed;
 mod fetch;
 mod hash_scan;
 mod info_cache;
+pub mod join;
 mod key_queue;
 mod loading;
 mod moves;

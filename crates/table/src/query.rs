@@ -22,7 +22,7 @@ pub use explain::{Access, Explanation};
 pub use pattern::{Pattern, Slot};
 pub use plan::Plan;
 pub(crate) use plan::Route;
-pub(crate) use span::Spans;
+pub(crate) use span::{MAX_SPANS, Spans};
 
 use std::borrow::Cow;
 

@@ -14,7 +14,7 @@ use crate::query::variants::{replace_twins, twins};
 
 /// Maximum number of spans to walk. Above it, spans with the same first byte are merged, leaving about one
 /// per type.
-const MAX_SPANS: usize = 16;
+pub(crate) const MAX_SPANS: usize = 16;
 /// The maximum number of atoms or strings in one value that get a separate span for each form. An atom equals
 /// the string with the same characters, but the two forms sort far apart. For any further atoms or strings,
 /// one wider span covers both forms.

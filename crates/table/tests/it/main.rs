@@ -13,6 +13,7 @@ mod eviction;
 mod expired;
 mod fetching;
 mod histories;
+mod joins;
 mod lagging;
 mod late;
 mod machine;

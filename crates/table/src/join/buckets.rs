@@ -1,0 +1,97 @@
+//! A hash index over a list that the caller owns, so that values stay in their encoded records.
+//!
+//! Invariant: values that are [`same`] have the same hash.
+
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+
+use mnemon_term::{Keying, TermRef};
+
+/// The end of a chain.
+const END: usize = usize::MAX;
+
+/// Entries are numbered in the order of their insertion.
+#[derive(Default)]
+pub(super) struct Buckets {
+    state: RandomState,
+    /// The newest entry of each bucket. The length is 0 or a power of two.
+    heads: Vec<usize>,
+    /// The hash of each entry, and the next entry of its bucket.
+    entries: Vec<(u64, usize)>,
+}
+
+impl Buckets {
+    pub(super) fn hash_of<'v>(&self, values: impl IntoIterator<Item = TermRef<'v>>) -> u64 {
+        let mut hasher = self.state.build_hasher();
+        for value in values {
+            feed(value, &mut hasher);
+        }
+        hasher.finish()
+    }
+
+    pub(super) fn push(&mut self, hash: u64) {
+        let mut unlinked = self.entries.len();
+        self.entries.push((hash, END));
+        if 2 * self.entries.len() > self.heads.len() {
+            self.heads = vec![END; (2 * self.heads.len()).max(16)];
+            unlinked = 0;
+        }
+        let mask = self.heads.len() - 1;
+        for (entry, (hash, next)) in self.entries.iter_mut().enumerate().skip(unlinked) {
+            *next = std::mem::replace(&mut self.heads[*hash as usize & mask], entry);
+        }
+    }
+
+    /// The newest entry with this hash.
+    pub(super) fn first(&self, hash: u64) -> Option<usize> {
+        self.seek(hash, self.heads[hash as usize & self.heads.len().checked_sub(1)?])
+    }
+
+    /// The next older entry with the hash of `entry`.
+    pub(super) fn after(&self, entry: usize) -> Option<usize> {
+        let (hash, next) = self.entries[entry];
+        self.seek(hash, next)
+    }
+
+    /// The newest entry with this hash for which `is_wanted` holds.
+    pub(super) fn find(&self, hash: u64, is_wanted: impl Fn(usize) -> bool) -> Option<usize> {
+        std::iter::successors(self.first(hash), |entry| self.after(*entry)).find(|entry| is_wanted(*entry))
+    }
+
+    fn seek(&self, hash: u64, mut entry: usize) -> Option<usize> {
+        loop {
+            let (found, next) = *self.entries.get(entry)?;
+            if found == hash {
+                return Some(entry);
+            }
+            entry = next;
+        }
+    }
+}
+
+/// The equality of joins and groups: `==` of the match language.
+pub(super) fn same(one: TermRef<'_>, other: TermRef<'_>) -> bool {
+    crate::query::equal(one, other, Keying::Numeric)
+}
+
+fn feed(value: TermRef<'_>, hasher: &mut impl Hasher) {
+    match value {
+        TermRef::Int(int) => hasher.write_i64(int),
+        TermRef::Float(float) if float as i64 as f64 == float => hasher.write_i64(float as i64),
+        TermRef::Float(float) => hasher.write_u64(float.to_bits()),
+        TermRef::Atom(name) => name.as_bytes().hash(hasher),
+        TermRef::Binary(bytes) => bytes.hash(hasher),
+        TermRef::Tuple(elements) | TermRef::List(elements) => {
+            hasher.write_usize(elements.len());
+            for element in elements {
+                feed(element, hasher);
+            }
+        }
+        TermRef::Map(pairs) => {
+            hasher.write_usize(pairs.len());
+            for (key, value) in pairs {
+                feed(key, hasher);
+                feed(value, hasher);
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Runs a join. Records are read only when the caller asks for the next page.
+
+use super::Join;
+use super::batch::{BATCH_ROWS, Batch};
+use super::groups::Groups;
+use super::memory::Memory;
+use super::page::{OwnedRow, Page, Rows};
+use super::plan::Plan;
+use super::reader::{Context, Reader};
+use super::sorter::Sorter;
+use super::stage::Stage;
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::transaction::Transaction;
+
+/// A running join. It may hold a snapshot until it is dropped.
+pub struct Cursor {
+    plan: Plan,
+    context: Context,
+    outer: Option<Reader>,
+    /// One stage for each table after the first.
+    stages: Vec<Stage>,
+    /// The rows that were grouped or sorted, and not yet returned.
+    collected: std::vec::IntoIter<OwnedRow>,
+    /// The maximum number of rows that are still to be produced.
+    remaining: usize,
+}
+
+impl Join {
+    /// Plans the join. With a transaction, all reads are part of it.
+    ///
+    /// # Errors
+    /// Same as [`explain`](Self::explain).
+    pub fn open(&self, transaction: Option<Transaction>) -> Result<Cursor, TableError> {
+        Ok(Cursor {
+            plan: Plan::new(self)?,
+            context: Context { transaction, memory: Memory::new(self.max_bytes) },
+            outer: None,
+            stages: (1..self.inputs.len()).map(|_| Stage::default()).collect(),
+            collected: Vec::new().into_iter(),
+            remaining: self.limit.unwrap_or(usize::MAX),
+        })
+    }
+}
+
+impl Cursor {
+    /// The next rows, or `None` at the end. Do not call this again after an error, or after cancelling a call.
+    ///
+    /// # Errors
+    /// `JoinTooLarge`; `BadQuery` for an invalid sum; `Transforming` if a table changes its attributes; the errors of
+    /// queries and of the transaction.
+    pub fn next_page(&mut self) -> Boxed<'_, Option<Page>> {
+        Box::pin(async move {
+            if self.remaining > 0 && (self.plan.is_grouped || !self.plan.order.is_empty()) {
+                self.collected = self.collect_rows().await?.into_iter();
+                self.remaining = 0;
+            }
+            if self.remaining == 0 {
+                let rows: Vec<OwnedRow> = self.collected.by_ref().take(BATCH_ROWS).collect();
+                return Ok((!rows.is_empty()).then_some(Page(Rows::Collected(rows))));
+            }
+            let Some(mut batch) = self.next_batch().await? else { return Ok(None) };
+            let rows = batch.rows().min(self.remaining);
+            batch.positions.truncate(rows * batch.records.len());
+            self.remaining -= rows;
+            Ok(Some(Page(Rows::Streamed(batch, self.plan.columns.clone()))))
+        })
+    }
+
+    async fn collect_rows(&mut self) -> Result<Vec<OwnedRow>, TableError> {
+        let mut sorter = Sorter { rows: Vec::new(), limit: self.remaining };
+        let mut groups = self.plan.is_grouped.then(|| Groups::new(self.plan.columns.clone()));
+        while let Some(batch) = self.next_batch().await? {
+            match &mut groups {
+                Some(groups) => groups.add(&batch, &mut self.context.memory)?,
+                None => sorter.add(&batch, &self.plan, &mut self.context.memory)?,
+            }
+        }
+        if let Some(groups) = groups {
+            sorter.rows = groups.finish()?;
+        }
+        Ok(sorter.finish(&self.plan))
+    }
+
+    /// The next rows that have passed all stages. The last stage with input runs first, so each holds one batch.
+    async fn next_batch(&mut self) -> Result<Option<Batch>, TableError> {
+        loop {
+            tokio::task::coop::consume_budget().await;
+            let busy = self.stages.iter().rposition(Stage::has_input);
+            let batch = if let Some(at) = busy {
+                self.stages[at].probe(&self.plan.sources[at + 1])
+            } else {
+                let Some(batch) = self.read_outer().await? else { return Ok(None) };
+                batch
+            };
+            if batch.rows() > 0 {
+                let joined = batch.records.len();
+                let Some(stage) = self.stages.get_mut(joined - 1) else { return Ok(Some(batch)) };
+                stage.feed(batch, &self.plan.sources[joined], &mut self.context).await?;
+            }
+        }
+    }
+
+    /// Combines small pages, so that a selective filter does not cause a lookup per record.
+    async fn read_outer(&mut self) -> Result<Option<Batch>, TableError> {
+        let source = &self.plan.sources[0];
+        let reader = match self.outer.take() {
+            Some(reader) => reader,
+            None => Reader::open(source, &mut self.context).await?,
+        };
+        let (reader, mut records) = (self.outer.insert(reader), Vec::new());
+        while records.len() < BATCH_ROWS / 2 {
+            let Some(page) = reader.next_page(source, &mut self.context.memory).await? else { break };
+            records.extend(page);
+        }
+        Ok((!records.is_empty()).then(|| Batch::new(records)))
+    }
+}
+
+impl std::fmt::Debug for Cursor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cursor").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,70 @@
+//! The rows that a join returns.
+
+use std::sync::Arc;
+
+use mnemon_term::{Term, TermRef};
+
+use super::batch::Batch;
+use super::plan::Column;
+use crate::object::Object;
+
+/// Consecutive rows of a join.
+#[derive(Debug)]
+pub struct Page(pub(super) Rows);
+
+#[derive(Debug)]
+pub(super) enum Rows {
+    Streamed(Batch, Arc<[Column]>),
+    Collected(Vec<OwnedRow>),
+}
+
+/// A row that outlives its batch.
+#[derive(Debug)]
+pub(super) struct OwnedRow {
+    pub(super) records: Vec<Object>,
+    pub(super) values: Vec<Term>,
+}
+
+/// One row of a [`Page`].
+#[derive(Clone, Copy, Debug)]
+pub struct Row<'p> {
+    rows: &'p Rows,
+    at: usize,
+}
+
+impl Page {
+    /// The rows, in order.
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = Row<'_>> {
+        let count = match &self.0 {
+            Rows::Streamed(batch, _) => batch.rows(),
+            Rows::Collected(rows) => rows.len(),
+        };
+        (0..count).map(move |at| Row { rows: &self.0, at })
+    }
+}
+
+impl<'p> Row<'p> {
+    /// The value of a column.
+    ///
+    /// # Panics
+    /// If the join has no such column.
+    #[must_use]
+    pub fn value(self, column: usize) -> TermRef<'p> {
+        match self.rows {
+            Rows::Streamed(batch, columns) => batch.operand(self.at, &columns[column]),
+            Rows::Collected(rows) => rows[self.at].values[column].view(),
+        }
+    }
+
+    /// The record of one table. Only a join without columns returns records.
+    ///
+    /// # Panics
+    /// If the row has no such record.
+    #[must_use]
+    pub fn record(self, input: usize) -> &'p Object {
+        match self.rows {
+            Rows::Streamed(batch, _) => batch.record(self.at, input),
+            Rows::Collected(rows) => &rows[self.at].records[input],
+        }
+    }
+}

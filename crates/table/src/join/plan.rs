@@ -1,0 +1,188 @@
+//! The planner. It uses only schemas, so it needs no replica. It does not reorder tables.
+
+use std::sync::Arc;
+
+use mnemon_term::Term;
+
+use super::{AttributeRef, Expression, Function, Input, Join, MAX_EXPRESSIONS, MAX_TABLES};
+use crate::error::TableError;
+use crate::query::{Access, Condition, Query, Test};
+use crate::schema::Schema;
+use crate::table::Table;
+
+/// How a table takes part in a join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// It is the first table, whose records drive the join.
+    Outer,
+    /// Its records are looked up in batches, by key or index. Outside a transaction, the join switches to `Hash` once
+    /// that is cheaper.
+    Lookup,
+    /// Its records are read once, into a hash table.
+    Hash,
+}
+
+/// The plan for one table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Step {
+    /// The table's name.
+    pub table: String,
+    /// How it is joined.
+    pub method: Method,
+    /// How its records are found.
+    pub access: Access,
+}
+
+/// A resolved [`AttributeRef`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Place {
+    pub(super) input: usize,
+    pub(super) attribute: u16,
+}
+
+/// A resolved [`Expression`]. Only the row count has no place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Column {
+    pub(super) place: Option<Place>,
+    pub(super) function: Option<Function>,
+}
+
+/// A resolved [`Input`].
+pub(super) struct Source {
+    pub(super) table: Arc<Table>,
+    /// The schema to which all positions refer, and the table's shape just before it was read.
+    pub(super) schema: Arc<Schema>,
+    pub(super) shape: u32,
+    pub(super) filter: Query,
+    /// Whether the filter can use neither the key nor an index.
+    pub(super) needs_scan: bool,
+    /// The equalities. Lookups use the first.
+    pub(super) on: Vec<(u16, Place)>,
+    pub(super) step: Step,
+}
+
+pub(super) struct Plan {
+    pub(super) sources: Vec<Source>,
+    /// The selected columns, followed by the sort keys that are not among them.
+    pub(super) columns: Arc<[Column]>,
+    /// The column of each sort key, and whether it is descending.
+    pub(super) order: Vec<(usize, bool)>,
+    pub(super) is_grouped: bool,
+    pub(super) returns_records: bool,
+}
+
+impl Join {
+    /// Returns the plan for each table, without reading any records.
+    ///
+    /// # Errors
+    /// `BadQuery` if the definition is invalid; `Unsupported` for a Redis database.
+    pub fn explain(&self) -> Result<Vec<Step>, TableError> {
+        Ok(Plan::new(self)?.sources.into_iter().map(|source| source.step).collect())
+    }
+}
+
+impl Plan {
+    pub(super) fn new(join: &Join) -> Result<Self, TableError> {
+        let equalities: usize = join.inputs.iter().map(|input| input.on.len()).sum();
+        if !(1..=MAX_TABLES).contains(&join.inputs.len())
+            || equalities + join.columns.len() + join.order.len() > MAX_EXPRESSIONS
+        {
+            return Err(TableError::BadQuery(format!(
+                "a join takes 1 to {MAX_TABLES} tables, and at most {MAX_EXPRESSIONS} columns, sort keys and equalities"
+            )));
+        }
+        let mut sources = Vec::new();
+        for input in &join.inputs {
+            let source = Source::new(input, &sources)?;
+            sources.push(source);
+        }
+        let columns = join.columns.iter().map(|expression| column_of(expression, &sources));
+        let mut columns = columns.collect::<Result<Vec<_>, _>>()?;
+        let is_grouped = columns.iter().any(|column| column.function.is_some());
+        let mut order = Vec::new();
+        for key in &join.order {
+            let column = column_of(&key.by, &sources)?;
+            let known = columns.iter().position(|known| *known == column);
+            order.push((known.unwrap_or(columns.len()), key.is_descending));
+            if known.is_none() {
+                if is_grouped || column.function.is_some() {
+                    let cause =
+                        "a join with aggregates can be sorted only by its columns; select the sort key";
+                    return Err(TableError::BadQuery(cause.to_owned()));
+                }
+                columns.push(column);
+            }
+        }
+        Ok(Self {
+            sources,
+            columns: columns.into(),
+            order,
+            is_grouped,
+            returns_records: join.columns.is_empty(),
+        })
+    }
+}
+
+impl Source {
+    fn new(input: &Input, earlier: &[Self]) -> Result<Self, TableError> {
+        let (table, name) = (input.table.clone(), input.table.name());
+        if table.is_database() {
+            let cause = "a Redis database has no attributes to join; use a table";
+            return Err(TableError::Unsupported { table: name, cause });
+        }
+        if input.on.is_empty() && !earlier.is_empty() {
+            let cause = format!("table {name:?} needs an equality with an earlier table of the join");
+            return Err(TableError::BadQuery(cause));
+        }
+        let shape = table.shape();
+        let schema: Arc<Schema> = Arc::clone(&table.schema());
+        let (mut conditions, mut on) = (Vec::new(), Vec::new());
+        for filter in &input.filters {
+            conditions.push(filter.bound_to(&schema)?.condition().clone());
+        }
+        for (own, other) in &input.on {
+            on.push((schema.checked_place_of(own)?, place_of(other, earlier)?));
+        }
+        let filter = Query::new(Condition::And(conditions))?;
+        let access = table.explain_query(&filter)?.access;
+        let needs_scan = access == Access::Scan;
+        let (method, access) = match choose_lookup(&table, &mut on)? {
+            // A filter that lists its keys needs only one read.
+            Some(lookup) if !matches!(access, Access::Keys | Access::Nothing) => (Method::Lookup, lookup),
+            _ if earlier.is_empty() => (Method::Outer, access),
+            _ => (Method::Hash, access),
+        };
+        Ok(Self { table, schema, shape, filter, needs_scan, on, step: Step { table: name, method, access } })
+    }
+}
+
+/// Moves an equality on the key, or else one on an indexed attribute, to the front, and returns its access path.
+fn choose_lookup(table: &Table, on: &mut [(u16, Place)]) -> Result<Option<Access>, TableError> {
+    on.sort_by_key(|(own, _)| *own != 0);
+    for _ in 0..on.len() {
+        let sample = Query::new(Condition::On(on[0].0, Test::Eq(Term::Int(0))))?;
+        match table.explain_query(&sample)?.access {
+            Access::Scan => on.rotate_left(1),
+            access => return Ok(Some(access)),
+        }
+    }
+    Ok(None)
+}
+
+fn place_of(attribute: &AttributeRef, sources: &[Source]) -> Result<Place, TableError> {
+    let AttributeRef { input, name } = attribute;
+    let source = sources.get(*input).ok_or_else(|| {
+        TableError::BadQuery(format!("attribute {name:?} must belong to an earlier table of the join"))
+    })?;
+    Ok(Place { input: *input, attribute: source.schema.checked_place_of(name)? })
+}
+
+fn column_of(expression: &Expression, sources: &[Source]) -> Result<Column, TableError> {
+    let (function, attribute) = match expression {
+        Expression::Attribute(attribute) => (None, Some(attribute)),
+        Expression::Count => (Some(Function::Count), None),
+        Expression::Aggregate(function, attribute) => (Some(*function), Some(attribute)),
+    };
+    Ok(Column { function, place: attribute.map(|attribute| place_of(attribute, sources)).transpose()? })
+}

@@ -1,0 +1,159 @@
+//! Joins batches of rows with one further table.
+//!
+//! Both methods probe a hash table. A hash join fills it once, and a lookup join refills it for each batch. Probing
+//! pauses after each output batch, so a row may have any number of matches.
+
+use std::sync::Arc;
+
+use mnemon_term::Term;
+
+use super::batch::{BATCH_ROWS, Batch, attribute};
+use super::buckets::{Buckets, same};
+use super::memory::{Memory, record_bytes};
+use super::plan::{Method, Place, Source};
+use super::reader::Context;
+use crate::error::TableError;
+use crate::object::Object;
+
+/// The assumed cost of one lookup, in scanned rows.
+const LOOKUP_COST: u64 = 8;
+/// A lookup join that switches to a hash join may use one of this many parts of the available memory.
+const MEMORY_PARTS: usize = 4;
+
+#[derive(Default)]
+pub(super) struct Stage {
+    records: Arc<[Object]>,
+    buckets: Buckets,
+    /// Whether `records` holds every record that passes the filter.
+    is_complete: bool,
+    lookups: u64,
+    /// The cost of reading the whole table, once it is known. `u64::MAX` if the table does not fit.
+    scan_cost: Option<u64>,
+    input: Batch,
+    /// The input row to probe next and, if probing paused within that row, its next candidate.
+    row: usize,
+    candidate: Option<usize>,
+}
+
+impl Stage {
+    pub(super) fn has_input(&self) -> bool {
+        self.row < self.input.rows()
+    }
+
+    /// Accepts the next batch, and reads the records that it may match.
+    pub(super) async fn feed(
+        &mut self,
+        input: Batch,
+        source: &Source,
+        context: &mut Context,
+    ) -> Result<(), TableError> {
+        (self.input, self.row) = (input, 0);
+        if self.is_complete {
+            return Ok(());
+        }
+        context.memory.release(record_bytes(&self.records));
+        self.records = Arc::default();
+        let all = self.read_all_if_cheaper(source, context).await?;
+        self.is_complete = all.is_some();
+        let mut records = match all {
+            Some(all) => all,
+            None => {
+                let (own, other) = source.on[0];
+                let values = distinct_values(&self.input, other)?;
+                self.lookups += values.len() as u64;
+                source.look_up(own, &values, context).await?
+            }
+        };
+        // Buckets return the newest entry first.
+        records.reverse();
+        self.buckets = index(&records, source);
+        self.records = records.into();
+        Ok(())
+    }
+
+    async fn read_all_if_cheaper(
+        &mut self,
+        source: &Source,
+        context: &mut Context,
+    ) -> Result<Option<Vec<Object>>, TableError> {
+        if source.step.method == Method::Hash {
+            return source.read_all(context).await.map(Some);
+        }
+        // A scan would make a transaction conflict with every writer of the table.
+        if context.transaction.is_some() || self.lookups < BATCH_ROWS as u64 {
+            return Ok(None);
+        }
+        if self.scan_cost.is_none() {
+            self.scan_cost = Some(source.table.count_rows().await?);
+        }
+        if Some(self.lookups * LOOKUP_COST) < self.scan_cost {
+            return Ok(None);
+        }
+        self.scan_cost = Some(u64::MAX);
+        let mut trial =
+            Context { transaction: None, memory: Memory::new(context.memory.available() / MEMORY_PARTS) };
+        match source.read_all(&mut trial).await {
+            Ok(all) => {
+                context.memory.reserve(record_bytes(&all))?;
+                Ok(Some(all))
+            }
+            Err(TableError::JoinTooLarge(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the next joined rows, which may be none.
+    pub(super) fn probe(&mut self, source: &Source) -> Batch {
+        let (input, rows) = (&self.input, self.input.rows());
+        let mut records = input.records.clone();
+        records.push(self.records.clone());
+        let full = BATCH_ROWS * records.len();
+        let mut positions = Vec::with_capacity(full);
+        while self.row < rows && positions.len() < full {
+            let row = self.row;
+            if self.candidate.is_none() {
+                let hash = self.buckets.hash_of(source.on.iter().map(|(_, other)| input.value(row, *other)));
+                self.candidate = self.buckets.first(hash);
+            }
+            if let Some(entry) = self.candidate {
+                let record = &self.records[entry];
+                if source
+                    .on
+                    .iter()
+                    .all(|(own, other)| same(attribute(record, *own), input.value(row, *other)))
+                {
+                    positions.extend_from_slice(input.positions_of(row));
+                    positions.push(entry);
+                }
+                self.candidate = self.buckets.after(entry);
+            }
+            self.row += usize::from(self.candidate.is_none());
+        }
+        if !self.has_input() {
+            self.input = Batch::default();
+        }
+        Batch { records, positions }
+    }
+}
+
+fn index(records: &[Object], source: &Source) -> Buckets {
+    let mut buckets = Buckets::default();
+    for record in records {
+        let hash = buckets.hash_of(source.on.iter().map(|(own, _)| attribute(record, *own)));
+        buckets.push(hash);
+    }
+    buckets
+}
+
+fn distinct_values(batch: &Batch, place: Place) -> Result<Vec<Term>, TableError> {
+    let (mut buckets, mut values) = (Buckets::default(), Vec::<Term>::new());
+    for row in 0..batch.rows() {
+        let value = batch.value(row, place);
+        let hash = buckets.hash_of([value]);
+        if buckets.find(hash, |entry| same(values[entry].view(), value)).is_none() {
+            buckets.push(hash);
+            values.push(value.to_term()?);
+        }
+    }
+    Ok(values)
+}
