@@ -15,7 +15,7 @@ use crate::{Error, Table, codec};
 /// Values are compared in their stored form: numbers by value, strings by bytes, and enum variants by name. An operand
 /// is serialized as its type defines, so a field with `#[serde(with)]` needs [`Table::test`] instead.
 pub struct Field<R, V> {
-    position: usize,
+    pub(crate) position: usize,
     types: PhantomData<fn(R, V)>,
 }
 

@@ -178,6 +178,7 @@ mod codec;
 mod decode_sample;
 mod encoded;
 mod filter;
+pub mod join;
 mod layout;
 mod locks;
 mod node;

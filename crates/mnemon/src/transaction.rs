@@ -37,6 +37,10 @@ impl Transaction {
         Self(transaction)
     }
 
+    pub(crate) fn untyped(&self) -> &mnemon_table::Transaction {
+        &self.0
+    }
+
     /// The record under a key; in a bag, the first.
     ///
     /// # Errors
