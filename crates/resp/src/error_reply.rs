@@ -59,7 +59,9 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
         TableError::BadQuery(_) => "BADQUERY",
         TableError::ReadOnly(_) | TableError::ReadOnlyTransaction => "READONLY",
         TableError::NoIndex { .. } => "NOINDEX",
-        TableError::TooLarge(_) | TableError::Store(StoreError::TooLarge { .. }) => "TOOLARGE",
+        TableError::JoinTooLarge(_)
+        | TableError::TooLarge(_)
+        | TableError::Store(StoreError::TooLarge { .. }) => "TOOLARGE",
         TableError::Conflict | TableError::Aborted(_) => "ABORTED",
         TableError::SnapshotExpired(_) => "SNAPSHOTEXPIRED",
         TableError::DiscFull(_) => "DISCFULL",

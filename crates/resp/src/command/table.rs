@@ -13,8 +13,8 @@ use crate::command::splitting::Splitting;
 use crate::command::{
     acl, bits, channel, client, cluster, config, connection, counter, database, hash, hyperloglog, info,
     introspection, key, list, script, sentinel, server, set, slowlog, sort, sorted_set, stream, string,
-    subscription, table_backup, table_changes, table_conflicts, table_query, table_row, table_schema,
-    table_transform, table_wait, transaction,
+    subscription, table_backup, table_changes, table_conflicts, table_join, table_query, table_row,
+    table_schema, table_transform, table_wait, transaction,
 };
 
 /// Key positions.
@@ -367,10 +367,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("t.deleteobject", -3, WRITE | FAST, NO_KEYS, Table, Run::Data(table_row::delete_object), "Delete the records equal to the given ones").splits(Splitting::SumByRecord).cost("O(log n) each"),
     entry("t.counter", 5, WRITE | DENYOOM | FAST, NO_KEYS, Table, Run::Data(table_row::counter), "Add to an integer attribute").splits(Splitting::FirstKey).cost("O(1), O(log n) in an ordered_set"),
     entry("t.clear", 2, WRITE | DANGEROUS, NO_KEYS, Table, Run::Data(table_row::clear), "Delete all records of a table").splits(Splitting::Clear).cost("O(1); memory is freed after the reply"),
-    entry("t.explain", -3, READONLY, NO_KEYS, Table, Run::Host(table_query::explain), "Show how T.MATCH would find its records").splits(Splitting::AnyNode).cost("O(n) in the size of the condition"),
+    entry("t.explain", -3, READONLY, NO_KEYS, Table, Run::Host(table_query::explain), "Show how T.MATCH or T.JOIN would find its records").splits(Splitting::AnyNode).cost("O(n) in the size of the condition"),
     entry("t.match", -3, READONLY, NO_KEYS, Table, Run::Data(table_query::matching), "Read the records that match a condition").splits(Splitting::Match).cost("O(m) in the records selected by the chosen index, otherwise O(n)"),
     entry("t.range", -2, READONLY, NO_KEYS, Table, Run::Data(table_query::range), "Read the records of a range of keys").splits(Splitting::Range).cost("O(log n + m) in the records returned"),
     entry("t.indexread", 4, READONLY, NO_KEYS, Table, Run::Data(table_query::index_read), "Read the records by an indexed attribute").splits(Splitting::IndexRead).cost("O(log n + m) in the records returned"),
+    entry("t.join", -4, READONLY | NOSCRIPT | NO_MULTI, NO_KEYS, Table, Run::Schema(table_join::join), "Join, sort and aggregate the records of tables").splits(Splitting::AnyNode).cost("O(n + m) in the records read and the rows joined; O(m log m) to sort"),
     entry("t.subscribe", -2, NO_MULTI | SUBSCRIBER, NO_KEYS, Table, Run::Control(subscription::subscribe), "Subscribe to the changes of a table").cost("O(1)"),
     entry("t.unsubscribe", -1, NO_MULTI | SUBSCRIBER, NO_KEYS, Table, Run::Control(subscription::unsubscribe), "Unsubscribe from tables").cost("O(n) in the number of subscriptions"),
 ];

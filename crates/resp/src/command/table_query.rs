@@ -11,6 +11,7 @@ use crate::command::plan::{Context, Plan};
 use crate::command::record;
 use crate::command::request::Request;
 use crate::command::splitting::Splitting;
+use crate::command::table_join;
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
@@ -85,8 +86,11 @@ pub(super) fn matching<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     ask(context, args, |table| match_search(table, args))
 }
 
-/// `T.EXPLAIN table condition [LIMIT n] [REV]`
+/// `T.EXPLAIN table condition [LIMIT n] [REV]`, or with the arguments of `T.JOIN`.
 pub(super) fn explain(host: &Host, args: Args<'_>) -> Answer {
+    if table_join::is_join(args) {
+        return table_join::explain(&host.catalog, args);
+    }
     let explain = || {
         let refused = |error| error_reply::from_table_error(&error);
         let table = host.catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))).map_err(refused)?;
@@ -94,18 +98,23 @@ pub(super) fn explain(host: &Host, args: Args<'_>) -> Answer {
             return Err(no_attributes(&table));
         }
         let plan = table.explain_query(&match_query(&table, args)?).map_err(refused)?;
-        let (access, index) = match plan.access {
-            Access::Keys => ("keys", Reply::Null),
-            Access::KeyRange => ("key_range", Reply::Null),
-            Access::Index(name) => ("index", Reply::bulk(name)),
-            Access::Scan => ("scan", Reply::Null),
-            Access::Nothing => ("nothing", Reply::Null),
-        };
+        let (access, index) = describe_access(plan.access);
         let partitions = Reply::Int(plan.partitions as i64);
         let facts = [("access", Reply::StaticBulk(access)), ("index", index), ("partitions", partitions)];
         Ok(Reply::Map(facts.map(|(name, fact)| (Reply::StaticBulk(name), fact)).into()))
     };
     explain().map_or_else(|refusal| refusal, Answer::from)
+}
+
+/// The name of an access path, and its index.
+pub(super) fn describe_access(access: Access) -> (&'static str, Reply) {
+    match access {
+        Access::Keys => ("keys", Reply::Null),
+        Access::KeyRange => ("key_range", Reply::Null),
+        Access::Index(name) => ("index", Reply::bulk(name)),
+        Access::Scan => ("scan", Reply::Null),
+        Access::Nothing => ("nothing", Reply::Null),
+    }
 }
 
 fn match_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {

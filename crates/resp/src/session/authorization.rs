@@ -8,7 +8,7 @@ use mnemon_table::DATABASES;
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};
-use crate::command::{Command, Family, flag};
+use crate::command::{Command, Family, flag, joined_tables};
 use crate::protocol::Args;
 use crate::session::{Session, table_of_channel};
 
@@ -150,6 +150,9 @@ pub(crate) fn tables_of(command: &Command, args: Args<'_>, selected: usize) -> V
     // The command itself reports an invalid database number.
     let numbered = |text: &[u8]| usize::try_from(integer(text)?).ok().filter(|number| *number < DATABASES);
     if command.family == Family::Table {
+        if matches!(command.name, "t.join" | "t.explain") {
+            return joined_tables(args);
+        }
         let named = !matches!(command.name, "t.list" | "t.changes" | "t.unsubscribe");
         let place = if command.name == "t.copy" { 2 } else { 1 };
         return if named { vec![arg(args, place).to_vec()] } else { Vec::new() };

@@ -10,6 +10,7 @@ mod dump;
 mod eviction;
 mod field_expiry;
 mod hash;
+mod join;
 mod key;
 mod late;
 mod loading;

@@ -170,8 +170,18 @@ pub const ALL: &[Limitation] = &[
             (Redis, "`MULTI` on any keys"),
             (Redis, "Whole-database commands in scripts"),
             (Tables, "`MULTI` with a search"),
+            (Rust, "Joins in transactions"),
             (Rust, "Read-only transactions with a search"),
         ],
+    },
+    Limitation {
+        title: "Reads in rounds",
+        reason: "A [join](joins.md) reads in rounds that depend on each other, so it cannot be planned as part of one\n\
+                 commit. Use `READ snapshot` for a consistent result, or a transaction in Rust to write as well.",
+        placements: &[Local, AllNodes, SomeNodes, Ram, Partitioned, Eventual, EventualPartitioned],
+        is_on_all_nodes: true,
+        errors: &["ERR"],
+        features: &[(Tables, "`T.JOIN` in `MULTI` and scripts")],
     },
     Limitation {
         title: "One log position",

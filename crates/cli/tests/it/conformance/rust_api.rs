@@ -12,7 +12,7 @@ use super::nodes::Site;
 use super::{Check, Feature};
 use crate::process::DEADLINE;
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, mnemon::Record, Serialize, Deserialize)]
 struct Row {
     id: i64,
     name: String,
@@ -98,6 +98,11 @@ pub(super) fn features() -> Vec<Feature> {
         feature("Read-only transactions with a search", async |site, table| {
             let found = site.node.transaction(async |tx| tx.index_read(table, "name", "Bob").await);
             same(found.await?, vec![row(2, "Bob", 20)])
+        }),
+        feature("Joins", async |_, table| same(table.join(table, Row::N, Row::N).all().await?.len(), 3)),
+        feature("Joins in transactions", async |site, table| {
+            let namesakes = table.join(table, Row::NAME, Row::NAME);
+            same(site.node.transaction(async |tx| tx.join(&namesakes).await).await?.len(), 5)
         }),
         feature("`snapshot`", async |_, table| {
             same(
