@@ -16,6 +16,7 @@ mod error;
 mod eviction;
 mod fetch;
 mod hash;
+mod join;
 mod machine;
 mod memory;
 mod mnemon_server;
@@ -117,41 +118,55 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
         Some(Err(error)) => report.failed("server", "start", &error)?,
         None => {}
     }
+    measure_in_process(options, &mut report, &peers)?;
+    report.finish()
+}
+
+fn measure_in_process(
+    options: &Options,
+    report: &mut Report<impl Write>,
+    peers: &Peers,
+) -> Result<(), Error> {
     // This benchmark measures memory, so it runs before the other in-process benchmarks.
     if options.wants(Bench::Otp)
-        && let Err(error) = otp::run(options, &mut report, &peers.erlang)
+        && let Err(error) = otp::run(options, report, &peers.erlang)
     {
         report.failed("otp", "all", &error)?;
     }
     if options.wants(Bench::Embedded) {
-        embedded::run(options, &mut report, &peers.erlang)?;
+        embedded::run(options, report, &peers.erlang)?;
     }
     if options.wants(Bench::Hash)
-        && let Err(error) = hash::run(options, &mut report)
+        && let Err(error) = hash::run(options, report)
     {
         report.failed("hash", "all", &error)?;
     }
     if options.wants(Bench::Disc)
-        && let Err(error) = disc::run(options, &mut report, &peers.erlang)
+        && let Err(error) = disc::run(options, report, &peers.erlang)
     {
         report.failed("disc", "embedded", &error)?;
     }
     if options.wants(Bench::DiscOnly)
-        && let Err(error) = disc::disc_only::run(options, &mut report)
+        && let Err(error) = disc::disc_only::run(options, report)
     {
         report.failed("disc-only", "all", &error)?;
     }
     if options.wants(Bench::Fetch)
-        && let Err(error) = fetch::run(options, &mut report)
+        && let Err(error) = fetch::run(options, report)
     {
         report.failed("fetch", "all", &error)?;
     }
+    if options.wants(Bench::Join)
+        && let Err(error) = join::run(options, report, &peers.erlang)
+    {
+        report.failed("join", "all", &error)?;
+    }
     if options.wants(Bench::Scan)
-        && let Err(error) = scan::run(options, &mut report)
+        && let Err(error) = scan::run(options, report)
     {
         report.failed("scan", "all", &error)?;
     }
-    report.finish()
+    Ok(())
 }
 
 fn header(options: &Options, peers: &Peers, mnemon: Option<&Launch>) -> Record {

@@ -76,6 +76,8 @@ pub(crate) enum Bench {
     Partitioned,
     /// Cached fetches from a slow HTTP service, compared with moka
     Fetch,
+    /// Joins of 100,000 with 10,000 records, compared with QLC over Mnesia
+    Join,
     /// Worst-case latency on ten million rows, and write latency during a scan
     Scan,
 }

@@ -184,6 +184,24 @@ impl Erlang {
         self.command("mnemon_bench_otp", &format!("{}, {processes}", phase.as_millis()))
     }
 
+    /// Measures QLC once. Returns the version and runtime, and the seconds for each join. Absent if the runtime
+    /// lacks Mnesia.
+    ///
+    /// # Errors
+    /// Fails if the program fails, times out, or prints no results.
+    pub(crate) fn qlc(&self, orders: u32, users: u32) -> Result<Presence<(String, [f64; 3])>, Error> {
+        let command = self.command("mnemon_bench_qlc", &format!("{orders}, {users}"));
+        let output = run(&command, "mnemon_bench_qlc.erl", include_str!("qlc.erl"), OVERHEAD)?;
+        let parsed = figures(&output).and_then(|figures| {
+            if let Some(reason) = figures.get("absent") {
+                return Some(Presence::Absent(reason.as_str()?.to_owned()));
+            }
+            let [key, index, hash] = crate::join::CASES.map(|case| rate(&figures, case));
+            Some(Presence::Present((mnesia_name(&figures)?, [key?, index?, hash?])))
+        });
+        parsed.ok_or_else(|| unreadable(&command, &output))
+    }
+
     /// The command that measures ETS.
     pub(crate) fn ets_command(&self, phase: Duration, records: u32) -> CommandLine {
         let arguments = format!("{}, {records}, {ETS_PROCESSES}", phase.as_millis());
