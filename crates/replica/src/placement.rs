@@ -119,13 +119,7 @@ impl Groups {
                 Ok(0)
             }
             GroupChange::Drain(node) => {
-                let before = self.placed.clone();
-                self.vacate(node, members);
-                for (placed, before) in self.placed.values_mut().zip(before.into_values()) {
-                    if placed.voting_nodes().is_empty() {
-                        placed.nodes = before.nodes;
-                    }
-                }
+                self.drain(node, members);
                 Ok(0)
             }
             GroupChange::Reinstate(node) => {
@@ -228,6 +222,17 @@ impl Groups {
                 && nodes.iter().all(|node| placed.nodes.contains(node))
         };
         self.placed.iter().find(|(_, placed)| is_same(placed)).map(|(group, _)| *group)
+    }
+
+    /// Like `vacate`, but keeps the node in the groups that would have no voter left.
+    fn drain(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+        let before = self.placed.clone();
+        self.vacate(node, members);
+        for (placed, before) in self.placed.values_mut().zip(before.into_values()) {
+            if placed.voting_nodes().is_empty() {
+                placed.nodes = before.nodes;
+            }
+        }
     }
 
     /// Removes a node from all groups, and replaces it in those that are placed by count.

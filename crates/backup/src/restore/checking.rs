@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use mnemon_store::{Row, StoreError};
-use mnemon_table::schema::{Placement, Schema, Storage};
+use mnemon_table::schema::{Placement, Schema};
 use mnemon_table::{Catalog, TableError};
 
 use super::homes::Homes;
