@@ -1,4 +1,4 @@
-//! Terms in their wire encoding, including terms that Mnemon has no type for, such as pids.
+//! Terms in their wire encoding.
 
 use std::fmt;
 
@@ -51,7 +51,7 @@ impl Encoded {
         &self.0
     }
 
-    /// Decodes the term. Returns `None` if Mnemon has no type for it or for any part of it.
+    /// Decodes the term. Returns `None` if it is malformed or exceeds the default limits.
     #[must_use]
     pub fn term(&self) -> Option<Term> {
         Reader::new(&self.0, Limits::default()).term().ok()
@@ -81,7 +81,7 @@ impl From<Term> for Encoded {
 }
 
 impl fmt::Debug for Encoded {
-    /// Prints the term, or its length if Mnemon has no type for it.
+    /// Prints the term, or its length if it cannot be decoded.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.term() {
             Some(term) => write!(f, "{term:?}"),
@@ -101,7 +101,8 @@ mod tests {
         let whole = Encoded::tuple([process.clone(), inner.clone()]);
         assert_eq!(whole.elements(), Some(vec![process, inner.clone()]));
         assert_eq!(inner.term(), Some(Term::list([Term::atom("ok"), Term::from(7)])));
-        assert_eq!((whole.term(), inner.elements()), (None, None));
+        assert_eq!(inner.elements(), None);
+        assert_eq!(whole.term().map(Encoded::from), Some(whole));
         assert_eq!(Encoded::list([]).term(), Some(Term::list([])));
     }
 }

@@ -22,7 +22,7 @@
 //!   not arrived.
 //! - Ticks are answered regardless of running requests. Requests that examine many records run on separate
 //!   threads, and no process waits for another process's request.
-//! - A term that Mnemon has no type for is rejected with an error that names the type.
+//! - A stored term is returned as it was written, within the limits in `docs/erlang-terms.md`.
 //!
 //! ```text
 //! erlang                    one_for_one

@@ -1,9 +1,14 @@
 //! Encodes terms as `term_to_binary` does. Atoms use UTF-8, which OTP 20 and later can read.
 
+mod extended;
+
 use mnemon_term::{MAX_DEPTH, TermRef};
+use num_bigint::{BigInt, Sign};
 
 use crate::error::{Error, Result};
+use crate::extended::{Extended, split_list};
 use crate::{VERSION, tag};
+use extended::write_extended;
 
 /// Appends the version byte and a term to `out`.
 ///
@@ -48,25 +53,12 @@ fn write(term: TermRef<'_>, depth: usize, out: &mut Vec<u8>) -> Result<()> {
             out.extend_from_slice(&value.to_be_bytes());
         }
         TermRef::Atom(_) if let Some(value) = term.as_large_int() => put_big(false, value, out),
-        TermRef::Atom(name) => match u8::try_from(name.len()) {
-            Ok(length) => {
-                out.extend_from_slice(&[tag::SMALL_ATOM_UTF8, length]);
-                out.extend_from_slice(name.as_bytes());
-            }
-            Err(_) => {
-                let length = u16::try_from(name.len()).map_err(|_| Error::TooLarge {
-                    what: "bytes in an atom",
-                    limit: usize::from(u16::MAX),
-                })?;
-                out.push(tag::ATOM_UTF8);
-                out.extend_from_slice(&length.to_be_bytes());
-                out.extend_from_slice(name.as_bytes());
-            }
-        },
+        TermRef::Atom(name) => write_atom(name, out)?,
         TermRef::Binary(bytes) => {
             write_head(tag::BINARY, bytes.len(), out)?;
             out.extend_from_slice(bytes);
         }
+        TermRef::Tuple(_) if let Some(value) = Extended::of(term) => write_extended(value, depth, out)?,
         TermRef::Tuple(elements) => {
             match u8::try_from(elements.len()) {
                 Ok(arity) => out.extend_from_slice(&[tag::SMALL_TUPLE, arity]),
@@ -86,11 +78,15 @@ fn write(term: TermRef<'_>, depth: usize, out: &mut Vec<u8>) -> Result<()> {
                     out.extend(elements.iter().filter_map(byte));
                 }
                 _ => {
-                    write_head(tag::LIST, elements.len(), out)?;
-                    for element in elements.iter() {
+                    let (length, tail) = split_list(elements);
+                    write_head(tag::LIST, length, out)?;
+                    for element in elements.iter().take(length) {
                         write(element, depth + 1, out)?;
                     }
-                    out.push(tag::NIL);
+                    match tail {
+                        Some(tail) => write(tail, depth + 1, out)?,
+                        None => out.push(tag::NIL),
+                    }
                 }
             }
         }
@@ -102,6 +98,34 @@ fn write(term: TermRef<'_>, depth: usize, out: &mut Vec<u8>) -> Result<()> {
             }
         }
     }
+    Ok(())
+}
+
+fn write_atom(name: &str, out: &mut Vec<u8>) -> Result<()> {
+    match u8::try_from(name.len()) {
+        Ok(length) => {
+            out.extend_from_slice(&[tag::SMALL_ATOM_UTF8, length]);
+            out.extend_from_slice(name.as_bytes());
+        }
+        Err(_) => {
+            let length = u16::try_from(name.len())
+                .map_err(|_| Error::TooLarge { what: "bytes in an atom", limit: usize::from(u16::MAX) })?;
+            out.push(tag::ATOM_UTF8);
+            out.extend_from_slice(&length.to_be_bytes());
+            out.extend_from_slice(name.as_bytes());
+        }
+    }
+    Ok(())
+}
+
+fn write_big(value: &BigInt, out: &mut Vec<u8>) -> Result<()> {
+    let (sign, magnitude) = value.to_bytes_le();
+    match u8::try_from(magnitude.len()) {
+        Ok(length) => out.extend([tag::SMALL_BIG, length]),
+        Err(_) => write_head(tag::LARGE_BIG, magnitude.len(), out)?,
+    }
+    out.push(u8::from(sign == Sign::Minus));
+    out.extend(magnitude);
     Ok(())
 }
 
@@ -125,9 +149,14 @@ fn put_big(is_negative: bool, magnitude: u128, out: &mut Vec<u8>) {
 
 /// Writes a tag followed by a 4-byte length or count.
 fn write_head(tag: u8, length: usize, out: &mut Vec<u8>) -> Result<()> {
-    let limit = u32::MAX as usize;
-    let length = u32::try_from(length).map_err(|_| Error::TooLarge { what: "bytes or elements", limit })?;
     out.push(tag);
-    out.extend_from_slice(&length.to_be_bytes());
+    out.extend(length_bytes(length)?);
     Ok(())
+}
+
+fn length_bytes(length: usize) -> Result<[u8; 4]> {
+    let limit = u32::MAX as usize;
+    u32::try_from(length)
+        .map(u32::to_be_bytes)
+        .map_err(|_| Error::TooLarge { what: "bytes or elements", limit })
 }

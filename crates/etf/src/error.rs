@@ -59,7 +59,8 @@ pub enum Error {
     },
 }
 
-/// Erlang values that [`Term`](mnemon_term::Term) cannot represent.
+/// The type of a rejected value. Decoding rejects only floats that are not finite, and funs in the encoding
+/// that OTP 23 removed. [`Reader::elements`](crate::Reader::elements) also rejects improper lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Foreign {

@@ -6,12 +6,12 @@
 //! | decode the first term and get the remaining bytes | [`decode_prefix`] |
 //! | encode a term | [`encode`] |
 //! | decode part of a term, or keep a part as raw bytes | [`Reader`] |
+//! | classify or compare terms as Erlang does | [`Type`], [`compare`] |
 //!
 //! Invariants: no input makes this crate panic, recurse past [`mnemon_term::MAX_DEPTH`], or allocate more
 //! than [`Limits`] allow. Every length and count is checked before memory is allocated for it. A value that
-//! [`Term`] cannot represent is never approximated; it is an error that names the type ([`Foreign`]). Two
-//! things have one form here but may have two in Erlang: a float zero has no sign, and a quoted string
-//! (`"abc"`) is a list of integers.
+//! [`Term`] has no variant for, such as a pid, is decoded to a reserved shape ([`Extended`], [`cons`]) that
+//! encodes as the same value. All encodings of a value decode to the same term. A float zero has no sign.
 //!
 //! ```
 //! use mnemon_etf::{Limits, decode, encode};
@@ -30,7 +30,9 @@
 
 mod encode;
 mod error;
+mod extended;
 mod number;
+mod order;
 mod packed;
 mod reader;
 mod skip;
@@ -38,6 +40,8 @@ mod tag;
 
 pub use encode::{encode, encode_bare};
 pub use error::{Error, Foreign, Result};
+pub use extended::{Extended, as_bits, as_integer, atom, cons, integer, list_tail, split_list};
+pub use order::{Type, compare};
 pub use packed::{Unpacked, unpack};
 pub use reader::Reader;
 

@@ -1,24 +1,8 @@
-//! Decodes bignums and text-encoded floats, within the range of terms.
+//! Decodes floats.
 
-use mnemon_term::{Float, Term};
+use mnemon_term::Float;
 
 use crate::error::Foreign;
-
-/// Builds an integer from a sign and a little-endian magnitude.
-pub(crate) fn integer(is_negative: bool, magnitude: &[u8]) -> Result<Term, Foreign> {
-    let digits = magnitude.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
-    let mut bytes = [0; 16];
-    match (bytes.get_mut(..digits), magnitude.get(..digits)) {
-        (Some(low), Some(digits)) => low.copy_from_slice(digits),
-        _ => return Err(Foreign::BigInteger),
-    }
-    let magnitude = u128::from_le_bytes(bytes);
-    if !is_negative {
-        return Ok(Term::unsigned(magnitude));
-    }
-    let value = u64::try_from(magnitude).ok().and_then(|magnitude| 0_i64.checked_sub_unsigned(magnitude));
-    value.map(Term::Int).ok_or(Foreign::BigInteger)
-}
 
 /// Parses the legacy float encoding: 31 bytes of zero-padded text. Returns `None` if the text is not a
 /// number.
@@ -37,21 +21,6 @@ pub(crate) fn float(value: f64) -> Result<Float, Foreign> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn integers_reach_exactly_to_the_bounds_of_terms() {
-        let lowest = [0, 0, 0, 0, 0, 0, 0, 0x80];
-        assert_eq!(integer(true, &lowest), Ok(Term::Int(i64::MIN)));
-        assert_eq!(integer(false, &[0xFF; 16]), Ok(Term::unsigned(u128::MAX)));
-        assert_eq!(integer(false, &[1; 17]), Err(Foreign::BigInteger));
-        assert_eq!(
-            integer(false, &[0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F, 0, 0]),
-            Ok(Term::Int(i64::MAX))
-        );
-        assert_eq!(integer(true, &[1, 0, 0, 0, 0, 0, 0, 0x80]), Err(Foreign::BigInteger));
-        assert_eq!(integer(true, &[0, 0, 0, 0, 0, 0, 0, 0, 1]), Err(Foreign::BigInteger));
-        assert_eq!(integer(true, &[]), Ok(Term::Int(0)));
-    }
 
     #[test]
     fn float_text_must_be_a_finite_number() {

@@ -1,11 +1,15 @@
 //! Decodes terms from untrusted bytes.
 
+mod extended;
+
 use std::collections::BTreeMap;
 
 use mnemon_term::{Atom, MAX_DEPTH, Term};
+use num_bigint::{BigInt, Sign};
 
 use crate::error::{Error, Foreign, Result};
-use crate::number::{float, float_text, integer};
+use crate::extended::{atom, cons, integer};
+use crate::number::{float, float_text};
 use crate::{Limits, tag};
 
 /// A cursor that reads terms in sequence and can read tuples element by element.
@@ -110,11 +114,11 @@ impl<'a> Reader<'a> {
             tag::INTEGER => Term::Int(i64::from(i32::from_be_bytes(*self.chunk()?))),
             tag::SMALL_BIG => {
                 let length = usize::from(self.byte()?);
-                self.big(length, start)?
+                self.big(length, depth)?
             }
             tag::LARGE_BIG => {
                 let length = self.length()?;
-                self.big(length, start)?
+                self.big(length, depth)?
             }
             tag::NEW_FLOAT => Term::Float(float(f64::from_be_bytes(*self.chunk()?)).map_err(foreign)?),
             tag::FLOAT => match float_text(self.take(31)?) {
@@ -128,7 +132,8 @@ impl<'a> Reader<'a> {
             },
             tag::ATOM | tag::SMALL_ATOM | tag::ATOM_UTF8 | tag::SMALL_ATOM_UTF8 => {
                 self.at = start;
-                Term::Atom(self.atom()?)
+                let name = self.atom()?;
+                self.admit(atom(name), depth)?
             }
             tag::BINARY => {
                 let length = self.length()?;
@@ -149,25 +154,19 @@ impl<'a> Reader<'a> {
                 Term::Tuple(elements)
             }
             tag::MAP => self.map(child_depth(depth)?, start)?,
-            tag::PID | tag::NEW_PID => return Err(foreign(Foreign::Pid)),
-            tag::PORT | tag::NEW_PORT | tag::V4_PORT => return Err(foreign(Foreign::Port)),
-            tag::REFERENCE | tag::NEW_REFERENCE | tag::NEWER_REFERENCE => {
-                return Err(foreign(Foreign::Reference));
-            }
-            tag::FUN | tag::NEW_FUN | tag::EXPORT => return Err(foreign(Foreign::Fun)),
-            tag::BIT_BINARY => return Err(foreign(Foreign::BitString)),
-            _ => return Err(Error::Malformed { offset: start, reason: "unknown term tag" }),
+            tag::FUN => return Err(foreign(Foreign::Fun)),
+            found => self.extended(found, depth, start)?,
         })
     }
 
-    fn big(&mut self, length: usize, start: usize) -> Result<Term> {
-        let is_negative = self.byte()? != 0;
-        let value = integer(is_negative, self.take(length)?);
-        value.map_err(|what| Error::Foreign { what, offset: start })
+    fn big(&mut self, length: usize, depth: usize) -> Result<Term> {
+        let sign = if self.byte()? == 0 { Sign::Plus } else { Sign::Minus };
+        let value = BigInt::from_bytes_le(sign, self.take(length)?);
+        self.admit(integer(&value), depth)
     }
 
-    /// Reads a list that may consist of several segments. A segment's tail is either the empty list or
-    /// another segment, which encoders other than Erlang's may produce.
+    /// Reads a list that may consist of several segments. Encoders other than Erlang's may write another
+    /// segment as a segment's tail.
     fn list(&mut self, depth: usize) -> Result<Term> {
         let mut elements = Vec::new();
         loop {
@@ -188,7 +187,11 @@ impl<'a> Reader<'a> {
                         elements.push(self.nested(depth)?);
                     }
                 }
-                _ => return Err(Error::Foreign { what: Foreign::ImproperList, offset: start }),
+                _ => {
+                    self.at = start;
+                    self.spend(2)?;
+                    return Ok(cons(elements, self.nested(depth)?));
+                }
             }
         }
     }
@@ -213,9 +216,14 @@ impl<'a> Reader<'a> {
         if terms > self.rest().len() {
             return Err(Error::Truncated { offset: self.bytes.len() });
         }
+        self.spend(terms)?;
+        Ok(count)
+    }
+
+    fn spend(&mut self, terms: usize) -> Result<()> {
         let too_large = Error::TooLarge { what: "terms", limit: self.limits.terms };
         self.terms = self.terms.checked_sub(terms).ok_or(too_large)?;
-        Ok(count)
+        Ok(())
     }
 
     pub(crate) fn byte(&mut self) -> Result<u8> {
@@ -247,4 +255,9 @@ impl<'a> Reader<'a> {
 /// Returns the depth of the contents of a container at `depth`.
 fn child_depth(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(Error::TooDeep) }
+}
+
+/// Returns the depth of the fields of a reserved tuple at `depth`.
+fn reserved_depth(depth: usize) -> Result<usize> {
+    child_depth(child_depth(depth)?)
 }

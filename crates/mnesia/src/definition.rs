@@ -85,7 +85,9 @@ impl Definition {
                 Ok(value) if key.as_str() == "index" => positions = list(key.as_str(), value)?,
                 Ok(value) => definition.set(key.as_str(), value, &mut copies)?,
                 // User properties can hold any Erlang term.
-                Err(mnemon_etf::Error::Foreign { .. }) => definition.add_unsupported(key.as_str()),
+                Err(mnemon_etf::Error::Foreign { .. } | mnemon_etf::Error::TooDeep) => {
+                    definition.add_unsupported(key.as_str())
+                }
                 Err(cause) => return Err(invalid(cause)),
             }
         }

@@ -169,13 +169,14 @@ mod tests {
 
     #[test]
     fn an_unsupported_record_reports_its_key() {
-        let pid = b"Xw\x03a@b\0\0\0\x01\0\0\0\0\0\0\0\x07";
+        let deep = [b"h\x01".repeat(200), b"j".to_vec()].concat();
         let message =
-            [b"h\x02w\x12mnesia_table_eventh\x03w\x05writeh\x03w\x05usersa\x01", &pid[..], b"a\x00"].concat();
+            [b"h\x02w\x12mnesia_table_eventh\x03w\x05writeh\x03w\x05usersa\x01", &deep[..], b"a\x00"]
+                .concat();
         let Some(Event::Changed(0, Change::Unsupported { attribute, key, .. })) =
             events().read(&message).unwrap()
         else {
-            panic!("a pid has no counterpart");
+            panic!("the term is nested too deeply");
         };
         assert_eq!((attribute, key), (Some(1), Some(Term::from(1))));
     }

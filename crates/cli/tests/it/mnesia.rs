@@ -11,7 +11,7 @@ use crate::data::place;
 use crate::process::{Running, binary, finished};
 
 /// The tables that the script always fills.
-const SMALL: [(&str, &[&str]); 4] = [
+const SMALL: [(&str, &[&str]); 3] = [
     (
         "prices",
         &[
@@ -27,7 +27,6 @@ const SMALL: [(&str, &[&str]); 4] = [
             r#"{"rank":1.5,"name":{"$atom":"b"}}"#,
         ],
     ),
-    ("sessions", &[r#"{"id":2,"process":{"$atom":"none"}}"#]),
     ("lost", &[]),
 ];
 
@@ -93,6 +92,12 @@ fn check(node: &Running, users: usize, visits: usize) {
         format!("{{\"user\":{},\"page\":{page}}}", page % users + 1)
     });
     check_numbered(node, "orders", 12, "id", |id| format!("{{\"id\":{id},\"paid_\":true}}"));
+    let sessions = done(node, &["ctl", "export", "sessions", "-"]);
+    assert_eq!(
+        ["7:pid", "1:integer", "none"].map(|kind| sessions.matches(kind).count()),
+        [2, 1, 1],
+        "{sessions}"
+    );
     for (table, records) in SMALL {
         let text = done(node, &["ctl", "export", table, "-"]);
         let mut lines: Vec<&str> = text.lines().collect();
@@ -118,8 +123,6 @@ fn mnesia_tables_are_imported_completely() {
     // Unsupported content is listed, and nothing is changed.
     let words = import(&file, &[]);
     for message in [
-        "sessions: 2 records have a pid in process, the first is record 7",
-        "sessions: record 8 has an integer out of range in process",
         "sessions: snmp",
         "orders: attribute \"paid?\": renamed to \"paid_\"",
         "orders: user_properties",

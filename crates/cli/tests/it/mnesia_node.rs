@@ -12,6 +12,9 @@ use crate::process::{DEADLINE, Running, binary, finished, wait_until};
 
 const TABLES: [&str; 6] = ["users", "ranks", "visits", "prices", "orders", "marks"];
 
+/// An Erlang expression whose value exceeds the nesting limit.
+const TOO_DEEP: &str = "lists:foldl(fun(_, Inner) -> {Inner} end, x, lists:seq(1, 200))";
+
 /// A private EPMD for the test, and the cookie of its nodes.
 struct Erlang {
     port: u16,
@@ -198,8 +201,8 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
     ] {
         refused(&ours, &words(&import(node, more)), cause);
     }
-    shop.does("mnesia:dirty_write({marks, self(), 1})");
-    refused(&ours, &words(&import("shop@127.0.0.1", &["--tables", "marks"])), "a pid in id");
+    shop.does(&format!("mnesia:dirty_write({{marks, {TOO_DEEP}, 1}})"));
+    refused(&ours, &words(&import("shop@127.0.0.1", &["--tables", "marks"])), "nested too deeply in id");
     let tables = done(&ours, &["ctl", "tables"]);
     assert!(!tables.contains("users") && !tables.contains("marks"), "{tables}");
 
@@ -237,11 +240,11 @@ fn a_live_import_reports_why_it_cannot_continue() {
     };
     // An unsupported record replaces a supported one.
     let follower = follow(&[]);
-    theirs.does("mnesia:dirty_write({marks, 0, self()})");
+    theirs.does(&format!("mnesia:dirty_write({{marks, 0, {TOO_DEEP}}})"));
     wait_until(|| !has_mark(&mut client_of(&ours), 0));
     follower.signal("INT");
     let (status, log) = follower.end();
-    assert!(status.code() == Some(1) && log.contains("a pid in value"), "{log}");
+    assert!(status.code() == Some(1) && log.contains("nested too deeply in value"), "{log}");
 
     theirs.does("mnesia:dirty_write({marks, 0, 0})");
     let follower = follow(&["--replace"]);

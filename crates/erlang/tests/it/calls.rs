@@ -26,13 +26,13 @@ async fn functions_are_called_by_rpc_and_erpc() {
              {badrpc, {'EXIT', {badarg, [{shop, total, [x], []}]}}} = rpc:call(Node, shop, total, [x]),
              {badrpc, {'EXIT', {undef, [{shop, absent, [], []}]}}} = rpc:call(Node, shop, absent, []),
              {badrpc, {'EXIT', {undef, _}}} = rpc:block_call(Node, shop, absent, []),
-             {badrpc, {'EXIT', {{unsupported_term, _}, _}}} = rpc:call(Node, shop, total, [self(), 1]),
+             {badrpc, {'EXIT', {badarg, _}}} = rpc:call(Node, shop, total, [self(), 1]),
              {badrpc, {'EXIT', {undef, _}}} = rpc:call(Node, erlang, node, []),
              ok = rpc:call(Node, mnemon, create_table, [t]),
              true = rpc:cast(Node, mnemon, write, [t, {t, 1, 2}]),
              Written = fun Written() -> case rpc:call(Node, mnemon, read, [t, 1]) of {ok, []} -> Written(); Found -> Found end end,
              {ok, [{t, 1, 2}]} = Written(),
-             {error, {unsupported_term, _}} = rpc:call(Node, mnemon, write, [t, {t, 1, self()}])",
+             ok = rpc:call(Node, mnemon, write, [t, {t, 1, self()}])",
         )
         .await;
 }

@@ -49,13 +49,12 @@ fn list_may_come_in_pieces_and_end_properly() {
     // [1 | [2 | "ab"]]
     let pieces = [131, 108, 0, 0, 0, 1, 97, 1, 108, 0, 0, 0, 1, 97, 2, 107, 0, 2, b'a', b'b'];
     assert_eq!(decode(&pieces, Limits::default()), Ok(Term::list([1, 2, 97, 98].map(Term::from))));
-    let no_list = Error::Foreign { what: Foreign::ImproperList, offset: 5 };
-    assert_eq!(refused(&[108, 0, 0, 0, 0, 97, 1], Limits::default()), no_list);
+    assert_eq!(decode(&[131, 108, 0, 0, 0, 0, 97, 1], Limits::default()), Ok(Term::from(1)));
 }
 
 #[test]
 fn elements_of_a_list_are_given_as_their_bytes() {
-    // [ok, <0.9.0>], whose second element Mnemon cannot represent.
+    // [ok, <0.9.0>]
     let list = b"l\0\0\0\x02w\x02okXw\x01n\0\0\0\x09\0\0\0\0\0\0\0\0jrest";
     let mut reader = Reader::new(list, SMALL);
     assert_eq!(reader.elements(), Ok(vec![&list[5..9], &list[9..25]]));

@@ -1,7 +1,7 @@
 //! Encodings produced by OTP 25, each with the expression that was encoded.
 
-use mnemon_etf::{Error, Foreign, Limits, Reader, decode, encode};
-use mnemon_term::Term;
+use mnemon_etf::{Error, Limits, Reader, Type, decode, encode};
+use mnemon_term::{Record, Term, json};
 
 /// Bytes written as pairs of hexadecimal digits.
 fn bytes(hex: &str) -> Vec<u8> {
@@ -114,32 +114,60 @@ fn canonical_terms_encode_as_in_erlang() {
 }
 
 #[test]
-fn unsupported_terms_are_named_in_the_error_and_can_be_skipped() {
+fn reserved_shapes_survive_encoding_records_and_json() {
     let big = format!("836f0000010700{}10", "00".repeat(262));
     let cases = [
-        ("836e11000000000000000000000000000000000001", Foreign::BigInteger),
-        ("836e08010100000000000080", Foreign::BigInteger),
+        ("836e11000000000000000000000000000000000001", Type::Integer),
+        ("836e08010100000000000080", Type::Integer),
         // 1 bsl 2100
-        (big.as_str(), Foreign::BigInteger),
+        (big.as_str(), Type::Integer),
         // <<1, 2, 3:4>>
-        ("834d0000000304010230", Foreign::BitString),
-        ("835864000d6e6f6e6f6465406e6f686f7374000000090000000000000000", Foreign::Pid),
-        ("835964000d6e6f6e6f6465406e6f686f73740000000000000000", Foreign::Port),
-        ("835a000364000d6e6f6e6f6465406e6f686f7374000000000002a569c1080002a05bf6c4", Foreign::Reference),
+        ("834d0000000304010230", Type::Bits),
+        ("835864000d6e6f6e6f6465406e6f686f7374000000090000000000000000", Type::Pid),
+        ("835964000d6e6f6e6f6465406e6f686f73740000000000000000", Type::Port),
+        ("835a000364000d6e6f6e6f6465406e6f686f7374000000000002a569c1080002a05bf6c4", Type::Reference),
         // fun lists:map/2
-        ("83716400056c697374736400036d61706102", Foreign::Fun),
+        ("83716400056c697374736400036d61706102", Type::Fun),
+        // [a | b]
+        ("836c000000016400016164000162", Type::List),
     ];
     for (hex, what) in cases {
         let bytes = bytes(hex);
-        assert_eq!(decode(&bytes, Limits::default()), Err(Error::Foreign { what, offset: 0 }), "{hex}");
-        let mut reader = Reader::new(&bytes[1..], Limits::default());
-        assert_eq!(reader.skip(), Ok(&bytes[1..]), "{hex}");
+        assert_eq!(Reader::new(&bytes[1..], Limits::default()).skip(), Ok(&bytes[1..]), "{hex}");
+        let term = decode(&bytes, Limits::default()).unwrap();
+        let record = Record::new([&term]).unwrap();
+        let stored = record.as_ref().key().unwrap();
+        assert_eq!(Type::of(stored), what, "{hex}");
+        let (mut written, mut exported) = (Vec::new(), Vec::new());
+        encode(stored, &mut written).unwrap();
+        assert_eq!(decode(&written, Limits::default()).unwrap(), term);
+        json::write(stored, &mut exported);
+        assert_eq!(json::parse(&exported).unwrap(), term);
     }
-    // [a | b]: the error points at the tail, b.
-    let improper = bytes("836c000000016400016164000162");
-    let refused = Error::Foreign { what: Foreign::ImproperList, offset: 9 };
-    assert_eq!(decode(&improper, Limits::default()), Err(refused));
-    assert_eq!(Reader::new(&improper[1..], Limits::default()).skip(), Ok(&improper[1..]));
+}
+
+#[test]
+fn all_encodings_of_a_value_decode_to_the_same_term() {
+    for (other, canonical) in [
+        // A pid, a port and a reference of the node `n`.
+        ("83676400016e000000090000000102", "835877016e000000090000000100000002"),
+        ("836673016e0000000902", "835977016e0000000900000002"),
+        ("837877016e000000000000000900000002", "835977016e0000000900000002"),
+        ("836577016e0000000902", "835a000177016e0000000200000009"),
+        ("8372000277016e020000000900000001", "835a000277016e000000020000000900000001"),
+        // Bit strings with padding and with a whole last byte.
+        ("834d0000000101ff", "834d000000010180"),
+        ("834d0000000108ff", "836d00000001ff"),
+        // An integer with a leading zero, and [1, 2 | 3] in two segments.
+        ("836f0000000901010000000000008000", "836e08010100000000000080"),
+        ("836c0000000161016c0000000161026103", "836c00000002610161026103"),
+    ] {
+        let term = decode(&bytes(other), Limits::default()).unwrap();
+        assert_eq!(decode(&bytes(canonical), Limits::default()).unwrap(), term);
+        let mut written = Vec::new();
+        encode(&term, &mut written).unwrap();
+        assert_eq!(written, bytes(canonical), "{other}");
+    }
 }
 
 #[test]

@@ -55,8 +55,7 @@ fn replaying_items_yields_the_state_at_backup_start() {
     // User 21 and an extra record of user 1 were added after the backup began.
     assert_eq!(visits.len(), 20);
     assert_eq!(visits.values().map(Vec::len).sum::<usize>(), 30);
-    let causes = ["a pid", "an integer out of range", "a pid"].map(|cause| (Some(1), cause.to_owned()));
-    assert_eq!(refused, causes);
+    assert!(refused.is_empty(), "{refused:?}");
 }
 
 /// Reads the whole backup and returns the number of items.
