@@ -1,4 +1,4 @@
-//! Low-level encoding of the terms that Mnemon has no type for: identifiers, and containers that hold them.
+//! Low-level encoding of replies and signals from parts that may already be encoded.
 
 use mnemon_etf::encode_bare;
 use mnemon_term::TermRef;
@@ -9,7 +9,6 @@ const SMALL_TUPLE: u8 = 104;
 const LARGE_TUPLE: u8 = 105;
 const NIL: u8 = 106;
 const LIST: u8 = 108;
-const MAP: u8 = 116;
 /// The prefix of every message between nodes that do not use an atom cache.
 pub(crate) const PASS_THROUGH: u8 = 112;
 
@@ -32,11 +31,6 @@ pub(crate) fn list(length: usize, out: &mut Vec<u8>) {
 /// Terminates a list.
 pub(crate) fn end_of_list(out: &mut Vec<u8>) {
     out.push(NIL);
-}
-
-/// Writes a map header. Keys and values must follow alternately.
-pub(crate) fn map(size: usize, out: &mut Vec<u8>) {
-    head(MAP, size, out);
 }
 
 fn head(tag: u8, length: usize, out: &mut Vec<u8>) {

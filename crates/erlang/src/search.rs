@@ -1,220 +1,206 @@
-//! Mnesia-style searches: record patterns and match specifications.
+//! Mnesia-style searches: record patterns and match specifications, with the semantics of `ets:select`.
 //!
-//! Both are compiled to a [`Query`], so that the table can use its key or an index. Conditions that a query
-//! cannot express, such as the equality of two attributes, are applied as a filter to its results.
+//! The table selects candidates with a [`Query`], so that it can use its key or an index. Invariant: the
+//! candidates include every matching record. The clauses then decide which of them match.
 
+mod arithmetic;
+mod clause;
+mod evaluation;
 mod expression;
-mod guard;
-mod result;
+mod function;
+mod head;
+mod pushdown;
+mod range;
 
 use std::sync::Arc;
 
-use mnemon_table::query::{Condition, Pattern, Query, Slot};
+use mnemon_table::query::{Pattern, Query};
+use mnemon_table::schema::Kind;
 use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::{Term, TermRef};
 
 use crate::answer::{self, ErrorReply};
+use crate::encoding;
 use crate::reason::Reason;
-use guard::Variables;
-use result::Shape;
+use clause::Clause;
 
 /// The maximum number of records in a reply.
 const MAX_RECORDS: usize = 1_000_000;
+/// The factor by which the number of candidates grows when too few of them match.
+const GROWTH: usize = 4;
 
 /// A search: its conditions and the shape of its results.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
     query: Query,
-    clauses: Vec<Clause>,
+    /// Replaces a query that would return the whole table.
+    pattern: Option<Pattern>,
+    output: Output,
     limit: Option<usize>,
 }
 
-/// One match specification: `{Head, Guards, [Result]}`.
 #[derive(Clone, Debug)]
-struct Clause {
-    head: Pattern,
-    guard: Condition,
-    shape: Shape,
+enum Output {
+    /// Each key once.
+    Keys,
+    /// For each record, the result of the first clause that matches.
+    Clauses(Vec<Clause>),
 }
 
-impl Clause {
-    /// Whether the query matches exactly the clause's records, without further filtering.
-    fn is_exact(&self) -> bool {
-        let mut seen = Vec::new();
-        self.head.slots().iter().all(|slot| match slot {
-            Slot::Any | Slot::Is(_) => true,
-            Slot::Var(variable) => {
-                let is_new = !seen.contains(variable);
-                seen.push(*variable);
-                is_new
-            }
-            Slot::Tuple(_) | Slot::List(_) => false,
-        })
-    }
+/// The way in which a search reads its table.
+#[derive(Clone, Copy)]
+enum Access<'t> {
+    Dirty,
+    Consistent,
+    Transaction(&'t Transaction),
 }
 
 impl Search {
-    /// A search for records that match `{Table, Attribute, …}`, where `'_'` and `'$1'` match any value.
+    /// A search for the records that match a pattern.
     pub(crate) fn from_pattern(
         table: &str,
         pattern: &Term,
         limit: Option<usize>,
     ) -> Result<Self, ErrorReply> {
-        let clause = Clause { head: head(table, pattern)?, guard: Condition::all(), shape: Shape::record() };
-        Self::from_clauses(vec![clause], limit)
+        Ok(Self::from_clauses(table, vec![Clause::from_pattern(pattern)?], limit))
     }
 
-    /// A search by match specifications.
+    /// A search by a match specification.
     pub(crate) fn from_match_specs(
         table: &str,
         specs: &Term,
         limit: Option<usize>,
     ) -> Result<Self, ErrorReply> {
-        const FORM: &str = "a match specification must be a list of {Head, Guards, [Result]}";
-        let Term::List(specs) = specs else { return Err(ErrorReply::new(Reason::BadQuery, FORM)) };
-        let clause = |spec: &Term| match spec {
-            Term::Tuple(parts) => match &**parts {
-                [pattern, Term::List(guards), Term::List(results)] if results.len() == 1 => {
-                    let head = head(table, pattern)?;
-                    let variables = Variables::of(&head);
-                    let guards = guards.iter().map(|guard| variables.condition(guard));
-                    let guard = Condition::And(guards.collect::<Result<_, _>>()?);
-                    let shape =
-                        results.first().map_or_else(|| Ok(Shape::record()), |term| Shape::of(term, &head));
-                    Ok(Clause { head, guard, shape: shape? })
-                }
-                _ => Err(ErrorReply::new(Reason::BadQuery, FORM)),
-            },
-            _ => Err(ErrorReply::new(Reason::BadQuery, FORM)),
-        };
-        Self::from_clauses(specs.iter().map(clause).collect::<Result<_, _>>()?, limit)
+        Ok(Self::from_clauses(table, Clause::parse_all(specs)?, limit))
     }
 
     /// The keys of all records.
     pub(crate) fn keys() -> Self {
-        let clause = Clause {
-            head: Pattern::new(vec![Slot::Any]).expect("the pattern is not empty"),
-            guard: Condition::all(),
-            shape: Shape::key(),
-        };
-        Self { query: Query::all(), clauses: vec![clause], limit: None }
+        Self { query: Query::all(), pattern: None, output: Output::Keys, limit: None }
     }
 
-    fn from_clauses(clauses: Vec<Clause>, limit: Option<usize>) -> Result<Self, ErrorReply> {
-        let wanted = |clause: &Clause| Condition::And(vec![clause.head.to_condition(), clause.guard.clone()]);
-        let condition = match &*clauses {
-            [clause] => wanted(clause),
-            several => Condition::Or(several.iter().map(wanted).collect()),
-        };
-        Ok(Self { query: Query::new(condition)?, clauses, limit })
-    }
-
-    /// Returns the pattern if the search has one clause without guards that the query can only approximate.
-    /// Matching that pattern directly avoids fetching many records that do not match.
-    fn direct_pattern(&self) -> Option<&Pattern> {
-        match &*self.clauses {
-            [clause] if !clause.is_exact() && clause.guard == Condition::all() => Some(&clause.head),
+    fn from_clauses(table: &str, mut clauses: Vec<Clause>, limit: Option<usize>) -> Self {
+        clauses.retain(|clause| clause.head.can_match(table));
+        let query = pushdown::query(&clauses);
+        let pattern = match clauses.as_slice() {
+            [clause] if limit.is_none() && query == Query::all() => pushdown::pattern(&clause.head),
             _ => None,
-        }
+        };
+        Self { query, pattern, output: Output::Clauses(clauses), limit }
     }
 
-    fn query(&self) -> Query {
-        // Apply the limit in the query only if every record it returns is a match. The query ignores arity,
-        // so this also requires all clause heads to have the same arity.
-        let arity = |clause: &Clause| clause.head.slots().len();
-        let is_exact = self.clauses.iter().all(Clause::is_exact)
-            && self.clauses.windows(2).all(|pair| arity(&pair[0]) == arity(&pair[1]));
-        let limit = self.limit.unwrap_or(MAX_RECORDS + 1);
-        self.query.clone().limit(is_exact.then_some(limit))
-    }
-
-    /// Runs the search on the table.
+    /// Returns the matching records of the table.
     pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
-        match self.direct_pattern() {
-            Some(pattern) if is_dirty => table.dirty_match_object(pattern),
-            Some(pattern) => table.match_object(pattern).await,
-            None if is_dirty => table.dirty_select(&self.query()),
-            None => table.select(&self.query()).await,
-        }
+        self.find(table, if is_dirty { Access::Dirty } else { Access::Consistent }).await
     }
 
-    /// Runs the search in a transaction.
+    /// Returns the matching records in a transaction.
     pub(crate) async fn run_in_transaction(
         &self,
         transaction: &Transaction,
         table: &Arc<Table>,
     ) -> Result<Vec<Object>, TableError> {
-        match self.direct_pattern() {
-            Some(pattern) => transaction.match_object(table, pattern).await,
-            None => transaction.select(table, &self.query()).await,
+        self.find(table, Access::Transaction(transaction)).await
+    }
+
+    async fn find(&self, table: &Arc<Table>, access: Access<'_>) -> Result<Vec<Object>, TableError> {
+        let wanted = self.limit.unwrap_or(MAX_RECORDS + 1);
+        let mut count = wanted;
+        // Each round starts over, so that the result reflects one state of the table.
+        loop {
+            let mut objects = self.candidates(table, access, count).await?;
+            let is_complete = self.pattern.is_some() || objects.len() < count;
+            self.retain_matches(&table.name(), &mut objects);
+            if is_complete || objects.len() >= wanted {
+                objects.truncate(wanted);
+                if table.kind() == Kind::OrderedSet {
+                    objects.sort_by(|a, b| mnemon_etf::compare(key(a), key(b)));
+                }
+                return Ok(objects);
+            }
+            count = count.saturating_mul(GROWTH);
         }
     }
 
-    /// Filters the records and encodes the results as a list.
+    async fn candidates(
+        &self,
+        table: &Arc<Table>,
+        access: Access<'_>,
+        count: usize,
+    ) -> Result<Vec<Object>, TableError> {
+        let query = self.query.clone().limit(count);
+        match (access, &self.pattern) {
+            (Access::Dirty, None) => table.dirty_select(&query),
+            (Access::Dirty, Some(pattern)) => table.dirty_match_object(pattern),
+            (Access::Consistent, None) => table.select(&query).await,
+            (Access::Consistent, Some(pattern)) => table.match_object(pattern).await,
+            (Access::Transaction(transaction), None) => transaction.select(table, &query).await,
+            (Access::Transaction(transaction), Some(pattern)) => {
+                transaction.match_object(table, pattern).await
+            }
+        }
+    }
+
+    fn retain_matches(&self, table: &str, objects: &mut Vec<Object>) {
+        match &self.output {
+            // In a bag, objects with the same key are adjacent.
+            Output::Keys => objects.dedup_by(|a, b| key(a).exact_eq(key(b))),
+            // A record whose guards exceed the memory limit is kept, so that encoding reports the error.
+            Output::Clauses(clauses) => objects.retain(|object| {
+                clauses.iter().any(|clause| !matches!(clause.bind(table, object.record()), Ok(None)))
+            }),
+        }
+    }
+
+    /// Encodes the results for the records that the search returned, as a list.
     pub(crate) fn encode_results(
         &self,
         table: &str,
         objects: &[Object],
         max_bytes: usize,
     ) -> Result<Vec<u8>, ErrorReply> {
-        let mut last_key = None;
-        let wanted = objects.iter().filter_map(|object| {
-            let record = object.record();
-            let key = record.key();
-            let is_known =
-                key.zip(last_key).is_some_and(|(key, last): (TermRef<'_>, TermRef<'_>)| key.exact_eq(last));
-            last_key = key;
-            let fits = |clause: &&Clause| {
-                clause.shape.is_key() || clause.head.matches(record) && clause.guard.matches(record)
-            };
-            // In a bag, objects with the same key are adjacent.
-            let clause = self.clauses.iter().find(fits)?;
-            (!clause.shape.is_key() || !is_known).then_some((object, clause))
-        });
-        let wanted: Vec<_> = wanted.take(self.limit.unwrap_or(MAX_RECORDS + 1)).collect();
-        if self.limit.is_none() && wanted.len() > MAX_RECORDS {
+        if self.limit.is_none() && objects.len() > MAX_RECORDS {
             let text = format!("more than {MAX_RECORDS} records match; set a limit or narrow the match");
             return Err(ErrorReply::new(Reason::TooLarge, text));
         }
-        answer::list(&wanted, max_bytes, |(object, clause), out| {
-            clause.shape.write(table, object, &clause.head, out)
+        answer::list(objects, max_bytes, |object, out| {
+            let Output::Clauses(clauses) = &self.output else {
+                encoding::term(key(object), out);
+                return Ok(());
+            };
+            for clause in clauses {
+                if let Some(scope) = clause.bind(table, object.record())? {
+                    return clause.write(table, object, &scope, out);
+                }
+            }
+            Err(bad_query(format!("table {table:?} changed during the search; retry the request")))
         })
     }
 }
 
-/// Parses a record pattern and strips the leading table name.
-fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
-    let refused = |found: String| {
-        ErrorReply::new(
-            Reason::BadQuery,
-            format!("a pattern must be a tuple {{{table}, Attribute, ...}}, found {found}"),
-        )
-    };
-    let Term::Tuple(parts) = pattern else { return Err(refused(format!("{pattern:.64?}"))) };
-    match parts.split_first() {
-        Some((Term::Atom(name), slots)) if name.as_str() == table || name.as_str() == "_" => {
-            slots.iter().try_for_each(check_supported)?;
-            Ok(Pattern::from_term(&Term::tuple(slots.iter().cloned()))?)
-        }
-        Some((name, _)) => Err(refused(format!("a tuple that begins with {name:.64?}"))),
-        None => Err(refused("{}".to_owned())),
+fn key(object: &Object) -> TermRef<'_> {
+    object.record().key().unwrap_or(TermRef::NIL)
+}
+
+fn bad_query(text: impl Into<String>) -> ErrorReply {
+    ErrorReply::new(Reason::BadQuery, text)
+}
+
+/// The elements of a term that Erlang sees as a tuple.
+fn as_tuple(term: &Term) -> Option<&[Term]> {
+    match term {
+        Term::Tuple(elements) if mnemon_etf::Extended::of(term.view()).is_none() => Some(elements),
+        _ => None,
     }
 }
 
-/// Refuses the terms that a [`Pattern`] would match differently from Mnesia.
-fn check_supported(term: &Term) -> Result<(), ErrorReply> {
-    let text = match term {
-        Term::Tuple(elements) | Term::List(elements) => return elements.iter().try_for_each(check_supported),
-        // In Mnesia a map also matches maps with more keys. A `Pattern` compares whole maps.
-        Term::Map(_) => {
-            "maps are not supported in patterns; to compare a whole map, use select with the guard \
-                         {'=:=', '$1', {const, Map}}"
-                .to_owned()
-        }
-        _ if expression::has_leading_zero(term) => {
-            format!("{term:?} is not supported in patterns; write variables without leading zeros")
-        }
-        _ => return Ok(()),
-    };
-    Err(ErrorReply::new(Reason::BadQuery, text))
+/// The elements of a list, and its tail if it is improper.
+fn as_list(term: &Term) -> Option<(&[Term], Option<&Term>)> {
+    let (Term::List(stored), TermRef::List(view)) = (term, term.view()) else { return None };
+    let (length, tail) = mnemon_etf::split_list(view);
+    Some((stored.get(..length)?, tail.and(stored.last())))
+}
+
+fn as_proper_list(term: &Term) -> Option<&[Term]> {
+    as_list(term).and_then(|(elements, tail)| tail.is_none().then_some(elements))
 }

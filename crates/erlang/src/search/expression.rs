@@ -1,81 +1,109 @@
-//! The expressions that guards and results of match specifications have in common.
-
-use std::collections::BTreeMap;
+//! Parses the expressions in the guards and bodies of match specifications.
 
 use mnemon_term::Term;
 
+use super::function::Function;
+use super::head::{Variables, variable};
+use super::{as_list, as_tuple, bad_query};
 use crate::answer::ErrorReply;
-use crate::reason::Reason;
 
-/// The digits of an atom such as `'$1'`.
-fn digits(term: &Term) -> Option<&str> {
-    let Term::Atom(name) = term else { return None };
-    let digits = name.as_str().strip_prefix('$')?;
-    (!digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())).then_some(digits)
+#[derive(Clone, Debug)]
+pub(super) enum Expression {
+    Constant(Term),
+    /// The variable in this slot.
+    Variable(usize),
+    /// `'$_'`
+    Record,
+    /// `'$$'`
+    AllVariables,
+    Tuple(Vec<Expression>),
+    /// The elements and the tail.
+    List(Vec<Expression>, Box<Expression>),
+    Map(Vec<(Expression, Expression)>),
+    AndAlso(Vec<Expression>),
+    OrElse(Vec<Expression>),
+    Call {
+        name: String,
+        function: Function,
+        arguments: Vec<Expression>,
+    },
 }
 
-/// Whether the term is an atom such as `'$01'`, which Mnesia does not treat as a variable.
-pub(super) fn has_leading_zero(term: &Term) -> bool {
-    digits(term).is_some_and(|digits| digits.len() > 1 && digits.starts_with('0'))
-}
-
-/// The number of a variable such as `'$1'`, or `None` for any other term.
-///
-/// # Errors
-/// `bad_query` if the number is too high.
-pub(super) fn variable(term: &Term) -> Result<Option<u16>, ErrorReply> {
-    let Some(digits) = digits(term).filter(|_| !has_leading_zero(term)) else { return Ok(None) };
-    digits.parse().map(Some).map_err(|_| {
-        let text = format!("the variable '${digits}' is out of range; use '$0' to '$65535'");
-        ErrorReply::new(Reason::BadQuery, text)
-    })
-}
-
-/// Evaluates an expression that does not depend on the record: `{const, Value}` is the value itself, and `{{…}}` is a tuple.
-///
-/// # Errors
-/// `bad_query` for a variable or a function call at any depth.
-pub(super) fn constant(term: &Term) -> Result<Term, ErrorReply> {
-    let each = |terms: &[Term]| terms.iter().map(constant).collect::<Result<Vec<_>, _>>();
-    let is_whole_match = matches!(term, Term::Atom(name) if matches!(name.as_str(), "$_" | "$$"));
-    if is_whole_match || variable(term)?.is_some() {
-        let text = format!(
-            "the variable {term:?} is not supported here; the value in a guard and the key of a map must be constants"
-        );
-        return Err(ErrorReply::new(Reason::BadQuery, text));
+impl Expression {
+    /// Parses each term.
+    ///
+    /// # Errors
+    /// `bad_query` for an unbound variable or an unknown function.
+    pub(super) fn parse_all(terms: &[Term], variables: &Variables) -> Result<Vec<Self>, ErrorReply> {
+        terms.iter().map(|term| Self::parse(term, variables)).collect()
     }
-    match term {
-        Term::List(elements) => each(elements).map(Term::List),
-        Term::Map(pairs) => map(pairs, constant).map(Term::Map),
-        Term::Tuple(parts) => match &**parts {
-            [Term::Atom(name), value] if name.as_str() == "const" => Ok(value.clone()),
-            [Term::Tuple(elements)] => each(elements).map(Term::Tuple),
-            _ => {
-                let text =
-                    format!("the function call {term:.100?} is not supported; write a tuple as {{{{...}}}}");
-                Err(ErrorReply::new(Reason::BadQuery, text))
+
+    fn parse(term: &Term, variables: &Variables) -> Result<Self, ErrorReply> {
+        if let Some(number) = variable(term) {
+            let unbound = || bad_query(format!("the variable '${number}' does not occur in the head"));
+            return variables.get(&number).copied().map(Self::Variable).ok_or_else(unbound);
+        }
+        if let Some((elements, tail)) = as_list(term) {
+            let tail = match tail {
+                Some(tail) => Self::parse(tail, variables)?,
+                None => Self::Constant(Term::list([])),
+            };
+            return Ok(Self::List(Self::parse_all(elements, variables)?, Box::new(tail)));
+        }
+        if let Some(parts) = as_tuple(term) {
+            return match parts {
+                [inner] if let Some(elements) = as_tuple(inner) => {
+                    Self::parse_all(elements, variables).map(Self::Tuple)
+                }
+                [Term::Atom(name), arguments @ ..] => Self::call(name.as_str(), arguments, variables),
+                _ => Err(bad_query(
+                    "a tuple in a guard or body must be a function call; write a tuple as {{...}}",
+                )),
+            };
+        }
+        Ok(match term {
+            Term::Atom(name) if name.as_str() == "$_" => Self::Record,
+            Term::Atom(name) if name.as_str() == "$$" => Self::AllVariables,
+            Term::Map(pairs) => {
+                let mut parsed = Vec::with_capacity(pairs.len());
+                for (key, value) in pairs {
+                    parsed.push((Self::parse(key, variables)?, Self::parse(value, variables)?));
+                }
+                Self::Map(parsed)
             }
-        },
-        value => Ok(value.clone()),
+            _ => Self::Constant(term.clone()),
+        })
     }
-}
 
-/// Evaluates the keys of a map expression and converts its values.
-///
-/// # Errors
-/// `bad_query` unless the keys are distinct constants, and the errors of `convert`.
-pub(super) fn map<V>(
-    pairs: &BTreeMap<Term, Term>,
-    convert: fn(&Term) -> Result<V, ErrorReply>,
-) -> Result<BTreeMap<Term, V>, ErrorReply> {
-    let mut converted = BTreeMap::new();
-    for (key, value) in pairs {
-        if converted.insert(constant(key)?, convert(value)?).is_some() {
-            return Err(ErrorReply::new(
-                Reason::BadQuery,
-                format!("a map in the match specification has the key {key:.100?} twice"),
-            ));
+    fn call(name: &str, arguments: &[Term], variables: &Variables) -> Result<Self, ErrorReply> {
+        match (name, arguments) {
+            ("const", [value]) => Ok(Self::Constant(value.clone())),
+            ("andalso", [_, ..]) => Self::parse_all(arguments, variables).map(Self::AndAlso),
+            ("orelse", [_, ..]) => Self::parse_all(arguments, variables).map(Self::OrElse),
+            ("self" | "node", []) => {
+                Err(bad_query(format!("{{{name}}} depends on the caller; use {{const, {name}()}}")))
+            }
+            _ => {
+                let arity = arguments.len();
+                let unknown = || bad_query(format!("match specifications have no function {name}/{arity}"));
+                let function = Function::find(name, arity).ok_or_else(unknown)?;
+                Ok(Self::Call {
+                    name: name.to_owned(),
+                    function,
+                    arguments: Self::parse_all(arguments, variables)?,
+                })
+            }
         }
     }
-    Ok(converted)
+
+    /// The value of an expression that consists of constants, tuples and lists.
+    pub(super) fn value(&self) -> Option<Term> {
+        let values = |parts: &[Self]| parts.iter().map(Self::value).collect::<Option<Vec<_>>>();
+        match self {
+            Self::Constant(value) => Some(value.clone()),
+            Self::Tuple(parts) => values(parts).map(Term::Tuple),
+            Self::List(parts, tail) => Some(mnemon_etf::cons(values(parts)?, tail.value()?)),
+            _ => None,
+        }
+    }
 }

@@ -6,4 +6,5 @@ mod connections;
 mod node;
 mod requests;
 mod rights;
+mod terms;
 mod transactions;

@@ -68,10 +68,10 @@ async fn match_specifications_shape_the_results() {
              {ok, [low, low, high]} =
                  Select([{{t, '$1', '_', '_'}, [{'<', '$1', 3}], [low]}, {{t, '$1', '_', '_'}, [{'=:=', '$1', 9}], [high]}]),
              {ok, [1, 2]} = Call(t, {select, [{{t, '$1', '_', '_'}, [], ['$1']}], 2}),
-             {error, {bad_query, Text}} = Select([{{t, '$1', '_', '_'}, [{is_atom, '$1'}], ['$1']}]),
-             true = is_integer(element(1, binary:match(Text, <<\"is_atom\">>))),
+             {error, {bad_query, Text}} = Select([{{t, '$1', '_', '_'}, [{is_prime, '$1'}], ['$1']}]),
+             true = is_integer(element(1, binary:match(Text, <<\"is_prime\">>))),
              [{error, {bad_query, _}} = Select(Specs)
-              || Specs <- [x, [x], [{{t, '_'}, [], []}], [{{u, '_'}, [], ['$_']}], [{{t, 1, 2, 3}, [{'>', '$1', 1}], ['$_']}],
+              || Specs <- [x, [x], [{{t, '_'}, [], []}], [{{t, 1, 2, 3}, [{'>', '$1', 1}], ['$_']}],
                            [{{t, 1, 2, 3}, [], ['$1']}]]]",
         )
         .await;
@@ -79,7 +79,7 @@ async fn match_specifications_shape_the_results() {
 
 /// Mnesia evaluates match specifications with ETS, which is the oracle here.
 #[tokio::test]
-async fn a_search_returns_the_result_of_mnesia_or_is_refused() {
+async fn a_search_returns_the_result_of_mnesia() {
     let Some(server) = Server::start().await else { return };
     server
         .run(
@@ -93,33 +93,28 @@ async fn a_search_returns_the_result_of_mnesia_or_is_refused() {
              Result = fun(Body) -> [{Head, [], [Body]}] end,
              Same = [Result(#{meta => '$2'}), Result([#{{{k}} => #{all => '$_', bound => '$$', pair => {{'$1', {const, '$2'}}}}}]),
                      Result(#{}), Result('$01'), Guard({'==', '$2', [{{a}}]}), Guard({'==', '$2', [{const, '$1'}]}),
-                     Guard({'=:=', '$2', {const, Plan}}), Guard({'==', '$2', Plan#{seats => {const, 3}}}), Guard({'==', '$2', '$01'})],
-             Refused = [[{{t, '_', Part}, [], ['$_']}] || Part <- [#{plan => pro}, #{}, {#{plan => pro}}, '$01']]
+                     Guard({'=:=', '$2', {const, Plan}}), Guard({'==', '$2', Plan#{seats => {const, 3}}}), Guard({'==', '$2', '$01'})]
+                 ++ [[{{t, '_', Part}, [], ['$_']}] || Part <- [#{plan => pro}, #{}, {#{plan => pro}}, '$01']]
                  ++ [Guard({'==', '$2', Value}) || Value <- [['$1', x], {{'$1'}}, #{a => '$1'}, '$_', ['$$'], [{hd, [a]}]]]
-                 ++ [Result(Body) || Body <- [#{'$1' => a}, #{a => '$3'}, #{a => {hd, [a]}}, #{a => 1, {const, a} => 2}, '$70000']]
-                 ++ [Guard({'and'})],
+                 ++ [Result(Body) || Body <- [#{'$1' => a}, #{a => {hd, [a]}}]] ++ [[], [{{u, '_', '_'}, [], [x]}], [{'_', [], [x, y]}]],
+             Refused = [Result(#{a => '$3'}), Result('$70000'), Result({}), Guard({'and'}), [{{t, '_', #{'_' => 1}}, [], [x]}]],
              Wrong = [{Specs, Got} || Specs <- Same, Got <- [Call(t, {select, Specs})], Got =/= {ok, ets:select(Ets, Specs)}],
              Accepted = [Specs || Specs <- Refused, case Call(t, {select, Specs}) of {error, {bad_query, _}} -> false; _ -> true end],
              {[], []} = {Wrong, Accepted},
-             {error, {bad_query, _}} = Call(t, {match_object, {t, '_', #{plan => pro}}}),
+             {ok, [{t, 1, Plan}]} = Call(t, {match_object, {t, '_', #{plan => pro}}}),
              {ok, [found]} = Call(t, {select, [{{t, '_'}, [], [short]}, {{t, 5, '_'}, [], [found]}], 1})",
         )
         .await;
 }
 
 #[tokio::test]
-async fn a_term_without_a_type_in_mnemon_is_refused_by_name() {
+async fn wide_terms_are_stored_and_deep_terms_are_refused() {
     let Some(server) = Server::start().await else { return };
     server
         .run(
             "ok = Call(mnemon, {create_table, t}),
-             [begin
-                  {error, {unsupported_term, Text}} = Call(t, {write, {t, 1, Term}}),
-                  {_, _} = binary:match(Text, Name)
-              end
-              || {Term, Name} <- [{self(), <<\"pid\">>}, {make_ref(), <<\"reference\">>}, {fun() -> ok end, <<\"fun\">>},
-                                  {fun lists:map/2, <<\"fun\">>}, {hd(erlang:ports()), <<\"port\">>}, {<<1:3>>, <<\"bit string\">>},
-                                  {1 bsl 128, <<\"integer\">>}, {[1 | 2], <<\"improper list\">>}, {#{a => [self()]}, <<\"pid\">>}]],
+             Deep = lists:foldl(fun(_, Inner) -> {Inner} end, x, lists:seq(1, 200)),
+             {error, {bad_request, _}} = Call(t, {write, {t, 1, Deep}}),
              {ok, []} = Call(t, all_keys),
              Terms = [-1, 1 bsl 62, 1 bsl 63, 1 bsl 127, -(1 bsl 63), 1.5, 'ä', <<0, 255>>, \"text\", [], {}, #{1 => #{}}, [a, {b, [<<>>]}], true, nil,
                       lists:duplicate(70000, 1), list_to_tuple(lists:seq(1, 300))],
