@@ -8,7 +8,8 @@ defmodule Mnemon do
       {:ok, [{:users, 1, "Ada", 36}]} = Mnemon.read(nodes, :users, 1)
 
   The first argument says where: a node, a list of nodes, or the handle of a transaction. Of a list the first node that can
-  answer does. A write that may have reached a node which is then lost is not sent to another one: the answer is
+  answer does, and a node that has failed to answer is tried last until it responds again.
+  A write that may have reached a node which is then lost is not sent to another one: the answer is
   `{:error, {:outcome_unknown, text}}`, and whether it was applied can be read.
 
   Every function answers `:ok`, `{:ok, value}` or `{:error, {reason, text}}`. Nothing here needs Elixir at run time, so Erlang
@@ -17,6 +18,8 @@ defmodule Mnemon do
 
   # Longer than a node waits for a majority of its cluster.
   @timeout_ms 20_000
+  # The interval and the timeout of the probes of an unresponsive node.
+  @probe_ms 1_000
   # For how long a transaction that meets conflicts is run again.
   @retry_ms 10_000
   # The refusals of one node that another one may not share. Nothing was done.
@@ -183,7 +186,7 @@ defmodule Mnemon do
   defp read_next(nodes, id, wanted) do
     case :erlang.get(id) do
       {_steps, nil} ->
-        open(nodes, id, wanted)
+        open(nodes_of(nodes), id, wanted)
 
       {_steps, {node, attempt_id, unsent}} ->
         case ask_node(
@@ -287,6 +290,7 @@ defmodule Mnemon do
     if :net_kernel.connect_node(node) == true do
       call(node, request, kind)
     else
+      suspect(node)
       {:elsewhere, {:error, {:nodedown, "the node cannot be reached; is it running?"}}}
     end
   end
@@ -298,14 +302,41 @@ defmodule Mnemon do
     end
   catch
     :exit, _lost when kind == :read ->
+      suspect(node)
       {:elsewhere, {:error, {:nodedown, "the node has not answered"}}}
 
     :exit, _lost ->
+      suspect(node)
       text = "the node was lost before it answered; read whether the change was applied"
       {:error, {:outcome_unknown, text}}
   end
 
-  defp nodes_of(nodes) when is_list(nodes) and nodes != [], do: nodes
+  # A node is suspected while its probe is registered.
+  defp suspect(node) do
+    probe = spawn(fn -> probe(node) end)
+
+    try do
+      :erlang.register(probe_name(node), probe)
+    catch
+      :error, :badarg -> :erlang.exit(probe, :kill)
+    end
+  end
+
+  defp probe(node) do
+    :timer.sleep(@probe_ms)
+    with {:badrpc, _} <- :rpc.call(node, :mnemon, :tables, [], @probe_ms), do: probe(node)
+  end
+
+  defp probe_name(node),
+    do: :erlang.binary_to_atom("Mnemon.Probe." <> :erlang.atom_to_binary(node))
+
+  defp nodes_of(nodes) when is_list(nodes) and nodes != [] do
+    {responsive, suspected} =
+      :lists.partition(&(:erlang.whereis(probe_name(&1)) == :undefined), nodes)
+
+    responsive ++ suspected
+  end
+
   defp nodes_of(node) when is_atom(node), do: [node]
 
   defp now_ms, do: :erlang.monotonic_time(:millisecond)
