@@ -13,7 +13,7 @@
 //! | `connections`, `peer`, `queue`, `job`, `permits`, `outbox`, `monitors` | one connected node: its requests, their order, replies and monitors |
 //! | `service`, `functions` | the registered names and callable functions |
 //! | `client`, `encoded` | the other direction: a client that calls an Erlang node, and its terms |
-//! | `tables`, `read`, `write`, `search`, `transaction`, `schema`, `copies`, `answer`, `reply` | Mnesia-style requests on a [`Catalog`](mnemon_table::Catalog) |
+//! | `tables`, `read`, `write`, `search`, `page`, `transaction`, `subscriptions`, `sweeper`, `schema`, `copies`, `answer`, `reply` | Mnesia-style requests on a [`Catalog`](mnemon_table::Catalog) |
 //!
 //! Invariants:
 //!
@@ -29,7 +29,7 @@
 //! ├── erlang.peers          dynamic: one temporary process per connected node
 //! ├── erlang.door           accepts nodes
 //! ├── registration          keeps the node registered with EPMD
-//! ├── sweeper               drops the transaction attempts of idle clients
+//! ├── sweeper               drops the transaction attempts and subscriptions of idle clients
 //! └── dialling NODE         maintains a connection to a configured node
 //! ```
 //!
@@ -54,6 +54,7 @@ mod job;
 mod monitors;
 mod node_name;
 mod outbox;
+mod page;
 mod peer;
 mod permits;
 mod queue;
@@ -67,6 +68,8 @@ mod search;
 mod server;
 mod service;
 mod signal;
+mod subscriptions;
+mod sweeper;
 mod tables;
 mod transaction;
 mod write;

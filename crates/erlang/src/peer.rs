@@ -276,6 +276,7 @@ mod tests {
             rights: Arc::new(Everything),
             max_answer_bytes: 1 << 20,
             attempts: Arc::default(),
+            subscriptions: Arc::default(),
         };
         let identity = Identity::new("m@b".parse().unwrap(), Cookie::new("secret").unwrap()).unwrap();
         Arc::new(Service::new(identity, tables, Functions::default(), Limits::default()))

@@ -3,18 +3,20 @@
 
 use std::sync::Arc;
 
-use mnemon_table::{Object, Table, TableError, Transaction};
+use mnemon_table::{Catalog, Object, Table, TableError, Transaction};
 use mnemon_term::Term;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::answer::{self, ErrorReply};
 use crate::encoding;
+use crate::page::Page;
 use crate::search::Search;
 
 /// A read of one table.
 #[derive(Clone, Debug)]
 pub(crate) enum Read {
     Key(Term),
+    Page(Page),
     Index { attribute: String, value: Term },
     Search(Search),
 }
@@ -29,6 +31,7 @@ impl Read {
         let schema = table.schema();
         Ok(Some(match (verb, args) {
             ("read", [key]) => Self::Key(schema.spell(0, key.clone())),
+            ("page", _) => Self::Page(Page::parse(table, args)?),
             ("index_read", [attribute, value]) => {
                 let attribute = parse_name(attribute, "an attribute")?;
                 // For an unknown attribute, use a position that does not exist. Running the read reports the
@@ -50,10 +53,16 @@ impl Read {
     }
 
     /// Runs the read. If `is_dirty` is set, reads the local copy without checking that it is up to date.
-    pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
+    pub(crate) async fn run(
+        &self,
+        catalog: &Catalog,
+        table: &Arc<Table>,
+        is_dirty: bool,
+    ) -> Result<Vec<Object>, TableError> {
         match self {
             Self::Key(key) if is_dirty => table.dirty_lookup(key),
             Self::Key(key) => table.lookup(key).await,
+            Self::Page(page) => Box::pin(page.run(catalog, table)).await,
             Self::Index { attribute, value } if is_dirty => table.dirty_index_read(attribute, value),
             Self::Index { attribute, value } => table.index_read(attribute, value).await,
             Self::Search(search) => search.run(table, is_dirty).await,
@@ -68,6 +77,7 @@ impl Read {
     ) -> Result<Vec<Object>, TableError> {
         match self {
             Self::Key(key) => transaction.lookup(table, key).await,
+            Self::Page(page) => Box::pin(page.run_in_transaction(transaction, table)).await,
             Self::Index { attribute, value } => transaction.index_read(table, attribute, value).await,
             Self::Search(search) => search.run_in_transaction(transaction, table).await,
         }

@@ -1,5 +1,8 @@
 //! Schema requests: creating, listing, describing and dropping tables.
 
+mod alteration;
+mod transformation;
+
 use std::time::Duration;
 
 use mnemon_table::schema::{
@@ -26,6 +29,7 @@ pub(crate) async fn request(
     let catalog = &tables.catalog;
     match (verb, args) {
         ("tables", []) => return Ok(Some(Answer::value(&names(tables)))),
+        ("system_info", []) => return system_info(tables).map(Some),
         ("create_table", [name]) => create(tables, name, &Term::list([])).await?,
         ("create_table", [name, options]) => create(tables, name, options).await?,
         ("delete_table", [name]) => catalog.drop_table(&tables.writable_name(name)?).await?,
@@ -44,7 +48,7 @@ pub(crate) async fn request(
                 .wait_for_tables(&names, Duration::from_millis(parse_unsigned(timeout_ms, "a timeout")?))
                 .await?;
         }
-        _ => return Ok(None),
+        _ => return alteration::request(tables, verb, args).await,
     }
     Ok(Some(Answer::ok()))
 }
@@ -54,6 +58,20 @@ fn names(tables: &Tables) -> Term {
     let mut names = tables.catalog.table_names();
     names.retain(|name| tables.has_any_access(name));
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
+}
+
+/// This node's name and the members of its cluster. Without a cluster, the name is `nil`.
+fn system_info(tables: &Tables) -> Result<Answer, ErrorReply> {
+    if !tables.rights.may_call() {
+        let text = "Erlang nodes have no permissions; set erlang_user";
+        return Err(ErrorReply::new(Reason::NoPermission, text));
+    }
+    let list = |names: Vec<String>| Term::list(names.into_iter().map(Term::from));
+    Ok(Answer::value(&Term::map([
+        (Term::atom("name"), Term::from(tables.catalog.member_name())),
+        (Term::atom("nodes"), list(tables.catalog.member_names())),
+        (Term::atom("running"), list(tables.catalog.reachable_members())),
+    ])))
 }
 
 async fn create(tables: &Tables, name: &Term, options: &Term) -> Result<(), ErrorReply> {
@@ -115,7 +133,7 @@ fn parse_options(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
 }
 
 const OPTIONS: &str = "type, attributes, index, unique, access_mode, load_order, ram_copies, disc_copies, disc_only_copies, copies, storage, durability, \
-                       consistency, ttl_ms, max_entries, max_bytes";
+                       consistency, ttl_ms, max_entries, max_bytes, annotation";
 
 fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<SchemaBuilder, ErrorReply> {
     let word = || option_value_text(value);
@@ -135,12 +153,8 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
             names.collect::<Result<Vec<_>, _>>()?.into_iter().fold(builder, add)
         }
         "access_mode" => builder.access(word()?.parse::<AccessMode>()?),
-        "load_order" => {
-            let order = value.as_int().and_then(|order| i32::try_from(order).ok());
-            builder.load_order(order.ok_or_else(|| {
-                ErrorReply::new(Reason::BadSchema, "the load_order option must be an integer")
-            })?)
-        }
+        "load_order" => builder.load_order(parse_load_order(value)?),
+        "annotation" => builder.annotation(parse_name(value, "an annotation")?),
         "durability" => builder.durability(parse_durability(&word()?)?),
         "consistency" => builder.consistency(word()?.parse()?),
         "ttl_ms" => builder.ttl_ms(bound()?),
@@ -151,6 +165,11 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
             return Err(ErrorReply::new(Reason::BadSchema, text));
         }
     })
+}
+
+fn parse_load_order(value: &Term) -> Result<i32, ErrorReply> {
+    let order = value.as_int().and_then(|order| i32::try_from(order).ok());
+    order.ok_or_else(|| ErrorReply::new(Reason::BadSchema, "the load_order option must be an integer"))
 }
 
 fn kind(word: &str) -> Result<Kind, ErrorReply> {
@@ -202,7 +221,18 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
     let word = |word: String| Term::try_atom(word).unwrap_or(Term::nil());
     let number = |number: usize| Term::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let indexes = schema.index_specs();
+    let replica = |node: Option<String>| {
+        let storage = node.as_deref().map_or(schema.storage(), |node| schema.storage_on(node));
+        Term::tuple([Term::from(node), word(storage.to_string())])
+    };
+    let replicas = if catalog.is_replicated(name) {
+        Term::list(catalog.replica_nodes(name).into_iter().map(Some).map(replica))
+    } else {
+        Term::list([replica(catalog.member_name())])
+    };
     let facts = [
+        ("replicas", replicas),
+        ("annotation", Term::from(schema.annotation().unwrap_or_default())),
         ("type", Term::atom(schema.kind().as_str())),
         ("attributes", atoms(schema.attribute_names())),
         ("index", atoms(indexes.iter().map(|index| &*index.name).collect())),

@@ -21,8 +21,8 @@ use crate::peer::ConnectionLimits;
 use crate::registration::{self, Registration};
 use crate::rights::Rights;
 use crate::service::Service;
+use crate::sweeper;
 use crate::tables::Tables;
-use crate::transaction::open::OpenAttempts;
 
 /// The number of restarts tolerated within [`RESTARTS_WITHIN`]. No child depends on another child's state.
 const RESTARTS: u32 = 20;
@@ -84,7 +84,7 @@ pub struct ErlangServer {
     registration: Registration,
     dialling: Vec<Dialer>,
     acceptor: Arc<Acceptor>,
-    attempts: Arc<OpenAttempts>,
+    service: Arc<Service>,
 }
 
 impl ErlangServer {
@@ -103,9 +103,9 @@ impl ErlangServer {
         let addr = listener.local_addr().map_err(refused)?;
         let registration =
             Registration { epmd: config.epmd, name: config.name.short().into(), port: addr.port() };
-        let attempts = Arc::new(OpenAttempts::default());
+        let (attempts, subscriptions) = (Arc::default(), Arc::default());
         let tables =
-            Tables { catalog, rights, max_answer_bytes: config.max_answer_bytes, attempts: attempts.clone() };
+            Tables { catalog, rights, max_answer_bytes: config.max_answer_bytes, attempts, subscriptions };
         let limits = Limits { bytes: config.max_message_bytes, ..Limits::default() };
         let identity = Identity::new(config.name, config.cookie)?;
         let service = Arc::new(Service::new(identity, tables, config.functions, limits));
@@ -115,11 +115,11 @@ impl ErlangServer {
             idle: config.tick_time / 4,
             max_message_bytes: config.max_message_bytes,
         };
-        let connections = Arc::new(Connections::new(service, connection_limits));
+        let connections = Arc::new(Connections::new(service.clone(), connection_limits));
         let dial = |node| Dialer { node, epmd_port: config.epmd.port(), connections: connections.clone() };
         let dialling = config.connect.into_iter().map(dial).collect();
         let acceptor = Arc::new(Acceptor { listener, connections, admitted: AtomicU64::new(0) });
-        Ok(Self { addr, max_nodes: config.max_nodes, registration, dialling, acceptor, attempts })
+        Ok(Self { addr, max_nodes: config.max_nodes, registration, dialling, acceptor, service })
     }
 
     /// The listen address.
@@ -150,7 +150,7 @@ impl ErlangServer {
             .child(ChildSpec::dynamic("peers", peers))
             .child(acceptor::child(self.acceptor.clone()))
             .child(registration::child(self.registration.clone()))
-            .child(self.attempts.clone().sweeper());
+            .child(sweeper::child(self.service.clone()));
         self.dialling.iter().cloned().map(dialling::child).fold(tree, SupervisorSpec::child)
     }
 }

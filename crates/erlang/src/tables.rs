@@ -12,6 +12,7 @@ use crate::read::{Read, parse_name};
 use crate::reason::Reason;
 use crate::reply::{Found, Reply};
 use crate::rights::Rights;
+use crate::subscriptions::{self, Subscriptions};
 use crate::transaction::incremental;
 use crate::transaction::open::OpenAttempts;
 use crate::write::Write;
@@ -19,13 +20,16 @@ use crate::{schema, transaction};
 
 /// The names of the per-table requests, for error messages.
 const TABLE_REQUESTS: &str = "read, write, insert_new, delete, delete_object, match_object, select, index_read, update_counter, first, last, next, prev, \
-                          all_keys, clear_table, table_info";
+                          all_keys, clear_table, table_info, page, subscribe, events";
 /// The names of the requests that are not sent to a table, for error messages.
 const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read, \
-                               transaction_open, transaction_next, transaction_close, transaction_commit";
+                               transaction_open, transaction_next, transaction_close, transaction_commit, system_info, add_table_copy, \
+                               del_table_copy, move_table_copy, change_table_copy_type, change_table_access_mode, \
+                               change_table_load_order, change_table_annotation, transform_table";
 
 /// Requests that examine many records.
-const LONG_REQUEST_NAMES: [&str; 5] = ["match_object", "select", "index_read", "all_keys", "clear_table"];
+const LONG_REQUEST_NAMES: [&str; 6] =
+    ["page", "match_object", "select", "index_read", "all_keys", "clear_table"];
 
 /// The tables, with the permissions that apply to Erlang nodes.
 pub(crate) struct Tables {
@@ -33,6 +37,7 @@ pub(crate) struct Tables {
     pub(crate) rights: Arc<dyn Rights>,
     pub(crate) max_answer_bytes: usize,
     pub(crate) attempts: Arc<OpenAttempts>,
+    pub(crate) subscriptions: Arc<Subscriptions>,
 }
 
 /// Splits a request such as `{read, Key}`, or a bare atom, into its name and arguments.
@@ -89,8 +94,16 @@ impl Tables {
     /// # Errors
     /// `no_permission`, `no_table`, `loading`.
     pub(crate) fn readable(&self, table: &Term) -> Result<Arc<Table>, ErrorReply> {
+        self.open(&self.readable_name(table)?)
+    }
+
+    /// Returns the table name if the caller may read the table.
+    ///
+    /// # Errors
+    /// `no_permission`.
+    pub(crate) fn readable_name(&self, table: &Term) -> Result<String, ErrorReply> {
         let name = parse_name(table, "a table")?;
-        if self.rights.may_read(&name) { self.open(&name) } else { Err(forbidden("read", &name)) }
+        if self.rights.may_read(&name) { Ok(name) } else { Err(forbidden("read", &name)) }
     }
 
     /// Opens a table for the write `verb`, which may also require read permission.
@@ -227,6 +240,12 @@ impl Tables {
                     return Ok(Answer::from(write.run(version).await?).into());
                 }
             }
+            "subscribe" if args.len() == 1 => {
+                return subscriptions::subscribe(self, name, &args[0]).await.map(Reply::from);
+            }
+            "events" if args.len() == 1 => {
+                return subscriptions::poll(self, name, &args[0]).await.map(Reply::from);
+            }
             "clear_table" if args.is_empty() => {
                 self.writable(name, verb)?.clear().await?;
                 return Ok(Answer::ok().into());
@@ -234,7 +253,7 @@ impl Tables {
             _ => {
                 let table = self.readable(name)?;
                 if let Some(read) = Read::parse(&table, verb, args)? {
-                    let objects = read.run(&table, is_dirty).await?;
+                    let objects = read.run(&self.catalog, &table, is_dirty).await?;
                     let max_bytes = self.max_answer_bytes;
                     return Ok(Found { read, table, objects, token: None, max_bytes }.into());
                 }

@@ -118,7 +118,7 @@ impl Step<'_> {
     fn read(&self) -> Result<Read, ErrorReply> {
         Read::parse(&self.table, self.verb, self.args)?.ok_or_else(|| {
             let text =
-                format!("{} is not a valid read in a transaction; use read, index_read, match_object, select or all_keys", self.verb);
+                format!("{} is not a valid read in a transaction; use read, index_read, match_object, select, page or all_keys", self.verb);
             ErrorReply::request(text)
         })
     }

@@ -25,6 +25,12 @@ impl Object {
         Self(Form::Own { record, version })
     }
 
+    /// The records of a row of a record table, such as a row in an event.
+    #[must_use]
+    pub fn all_in(row: &Row) -> Vec<Self> {
+        objects(row)
+    }
+
     /// The record.
     #[must_use]
     pub fn record(&self) -> RecordRef<'_> {

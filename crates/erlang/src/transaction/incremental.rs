@@ -205,11 +205,12 @@ fn check_limits(reads: usize, writes: usize) -> Result<(), ErrorReply> {
     if reads.max(writes) > MAX_STEPS { Err(too_many_steps()) } else { Ok(()) }
 }
 
-fn parse_id(id: &Term) -> Result<&[u8], ErrorReply> {
+/// Parses the ID that a client chose for an attempt or a subscription.
+pub(crate) fn parse_id(id: &Term) -> Result<&[u8], ErrorReply> {
     match id {
         Term::Binary(id) if id.len() <= MAX_ID_BYTES => Ok(id.as_slice()),
         _ => Err(ErrorReply::request(format!(
-            "a transaction ID must be a binary of at most {MAX_ID_BYTES} bytes, such as term_to_binary(make_ref())"
+            "an ID must be a binary of at most {MAX_ID_BYTES} bytes, such as term_to_binary(make_ref())"
         ))),
     }
 }
@@ -240,7 +241,13 @@ mod tests {
         let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
         catalog.create(Schema::builder("t").build().unwrap()).await.unwrap();
         let attempts = Arc::new(OpenAttempts::with_budget(100 << 10));
-        let tables = Tables { catalog, rights: Arc::new(Everything), max_answer_bytes: 1 << 20, attempts };
+        let tables = Tables {
+            catalog,
+            rights: Arc::new(Everything),
+            max_answer_bytes: 1 << 20,
+            attempts,
+            subscriptions: Arc::default(),
+        };
         assert!(commit(&tables, &Term::list([write(1, 0), write(2, 0)])).await.is_ok());
         tables
     }

@@ -10,9 +10,7 @@ use std::collections::HashMap;
 use std::future::pending;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use mnemon_otp::{ChildSpec, ExitReason, Shutdown};
 use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -26,7 +24,6 @@ const STEP_BYTES: usize = 256;
 /// The charge for the rows that an attempt's searches add to its read set. The table crate limits their
 /// number per attempt, so it is charged once.
 const SEARCHES_BYTES: usize = 1 << 20;
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of sweeps that an idle attempt survives.
 pub(super) const IDLE_SWEEPS: u32 = 5;
 
@@ -130,7 +127,7 @@ impl OpenAttempts {
     }
 
     /// Drops the attempts that have been idle for too long.
-    pub(super) fn sweep(&self) {
+    pub(crate) fn sweep(&self) {
         let is_expired = |_: &Vec<u8>, attempt: &mut OpenAttempt| {
             attempt.idle_sweeps += 1;
             attempt.idle_sweeps > IDLE_SWEEPS
@@ -138,19 +135,5 @@ impl OpenAttempts {
         let expired: Vec<_> = self.idle.lock().extract_if(is_expired).collect();
         // Free their memory outside the lock.
         drop(expired);
-    }
-
-    /// The child specification of the process that drops idle attempts.
-    pub(crate) fn sweeper(self: Arc<Self>) -> ChildSpec {
-        let child =
-            ChildSpec::process("sweeper", "erlang::Sweeper", move |_| self.clone().sweep_periodically());
-        child.shutdown(Shutdown::Brutal)
-    }
-
-    async fn sweep_periodically(self: Arc<Self>) -> ExitReason {
-        loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
-            self.sweep();
-        }
     }
 }

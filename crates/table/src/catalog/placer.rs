@@ -129,6 +129,18 @@ impl Catalog {
         Some(format!("one disk replica: while {node} is down, the table is unavailable"))
     }
 
+    /// The names of the cluster's nodes. Empty without a cluster.
+    #[must_use]
+    pub fn member_names(&self) -> Vec<String> {
+        self.router.placer().map(|placer| placer.all_nodes()).unwrap_or_default()
+    }
+
+    /// The names of the cluster's reachable nodes. Empty without a cluster.
+    #[must_use]
+    pub fn reachable_members(&self) -> Vec<String> {
+        self.router.placer().map(|placer| placer.nodes_up()).unwrap_or_default()
+    }
+
     /// The format level of this node's cluster, if it has one.
     #[must_use]
     pub fn format_level(&self) -> Option<u16> {

@@ -59,6 +59,28 @@ impl Catalog {
         })
     }
 
+    /// Changes the order in which a table is loaded at startup.
+    ///
+    /// # Errors
+    /// `NoTable`; `NoCopy` on a node without a replica.
+    pub fn change_table_load_order<'f>(&'f self, name: &'f str, order: i32) -> Boxed<'f, ()> {
+        Box::pin(self.change_setting(name, move |schema| schema.load_order(order)))
+    }
+
+    /// Replaces a table's annotation if it equals `old`. A missing annotation counts as empty.
+    ///
+    /// # Errors
+    /// `Conflict` if it differs; `NoTable`; `NoCopy` on a node without a replica.
+    pub fn change_table_annotation<'f>(&'f self, name: &'f str, old: &'f str, new: &'f str) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let change = |schema: &Schema| match schema.annotation().unwrap_or_default() {
+                current if current == old || current == new => schema.alter().annotation(new).build(),
+                _ => Err(TableError::Conflict),
+            };
+            self.change_settings(name, &Arc::default(), &change).await
+        })
+    }
+
     pub(super) async fn change_setting(
         &self,
         name: &str,

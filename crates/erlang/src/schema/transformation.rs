@@ -1,0 +1,57 @@
+//! `transform_table`. The node cannot run an Erlang function, so the client sends its result for each record.
+
+use std::collections::HashMap;
+
+use mnemon_table::TableError;
+use mnemon_table::schema::{Attribute, IndexSpec, Schema, SchemaBuilder};
+use mnemon_term::{Record, RecordRef, Term};
+
+use crate::answer::ErrorReply;
+use crate::read::parse_name;
+use crate::tables::Tables;
+
+/// Replaces every record. Fails with `conflict`, and changes nothing, if the table has a record that is not in
+/// `pairs`. That reveals data, so it also requires read permission.
+pub(super) async fn run(
+    tables: &Tables,
+    table: &Term,
+    attributes: &Term,
+    annotation: &Term,
+    pairs: &[Term],
+) -> Result<(), ErrorReply> {
+    tables.writable_name(table)?;
+    let source = Schema::clone(&tables.readable(table)?.schema());
+    tables.check_memory()?;
+    let builder = with_attributes(&source, super::attributes(attributes)?);
+    let schema = builder.annotation(parse_name(annotation, "an annotation")?).build()?;
+    let records = pairs.iter().map(parse_pair).collect::<Result<HashMap<_, _>, _>>()?;
+    let change = move |old: RecordRef<'_>| records.get(old.as_bytes()).cloned().ok_or(TableError::Conflict);
+    tables.catalog.transform_from(source, schema, change).await?;
+    Ok(())
+}
+
+/// Replaces the attributes. As in Mnesia, indexes keep their positions.
+fn with_attributes(source: &Schema, attributes: Vec<Attribute>) -> SchemaBuilder {
+    let rename = |old: &str| {
+        let new = source.place_of(old).and_then(|place| attributes.get(usize::from(place)));
+        new.map_or(old, Attribute::name).to_owned()
+    };
+    let mut builder = source.alter().retain_indexes(|_| false);
+    for index in source.index_specs() {
+        let names: Vec<String> = index.attributes().map(rename).collect();
+        builder = builder.index_spec(IndexSpec::new(names.join("+"), index.is_unique));
+    }
+    builder.attributes(attributes)
+}
+
+/// Parses `{OldValues, NewValues}` into the encoded old record and the new record.
+fn parse_pair(pair: &Term) -> Result<(Vec<u8>, Record), ErrorReply> {
+    let malformed =
+        || ErrorReply::request("a transformed record must be {OldValues, NewValues}, with two lists");
+    let Term::Tuple(parts) = pair else { return Err(malformed()) };
+    let [Term::List(old), Term::List(new)] = &**parts else { return Err(malformed()) };
+    Ok((
+        Record::new(old).map_err(TableError::from)?.into_bytes(),
+        Record::new(new).map_err(TableError::from)?,
+    ))
+}
