@@ -52,25 +52,30 @@ fn write_cookie(place: &Path) {
     std::fs::set_permissions(&cookie, std::fs::Permissions::from_mode(0o600)).expect("it is ours");
 }
 
+/// Starts an EPMD and the nodes `n1@127.0.0.1` to `n3@127.0.0.1`. The cookie is in `place/cookie`.
+pub(crate) fn start_cluster(place: &Path) -> (Epmd, Cluster) {
+    write_cookie(place);
+    let epmd = Epmd::start();
+    std::fs::write(place.join("epmd"), epmd.address.to_string()).expect("it can be written");
+    let mut cluster = Cluster::found_in(place.to_path_buf(), &[], environment);
+    cluster.join();
+    cluster.join();
+    epmd.wait_for_nodes(3);
+    (epmd, cluster)
+}
+
 #[test]
 fn the_documented_elixir_session_survives_a_node_kill() {
     if !has_program("elixir") {
         return;
     }
     let place = place("erlang");
-    write_cookie(&place);
-    let epmd = Epmd::start();
-    std::fs::write(place.join("epmd"), epmd.address.to_string()).expect("it can be written");
-
-    let mut cluster = Cluster::found_in(place.clone(), &[], environment);
-    cluster.join();
-    cluster.join();
+    let (epmd, mut cluster) = start_cluster(&place);
     assert!(
         cluster.node(2).banner().contains("  Erlang   n3@127.0.0.1 at 127.0.0.1:"),
         "{}",
         cluster.node(2).banner()
     );
-    epmd.wait_for_nodes(3);
 
     let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/erlang.md"))
         .expect("the page is there");

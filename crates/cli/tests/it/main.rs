@@ -24,6 +24,8 @@ mod discovery;
 #[cfg(unix)]
 mod erlang;
 #[cfg(unix)]
+mod erlang_module;
+#[cfg(unix)]
 mod eventual;
 #[cfg(unix)]
 mod eventual_leave;

@@ -1,0 +1,120 @@
+%% The calling process's access context: transactions with nesting and retries, and dirty activities.
+-module(mnemon_activity).
+
+-export([mode/0, is_transaction/0, transaction/3, dirty/2, run/3, separately/1]).
+-export_type([mode/0]).
+
+-type mode() :: transaction | dirty.
+
+-define(MAX_PAUSE_MS, 128).
+-define(STATE, [?MODULE, mnemon_attempt, mnemon_writes]).
+
+-spec mode() -> mode().
+mode() ->
+    case get(?MODULE) of
+        undefined -> mnemon:abort(no_transaction);
+        Mode -> Mode
+    end.
+
+-spec is_transaction() -> boolean().
+is_transaction() -> get(?MODULE) =:= transaction.
+
+-spec run(term(), function(), list()) -> term().
+run(Kind, Fun, Args) when Kind =:= ets; Kind =:= async_dirty; Kind =:= sync_dirty ->
+    dirty(Fun, Args);
+run(Kind, Fun, Args) when Kind =:= transaction; Kind =:= sync_transaction ->
+    run({Kind, infinity}, Fun, Args);
+run({Kind, Retries}, Fun, Args) when Kind =:= transaction; Kind =:= sync_transaction ->
+    case transaction(Fun, Args, Retries) of
+        {atomic, Result} -> Result;
+        Aborted -> exit(Aborted)
+    end;
+run(Kind, _Fun, _Args) ->
+    {aborted, {bad_type, Kind}}.
+
+%% A dirty activity inside a transaction is a nested transaction.
+-spec dirty(function(), list()) -> term().
+dirty(Fun, Args) ->
+    case is_transaction() of
+        true ->
+            case nested(Fun, Args) of
+                {atomic, Result} -> Result;
+                {aborted, Reason} -> exit(Reason)
+            end;
+        false ->
+            try within(dirty, fun() -> apply(Fun, Args) end)
+            catch error:Reason:Stack -> exit({Reason, Stack})
+            end
+    end.
+
+-spec transaction(term(), term(), term()) -> mnemon:result(term()).
+transaction(Fun, Args, Retries) when
+    is_function(Fun), is_list(Args), Retries =:= infinity orelse is_integer(Retries) andalso Retries >= 0
+->
+    case is_transaction() of
+        true -> nested(Fun, Args);
+        false -> retry(Fun, Args, Retries, 1)
+    end;
+transaction(Fun, Args, Retries) ->
+    {aborted, {badarg, Fun, Args, Retries, mnemon}}.
+
+%% Runs a transaction that commits regardless of the enclosing one.
+-spec separately(fun(() -> Result)) -> Result.
+separately(Fun) -> within(undefined, fun() -> run(transaction, Fun, []) end).
+
+retry(Fun, Args, Retries, PauseMs) ->
+    case within(transaction, fun() -> attempt(Fun, Args) end) of
+        conflict when Retries =< 1 ->
+            {aborted, nomore};
+        conflict ->
+            %% The jitter must not change the caller's state of rand.
+            timer:sleep(erlang:phash2(make_ref(), PauseMs)),
+            retry(Fun, Args, decrement(Retries), min(2 * PauseMs, ?MAX_PAUSE_MS));
+        Outcome ->
+            Outcome
+    end.
+
+decrement(infinity) -> infinity;
+decrement(Count) -> Count - 1.
+
+attempt(Fun, Args) ->
+    mnemon_attempt:start(),
+    mnemon_writes:start(),
+    Outcome = outcome(fun() ->
+        mnemon_app:check_running(),
+        Result = apply(Fun, Args),
+        check_conflict(),
+        mnemon_attempt:commit(mnemon_writes:steps()),
+        Result
+    end),
+    HasConflict = mnemon_attempt:has_conflict(),
+    mnemon_attempt:finish(),
+    mnemon_writes:finish(),
+    case HasConflict of true -> conflict; false -> Outcome end.
+
+nested(Fun, Args) ->
+    Savepoint = mnemon_writes:savepoint(),
+    Outcome = outcome(fun() -> apply(Fun, Args) end),
+    check_conflict(),
+    element(1, Outcome) =:= aborted andalso mnemon_writes:roll_back(Savepoint),
+    Outcome.
+
+check_conflict() -> mnemon_attempt:has_conflict() andalso mnemon:abort(conflict).
+
+outcome(Fun) ->
+    try
+        {atomic, Fun()}
+    catch
+        exit:{aborted, Reason} -> {aborted, Reason};
+        exit:Reason -> {aborted, Reason};
+        throw:Value -> {aborted, {throw, Value}};
+        error:Reason:Stack -> {aborted, {Reason, Stack}}
+    end.
+
+within(Mode, Fun) ->
+    Saved = [{Key, get(Key)} || Key <- ?STATE],
+    put(?MODULE, Mode),
+    try Fun() after lists:foreach(fun restore/1, Saved) end.
+
+restore({Key, undefined}) -> erase(Key);
+restore({Key, Value}) -> put(Key, Value).

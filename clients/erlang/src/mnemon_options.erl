@@ -1,0 +1,74 @@
+%% Validates the options of create_table, and translates them for the node.
+-module(mnemon_options).
+
+-export([translate/2, storage/1]).
+
+-define(TYPES, [ram_copies, disc_copies, disc_only_copies]).
+-define(FORWARDED, [type, access_mode, load_order, copies, storage, durability, consistency, ttl_ms, max_entries,
+                    max_bytes, unique]).
+
+-spec translate(atom(), list()) -> map().
+translate(Tab, Options) ->
+    lists:foreach(fun(Option) -> check(Tab, Option) end, Options),
+    Defaults = #{attributes => [key, val], index => [], record_name => Tab, user_properties => []},
+    Def = maps:merge(Defaults, maps:from_list(Options)),
+    #{index := Indexed, user_properties := Properties} = Def,
+    maps:merge(maps:with([attributes | ?FORWARDED], Def), (copies(Tab, Def))#{
+        index => [index(Tab, Def, Attribute) || Attribute <- Indexed],
+        annotation => mnemon_table:annotation(Def#{user_properties := lists:sort(Properties)})
+    }).
+
+-spec storage(term()) -> ram | disc | disc_only.
+storage(ram_copies) -> ram;
+storage(disc_copies) -> disc;
+storage(disc_only_copies) -> disc_only;
+storage(Other) -> mnemon:abort({badarg, Other}).
+
+check(Tab, {Name, Value} = Option) ->
+    case is_valid(Name, Value) of
+        true -> ok;
+        false -> mnemon:abort({bad_type, Tab, Option});
+        unknown -> mnemon:abort({badarg, Tab, Name})
+    end;
+check(Tab, Option) ->
+    mnemon:abort({badarg, Tab, Option}).
+
+is_valid(type, Type) -> lists:member(Type, [set, ordered_set, bag]);
+is_valid(attributes, Names) -> is_list_of(fun is_atom/1, Names) andalso length(Names) >= 2;
+is_valid(record_name, Name) -> is_atom(Name);
+is_valid(access_mode, Mode) -> Mode =:= read_only orelse Mode =:= read_write;
+is_valid(user_properties, Properties) -> is_list_of(fun is_tuple/1, Properties);
+is_valid(majority, Flag) -> is_boolean(Flag);
+is_valid(local_content, Flag) -> Flag =:= false;
+is_valid(Name, List) when Name =:= index; Name =:= storage_properties -> is_list(List);
+is_valid(Name, List) when Name =:= snmp; Name =:= frag_properties -> List =:= [];
+is_valid(Name, Value) ->
+    case lists:member(Name, ?TYPES) of
+        true -> is_list_of(fun is_atom/1, Value);
+        false -> lists:member(Name, ?FORWARDED) orelse unknown
+    end.
+
+is_list_of(Test, List) -> is_list(List) andalso lists:all(Test, List).
+
+index(Tab, Def, {Attribute, Kind}) when Kind =:= ordered; Kind =:= bag ->
+    index(Tab, Def, Attribute);
+index(Tab, #{attributes := Attributes} = Def, Attribute) ->
+    Pos = mnemon_table:position(Def, Attribute),
+    Pos > 2 andalso Pos =< length(Attributes) + 1 orelse mnemon:abort({bad_type, Tab, {index, [Pos]}}),
+    mnemon_table:attribute(Def, Pos).
+
+copies(Tab, Def) ->
+    case [{Type, Node} || Type <- ?TYPES, Node <- maps:get(Type, Def, [])] of
+        [] when is_map_key(copies, Def); is_map_key(storage, Def) -> #{};
+        [] -> placement(Tab, [{ram_copies, node()}]);
+        Copies -> placement(Tab, Copies)
+    end.
+
+placement(Tab, Copies) ->
+    Members = lists:uniq([{Type, mnemon_cluster:to_member(Node)} || {Type, Node} <- Copies]),
+    length(lists:ukeysort(2, Members)) =:= length(Members) orelse
+        mnemon:abort({combine_error, Tab, [Node || {_, Node} <- Copies]}),
+    case mnemon_cluster:is_standalone() andalso Members of
+        [{Type, _}] -> #{storage => storage(Type)};
+        _ -> maps:groups_from_list(fun({Type, _}) -> Type end, fun({_, Name}) -> Name end, Members)
+    end.

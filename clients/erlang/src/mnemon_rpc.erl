@@ -1,0 +1,114 @@
+%% Sends each request to the first configured node that can serve it.
+%%
+%% A change that may have reached a node is never sent again. A node that fails to reply is tried
+%% last until a background probe reaches it.
+-module(mnemon_rpc).
+
+-export([configured/0, call/2, call/3, cast/2, value/2, new_id/0, suspect/1, is_suspected/1]).
+-export_type([reply/0]).
+
+-type kind() :: read | write | schema.
+-type reply() :: ok | {ok, term()} | {ok, term(), binary()} | {error, {atom(), term()}}.
+
+%% Longer than a node waits for a quorum.
+-define(TIMEOUT_MS, 20000).
+-define(PROBE_MS, 1000).
+
+-spec configured() -> [node(), ...].
+configured() ->
+    case application:get_env(mnemon_client, nodes, []) of
+        [_ | _] = Nodes -> Nodes;
+        Other -> mnemon:abort({bad_config, nodes, Other})
+    end.
+
+-spec call(kind(), term()) -> reply().
+call(Kind, Request) -> element(2, call(configured(), Kind, Request)).
+
+%% Also returns the node that replied.
+-spec call([node(), ...], kind(), term()) -> {node(), reply()}.
+call(Nodes, Kind, Request) ->
+    {Suspected, Responsive} = lists:partition(fun is_suspected/1, Nodes),
+    call_first(Responsive ++ Suspected, Kind, Request).
+
+%% Never blocks, so the request may be lost.
+-spec cast(node(), term()) -> ok.
+cast(Node, Request) ->
+    _ = erlang:send({mnemon, Node}, {'$gen_cast', Request}, [noconnect, nosuspend]),
+    ok.
+
+%% Unwraps a reply about a table, or exits as Mnesia does.
+-spec value(term(), reply()) -> term().
+value(_Tab, ok) -> ok;
+value(_Tab, {ok, Value}) -> Value;
+value(Tab, {error, {no_table, _}}) -> mnemon:abort({no_exists, Tab});
+value(Tab, {error, {no_quorum, _}}) -> mnemon:abort({no_majority, Tab});
+value(_Tab, {error, Reason}) -> mnemon:abort(Reason).
+
+%% An ID for state that a node keeps between requests.
+-spec new_id() -> binary().
+new_id() -> term_to_binary(make_ref()).
+
+-spec is_suspected(node()) -> boolean().
+is_suspected(Node) -> whereis(probe_name(Node)) =/= undefined.
+
+call_first([Node | Others], Kind, Request) ->
+    Reply = call_node(Node, Kind, Request, Others =/= []),
+    case Others =/= [] andalso may_succeed_elsewhere(Reply) of
+        true -> call_first(Others, Kind, Request);
+        false -> {Node, Reply}
+    end.
+
+may_succeed_elsewhere({error, {Reason, _}}) ->
+    lists:member(Reason, [node_not_running, no_copy, loading, no_quorum, overloaded]);
+may_succeed_elsewhere(_) ->
+    false.
+
+call_node(Node, Kind, Request, HasOthers) ->
+    case lists:member(Node, nodes(connected)) orelse net_kernel:connect_node(Node) of
+        true -> await(Node, gen_server:send_request({mnemon, Node}, Request), Kind, HasOthers, deadline());
+        _ -> lost(Node, read)
+    end.
+
+%% Probes distinguish a slow request from a frozen node. A schema change may take any time.
+await(Node, Id, Kind, HasOthers, Deadline) ->
+    case gen_server:wait_response(Id, ?PROBE_MS) of
+        timeout ->
+            IsLate = erlang:monotonic_time(millisecond) >= Deadline,
+            IsAlive = responds(Node),
+            _ = IsAlive orelse suspect(Node),
+            if
+                IsAlive, Kind =:= schema -> await(Node, Id, Kind, HasOthers, deadline());
+                IsLate; not IsAlive, Kind =:= read, HasOthers ->
+                    reply(Node, Kind, gen_server:receive_response(Id, 0));
+                true -> await(Node, Id, Kind, HasOthers, Deadline)
+            end;
+        Response ->
+            reply(Node, Kind, Response)
+    end.
+
+deadline() -> erlang:monotonic_time(millisecond) + ?TIMEOUT_MS.
+
+reply(_Node, _Kind, {reply, Reply}) -> Reply;
+reply(Node, Kind, _Failure) -> lost(Node, Kind).
+
+lost(Node, Kind) ->
+    suspect(Node),
+    case Kind of
+        read -> {error, {node_not_running, Node}};
+        _ -> {error, {outcome_unknown, Node}}
+    end.
+
+%% Unlike a call, a remote function does not queue behind the caller's running request.
+responds(Node) -> element(1, rpc:call(Node, mnemon, tables, [], ?PROBE_MS)) =/= badrpc.
+
+%% A node is suspected while its probe is registered.
+-spec suspect(node()) -> true.
+suspect(Node) ->
+    Probe = spawn(fun() -> probe(Node) end),
+    try register(probe_name(Node), Probe) catch error:badarg -> exit(Probe, kill) end.
+
+probe(Node) ->
+    timer:sleep(?PROBE_MS),
+    not mnemon_app:is_running() orelse responds(Node) orelse probe(Node).
+
+probe_name(Node) -> binary_to_atom(<<"mnemon_probe_", (atom_to_binary(Node))/binary>>).
