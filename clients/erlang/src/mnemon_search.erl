@@ -89,9 +89,9 @@ indexed(Tab, Pos) ->
 
 superset(Mode, Def, Spec) ->
     try
-        mnemon_records:stored(Mode, Def, {select, [filter(Def, Clause) || Clause <- Spec]})
+        mnemon_records:stored(Mode, Def, {exact_select, [filter(Def, Clause) || Clause <- Spec]})
     catch
-        exit:{aborted, {bad_query, _}} -> mnemon_records:stored(Mode, Def, {select, [everything(Def)]})
+        exit:{aborted, {bad_query, _}} -> mnemon_records:stored(Mode, Def, {exact_select, [everything(Def)]})
     end.
 
 %% Omits the conditions that may depend on the record name or on the calling process.

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use crate::answer::{self, ErrorReply};
 use crate::encoding;
 use crate::page::Page;
-use crate::search::Search;
+use crate::search::{Equality, Search};
 
 /// A read of one table.
 #[derive(Clone, Debug)]
@@ -43,9 +43,10 @@ impl Read {
             ("match_object", [pattern, limit]) => {
                 Self::Search(Search::from_pattern(&name, pattern, Some(parse_limit(limit)?))?)
             }
-            ("select", [specs]) => Self::Search(Search::from_match_specs(&name, specs, None)?),
-            ("select", [specs, limit]) => {
-                Self::Search(Search::from_match_specs(&name, specs, Some(parse_limit(limit)?))?)
+            ("select" | "exact_select", [specs, limit @ ..]) if limit.len() <= 1 => {
+                let equality = if verb == "select" { Equality::Query } else { Equality::Erlang };
+                let limit = limit.first().map(parse_limit).transpose()?;
+                Self::Search(Search::from_match_specs(&name, specs, equality, limit)?)
             }
             ("all_keys", []) => Self::Search(Search::keys()),
             _ => return Ok(None),

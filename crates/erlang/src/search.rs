@@ -47,6 +47,15 @@ enum Output {
     Clauses(Vec<Clause>),
 }
 
+/// How patterns and guards compare values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Equality {
+    /// As in ETS.
+    Erlang,
+    /// As in the match language, where an atom also equals the string with the same characters.
+    Query,
+}
+
 /// The way in which a search reads its table.
 #[derive(Clone, Copy)]
 enum Access<'t> {
@@ -62,16 +71,17 @@ impl Search {
         pattern: &Term,
         limit: Option<usize>,
     ) -> Result<Self, ErrorReply> {
-        Ok(Self::from_clauses(table, vec![Clause::from_pattern(pattern)?], limit))
+        Ok(Self::from_clauses(table, vec![Clause::from_pattern(pattern, Equality::Query)?], limit))
     }
 
     /// A search by a match specification.
     pub(crate) fn from_match_specs(
         table: &str,
         specs: &Term,
+equality: Equality,
         limit: Option<usize>,
     ) -> Result<Self, ErrorReply> {
-        Ok(Self::from_clauses(table, Clause::parse_all(specs)?, limit))
+        Ok(Self::from_clauses(table, Clause::parse_all(specs, equality)?, limit))
     }
 
     /// The keys of all records.

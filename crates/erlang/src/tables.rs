@@ -19,7 +19,7 @@ use crate::write::Write;
 use crate::{schema, transaction};
 
 /// The names of the per-table requests, for error messages.
-const TABLE_REQUESTS: &str = "read, write, insert_new, delete, delete_object, match_object, select, index_read, update_counter, first, last, next, prev, \
+const TABLE_REQUESTS: &str = "read, write, insert_new, delete, delete_object, match_object, select, exact_select, index_read, update_counter, first, last, next, prev, \
                           all_keys, clear_table, table_info, page, subscribe, events";
 /// The names of the requests that are not sent to a table, for error messages.
 const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read, \
@@ -28,8 +28,8 @@ const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_ind
                                change_table_load_order, change_table_annotation, transform_table";
 
 /// Requests that examine many records.
-const LONG_REQUEST_NAMES: [&str; 6] =
-    ["page", "match_object", "select", "index_read", "all_keys", "clear_table"];
+const LONG_REQUEST_NAMES: [&str; 7] =
+    ["page", "match_object", "select", "exact_select", "index_read", "all_keys", "clear_table"];
 
 /// The tables, with the permissions that apply to Erlang nodes.
 pub(crate) struct Tables {

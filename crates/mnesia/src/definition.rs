@@ -1,5 +1,7 @@
 //! Parses a table definition: the property list that `mnesia:create_table` takes.
 
+use std::collections::BTreeMap;
+
 use mnemon_etf::{Limits, Reader};
 use mnemon_table::schema::{Kind, Storage};
 use mnemon_term::Term;
@@ -16,6 +18,8 @@ pub struct Definition {
     pub storage: Storage,
     /// The Mnesia nodes that have the table, each with its storage type.
     pub replicas: Vec<(String, Storage)>,
+    /// The `record_name` and `user_properties`, unless they have their defaults.
+    pub properties: BTreeMap<Term, Term>,
     /// Whether any Mnesia node keeps the table only in RAM. A backup taken on such a node may hold the
     /// table's last dump to disk instead of its current records.
     pub has_ram_copies: bool,
@@ -43,6 +47,7 @@ impl Definition {
             kind: Kind::Set,
             storage: Storage::Ram,
             replicas: Vec::new(),
+            properties: BTreeMap::new(),
             has_ram_copies: false,
             attributes: Vec::new(),
             indexes: Vec::new(),
@@ -116,7 +121,10 @@ impl Definition {
         match (key, &value) {
             // Mnemon does not need these properties. For example, `majority` is implied, because replicated
             // writes always need a quorum.
-            ("name" | "record_name" | "cookie" | "version" | "majority", _) => {}
+            ("name" | "cookie" | "version" | "majority", _) => {}
+            ("record_name", Term::Atom(name)) if name.as_str() == self.name => {}
+            ("record_name", _) => drop(self.properties.insert(Term::atom("record_name"), value)),
+            ("user_properties", Term::List(all)) if !all.is_empty() => drop(self.properties.insert(Term::atom("user_properties"), value)),
             ("local_content", _) => copies.have_local_content = value.view().as_bool() == Some(true),
             ("type", Term::Atom(kind)) => {
                 let known = Kind::ALL.into_iter().find(|known| known.as_str() == kind.as_str());
@@ -158,7 +166,6 @@ impl Definition {
     fn add_unsupported(&mut self, key: &str) {
         self.unsupported.push(match key {
             "snmp" => "snmp: Mnemon has no SNMP access".to_owned(),
-            "user_properties" => "user_properties: Mnemon tables have no user properties".to_owned(),
             "storage_properties" => {
                 "storage_properties: ETS and Dets options do not apply to Mnemon".to_owned()
             }

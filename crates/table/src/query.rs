@@ -17,7 +17,7 @@ mod span;
 mod variants;
 
 pub use condition::{Condition, MAX_NESTING, MAX_NODES, Test};
-pub(crate) use equality::equal;
+pub use equality::equal;
 pub use explain::{Access, Explanation};
 pub use pattern::{Pattern, Slot};
 pub use plan::Plan;

@@ -125,7 +125,6 @@ fn mnesia_tables_are_imported_completely() {
     for message in [
         "sessions: snmp",
         "orders: attribute \"paid?\": renamed to \"paid_\"",
-        "orders: user_properties",
         "orders: frag_properties: the table's 3 fragments become one table",
         "no records of lost: for a ram_copies table, Mnesia backs up only the last dump (mnesia:dump_tables/1)",
         "--skip-unsupported",

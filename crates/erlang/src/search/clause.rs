@@ -6,7 +6,7 @@ use mnemon_term::{RecordRef, Term};
 use super::evaluation::Scope;
 use super::expression::Expression;
 use super::head::{Head, Variables};
-use super::{as_proper_list, as_tuple, bad_query};
+use super::{Equality, as_proper_list, as_tuple, bad_query};
 use crate::answer::{self, ErrorReply};
 use crate::reason::Reason;
 
@@ -16,24 +16,25 @@ pub(super) struct Clause {
     pub(super) guards: Vec<Expression>,
     variables: Variables,
     result: Expression,
+equality: Equality,
 }
 
 impl Clause {
     /// The clause `{Pattern, [], ['$_']}`.
-    pub(super) fn from_pattern(pattern: &Term) -> Result<Self, ErrorReply> {
+    pub(super) fn from_pattern(pattern: &Term, equality: Equality) -> Result<Self, ErrorReply> {
         let mut variables = Variables::new();
         let head = Head::parse(pattern, &mut variables)?;
-        Ok(Self { head, guards: Vec::new(), variables, result: Expression::Record })
+        Ok(Self { head, guards: Vec::new(), variables, result: Expression::Record, equality })
     }
 
     /// Parses a match specification.
-    pub(super) fn parse_all(specs: &Term) -> Result<Vec<Self>, ErrorReply> {
-        as_proper_list(specs).ok_or_else(malformed)?.iter().map(Self::parse).collect()
+    pub(super) fn parse_all(specs: &Term, equality: Equality) -> Result<Vec<Self>, ErrorReply> {
+        as_proper_list(specs).ok_or_else(malformed)?.iter().map(|clause| Self::parse(clause, equality)).collect()
     }
 
-    fn parse(clause: &Term) -> Result<Self, ErrorReply> {
+    fn parse(clause: &Term, equality: Equality) -> Result<Self, ErrorReply> {
         let Some([head, guards, body]) = as_tuple(clause) else { return Err(malformed()) };
-        let clause = Self::from_pattern(head)?;
+        let clause = Self::from_pattern(head, equality)?;
         let parse = |list: &Term| {
             Expression::parse_all(as_proper_list(list).ok_or_else(malformed)?, &clause.variables)
         };
@@ -51,8 +52,8 @@ impl Clause {
         table: &'a str,
         record: RecordRef<'a>,
     ) -> Result<Option<Scope<'a>>, ErrorReply> {
-        let Some(values) = self.head.bind(table, record) else { return Ok(None) };
-        let scope = Scope::new(table, record, &self.variables, values);
+        let Some(values) = self.head.bind(table, record, self.equality) else { return Ok(None) };
+        let scope = Scope::new(table, record, &self.variables, values, self.equality);
         for guard in &self.guards {
             if !scope.passes(guard)? {
                 return Ok(None);

@@ -8,8 +8,10 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use mnemon_term::{RecordRef, Term};
+use mnemon_table::query::equal;
+use mnemon_term::{Keying, RecordRef, Term};
 
+use super::Equality;
 use super::expression::Expression;
 use super::head::{Variables, record_tuple};
 use crate::answer::ErrorReply;
@@ -24,6 +26,7 @@ pub(super) struct Scope<'a> {
     record: RecordRef<'a>,
     variables: &'a Variables,
     values: Vec<Term>,
+equality: Equality,
     used_bytes: Cell<usize>,
 }
 
@@ -39,8 +42,9 @@ impl<'a> Scope<'a> {
         record: RecordRef<'a>,
         variables: &'a Variables,
         values: Vec<Term>,
+equality: Equality,
     ) -> Self {
-        Self { table, record, variables, values, used_bytes: Cell::new(0) }
+        Self { table, record, variables, values, equality, used_bytes: Cell::new(0) }
     }
 
     /// Whether a guard evaluates to `true`.
@@ -88,9 +92,15 @@ impl<'a> Scope<'a> {
                 }
                 Term::Map(map)
             }
-            Expression::Call { function, arguments, .. } => {
+            Expression::Call { name, function, arguments } => {
                 let values = arguments.iter().map(|argument| self.evaluate(argument, context));
-                self.charge(function.apply(&values.collect::<Option<Vec<_>>>()?)?)?
+                let values = values.collect::<Option<Vec<_>>>()?;
+                let are_equal = |numbers| self.equality == Equality::Query && matches!(&values[..], [a, b] if equal(a.view(), b.view(), numbers));
+                match name.as_str() {
+                    "==" | "/=" if are_equal(Keying::Numeric) => Term::from(name == "=="),
+                    "=:=" | "=/=" if are_equal(Keying::Exact) => Term::from(name == "=:="),
+                    _ => self.charge(function.apply(&values)?)?,
+                }
             }
         }))
     }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::iter::once;
 
 use mnemon_etf::{Type, list_tail, split_list};
-use mnemon_term::{RecordRef, Term, TermRef};
+use mnemon_table::query::equal;
+use mnemon_term::{Keying, RecordRef, Term, TermRef};
 
-use super::{as_list, as_tuple, bad_query};
+use super::{Equality, as_list, as_tuple, bad_query};
 use crate::answer::ErrorReply;
 
 /// Maps the number of each variable to its slot. Slots are assigned in the order in which matching binds them.
@@ -59,7 +60,7 @@ impl Head {
         match self {
             Self::Any | Self::Variable(_) => true,
             Self::Tuple(parts) => {
-                parts.first().is_some_and(|name| name.matches(TermRef::Atom(table), &mut Vec::new()))
+                parts.first().is_some_and(|name| name.matches(TermRef::Atom(table), &mut Vec::new(), Equality::Erlang))
             }
             _ => false,
         }
@@ -83,50 +84,54 @@ impl Head {
     }
 
     /// Returns the value of each slot if the record matches.
-    pub(super) fn bind(&self, table: &str, record: RecordRef<'_>) -> Option<Vec<Term>> {
+    pub(super) fn bind(&self, table: &str, record: RecordRef<'_>, equality: Equality) -> Option<Vec<Term>> {
         match self {
             Self::Any => Some(Vec::new()),
             Self::Variable(_) => Some(vec![record_tuple(table, record)?]),
             Self::Tuple(parts) if parts.len() == 1 + record.arity() => {
                 let mut bound = Vec::new();
-                all_match(parts, once(TermRef::Atom(table)).chain(record), &mut bound).then_some(bound)
+                all_match(parts, once(TermRef::Atom(table)).chain(record), &mut bound, equality).then_some(bound)
             }
             _ => None,
         }
     }
 
-    fn matches(&self, value: TermRef<'_>, bound: &mut Vec<Term>) -> bool {
+    fn matches(&self, value: TermRef<'_>, bound: &mut Vec<Term>, equality: Equality) -> bool {
+        let is_same = |other: &Term| match equality {
+            Equality::Erlang => value.exact_eq(other.view()),
+            Equality::Query => equal(value, other.view(), Keying::Exact),
+        };
         match (self, value) {
             (Self::Any, _) => true,
             (Self::Variable(slot), _) => match bound.get(*slot) {
-                Some(earlier) => value.exact_eq(earlier.view()),
+                Some(earlier) => is_same(earlier),
                 None => value.to_term().map(|value| bound.push(value)).is_ok(),
             },
-            (Self::Literal(literal), _) => value.exact_eq(literal.view()),
+            (Self::Literal(literal), _) => is_same(literal),
             (Self::Tuple(parts), TermRef::Tuple(elements)) => {
                 parts.len() == elements.len()
                     && Type::of(value) == Type::Tuple
-                    && all_match(parts, elements.iter(), bound)
+                    && all_match(parts, elements.iter(), bound, equality)
             }
             (Self::List(parts, None), TermRef::List(list)) => {
                 parts.len() == list.len()
                     && split_list(list).1.is_none()
-                    && all_match(parts, list.iter(), bound)
+                    && all_match(parts, list.iter(), bound, equality)
             }
             (Self::List(parts, Some(tail)), TermRef::List(list)) => {
-                all_match(parts, list.iter(), bound)
-                    && list_tail(list, parts.len()).is_some_and(|rest| tail.matches(rest.view(), bound))
+                all_match(parts, list.iter(), bound, equality)
+                    && list_tail(list, parts.len()).is_some_and(|rest| tail.matches(rest.view(), bound, equality))
             }
             (Self::Map(pairs), TermRef::Map(map)) => {
-                pairs.iter().all(|(key, part)| map.get(key).is_some_and(|value| part.matches(value, bound)))
+                pairs.iter().all(|(key, part)| map.get(key).is_some_and(|value| part.matches(value, bound, equality)))
             }
             _ => false,
         }
     }
 }
 
-fn all_match<'t>(parts: &[Head], values: impl Iterator<Item = TermRef<'t>>, bound: &mut Vec<Term>) -> bool {
-    parts.iter().zip(values).all(|(part, value)| part.matches(value, bound))
+fn all_match<'t>(parts: &[Head], values: impl Iterator<Item = TermRef<'t>>, bound: &mut Vec<Term>, equality: Equality) -> bool {
+    parts.iter().zip(values).all(|(part, value)| part.matches(value, bound, equality))
 }
 
 /// Copies a record in Mnesia's form: a tuple of the table name and the attributes.

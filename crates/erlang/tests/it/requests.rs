@@ -101,6 +101,8 @@ async fn a_search_returns_the_result_of_mnesia() {
              Wrong = [{Specs, Got} || Specs <- Same, Got <- [Call(t, {select, Specs})], Got =/= {ok, ets:select(Ets, Specs)}],
              Accepted = [Specs || Specs <- Refused, case Call(t, {select, Specs}) of {error, {bad_query, _}} -> false; _ -> true end],
              {[], []} = {Wrong, Accepted},
+             Spelled = [{{t, '$1', #{plan => <<\"pro\">>}}, [{'==', a, <<\"a\">>}], ['$1']}],
+             [{ok, [1]}, {ok, []}] = [Call(t, {Verb, Spelled}) || Verb <- [select, exact_select]],
              {ok, [{t, 1, Plan}]} = Call(t, {match_object, {t, '_', #{plan => pro}}}),
              {ok, [found]} = Call(t, {select, [{{t, '_'}, [], [short]}, {{t, 5, '_'}, [], [found]}], 1})",
         )

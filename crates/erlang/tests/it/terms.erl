@@ -51,9 +51,9 @@ check(Call, Ets, [{Head, _, _} | _] = Spec) ->
     Limit = rand:uniform(5),
     {Request, Expected, Length} =
         case rand:uniform(6) of
-            1 -> {{select, Spec, Limit}, All, min(Limit, length(All))};
+            1 -> {{exact_select, Spec, Limit}, All, min(Limit, length(All))};
             2 -> Objects = scan(Ets, [{Head, [], ['$_']}]), {{match_object, Head}, Objects, length(Objects)};
-            _ -> {{select, Spec}, All, length(All)}
+            _ -> {{exact_select, Spec}, All, length(All)}
         end,
     Found =
         case Call(mnemon, pick([erlang:insert_element(2, Request, t), {transaction_read, [], [], {t, Request}}])) of

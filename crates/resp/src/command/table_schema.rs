@@ -86,12 +86,12 @@ fn access(word: &[u8]) -> Result<AccessMode, Answer> {
 
 const CREATE_USAGE: &str = "'; usage: T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...] \
                             [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro] \
-                            [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] [LOADORDER n] \
+                            [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] [LOADORDER n] [ANNOTATION text] \
                             [COPIES all|local|N|node[:storage],...] [PARTITIONS n] [CONSISTENCY strong|eventual]";
 
 /// `T.CREATE name [KIND k] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...]
 /// [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro]
-/// [STORAGE s] [DURABILITY d] [LOADORDER n] [COPIES c] [PARTITIONS n] [CONSISTENCY c]`
+/// [STORAGE s] [DURABILITY d] [LOADORDER n] [ANNOTATION text] [COPIES c] [PARTITIONS n] [CONSISTENCY c]`
 pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let mut builder = context.catalog.schema(text(args, 1));
     let mut once = SeenOptions::default();
@@ -161,6 +161,8 @@ fn apply_create_option(
         access(value).map(|access| builder.access(access))
     } else if is("STORAGE", option) {
         storage(value).map(|storage| builder.storage(storage))
+    } else if is("ANNOTATION", option) {
+        Ok(builder.annotation(words))
     } else if is("LOADORDER", option) {
         let order = words.parse().map_err(|_| {
             error_reply::with_quoted_input(
@@ -450,5 +452,6 @@ fn describe(table: &Table) -> Vec<(Reply, Reply)> {
         ("subscribers", number(info.subscribers as u64)),
         ("unique", indexes(true)),
     ];
-    facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()
+    let annotation = schema.annotation().map(|text| ("annotation", Reply::bulk(text)));
+    facts.into_iter().chain(annotation).map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()
 }

@@ -14,7 +14,7 @@ pub(super) fn is_name(atom: &str) -> bool {
 
 /// Whether two values are equal, recursing into tuples, lists and map values. Map keys must match exactly.
 /// `numbers` selects whether 1 equals 1.0. O(size of the smaller value); allocates nothing.
-pub(crate) fn equal(one: TermRef<'_>, other: TermRef<'_>, numbers: Keying) -> bool {
+pub fn equal(one: TermRef<'_>, other: TermRef<'_>, numbers: Keying) -> bool {
     match (one, other) {
         (TermRef::Atom(name), TermRef::Binary(text)) | (TermRef::Binary(text), TermRef::Atom(name)) => {
             name.as_bytes() == text && is_name(name)

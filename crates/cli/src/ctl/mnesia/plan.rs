@@ -5,7 +5,9 @@ use std::fmt;
 
 use mnemon_mnesia::Definition;
 use mnemon_table::database_number;
-use mnemon_table::schema::{Attribute, AttributeType, Placement, Schema, Storage};
+use mnemon_table::schema::{Attribute, AttributeType, Placement, Schema, SchemaBuilder, Storage};
+use mnemon_term::Term;
+use base64::Engine as _;
 
 use crate::error::CliError;
 use crate::output::{printable, table};
@@ -127,6 +129,14 @@ fn placement(definition: &Definition, nodes: &[(String, String)]) -> Result<Plac
     definition.replicas.iter().map(replica).collect::<Result<_, _>>().map(Placement::Mixed)
 }
 
+/// The record name and the user properties, in the form that the Erlang module `mnemon` reads.
+fn annotation(definition: &Definition) -> Result<Option<String>, CliError> {
+    let mut encoded = Vec::new();
+    mnemon_etf::encode(Term::Map(definition.properties.clone()).view(), &mut encoded)
+        .or_else(|cause| refused(format!("cannot store the properties of {}: {cause}", definition.name)))?;
+    Ok((!definition.properties.is_empty()).then(|| base64::prelude::BASE64_STANDARD.encode(encoded)))
+}
+
 impl TablePlan {
     fn new(
         definition: &Definition,
@@ -147,6 +157,7 @@ impl TablePlan {
             .storage(definition.storage)
             .placement(placement)
             .load_order(definition.load_order);
+        let schema = annotation(definition)?.into_iter().fold(schema, SchemaBuilder::annotation);
         let schema = definition.indexes.iter().fold(schema, |schema, name| schema.index(name)).build();
         let schema = schema.or_else(|cause| {
             refused(format!("cannot create table {source:?}: {cause}; use --rename to choose another name"))
@@ -191,6 +202,7 @@ impl TablePlan {
         if !matches!(copies.map(str::parse), Some(Ok(Placement::Mixed(_)))) {
             words.extend(["STORAGE", &storage]);
         }
+        words.extend(schema.annotation().into_iter().flat_map(|text| ["ANNOTATION", text]));
         words.extend(["LOADORDER", &order]);
         if !indexes.is_empty() {
             words.extend(["INDEX", &indexes]);
