@@ -25,7 +25,7 @@ use crate::table::{Table, key, to_ms};
 /// commits on a partial result.
 ///
 /// **Errors** common to all methods: [`Error::Conflict`] if data that was read has changed (return it, and
-/// the closure is retried), [`Error::TooLarge`] if scans have read more than 10,000 rows,
+/// the closure is retried), [`Error::TooLarge`] if scans have read more than 250,000 rows,
 /// [`Error::CrossGroup`] or [`Error::CrossPartition`] if a local or eventual table is combined with a table or
 /// partition that is placed differently, [`Error::SnapshotExpired`] if a read-only transaction passes its deadline,
 /// [`Error::NoTransaction`], and the errors of [`Table`]'s methods.

@@ -127,12 +127,6 @@ impl Schema {
         self.0.storage
     }
 
-    /// The storage of the replica on the named node.
-    pub fn storage_on(&self, node: &str) -> Storage {
-        let own = self.placement().storages().iter().find(|(name, _)| name == node);
-        own.map_or(self.storage(), |(_, storage)| *storage)
-    }
-
     /// Whether any replica is disk-only.
     pub fn has_disc_only_replica(&self) -> bool {
         self.0.has_disc_only_replica()

@@ -211,7 +211,7 @@ async fn a_conflicting_transaction_is_retried_on_the_new_state() {
 async fn too_many_scanned_rows_are_refused_before_any_effect() {
     let node = node().await;
     let numbers = node.create_table::<(u32, u32)>("numbers").await.unwrap();
-    for n in 0..10_001 {
+    for n in 0..250_001 {
         numbers.write(&(n, n)).await.unwrap();
     }
     let answer = node
@@ -220,7 +220,7 @@ async fn too_many_scanned_rows_are_refused_before_any_effect() {
             tx.fold(&numbers, 0, |count, _| count + 1).await
         })
         .await;
-    assert_eq!(answer, Err(Error::TooLarge(10_000)));
+    assert_eq!(answer, Err(Error::TooLarge(250_000)));
     assert_eq!(numbers.read(&0).await.unwrap(), Some((0, 0)));
 }
 

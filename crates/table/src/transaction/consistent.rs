@@ -19,7 +19,7 @@ use crate::transaction::attempt::{Attempt, ReadSchema, ScanRead};
 use crate::view::{Span, View, Walk};
 
 /// Maximum number of rows that a transaction may read in scans. All are revalidated under locks at commit.
-pub(crate) const SCANNED_MAX: usize = 10_000;
+pub(crate) const SCANNED_MAX: usize = 250_000;
 /// Maximum number of retries of one read on a table that changes faster than it can be read.
 const MAX_READ_RETRIES: usize = 32;
 
