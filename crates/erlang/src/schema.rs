@@ -221,11 +221,14 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
     let word = |word: String| Term::try_atom(word).unwrap_or(Term::nil());
     let number = |number: usize| Term::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let indexes = schema.index_specs();
-    let replica = |node: Option<String>, storage: Storage| Term::tuple([Term::from(node), word(storage.to_string())]);
+    let replica =
+        |node: Option<String>, storage: Storage| Term::tuple([Term::from(node), word(storage.to_string())]);
     let replicas = match catalog.replicas_of_table(name) {
         Ok(replicas) => Term::list(replicas.into_iter().map(|(node, storage)| replica(Some(node), storage))),
         // Any node can have a partition.
-        Err(_) if catalog.is_replicated(name) => Term::list(catalog.member_names().into_iter().map(|node| replica(Some(node), schema.storage()))),
+        Err(_) if catalog.is_replicated(name) => {
+            Term::list(catalog.member_names().into_iter().map(|node| replica(Some(node), schema.storage())))
+        }
         Err(_) => Term::list([replica(catalog.member_name(), schema.storage())]),
     };
     let facts = [

@@ -78,7 +78,7 @@ impl Search {
     pub(crate) fn from_match_specs(
         table: &str,
         specs: &Term,
-equality: Equality,
+        equality: Equality,
         limit: Option<usize>,
     ) -> Result<Self, ErrorReply> {
         Ok(Self::from_clauses(table, Clause::parse_all(specs, equality)?, limit))

@@ -124,7 +124,9 @@ impl Definition {
             ("name" | "cookie" | "version" | "majority", _) => {}
             ("record_name", Term::Atom(name)) if name.as_str() == self.name => {}
             ("record_name", _) => drop(self.properties.insert(Term::atom("record_name"), value)),
-            ("user_properties", Term::List(all)) if !all.is_empty() => drop(self.properties.insert(Term::atom("user_properties"), value)),
+            ("user_properties", Term::List(all)) if !all.is_empty() => {
+                drop(self.properties.insert(Term::atom("user_properties"), value))
+            }
             ("local_content", _) => copies.have_local_content = value.view().as_bool() == Some(true),
             ("type", Term::Atom(kind)) => {
                 let known = Kind::ALL.into_iter().find(|known| known.as_str() == kind.as_str());

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::client::embedded::{Program, ProgramSlot};
 use crate::machine::clock::Clocks;
-use crate::scenario::{Settings, Storage, TableSpec};
+use crate::scenario::{Settings, TableSpec};
 use crate::workloads::ATTRIBUTES;
 
 pub(crate) const RESP_PORT: u16 = 7070;

@@ -16,7 +16,7 @@ pub(super) struct Clause {
     pub(super) guards: Vec<Expression>,
     variables: Variables,
     result: Expression,
-equality: Equality,
+    equality: Equality,
 }
 
 impl Clause {
@@ -29,7 +29,11 @@ impl Clause {
 
     /// Parses a match specification.
     pub(super) fn parse_all(specs: &Term, equality: Equality) -> Result<Vec<Self>, ErrorReply> {
-        as_proper_list(specs).ok_or_else(malformed)?.iter().map(|clause| Self::parse(clause, equality)).collect()
+        as_proper_list(specs)
+            .ok_or_else(malformed)?
+            .iter()
+            .map(|clause| Self::parse(clause, equality))
+            .collect()
     }
 
     fn parse(clause: &Term, equality: Equality) -> Result<Self, ErrorReply> {

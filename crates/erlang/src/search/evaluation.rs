@@ -26,7 +26,7 @@ pub(super) struct Scope<'a> {
     record: RecordRef<'a>,
     variables: &'a Variables,
     values: Vec<Term>,
-equality: Equality,
+    equality: Equality,
     used_bytes: Cell<usize>,
 }
 
@@ -42,7 +42,7 @@ impl<'a> Scope<'a> {
         record: RecordRef<'a>,
         variables: &'a Variables,
         values: Vec<Term>,
-equality: Equality,
+        equality: Equality,
     ) -> Self {
         Self { table, record, variables, values, equality, used_bytes: Cell::new(0) }
     }
@@ -95,7 +95,10 @@ equality: Equality,
             Expression::Call { name, function, arguments } => {
                 let values = arguments.iter().map(|argument| self.evaluate(argument, context));
                 let values = values.collect::<Option<Vec<_>>>()?;
-                let are_equal = |numbers| self.equality == Equality::Query && matches!(&values[..], [a, b] if equal(a.view(), b.view(), numbers));
+                let are_equal = |numbers| {
+                    self.equality == Equality::Query
+                        && matches!(&values[..], [a, b] if equal(a.view(), b.view(), numbers))
+                };
                 match name.as_str() {
                     "==" | "/=" if are_equal(Keying::Numeric) => Term::from(name == "=="),
                     "=:=" | "=/=" if are_equal(Keying::Exact) => Term::from(name == "=:="),

@@ -59,9 +59,9 @@ impl Head {
     pub(super) fn can_match(&self, table: &str) -> bool {
         match self {
             Self::Any | Self::Variable(_) => true,
-            Self::Tuple(parts) => {
-                parts.first().is_some_and(|name| name.matches(TermRef::Atom(table), &mut Vec::new(), Equality::Erlang))
-            }
+            Self::Tuple(parts) => parts
+                .first()
+                .is_some_and(|name| name.matches(TermRef::Atom(table), &mut Vec::new(), Equality::Erlang)),
             _ => false,
         }
     }
@@ -90,7 +90,8 @@ impl Head {
             Self::Variable(_) => Some(vec![record_tuple(table, record)?]),
             Self::Tuple(parts) if parts.len() == 1 + record.arity() => {
                 let mut bound = Vec::new();
-                all_match(parts, once(TermRef::Atom(table)).chain(record), &mut bound, equality).then_some(bound)
+                all_match(parts, once(TermRef::Atom(table)).chain(record), &mut bound, equality)
+                    .then_some(bound)
             }
             _ => None,
         }
@@ -120,17 +121,23 @@ impl Head {
             }
             (Self::List(parts, Some(tail)), TermRef::List(list)) => {
                 all_match(parts, list.iter(), bound, equality)
-                    && list_tail(list, parts.len()).is_some_and(|rest| tail.matches(rest.view(), bound, equality))
+                    && list_tail(list, parts.len())
+                        .is_some_and(|rest| tail.matches(rest.view(), bound, equality))
             }
-            (Self::Map(pairs), TermRef::Map(map)) => {
-                pairs.iter().all(|(key, part)| map.get(key).is_some_and(|value| part.matches(value, bound, equality)))
-            }
+            (Self::Map(pairs), TermRef::Map(map)) => pairs
+                .iter()
+                .all(|(key, part)| map.get(key).is_some_and(|value| part.matches(value, bound, equality))),
             _ => false,
         }
     }
 }
 
-fn all_match<'t>(parts: &[Head], values: impl Iterator<Item = TermRef<'t>>, bound: &mut Vec<Term>, equality: Equality) -> bool {
+fn all_match<'t>(
+    parts: &[Head],
+    values: impl Iterator<Item = TermRef<'t>>,
+    bound: &mut Vec<Term>,
+    equality: Equality,
+) -> bool {
     parts.iter().zip(values).all(|(part, value)| part.matches(value, bound, equality))
 }
 

@@ -179,7 +179,8 @@ mod tests {
             .iter()
             .map(|&(variable, name)| Term::tuple([Term::atom(name), Term::atom(variable), Term::Int(7)]));
         let specs = Term::list([Term::tuple([head, Term::list(guards), Term::list([Term::nil()])])]);
-        query(&Clause::parse_all(&specs, crate::search::Equality::Erlang).unwrap()).plan(Kind::OrderedSet, &[1])
+        query(&Clause::parse_all(&specs, crate::search::Equality::Erlang).unwrap())
+            .plan(Kind::OrderedSet, &[1])
     }
 
     #[test]

@@ -15,6 +15,7 @@ use mnemon_store::Replica as _;
 use super::group_links::GroupCopy;
 use super::groups::GroupController;
 use super::joining::blocking;
+use super::replica_files::remove_files;
 use crate::disc::random_uuid;
 
 impl GroupController {
@@ -65,10 +66,7 @@ impl GroupController {
 
     async fn remove_learner_directory(&self, group: u32) -> Result<(), String> {
         let path = self.copies.learner_directory(group);
-        if !volume::current().exists(&path) {
-            return Ok(());
-        }
-        blocking(move || Ok(volume::current().remove(&path)?)).await
+        if volume::current().exists(&path) { remove_files(path).await } else { Ok(()) }
     }
 
     /// Joins the group if this node is assigned to it, or finishes the change to a disk replica.

@@ -1,5 +1,6 @@
 //! The storage of this node's replica of a data group, from its creation to its deletion.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -69,7 +70,11 @@ impl GroupController {
     pub(super) async fn remove_directory(&self, group: u32) -> Result<(), String> {
         let path = self.copies.directory(group);
         self.copies.deletions.fetch_add(1, Ordering::SeqCst);
-        let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;
-        removed.map_err(|stopped| stopped.to_string())?.map_err(|cause| cause.to_string())
+        remove_files(path).await
     }
+}
+
+pub(super) async fn remove_files(path: PathBuf) -> Result<(), String> {
+    let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;
+    removed.map_err(|stopped| stopped.to_string())?.map_err(|cause| cause.to_string())
 }

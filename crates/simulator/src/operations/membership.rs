@@ -10,7 +10,7 @@ use super::{Done, noted, skipped};
 use crate::client::http;
 use crate::cluster::{Cluster, POLL};
 use crate::machine;
-use crate::scenario::{Copies, Placement, Storage};
+use crate::scenario::{Copies, Placement};
 use crate::timeline;
 
 /// How long the operator waits before repeating a command that has failed.

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use base64::Engine as _;
 use mnemon_mnesia::Definition;
 use mnemon_table::database_number;
 use mnemon_table::schema::{Attribute, AttributeType, Placement, Schema, SchemaBuilder, Storage};
 use mnemon_term::Term;
-use base64::Engine as _;
 
 use crate::error::CliError;
 use crate::output::{printable, table};
