@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::backup::{done, refused, start};
+use crate::cluster::Cluster;
 use crate::data::place;
 use crate::process::{Running, binary, finished};
 
@@ -194,6 +195,28 @@ async fn read_through_library(data: &Path) {
     let article = Term::tuple([Term::atom("box"), Term::list([97, 98].map(Term::from))]);
     assert_eq!(costs.read(&article).await.expect("a read"), Some((article, None)));
     node.shutdown().await;
+}
+
+#[test]
+fn imported_tables_follow_the_default_copies_or_keep_their_nodes() {
+    let (mut cluster, file) =
+        (Cluster::found("mnesia-copies", &["--default-copies", "all"]), fixture("tables.backup"));
+    let second = cluster.join();
+    let layout = |table: &str| {
+        let mut info: std::collections::HashMap<String, redis::Value> =
+            crate::cluster::ask(&mut cluster.client(second), &["T.INFO", table]).unwrap();
+        assert_eq!(info.contains_key("annotation"), table == "prices", "only prices has a record name");
+        ["placement", "storage"]
+            .map(|field| redis::from_redis_value::<String>(info.remove(field).unwrap()).unwrap())
+    };
+    done(cluster.node(0), &import(&file, &["--tables", "ranks,prices"]));
+    assert_eq!([layout("ranks"), layout("prices")], [["all", "ram"], ["all", "disc_only"]]);
+
+    let mapped = |nodes| import(&file, &["--tables", "ranks,prices", "--replace", "--map-node", nodes]);
+    refused(cluster.node(0), &mapped("a@b=n2"), "its nodes are nonode@nohost");
+    refused(cluster.node(0), &mapped("nonode@nohost=n9"), "not a node of the cluster");
+    done(cluster.node(0), &mapped("nonode@nohost=n2"));
+    assert_eq!([layout("ranks"), layout("prices")], [["n2", "ram"], ["n2", "disc_only"]]);
 }
 
 #[test]
