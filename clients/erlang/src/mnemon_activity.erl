@@ -7,6 +7,8 @@
 -type mode() :: transaction | dirty.
 
 -define(MAX_PAUSE_MS, 128).
+%% The attempts of a transaction that may conflict with its own dirty writes every time.
+-define(MAX_DIRTY_ATTEMPTS, 10).
 -define(STATE, [?MODULE, mnemon_attempt, mnemon_writes]).
 
 -spec mode() -> mode().
@@ -64,12 +66,12 @@ separately(Fun) -> within(undefined, fun() -> run(transaction, Fun, []) end).
 
 retry(Fun, Args, Retries, PauseMs) ->
     case within(transaction, fun() -> attempt(Fun, Args) end) of
-        conflict when Retries =< 1 ->
+        {conflict, _} when Retries =< 1 ->
             {aborted, nomore};
-        conflict ->
+        {conflict, Limit} ->
             %% The jitter must not change the caller's state of rand.
             timer:sleep(erlang:phash2(make_ref(), PauseMs)),
-            retry(Fun, Args, decrement(Retries), min(2 * PauseMs, ?MAX_PAUSE_MS));
+            retry(Fun, Args, decrement(min(Retries, Limit)), min(2 * PauseMs, ?MAX_PAUSE_MS));
         Outcome ->
             Outcome
     end.
@@ -88,9 +90,10 @@ attempt(Fun, Args) ->
         Result
     end),
     HasConflict = mnemon_attempt:has_conflict(),
+    Limit = case mnemon_attempt:has_changed_own_reads() of true -> ?MAX_DIRTY_ATTEMPTS; false -> infinity end,
     mnemon_attempt:finish(),
     mnemon_writes:finish(),
-    case HasConflict of true -> conflict; false -> Outcome end.
+    case HasConflict of true -> {conflict, Limit}; false -> Outcome end.
 
 nested(Fun, Args) ->
     Savepoint = mnemon_writes:savepoint(),

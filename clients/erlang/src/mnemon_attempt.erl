@@ -5,11 +5,13 @@
 -module(mnemon_attempt).
 
 -export([start/0, finish/0, read/2, remember/3, recall/2, commit/1, has_conflict/0]).
+-export([record_dirty_write/1, has_changed_own_reads/0]).
 
 -record(attempt, {
     steps = [] :: [{atom(), term(), binary()}],
     results = #{} :: #{{atom(), term()} => [tuple()]},
     open = none :: none | {node(), binary()},
+    dirty_tables = #{} :: #{atom() => true},
     %% Recorded because the transaction's function may catch the exit.
     has_conflict = false :: boolean()
 }).
@@ -22,6 +24,19 @@ finish() -> close(erase(?MODULE)).
 
 -spec has_conflict() -> boolean().
 has_conflict() -> (get(?MODULE))#attempt.has_conflict.
+
+-spec record_dirty_write(atom()) -> ok.
+record_dirty_write(Tab) ->
+    case get(?MODULE) of
+        #attempt{dirty_tables = Tabs} = Attempt -> store(Attempt#attempt{dirty_tables = Tabs#{Tab => true}});
+        undefined -> ok
+    end.
+
+%% Whether the attempt has made a dirty write to a table that it has read, and may conflict with itself.
+-spec has_changed_own_reads() -> boolean().
+has_changed_own_reads() ->
+    #attempt{steps = Steps, dirty_tables = Tabs} = get(?MODULE),
+    lists:any(fun({Tab, _, _}) -> is_map_key(Tab, Tabs) end, Steps).
 
 -spec read(atom(), term()) -> mnemon_rpc:reply().
 read(Tab, Request) ->

@@ -52,6 +52,7 @@ change(Mode, Tab, {Verb, Subject} = Change) ->
         transaction ->
             mnemon_writes:add(Def, Change);
         dirty ->
+            mnemon_attempt:record_dirty_write(Tab),
             Request = erlang:insert_element(2, mnemon_table:to_wire(Def, Change), Tab),
             mnemon_rpc:value(Tab, mnemon_rpc:call(write, Request))
     end.
@@ -61,6 +62,7 @@ change(Mode, Tab, {Verb, Subject} = Change) ->
 update_counter(Tab, Key, Increment) ->
     HasCounters = fun(#{type := Type, arity := Arity}) -> Type =/= bag andalso Arity =:= 3 end,
     #{record_name := Name} = mnemon_table:require(Tab, HasCounters, {combine_error, Tab, update_counter}),
+    mnemon_attempt:record_dirty_write(Tab),
     Update = fun() ->
         Sum = max(0, Increment + lists:sum([N || {_, _, N} <- read(transaction, Tab, Key), is_integer(N)])),
         change(transaction, Tab, {write, {Name, Key, Sum}}),

@@ -54,9 +54,12 @@ is_suspected(Node) -> whereis(probe_name(Node)) =/= undefined.
 call_first([Node | Others], Kind, Request) ->
     Reply = call_node(Node, Kind, Request, Others =/= []),
     case Others =/= [] andalso may_succeed_elsewhere(Reply) of
-        true -> call_first(Others, Kind, Request);
+        true -> more_specific({Node, Reply}, call_first(Others, Kind, Request));
         false -> {Node, Reply}
     end.
+
+more_specific(Earlier, {_, {error, {node_not_running, _}}}) -> Earlier;
+more_specific(_Earlier, Later) -> Later.
 
 may_succeed_elsewhere({error, {Reason, _}}) ->
     lists:member(Reason, [node_not_running, no_copy, loading, no_quorum, overloaded]);

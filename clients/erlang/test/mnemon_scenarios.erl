@@ -11,7 +11,12 @@ tests(Peers, Nodes) ->
                 {transformations, fun transformations/2}, {replicas, fun replicas/2}, {events, fun events/2},
                 {pages, fun pages/2}, {contention, fun contention/2}],
     [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Peers), Run(mnemon, Nodes)) end} || {Name, Run} <- Compared]
-    ++ [{linear_cost, fun linear_cost/0}].
+    ++ [{linear_cost, fun linear_cost/0}, {conflict_with_own_dirty_write, fun own_conflict/0}].
+
+own_conflict() ->
+    {atomic, ok} = mnemon:create_table(own, []),
+    Count = fun() -> mnemon:read(own, k), mnemon:write({own, x, mnemon:dirty_update_counter(own, k, 1)}) end,
+    {aborted, nomore} = mnemon:transaction(Count).
 
 %% Runs calls of the form {Function, Argument...} in order.
 calls(Db, Calls) ->
