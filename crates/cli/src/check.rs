@@ -126,6 +126,9 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
 fn describe_group_at_risk(group: &Group) -> String {
     let (tables, up) = (group.tables.join(", "), group.up.join(", "));
     match group.nodes.len() {
+        _ if !group.learners.is_empty() && up.is_empty() => {
+            format!("{tables} cannot be used without a disk replica: start {}\n", group.nodes.join(", "))
+        }
         1 if !group.learners.is_empty() => format!(
             "{} has the only disk replica of {tables}, and the RAM replicas on {} do not take over while it is down; \
              add a disk replica with T.COPY STORAGE\n",
@@ -149,7 +152,7 @@ fn describe_group_at_risk(group: &Group) -> String {
             "the replicas of {tables} on {} are not current; wait until they have caught up\n",
             group.catching_up.join(", ")
         ),
-        _ => format!("{up} must not fail, because all other nodes that store {tables} are down\n"),
+        _ => format!("{up} must not fail, because all other voting replicas of {tables} are down\n"),
     }
 }
 
@@ -260,6 +263,15 @@ mod tests {
         assert!(advice_for(&["n2", "n3"], &[]).ends_with("start n2, n3\n"));
         assert!(advice_for(&["n1", "n2", "n3"], &["n2", "n3"]).starts_with("n2, n3 must not fail"));
         assert!(advice_for(&["n1", "n2", "n3"], &["n3"]).starts_with("carts cannot be used"));
+    }
+
+    #[test]
+    fn ram_replicas_do_not_make_up_for_the_only_disk_replica() {
+        for (up, advice) in [(&["n1"][..], "n2, n3 do not take over"), (&[], "start n1")] {
+            let group =
+                serde_json::json!({"tables": ["t"], "nodes": ["n1"], "learners": ["n2", "n3"], "up": up});
+            assert!(describe_group_at_risk(&serde_json::from_value(group).unwrap()).contains(advice));
+        }
     }
 
     #[test]

@@ -48,6 +48,12 @@ impl Placed {
         self.nodes.iter().copied().filter(|node| self.storage.may_vote(*node)).collect()
     }
 
+    /// Whether `node` is assigned, and no other node has a replica that votes.
+    #[must_use]
+    pub fn relies_on(&self, node: u128) -> bool {
+        self.nodes.contains(&node) && self.voting_nodes().iter().all(|voter| *voter == node)
+    }
+
     /// Whether a node is a member of the group and has its final role.
     #[must_use]
     pub fn is_settled(&self, node: u128, now: &Status) -> bool {

@@ -318,8 +318,9 @@ impl DiscOnlyRows {
     fn change(&mut self, key: &[u8], change: Option<Change>) {
         self.pinned.remove(key);
         let cost = |change: &Change| {
+            // While an index is built, only its entries keep their rows in memory.
             let own =
-                if self.holds == MapKind::Rows { change.row.as_ref().map_or(0, Row::memory) } else { 0 };
+                if self.holds == MapKind::Expiry { 0 } else { change.row.as_ref().map_or(0, Row::memory) };
             key.len() + CHANGE_OVERHEAD + own
         };
         let is_tombstone = |change: &Change| usize::from(change.row.is_none());

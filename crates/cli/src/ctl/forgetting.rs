@@ -14,6 +14,9 @@ struct AtRisk {
     lost: Vec<String>,
     /// Too few other replicas are current, so they may all lack the latest writes.
     incomplete: Vec<String>,
+    /// The other replicas are in RAM, and are empty if their nodes have restarted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    only_in_ram: Vec<String>,
 }
 
 pub(super) fn run(name: &str, dry_run: bool, Options { output, target }: &Options) -> Result<(), CliError> {
@@ -40,6 +43,8 @@ impl AtRisk {
         for group in groups.iter().filter(|group| group.depends_on(name)) {
             if group.holders().len() == 1 {
                 at_risk.lost.extend_from_slice(&group.tables);
+            } else if group.nodes.len() == 1 {
+                at_risk.only_in_ram.extend_from_slice(&group.tables);
             } else {
                 at_risk.incomplete.extend_from_slice(&group.tables);
             }
@@ -56,6 +61,11 @@ impl AtRisk {
             line(
                 "these tables have too few current replicas, and may lose their latest writes",
                 &self.incomplete,
+            ),
+            line(
+                "these tables continue from a RAM replica, which may lack the latest writes; their rows are lost if \
+                 all nodes with such a replica have restarted",
+                &self.only_in_ram,
             ),
             Some(format!("writes to eventual tables that {name} has not sent to another node will be lost")),
         ];
@@ -87,10 +97,15 @@ mod tests {
             group("excluded", "n1 n2", "n2", "n2", 1),
             group("majority", "n1 n2 n3", "n2 n3", "", 2),
             group("minority", "n1 n2 n3", "n3", "", 2),
+            Group { learners: names("n2"), ..group("mixed", "n1", "", "", 1) },
         ];
         assert_eq!(
             AtRisk::without("n1", &groups),
-            AtRisk { lost: names("only"), incomplete: names("excluded minority") }
+            AtRisk {
+                lost: names("only"),
+                incomplete: names("excluded minority"),
+                only_in_ram: names("mixed")
+            }
         );
     }
 }

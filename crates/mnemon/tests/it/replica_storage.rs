@@ -125,10 +125,15 @@ async fn a_table_with_an_overlong_key_gets_no_disk_only_replica() {
     assert!(table.write(&record).await.is_err());
     assert_eq!(table.read(&record.0).await, Ok(None));
 
-    let mixed = "n0:ram,n1:disc_only".parse().unwrap();
-    let texts = cluster[0].create_table::<(u8, String)>("texts").copies(mixed).await.unwrap();
-    texts.write(&(1, record.0)).await.unwrap();
-    assert!(cluster[0].catalog().add_table_index("texts", "val").await.is_err());
-    texts.write(&(2, "short".into())).await.unwrap();
+    let define = |name| cluster[0].create_table::<(u8, String)>(name).disc_only(Durability::Commit);
+    let mixed = define("mixed").copies("n0:ram,n1:disc_only".parse().unwrap());
+    for texts in [mixed, define("partitioned").copies(Placement::Count(2)).partitioned(2)] {
+        let texts = texts.await.unwrap();
+        let add_index = async || cluster[0].catalog().add_table_index(&texts.name(), "val").await;
+        texts.write(&(1, record.0.clone())).await.unwrap();
+        assert!(matches!(add_index().await, Err(Error::BadRecord { .. })));
+        texts.write(&(1, "short".into())).await.unwrap();
+        add_index().await.unwrap();
+    }
     cluster.shutdown().await;
 }

@@ -211,13 +211,16 @@ async fn a_conflicting_transaction_is_retried_on_the_new_state() {
 async fn too_many_scanned_rows_are_refused_before_any_effect() {
     let node = node().await;
     let numbers = node.create_table::<(u32, u32)>("numbers").await.unwrap();
-    for n in 0..250_001 {
+    for n in 0..1_001 {
         numbers.write(&(n, n)).await.unwrap();
     }
     let answer = node
         .transaction(async |tx| {
             tx.write(&numbers, &(0, 7)).await?;
-            tx.fold(&numbers, 0, |count, _| count + 1).await
+            for _ in 0..250 {
+                tx.fold(&numbers, 0, |count, _| count + 1).await?;
+            }
+            Ok(())
         })
         .await;
     assert_eq!(answer, Err(Error::TooLarge(250_000)));

@@ -380,7 +380,8 @@ impl GroupController {
                 if matches!(reply, Reply::Gone) {
                     return true;
                 }
-                if matches!(reply, Reply::Member) {
+                // The replicas that a recovery has left out still list each other.
+                if matches!(reply, Reply::Member) && silence_ms.is_none() {
                     return false;
                 }
             }

@@ -170,8 +170,7 @@ impl ClusterStatus {
     fn check_no_last_copy(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         let placed = main.groups().borrow().clone();
-        let alone =
-            placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.voting_nodes() == [own]);
+        let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.relies_on(own));
         let last = alone.flat_map(|(group, _)| self.catalog.tables_of_group(*group));
         let last: Vec<String> = last.filter(|table| !self.catalog.is_partition(table)).collect();
         if !last.is_empty() {
@@ -197,8 +196,7 @@ impl ClusterStatus {
             let placed = main.groups().borrow().clone();
             let is_awaited = |group: u32| {
                 placed.get(&group).is_some_and(|placed| {
-                    placed.voting_nodes() == [own]
-                        || !placed.nodes.is_empty() && self.copies.has_directory(group)
+                    placed.relies_on(own) || !placed.nodes.is_empty() && self.copies.has_directory(group)
                 })
             };
             let mut claims =

@@ -295,11 +295,13 @@ impl Placer for ClusterTables {
         if group == MAIN {
             return Some(Redundancy {
                 is_on_disc: true,
+                has_nodes: true,
                 copies: main.member.status().borrow().members.len(),
             });
         }
         let of = |placed: &Placed| Redundancy {
             is_on_disc: !placed.is_in_ram(),
+            has_nodes: !placed.nodes.is_empty(),
             copies: placed.voting_nodes().len(),
         };
         Some(main.member.groups().borrow().get(&group).map(of).unwrap_or_default())

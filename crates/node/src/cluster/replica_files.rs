@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_disc::volume;
 use mnemon_replica::{GroupClock, GroupDirectory, Placed, RaftReplica, ReplicaStorage, Setup};
-use mnemon_store::Store;
+use mnemon_store::{Replica as _, Store};
 
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::groups::GroupController;
@@ -61,6 +61,9 @@ impl GroupController {
                 // A replica that failed to start could never report its log position during a recovery, so
                 // delete it.
                 self.end(&copy).await?;
+            } else if started.is_err() && member.store().is_disc_only() {
+                // Its start needs disk space, so the next step tries again.
+                self.close(&copy).await?;
             }
             started?;
         }

@@ -34,11 +34,13 @@ impl Catalog {
                 self.router.require_level(FormatLevel::INDEX_KINDS).await?;
             }
             let is_missing = |schema: &Schema| !schema.has_index(&index);
-            if index.is_unique
+            // An index that a partition could reject is built on a copy of the table.
+            let is_disc_only = self.goal(name).is_some_and(|goal| goal.schema().has_disc_only_replica());
+            if (index.is_unique || is_disc_only)
                 && let Some(source) = self.partitioned_schema(name).await?.filter(is_missing)
             {
                 let schema = source.alter().unindex(&index.name).index_spec(index).build()?;
-                return self.change_unique_indexes(source, schema).await;
+                return self.copy_with_indexes(source, schema).await;
             }
             let alteration = if index.is_unique { Alteration::AddUniqueIndex } else { Alteration::AddIndex };
             let alteration = alteration(index.name.clone());
@@ -86,7 +88,7 @@ impl Catalog {
             let is_unique = |schema: &Schema| schema.has_index(&IndexSpec::new(index, true));
             if let Some(source) = self.partitioned_schema(name).await?.filter(is_unique) {
                 let schema = source.alter().unindex(index).build()?;
-                return self.change_unique_indexes(source, schema).await;
+                return self.copy_with_indexes(source, schema).await;
             }
             let here = Box::pin(self.remove_index(name, index));
             self.alter_anywhere(name, Alteration::DropIndex(index.to_owned()), here).await
@@ -105,7 +107,7 @@ impl Catalog {
 
     /// Copies a table to new partitions. All writers of a partition must agree on its unique indexes, so these cannot
     /// change in place.
-    async fn change_unique_indexes(&self, source: Schema, schema: Schema) -> Result<(), TableError> {
+    async fn copy_with_indexes(&self, source: Schema, schema: Schema) -> Result<(), TableError> {
         self.transform_replicated(source, schema, Box::new(|row| Ok(row.clone()))).await.map(drop)
     }
 

@@ -48,7 +48,7 @@ pub trait Placer: Send + Sync {
     /// The numbers of the Raft groups that have a replica on this node.
     fn groups_here(&self) -> Vec<u32>;
 
-    /// How a Raft group is stored. A group that is lost or unknown has no copies. `None` if this node is stopping.
+    /// How a Raft group is stored. A group that is lost or unknown has no nodes. `None` if this node is stopping.
     fn redundancy(&self, group: u32) -> Option<Redundancy>;
 
     /// The cluster's format level, as far as this node knows.
@@ -96,6 +96,8 @@ pub struct Redundancy {
     pub is_on_disc: bool,
     /// The number of nodes that are assigned a replica that may vote.
     pub copies: usize,
+    /// Whether any node is assigned a replica. A group without voters may still recover from a learner.
+    pub has_nodes: bool,
 }
 
 /// A group's number and local replica.

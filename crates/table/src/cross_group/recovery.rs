@@ -90,7 +90,7 @@ impl Catalog {
         let is_lost = || {
             self.router
                 .placer()
-                .is_some_and(|placer| placer.redundancy(group).is_some_and(|of| of.copies == 0))
+                .is_some_and(|placer| placer.redundancy(group).is_some_and(|of| !of.has_nodes))
         };
         if is_lost() {
             // This node may not have learned of the group yet.

@@ -164,10 +164,13 @@ impl TableVersion {
     }
 
     /// Whether this table and all nodes support `When::KeepsAttributes`. The replicas of an eventual table may have
-    /// different attributes.
+    /// different attributes, and a disk-only table must check the length of the whole record's index entries.
     #[must_use]
     pub fn can_keep_attributes(&self) -> bool {
-        self.router.has_level(FormatLevel::KEPT_ATTRIBUTES) && !self.schema().is_eventual()
+        let schema = self.schema();
+        self.router.has_level(FormatLevel::KEPT_ATTRIBUTES)
+            && !schema.is_eventual()
+            && !schema.has_disc_only_replica()
     }
 
     #[inline]

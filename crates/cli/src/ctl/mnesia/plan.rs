@@ -78,6 +78,9 @@ impl Plan {
             let known = Vec::from_iter(known).join(", ");
             return refused(format!("Mnesia has no table on node {absent:?}; its nodes are {known}"));
         }
+        if BTreeSet::from_iter(nodes.iter().map(|(_, to)| to)).len() < nodes.len() {
+            return refused("each --map-node must name a different Mnemon node".to_owned());
+        }
         // A fragment of a Mnesia table is merged into its base table, if the backup contains the base table.
         let whole_of = |place: usize, definition: &Definition| {
             definition.base.as_deref().and_then(place_of).unwrap_or(place)
@@ -230,6 +233,7 @@ impl fmt::Display for Plan {
                 schema.kind().as_str().to_owned(),
                 match schema.placement() {
                     mixed @ Placement::Mixed(_) => mixed.to_string(),
+                    named @ Placement::Nodes(_) => format!("{} on {named}", schema.storage()),
                     _ => schema.storage().to_string(),
                 },
                 schema.attribute_names().join(","),
