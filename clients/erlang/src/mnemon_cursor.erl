@@ -74,7 +74,7 @@ next(#cursor{from = done}) ->
     '$end_of_table';
 next(#cursor{mode = Mode, definition = Def, direction = Direction, from = From} = Cursor) ->
     Stored = mnemon_records:stored(Mode, Def, {page, Direction, From, ?PAGE_KEYS}),
-    To = case length(Stored) < ?PAGE_KEYS of
+    To = case Stored =:= [] of
         true -> done;
         false -> [element(2, lists:last(Stored))]
     end,

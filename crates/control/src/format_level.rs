@@ -32,6 +32,8 @@ impl FormatLevel {
     pub const CACHE_FEATURES: Self = Self(10);
     /// Adds groups with disk-only replicas or mixed storage, and annotations of tables.
     pub const REPLICA_STORAGE: Self = Self(11);
+    /// Adds requests for a page of a remote `set` or `bag`.
+    pub const RECORD_PAGES: Self = Self(11);
     /// The highest level that this version supports.
     pub const NEWEST: Self = Self(11);
 }

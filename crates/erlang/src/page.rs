@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use mnemon_table::schema::Kind;
-use mnemon_table::{Catalog, KeyRange, Object, Table, TableError, Transaction, TransactionOptions};
+use mnemon_table::{KeyRange, Object, Table, TableError, Transaction};
 use mnemon_term::Term;
 
 use crate::answer::ErrorReply;
@@ -37,11 +37,12 @@ impl Page {
         Ok(Self { after, keys, is_reverse: direction.as_str() == "prev" })
     }
 
-    /// Reads the page from one snapshot.
-    pub(crate) async fn run(&self, catalog: &Catalog, table: &Table) -> Result<Vec<Object>, TableError> {
-        let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
-        let body = |transaction: Transaction| async move { self.read(&transaction, table).await };
-        catalog.transaction_with(options, body).await
+    /// Reads the page. Only an empty page marks the end of a `set` or `bag`.
+    pub(crate) async fn run(&self, table: &Table) -> Result<Vec<Object>, TableError> {
+        match table.kind() {
+            Kind::OrderedSet => table.range(&self.range()).await,
+            _ => table.records_after(self.after.as_ref(), self.keys).await,
+        }
     }
 
     /// Reads the page in a transaction that may write. Its commit cannot validate part of a `set` or `bag`.
@@ -55,28 +56,12 @@ impl Page {
             let cause = "a transaction can read pages only from an ordered_set; use select instead";
             return Err(TableError::Unsupported { table: table.name(), cause });
         }
-        self.read(transaction, table).await
+        transaction.range(table, &self.range()).await
     }
 
-    async fn read(&self, transaction: &Transaction, table: &Table) -> Result<Vec<Object>, TableError> {
-        let mut after = self.after.clone();
-        let kind = table.schema().kind();
-        if kind == Kind::OrderedSet {
-            let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-            let (from, to) =
-                if self.is_reverse { (Bound::Unbounded, start) } else { (start, Bound::Unbounded) };
-            let range = KeyRange { from, to, limit: Some(self.keys), reverse: self.is_reverse };
-            return transaction.range(table, &range).await;
-        }
-        let mut objects = Vec::new();
-        for _ in 0..self.keys {
-            after = match &after {
-                Some(key) => transaction.next(table, key).await?,
-                None => transaction.first(table).await?,
-            };
-            let Some(key) = &after else { break };
-            objects.extend(transaction.lookup(table, key).await?);
-        }
-        Ok(objects)
+    fn range(&self) -> KeyRange {
+        let start = self.after.clone().map_or(Bound::Unbounded, Bound::Excluded);
+        let (from, to) = if self.is_reverse { (Bound::Unbounded, start) } else { (start, Bound::Unbounded) };
+        KeyRange { from, to, limit: Some(self.keys), reverse: self.is_reverse }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use mnemon_table::{Catalog, Object, Table, TableError, Transaction};
+use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::Term;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -54,16 +54,11 @@ impl Read {
     }
 
     /// Runs the read. If `is_dirty` is set, reads the local copy without checking that it is up to date.
-    pub(crate) async fn run(
-        &self,
-        catalog: &Catalog,
-        table: &Arc<Table>,
-        is_dirty: bool,
-    ) -> Result<Vec<Object>, TableError> {
+    pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
         match self {
             Self::Key(key) if is_dirty => table.dirty_lookup(key),
             Self::Key(key) => table.lookup(key).await,
-            Self::Page(page) => Box::pin(page.run(catalog, table)).await,
+            Self::Page(page) => Box::pin(page.run(table)).await,
             Self::Index { attribute, value } if is_dirty => table.dirty_index_read(attribute, value),
             Self::Index { attribute, value } => table.index_read(attribute, value).await,
             Self::Search(search) => search.run(table, is_dirty).await,

@@ -253,7 +253,7 @@ impl Tables {
             _ => {
                 let table = self.readable(name)?;
                 if let Some(read) = Read::parse(&table, verb, args)? {
-                    let objects = read.run(&self.catalog, &table, is_dirty).await?;
+                    let objects = read.run(&table, is_dirty).await?;
                     let max_bytes = self.max_answer_bytes;
                     return Ok(Found { read, table, objects, token: None, max_bytes }.into());
                 }

@@ -9,6 +9,7 @@ mod commits;
 mod competing_creation;
 mod copy_change;
 mod cut;
+mod defaults;
 mod dropping;
 mod eventual;
 mod eventual_partitions;
@@ -82,7 +83,7 @@ use crate::error::{TableError, describe_stored_table};
 use crate::feed::Feed;
 use crate::loading::Loads;
 use crate::router::Router;
-use crate::schema::{AttributeType, Placement, Schema, SchemaBuilder, Storage};
+use crate::schema::{AttributeType, Placement, Schema};
 use crate::table::{Shared, Table};
 use crate::table_version::TableVersion;
 use crate::transaction::RetryQueues;
@@ -328,27 +329,6 @@ impl Catalog {
                 self.database_handle(number, schema)
             })
         })
-    }
-
-    /// Returns a schema builder preset with this node's default storage, durability and placement. The caller
-    /// can override them.
-    pub fn schema(&self, name: impl Into<String>) -> SchemaBuilder {
-        let storage = if self.default_storage.is_some() { Storage::Disc } else { Storage::Ram };
-        let placement = self.default_placement.get().cloned().unwrap_or_default();
-        Schema::builder(name)
-            .default_storage(storage)
-            .default_placement(placement)
-            .durability(self.default_storage.unwrap_or_default())
-    }
-
-    /// Sets the default placement of new RAM-and-disk tables. Only the first call has an effect.
-    pub fn set_default_placement(&self, placement: Placement) {
-        let _ = self.default_placement.set(placement);
-    }
-
-    /// The default placement, unless it is local.
-    pub fn default_copies(&self) -> Option<&Placement> {
-        self.default_placement.get().filter(|placement| **placement != Placement::Local)
     }
 
     fn database_schema(&self, number: usize) -> Schema {

@@ -38,6 +38,7 @@ mod table_version;
 mod time;
 mod transaction;
 mod transform;
+mod traversal;
 mod view;
 
 pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, ServingPeer, TakingBackup};

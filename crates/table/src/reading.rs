@@ -14,6 +14,7 @@ use crate::error::TableError;
 use crate::object::{Object, first_object, objects};
 use crate::query::{Pattern, Query, Route, Spans, equal};
 use crate::table_version::TableVersion;
+use crate::traversal::rows_after;
 use crate::view::{Span, View, Walk};
 
 /// A key range of an `ordered_set`.
@@ -79,61 +80,13 @@ pub(crate) fn step(
     step: Step,
     key: Option<&Term>,
 ) -> Result<Option<Term>, TableError> {
-    let is_mixed = || !table.schema().placement().storages().is_empty();
-    let found = if table.store().is_disc_only() && is_mixed() && table.kind() != Kind::OrderedSet {
-        next_in_hash_order(view, table, key)?
-    } else {
-        next_in_scan_order(view, table, step, key)?
-    };
-    found
+    let reverse = matches!(step, Step::Last | Step::Prev) && table.kind() == Kind::OrderedSet;
+    rows_after(view, table, key, reverse, 1)?
+        .pop()
         .and_then(first_object)
         .and_then(|object| object.record().key().map(TermRef::to_term))
         .transpose()
         .map_err(Into::into)
-}
-
-fn next_in_scan_order(
-    view: &mut impl View,
-    table: &TableVersion,
-    step: Step,
-    key: Option<&Term>,
-) -> Result<Option<Row>, TableError> {
-    let reverse = matches!(step, Step::Last | Step::Prev) && table.kind() == Kind::OrderedSet;
-    let mut span = Span { reverse, ..Span::all() };
-    if let Some(key) = key {
-        let position = table.copy().position(&table.key_bytes(key));
-        if reverse {
-            span.to = Bound::Excluded(position);
-        } else {
-            span.from = Bound::Excluded(position);
-        }
-    }
-    let mut found = None;
-    view.walk(table, &span, &mut |row| {
-        found = Some(row.clone());
-        Walk::Stop
-    })?;
-    Ok(found)
-}
-
-/// Returns the row that follows `key` on an in-memory replica, where the traversal may continue. O(rows), because a
-/// disk-only replica stores its rows in key order.
-fn next_in_hash_order(
-    view: &mut impl View,
-    table: &TableVersion,
-    key: Option<&Term>,
-) -> Result<Option<Row>, TableError> {
-    let (copy, key) = (table.copy(), key.map(|key| table.key_bytes(key)));
-    let after = key.as_deref().map(|key| copy.order_in_memory(key));
-    let mut found: Option<Row> = None;
-    view.walk(table, &Span::all(), &mut |row| {
-        let order = copy.order_in_memory(row.key());
-        if Some(order) > after && found.as_ref().is_none_or(|best| order < copy.order_in_memory(best.key())) {
-            found = Some(row.clone());
-        }
-        Walk::On
-    })?;
-    Ok(found)
 }
 
 pub(crate) fn range(

@@ -9,12 +9,12 @@ const COMMANDS: &[&str] = &[
     "T.CANCEL table",
     "T.CLEAR table",
     "T.CONFLICTS table",
-    "T.COPY ADD|DROP|MOVE table node [node-to-move-to]",
+    "T.COPY ADD|DROP|MOVE|STORAGE table node [node-to-move-to | ram|disc|disc_only]",
     "T.COUNTER table key attribute increment",
     "T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [UNIQUE name,...] \
      [TTL ms] [MAXENTRIES n] \
      [MAXBYTES n] [ACCESS rw|ro] [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] \
-     [LOADORDER n] [COPIES all|N|node,...|local] [PARTITIONS n] [CONSISTENCY strong|eventual]",
+     [LOADORDER n] [ANNOTATION text] [COPIES all|N|node[:storage],...|local] [PARTITIONS n] [CONSISTENCY strong|eventual]",
     "T.DELETE table key [key ...]",
     "T.DELETEOBJECT table record [record ...]",
     "T.DELINDEX table attribute",
@@ -25,8 +25,8 @@ const COMMANDS: &[&str] = &[
      [SELECT column,...] [ORDER column,...] [LIMIT n] [READ snapshot]",
     "T.MATCH table condition [LIMIT n] [REV]",
     "T.EXPLAIN table condition [LIMIT n] [REV]",
-    "T.PLACE table (COPIES all|N|node,... | CONSISTENCY eventual | \
-     PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual])",
+    "T.PLACE table (COPIES all|N|node[:storage],... | CONSISTENCY eventual | \
+     PARTITIONS n COPIES n [STORAGE ram|disc|disc_only] [CONSISTENCY strong|eventual])",
     "T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]",
     "T.READ table key [key ...]",
     "T.STORAGE table ram|disc|disc_only [DURABILITY commit|interval:MS|none]",

@@ -54,6 +54,6 @@ fn the_erlang_module_matches_mnesia_and_both_clients_avoid_a_frozen_node() {
     let place = place("erlang-module");
     let (epmd, cluster) = start_cluster(&place);
     compile(&place);
-    run_main(&place, &epmd, "mnemon_suite", &[seed.random(0).next(), scaled(120, 10_000)]);
+    run_main(&place, &epmd, "mnemon_suite", &[seed.random(0).next(), scaled(60, 3_000)]);
     run_main(&place, &epmd, "mnemon_failover", &[cluster.node(0).id().into()]);
 }

@@ -64,6 +64,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         &[
             "allocator",
             "backup",
+            "etf",
             "erlang",
             "http",
             "http-cache",

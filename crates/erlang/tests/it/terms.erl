@@ -52,7 +52,7 @@ check(Call, Ets, [{Head, _, _} | _] = Spec) ->
     {Request, Expected, Length} =
         case rand:uniform(6) of
             1 -> {{exact_select, Spec, Limit}, All, min(Limit, length(All))};
-            2 -> Objects = scan(Ets, [{Head, [], ['$_']}]), {{match_object, Head}, Objects, length(Objects)};
+            2 -> Objects = scan(Ets, [{Head, [], ['$_']}]), {{exact_select, [{Head, [], ['$_']}]}, Objects, length(Objects)};
             _ -> {{exact_select, Spec}, All, length(All)}
         end,
     Found =

@@ -137,3 +137,24 @@ async fn a_table_with_an_overlong_key_gets_no_disk_only_replica() {
     }
     cluster.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_traversal_that_changes_nodes_returns_each_key_once() {
+    let cluster = TestCluster::start(3).await.unwrap();
+    let define = |name| cluster[0].create_table::<(u8, u8)>(name).disc_only(Durability::Commit);
+    let mixed = define("mixed").copies("n0:ram,n1:disc_only".parse().unwrap());
+    for table in [mixed, define("partitioned").copies(Placement::Count(1)).partitioned(3)] {
+        let (table, mut keys) = (table.await.unwrap(), Vec::new());
+        for key in 0..40 {
+            table.write(&(key, 0)).await.unwrap();
+        }
+        for node in (0..3).cycle().take(40) {
+            let handle = cluster[node].catalog().table_anywhere(&table.name()).unwrap();
+            let page = handle.records_after(keys.last(), 7).await.unwrap();
+            keys.extend(page.iter().map(|object| object.record().key().unwrap().to_term().unwrap()));
+        }
+        keys.sort();
+        assert_eq!(keys, Vec::from_iter((0..40).map(mnemon::Term::Int)));
+    }
+    cluster.shutdown().await;
+}

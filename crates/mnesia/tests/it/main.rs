@@ -28,7 +28,9 @@ fn definitions_are_translated() {
     let ranks = definition("ranks");
     assert_eq!((ranks.kind, ranks.storage), (Kind::OrderedSet, Storage::Ram));
     assert_eq!((ranks.load_order, ranks.is_read_only), (7, true));
-    assert_eq!(definition("orders").unsupported.len(), 3);
+    let orders = definition("orders");
+    assert_eq!(orders.unsupported.len(), 2);
+    assert!(orders.properties.contains_key(&Term::atom("user_properties")));
     assert_eq!(definition("orders_frag3").base.as_deref(), Some("orders"));
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_disc::volume;
 use mnemon_replica::{GroupClock, GroupDirectory, Placed, RaftReplica, ReplicaStorage, Setup};
-use mnemon_store::{Replica as _, Store};
+use mnemon_store::Store;
 
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::groups::GroupController;
@@ -42,6 +42,7 @@ impl GroupController {
     ) -> Result<Arc<RaftReplica>, String> {
         let main = self.copies.get(MAIN).ok_or("this node is stopping")?;
         let links = Arc::new(GroupLinks::of_data_group(&main, group));
+        let is_disc_only = store.is_disc_only();
         let setup = Setup {
             store,
             links: links.clone(),
@@ -61,7 +62,7 @@ impl GroupController {
                 // A replica that failed to start could never report its log position during a recovery, so
                 // delete it.
                 self.end(&copy).await?;
-            } else if started.is_err() && member.store().is_disc_only() {
+            } else if started.is_err() && is_disc_only {
                 // Its start needs disk space, so the next step tries again.
                 self.close(&copy).await?;
             }

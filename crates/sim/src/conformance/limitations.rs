@@ -95,6 +95,15 @@ pub const ALL: &[Limitation] = &[
         ],
     },
     Limitation {
+        title: "No eviction from disk",
+        reason: "Disk-only rows are not evicted, so a table with a `disc_only` replica cannot have bounds. A table\n\
+                 with only `ram` and `disc` replicas can.",
+        placements: &[Mixed],
+        is_on_all_nodes: true,
+        errors: &["BADSCHEMA", "BadSchema"],
+        features: &[(Tables, "`T.BOUNDS`"), (Rust, "`OnDifference::Apply` with new bounds")],
+    },
+    Limitation {
         title: "No single log",
         reason: "Each replica of an eventual table accepts writes on its own, so none of them can enforce\n\
                  uniqueness. Use a strong table, or make the unique value the key.",

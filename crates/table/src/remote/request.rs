@@ -102,6 +102,8 @@ pub(crate) enum Request {
     },
     /// A search or, without one, a count: see `cross_group/read_states.rs`.
     ReadIn(ReadState, Option<Read>),
+    /// The records of up to this many keys after the listed key, or from the start if the list is empty.
+    RecordsAfter(Vec<Term>, usize),
 }
 
 /// A read of records or keys.
@@ -169,6 +171,7 @@ impl Request {
             | Self::Info
             | Self::Read(_)
             | Self::ReadIn(..)
+            | Self::RecordsAfter(..)
             | Self::TimeToLive(_)
             | Self::Fence(..)
             | Self::Definition
@@ -192,6 +195,7 @@ impl Request {
                 | Self::Info
                 | Self::Read(_)
                 | Self::ReadIn(..)
+                | Self::RecordsAfter(..)
                 | Self::Write(_)
                 | Self::Commit(_)
                 | Self::TimeToLive(_)

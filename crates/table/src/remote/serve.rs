@@ -105,6 +105,10 @@ impl TableVersion {
                 let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
                 read.run(&mut SnapshotView::new(self.store(), &snapshot), self)
             }
+            Request::RecordsAfter(key, count) => {
+                self.row_barrier(None).await?;
+                Reply::of_objects(&self.records_after_here(key.first(), *count)?)
+            }
             Request::ReadIn(state, read) => Box::pin(self.read_here_in(state, read.as_ref())).await,
             Request::Write(write) => self.write_here(write, epoch).await,
             Request::TimeToLive(key) => self.time_to_live_here(key).await,
