@@ -187,7 +187,7 @@ pub const ALL: &[Limitation] = &[
         title: "Reads in rounds",
         reason: "A [join](joins.md) reads in rounds that depend on each other, so it cannot be planned as part of one\n\
                  commit. Use `READ snapshot` for a consistent result, or a transaction in Rust to write as well.",
-        placements: &[Local, AllNodes, SomeNodes, Ram, Partitioned, Eventual, EventualPartitioned],
+        placements: &Placement::ALL,
         is_on_all_nodes: true,
         errors: &["ERR"],
         features: &[(Tables, "`T.JOIN` in `MULTI` and scripts")],

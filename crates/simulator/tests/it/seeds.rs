@@ -11,7 +11,7 @@ use crate::{assert_no_failures, runner};
 #[test]
 fn the_first_seeds_violate_no_invariant() {
     let mut summary = Summary::default();
-    runner().run_all((1..=scaled(8, 24)).map(Scenario::from_seed), |scenario, report| {
+    runner().run_all((1..=scaled(9, 24)).map(Scenario::from_seed), |scenario, report| {
         summary.add(scenario, report)
     });
     assert_no_failures(&summary);
