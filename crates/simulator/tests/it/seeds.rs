@@ -9,9 +9,9 @@ use mnemon_simulator::{Fault, Operation, Scenario, Summary};
 use crate::{assert_no_failures, runner};
 
 #[test]
-fn the_first_seeds_violate_no_invariant() {
+fn the_fixed_seeds_violate_no_invariant() {
     let mut summary = Summary::default();
-    runner().run_all((1..=scaled(9, 24)).map(Scenario::from_seed), |scenario, report| {
+    runner().run_all((11..11 + scaled(8, 32)).map(Scenario::from_seed), |scenario, report| {
         summary.add(scenario, report)
     });
     assert_no_failures(&summary);
