@@ -16,33 +16,42 @@ async fn increment(table: &Counters) {
     table.update_counter("k", "val", 1).await.unwrap();
 }
 
-/// Reads the counter as soon as the table is available.
-async fn counter(node: &Node) -> i64 {
+/// Repeats an attempt until it has a result. A node cannot open a table while it receives its replica.
+async fn eventually<T>(attempt: impl AsyncFn() -> Option<T>) -> T {
     let mut poll = tokio::time::interval(Duration::from_millis(20));
-    let read = async {
+    let repeated = async {
         loop {
-            if let Ok(table) = node.table::<(String, i64)>("t")
-                && let Ok(found) = table.read("k").await
-            {
-                return found.unwrap().1;
+            if let Some(result) = attempt().await {
+                return result;
             }
             poll.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), read).await.unwrap()
+    tokio::time::timeout(Duration::from_secs(60), repeated).await.unwrap()
 }
 
-fn voters(node: &Node) -> Vec<String> {
-    let mut voters = node.catalog().holders(&node.catalog().table("t").unwrap()).unwrap().voters;
-    voters.sort();
-    voters
+async fn open(node: &Node) -> Counters {
+    eventually(async || node.table("t").ok()).await
+}
+
+async fn counter(node: &Node) -> i64 {
+    eventually(async || open(node).await.read("k").await.ok()).await.unwrap().1
+}
+
+async fn voters_become(node: &Node, expected: &[&str]) {
+    eventually(async || {
+        let mut voters = node.catalog().holders(&*node.catalog().table("t").ok()?)?.voters;
+        voters.sort();
+        (voters == expected).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_disk_replicas_vote_and_writes_survive_a_restart_of_all_nodes() {
     let mut cluster = TestCluster::start(3).await.unwrap();
     increment(&create(&cluster[0], "n0:ram,n1:disc,n2:disc_only").await).await;
-    assert_eq!(voters(&cluster[0]), ["n1", "n2"]);
+    voters_become(&cluster[0], &["n1", "n2"]).await;
     cluster.restart_all().await.unwrap();
     for node in 0..3 {
         assert_eq!(counter(&cluster[node]).await, 1);
@@ -62,14 +71,17 @@ async fn a_ram_replica_takes_over_only_after_the_disk_replica_is_forgotten() {
     assert!(matches!(table.read("k").await, Err(Error::NoQuorum(_))));
 
     cluster[0].forget("n2").await.unwrap();
+    assert_eq!(counter(&cluster[0]).await, 1);
+    let saved =
+        async || cluster[0].catalog().replicas_of_table("t").ok()?.iter().position(|(_, of)| of.is_on_disc());
+    let survivor = eventually(saved).await;
     for node in 0..2 {
-        assert_eq!(counter(&cluster[node]).await, 1 + node as i64);
-        increment(&cluster[node].table("t").unwrap()).await;
+        voters_become(&cluster[node], &[cluster[survivor].name()]).await;
+        increment(&open(&cluster[node]).await).await;
     }
-    let survivor = usize::from(voters(&cluster[0]) == ["n1"]);
     cluster.restart(survivor).await.unwrap();
     assert_eq!(counter(&cluster[survivor]).await, 3);
-    assert_eq!(voters(&cluster[survivor]), [cluster[survivor].name()]);
+    voters_become(&cluster[survivor], &[cluster[survivor].name()]).await;
     cluster.shutdown().await;
 }
 
@@ -91,7 +103,7 @@ async fn the_storage_of_a_replica_changes_while_the_table_is_written() {
             (CopyChange::Store("n1".into(), Storage::Ram), &["n2"]),
         ] {
             cluster[1].catalog().change_copies("t", change).await.unwrap();
-            assert_eq!(voters(&cluster[1]), expected);
+            voters_become(&cluster[1], expected).await;
         }
         is_done.set(true);
     };
