@@ -109,6 +109,11 @@ impl HashRows {
         self.segment_at(hash).row_address(hash)
     }
 
+    /// Prefetches all rows of the segment that holds `hash`.
+    pub(crate) fn prefetch_segment(&self, hash: u64) {
+        self.segment_at(hash).prefetch_rows();
+    }
+
     /// A row whose key has this hash.
     pub(crate) fn any_with_hash(&self, hash: u64) -> Option<&Row> {
         self.segment_at(hash).find(hash, |row| self.hasher.hash_one(row.key()) == hash)

@@ -95,6 +95,15 @@ impl TableReplica {
     }
 }
 
+impl Row {
+    /// Starts loading the header, and the key and value if they are short, into the CPU cache.
+    #[inline]
+    pub fn prefetch(&self) {
+        prefetch_line(self.address());
+        prefetch_line(self.address().wrapping_add(CACHE_LINE - 1));
+    }
+}
+
 impl Rows {
     /// Prefetches the hash bucket of a key.
     #[inline]

@@ -188,12 +188,18 @@ impl Rows {
         most: usize,
         ahead: Option<ReadAhead>,
     ) -> Result<(Vec<Row>, Option<Position>), DiscError> {
-        let walked = match self {
-            Self::Hashed(rows) if !span.is_empty() => return Ok(first_hashed(rows, span, most.max(1))),
-            Self::DiscOnly(rows) => rows.walk(span, most, ahead)?,
-            _ => self.walk(span, None)?,
-        };
-        Ok((walked.found.into_iter().map(|(_, row)| row).collect(), walked.stopped_at))
+        if span.is_empty() {
+            return Ok((Vec::new(), None));
+        }
+        Ok(match self {
+            Self::Hashed(rows) => first_hashed(rows, span, most.max(1)),
+            Self::Ordered(rows) => ordered_page(keyed_range(rows, span), span.reverse, |_, row| row.clone()),
+            Self::Index(rows) => ordered_page(index_range(rows, span), span.reverse, |_, row| row.clone()),
+            Self::DiscOnly(rows) => {
+                let walked = rows.walk(span, most, ahead)?;
+                (walked.found.into_iter().map(|(_, row)| row).collect(), walked.stopped_at)
+            }
+        })
     }
 
     /// Visits at most about [`PAGE_ROWS`] rows of the span. Hashed rows can only be scanned in ascending
@@ -204,14 +210,8 @@ impl Rows {
         }
         Ok(match self {
             Self::Hashed(rows) => walk_hashed(rows, span),
-            Self::Ordered(rows) => {
-                let range = rows.range::<[u8], _>((span.from, span.to));
-                walk_ordered(range.map(|row| (row.0.key(), &row.0)), span.reverse)
-            }
-            Self::Index(rows) => {
-                let range = rows.range::<[u8], _>((span.from, span.to));
-                walk_ordered(range.map(|(position, row)| (&**position, row)), span.reverse)
-            }
+            Self::Ordered(rows) => walk_ordered(keyed_range(rows, span), span.reverse),
+            Self::Index(rows) => walk_ordered(index_range(rows, span), span.reverse),
             Self::DiscOnly(rows) => rows.walk(span, PAGE_ROWS, ahead)?,
         })
     }
@@ -229,6 +229,9 @@ fn hashed_position(hash: u64, key: &[u8]) -> Position {
 fn hashed_rows<'r>(rows: &'r HashRows, span: Span<'_>, most: usize) -> (Vec<(u64, &'r Row)>, Option<u64>) {
     let mut found: Vec<(u64, &Row)> = Vec::with_capacity(most.min(SEGMENT_ROWS).min(rows.len()));
     let mut from = first_hash(rows, span);
+    if most >= SEGMENT_ROWS {
+        rows.prefetch_segment(from);
+    }
     loop {
         let page = rows.page(from);
         let before = found.len();
@@ -290,13 +293,32 @@ pub(crate) fn leading_hash(position: &[u8]) -> u64 {
     u64::from_be_bytes(hash)
 }
 
-fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = (&'a [u8], &'a Row)>, reverse: bool) -> ScanStep {
-    let copy = |(position, row): (&[u8], &Row)| (Position::from_slice(position), row.clone());
-    let found: Vec<(Position, Row)> = if reverse {
-        range.rev().take(PAGE_ROWS).map(copy).collect()
-    } else {
-        range.take(PAGE_ROWS).map(copy).collect()
-    };
-    let stopped_at = if found.len() == PAGE_ROWS { found.last().map(|last| last.0.clone()) } else { None };
+/// A row of an ordered map, with its position.
+type Entry<'a> = (&'a [u8], &'a Row);
+
+fn keyed_range<'a>(rows: &'a BTreeSet<ByKey>, span: Span<'_>) -> impl DoubleEndedIterator<Item = Entry<'a>> {
+    rows.range::<[u8], _>((span.from, span.to)).map(|row| (row.0.key(), &row.0))
+}
+
+fn index_range<'a>(rows: &'a BTreeMap<Box<[u8]>, Row>, span: Span<'_>) -> impl DoubleEndedIterator<Item = Entry<'a>> {
+    rows.range::<[u8], _>((span.from, span.to)).map(|(position, row)| (&**position, row))
+}
+
+fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = Entry<'a>>, reverse: bool) -> ScanStep {
+    let (found, stopped_at) = ordered_page(range, reverse, |position, row| (Position::from_slice(position), row.clone()));
     ScanStep { found, stopped_at }
+}
+
+/// Copies up to [`PAGE_ROWS`] entries. Also returns the last position if more may follow.
+fn ordered_page<'a, T>(
+    range: impl DoubleEndedIterator<Item = Entry<'a>>,
+    reverse: bool,
+    copy: impl Fn(&[u8], &Row) -> T,
+) -> (Vec<T>, Option<Position>) {
+    // Cloning a row is an atomic operation, whose cache miss would not overlap with the next one.
+    let range = range.inspect(|(_, row)| row.prefetch());
+    let found: SmallVec<[Entry<'a>; 16]> =
+        if reverse { range.rev().take(PAGE_ROWS).collect() } else { range.take(PAGE_ROWS).collect() };
+    let stopped_at = found.get(PAGE_ROWS - 1).map(|(position, _)| Position::from_slice(position));
+    (found.iter().map(|(position, row)| copy(position, row)).collect(), stopped_at)
 }

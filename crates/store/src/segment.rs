@@ -239,6 +239,10 @@ impl Segment {
         Some(row)
     }
 
+    pub(crate) fn prefetch_rows(&self) {
+        self.chunks.iter().flat_map(|chunk| &chunk.rows).flatten().for_each(Row::prefetch);
+    }
+
     pub(crate) fn into_rows(self) -> impl Iterator<Item = Row> {
         self.chunks.into_iter().flat_map(|chunk| chunk.rows).flatten()
     }

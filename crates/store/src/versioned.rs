@@ -8,7 +8,7 @@ use crate::disc_only::ReadAhead;
 use crate::old_versions::OldVersions;
 use crate::removals::Removals;
 use crate::row::Row;
-use crate::rows::{HashedKey, Position, Rows, Span};
+use crate::rows::{PAGE_ROWS, HashedKey, Position, Rows, Span};
 use crate::snapshot::VersionRetention;
 
 /// A row map whose earlier states remain readable to open snapshots.
@@ -144,12 +144,12 @@ impl Versioned {
         clock: u64,
         ahead: Option<ReadAhead>,
     ) -> Result<Page, DiscError> {
-        let present = self.rows.walk(span, ahead)?;
         if self.old_versions.is_empty() {
-            let rows = present.found.into_iter().map(|(_, row)| row).filter(|row| row.version() <= clock);
-            let rows = rows.collect();
-            return Ok(Page { rows, stopped_at: present.stopped_at, last_removal: self.last_removal });
+            let mut page = self.page(span, PAGE_ROWS, ahead)?;
+            page.rows.retain(|row| row.version() <= clock);
+            return Ok(page);
         }
+        let present = self.rows.walk(span, ahead)?;
         let mut walks = self.old_versions.walk(span)?;
         // Push the current rows last, so that they take precedence when they already existed at `clock`.
         walks.push(present);

@@ -40,6 +40,13 @@ impl Object {
         }
     }
 
+    /// Starts loading the record into the CPU cache.
+    pub(crate) fn prefetch(&self) {
+        if let Form::Row(row) = &self.0 {
+            row.prefetch();
+        }
+    }
+
     /// The clock of the commit that wrote the record or, in a bag, that last changed its key.
     #[must_use]
     pub fn version(&self) -> u64 {
@@ -68,6 +75,15 @@ pub(crate) fn objects(row: &Row) -> Vec<Object> {
             .map(|record| Object(Form::Own { record, version: row.version() }))
             .collect(),
         Value::Collection(_) => Vec::new(),
+    }
+}
+
+/// Appends the records under one key for which `is_wanted` holds, given a record and its version.
+pub(crate) fn push_objects(row: &Row, found: &mut Vec<Object>, mut is_wanted: impl FnMut(RecordRef<'_>, u64) -> bool) {
+    match row.value() {
+        Value::Bytes(body) if is_wanted(RecordRef::trusted(body), row.version()) => found.push(Object(Form::Row(row.clone()))),
+        Value::Bytes(_) => {}
+        Value::Collection(_) => found.extend(objects(row).into_iter().filter(|object| is_wanted(object.record(), row.version()))),
     }
 }
 

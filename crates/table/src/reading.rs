@@ -6,12 +6,12 @@ use std::ops::Bound;
 
 use mnemon_store::{IndexId, Kind, Row, Source, StoreError};
 use mnemon_term::key::NumberKey;
-use mnemon_term::{Term, TermRef};
+use mnemon_term::{RecordRef, Term, TermRef};
 use serde::{Deserialize, Serialize};
 use smallvec::{SmallVec, smallvec};
 
 use crate::error::TableError;
-use crate::object::{Object, first_object, objects};
+use crate::object::{Object, first_object, objects, push_objects};
 use crate::query::{Pattern, Query, Route, Spans, equal};
 use crate::table_version::TableVersion;
 use crate::traversal::rows_after;
@@ -104,7 +104,7 @@ pub(crate) fn range(
     let bound = |bound: &Bound<Term>| bound.as_ref().map(|term| table.key_bytes(term));
     let (from, to) = (bound(&range.from), bound(&range.to));
     let span = Span { source: Source::Rows, from, to, reverse: range.reverse };
-    collect(view, table, &[span], range.limit, |_| true)
+    collect(view, table, &[span], range.limit, |_, _| true)
 }
 
 /// Returns the records whose attribute equals `value`. As with keys, 1 equals 1.0 only in an `ordered_set`.
@@ -117,8 +117,8 @@ pub(crate) fn index_read(
 ) -> Result<Vec<Object>, TableError> {
     let spans = spans_in(Source::Index(index), Spans::equal_to(value), false);
     let numbers = table.kind().keying();
-    collect(view, table, &spans, None, |object| {
-        let found = object.record().get(usize::from(index.first()));
+    collect(view, table, &spans, None, |record, _| {
+        let found = record.get(usize::from(index.first()));
         found.is_some_and(|found| equal(found, value.view(), numbers))
     })
 }
@@ -161,13 +161,13 @@ fn select_with_schema_history(
     let indexed = if is_transforming { Default::default() } else { table.copy().indexed() };
     let route = Route::choose(query.condition(), table.kind(), &indexed);
     let (since, lacks_attribute) = (table.current_schema_since(), Cell::new(false));
-    let found = find(view, table, route, (query.max_records(), query.is_reverse()), |object| {
-        if !is_transforming && (since == 0 || object.version() > since) {
-            return query.matches(object.record());
+    let found = find(view, table, route, (query.max_records(), query.is_reverse()), |record, version| {
+        if !is_transforming && (since == 0 || version > since) {
+            return query.matches(record);
         }
-        let bound = query.bound_to(&table.schema_of(object.version()));
+        let bound = query.bound_to(&table.schema_of(version));
         lacks_attribute.set(lacks_attribute.get() || bound.is_err());
-        bound.is_ok_and(|query| query.matches(object.record()))
+        bound.is_ok_and(|query| query.matches(record))
     });
     if lacks_attribute.get() { Err(TableError::Transforming(table.name())) } else { found }
 }
@@ -181,8 +181,8 @@ pub(crate) fn match_object(
     // The pattern of an older program lacks the attributes that were appended since.
     let is_older = table.schema().had_arity(pattern.slots().len());
     let padded = is_older.then(|| pattern.padded_to(table.schema().arity()));
-    find(view, table, route, (None, false), |object| {
-        padded.as_ref().unwrap_or(pattern).matches(object.record())
+    find(view, table, route, (None, false), |record, _| {
+        padded.as_ref().unwrap_or(pattern).matches(record)
     })
 }
 
@@ -192,7 +192,7 @@ fn find(
     table: &TableVersion,
     route: Route,
     (limit, reverse): (Option<usize>, bool),
-    wanted: impl Fn(&Object) -> bool,
+    wanted: impl Fn(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     // Unordered rows are never walked backwards.
     let all = Span { reverse: reverse && table.kind() == Kind::OrderedSet, ..Span::all() };
@@ -219,7 +219,7 @@ fn find_keys(
     table: &TableVersion,
     keys: Vec<Vec<u8>>,
     limit: Option<usize>,
-    wanted: impl Fn(&Object) -> bool,
+    wanted: impl Fn(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     let limit = limit.unwrap_or(usize::MAX);
     let mut found = Vec::new();
@@ -228,7 +228,7 @@ fn find_keys(
             break;
         }
         if let Some(row) = view.row(table, &key)? {
-            found.extend(objects(&row).into_iter().filter(&wanted));
+            push_objects(&row, &mut found, &wanted);
         }
     }
     found.truncate(limit);
@@ -257,7 +257,7 @@ fn collect(
     table: &TableVersion,
     spans: &[Span],
     limit: Option<usize>,
-    mut wanted: impl FnMut(&Object) -> bool,
+    mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     let limit = limit.unwrap_or(usize::MAX);
     let mut found: Vec<Object> = Vec::new();
@@ -273,7 +273,7 @@ fn collect(
         view.walk(table, span, &mut |row: &Row| {
             if met.as_mut().is_none_or(|met| met.insert(row.key().into())) {
                 let known = found.len();
-                found.extend(objects(row).into_iter().filter(&mut wanted));
+                push_objects(row, &mut found, &mut wanted);
                 if is_sought && found.len() > known {
                     table.copy().record_access(row);
                 }

@@ -10,13 +10,20 @@ use mnemon_term::{Keying, TermRef};
 const END: usize = usize::MAX;
 
 /// Entries are numbered in the order of their insertion.
-#[derive(Default)]
 pub(super) struct Buckets {
-    state: RandomState,
+    state: ahash::RandomState,
     /// The newest entry of each bucket. The length is 0 or a power of two.
     heads: Vec<usize>,
     /// The hash of each entry, and the next entry of its bucket.
     entries: Vec<(u64, usize)>,
+}
+
+impl Default for Buckets {
+    fn default() -> Self {
+        // A secret seed prevents deliberate collisions. The order of the results does not depend on it.
+        let [a, b, c, d] = [0_u8, 1, 2, 3].map(|part| RandomState::new().hash_one(part));
+        Self { state: ahash::RandomState::with_seeds(a, b, c, d), heads: Vec::new(), entries: Vec::new() }
+    }
 }
 
 impl Buckets {

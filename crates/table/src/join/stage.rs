@@ -30,9 +30,10 @@ pub(super) struct Stage {
     /// The cost of reading the whole table, once it is known. `u64::MAX` if the table does not fit.
     scan_cost: Option<u64>,
     input: Batch,
-    /// The input row to probe next and, if probing paused within that row, its next candidate.
+    /// The input row to probe next.
     row: usize,
-    candidate: Option<usize>,
+    /// For each input row, the next record that has its hash.
+    candidates: Vec<Option<usize>>,
 }
 
 impl Stage {
@@ -48,9 +49,17 @@ impl Stage {
         context: &mut Context,
     ) -> Result<(), TableError> {
         (self.input, self.row) = (input, 0);
-        if self.is_complete {
-            return Ok(());
+        if !self.is_complete {
+            self.load(source, context).await?;
         }
+        let hash_of = |row| self.buckets.hash_of(source.on.iter().map(|(_, other)| self.input.value(row, *other)));
+        // Separate short loops let the processor overlap the cache misses of several rows.
+        let hashes: Vec<u64> = (0..self.input.rows()).map(hash_of).collect();
+        self.candidates = hashes.into_iter().map(|hash| self.buckets.first(hash)).collect();
+        Ok(())
+    }
+
+    async fn load(&mut self, source: &Source, context: &mut Context) -> Result<(), TableError> {
         context.memory.release(record_bytes(&self.records));
         self.records = Arc::default();
         let all = self.read_all_if_cheaper(source, context).await?;
@@ -104,30 +113,27 @@ impl Stage {
 
     /// Returns the next joined rows, which may be none.
     pub(super) fn probe(&mut self, source: &Source) -> Batch {
-        let (input, rows) = (&self.input, self.input.rows());
+        let mut pairs = Vec::with_capacity(BATCH_ROWS);
+        while pairs.len() < BATCH_ROWS
+            && let Some(candidate) = self.candidates.get_mut(self.row)
+        {
+            if let Some(entry) = *candidate {
+                self.records[entry].prefetch();
+                pairs.push((self.row, entry));
+                *candidate = self.buckets.after(entry);
+            }
+            self.row += usize::from(candidate.is_none());
+        }
+        let input = &self.input;
         let mut records = input.records.clone();
         records.push(self.records.clone());
-        let full = BATCH_ROWS * records.len();
-        let mut positions = Vec::with_capacity(full);
-        while self.row < rows && positions.len() < full {
-            let row = self.row;
-            if self.candidate.is_none() {
-                let hash = self.buckets.hash_of(source.on.iter().map(|(_, other)| input.value(row, *other)));
-                self.candidate = self.buckets.first(hash);
+        let mut positions = Vec::with_capacity(pairs.len() * records.len());
+        for (row, entry) in pairs {
+            let record = &self.records[entry];
+            if source.on.iter().all(|(own, other)| same(attribute(record, *own), input.value(row, *other))) {
+                positions.extend_from_slice(input.positions_of(row));
+                positions.push(entry);
             }
-            if let Some(entry) = self.candidate {
-                let record = &self.records[entry];
-                if source
-                    .on
-                    .iter()
-                    .all(|(own, other)| same(attribute(record, *own), input.value(row, *other)))
-                {
-                    positions.extend_from_slice(input.positions_of(row));
-                    positions.push(entry);
-                }
-                self.candidate = self.buckets.after(entry);
-            }
-            self.row += usize::from(self.candidate.is_none());
         }
         if !self.has_input() {
             self.input = Batch::default();

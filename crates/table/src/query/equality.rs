@@ -16,6 +16,7 @@ pub(super) fn is_name(atom: &str) -> bool {
 /// `numbers` selects whether 1 equals 1.0. O(size of the smaller value); allocates nothing.
 pub fn equal(one: TermRef<'_>, other: TermRef<'_>, numbers: Keying) -> bool {
     match (one, other) {
+        (TermRef::Int(one), TermRef::Int(other)) => one == other,
         (TermRef::Atom(name), TermRef::Binary(text)) | (TermRef::Binary(text), TermRef::Atom(name)) => {
             name.as_bytes() == text && is_name(name)
         }
