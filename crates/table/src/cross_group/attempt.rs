@@ -3,6 +3,7 @@
 //! The rows are read at different times, so they are known to be consistent only once the attempt has committed.
 //! Until then, operations have the IDs of table handles, not those of the stored tables or partitions.
 
+mod row_change;
 mod unique_values;
 mod whole_tables;
 

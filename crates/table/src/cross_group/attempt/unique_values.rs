@@ -6,22 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mnemon_store::{Check, Commit, IndexId, Op, Overlay, Row, TableId, TableOp};
+use mnemon_store::{Check, Commit, IndexId, Op, TableId, TableOp};
 
 use super::CrossGroupAttempt;
+use super::row_change::RowChange;
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::cross_group::rows::Piece;
 use crate::cross_group::{Contention, Extent, RowLock};
 use crate::error::TableError;
 use crate::table::Table;
-
-/// A row before and after a commit.
-struct Change {
-    partition: TableId,
-    before: Option<Row>,
-    after: Option<Row>,
-}
 
 impl Catalog {
     /// Adds the checks that keep a table's values unique across its partitions. Returns the locks for a retry.
@@ -52,7 +46,7 @@ impl CrossGroupAttempt {
         Box::pin(async move {
             let table = self.add_table(handle)?;
             let (changes, mut checks) = (self.changes(table, commit).await?, Vec::new());
-            for (key, Change { partition, .. }) in &changes {
+            for (key, RowChange { partition, .. }) in &changes {
                 let version = self.used_row(table, key).seen.map_or(0, |(version, _)| version);
                 checks.push(Check::Key { table: *partition, key: key.to_vec().into(), version });
             }
@@ -76,13 +70,13 @@ impl CrossGroupAttempt {
         })
     }
 
-    /// Fetches the table's rows that a commit writes, and applies its operations to them. Operations on a partition
+    /// Fetches the table's rows that a commit writes, and assigns its operations to them. Operations on a partition
     /// that has moved are skipped, because its fence rejects them.
     async fn changes<'c>(
         &mut self,
         table: TableId,
         commit: &'c Commit<'_>,
-    ) -> Result<BTreeMap<&'c [u8], Change>, TableError> {
+    ) -> Result<BTreeMap<&'c [u8], RowChange<'c>>, TableError> {
         let mut writes = Vec::new();
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
             let to = op.op.key().map(|key| self.used_row(table, key).to.clone());
@@ -94,42 +88,42 @@ impl CrossGroupAttempt {
         let keys = writes.iter().filter_map(|(write, _)| write.op.key());
         let wanted = keys.map(|key| (table, key.to_vec(), Extent::Whole)).collect();
         self.fetch(wanted).await?;
-        let (kind, mut changes, mut after) =
-            (self.tables[&table].handle.kind(), BTreeMap::new(), Overlay::default());
+        let kind = self.tables[&table].handle.kind();
+        let mut changes = BTreeMap::<&'c [u8], RowChange<'c>>::new();
+        let mut clears = BTreeMap::<TableId, &'c Op<'c>>::new();
         for (TableOp { table: partition, op }, to) in writes {
             match op.key().zip(to) {
                 Some((key, to)) if self.pieces[&to].table == *partition => {
-                    let before = self.row(table, key);
-                    if after.row(*partition, key).is_none() {
-                        after.load(*partition, key, before.clone());
+                    let mut first = RowChange::new(*partition, kind, key, self.row(table, key));
+                    if let Some(&clear) = clears.get(partition) {
+                        first.push(clear);
                     }
-                    // At time 0, a row counts as live however the clocks differ. The commit reports any error.
-                    drop(after.apply(*partition, kind, op, 0));
-                    changes.insert(key, Change { partition: *partition, before, after: None });
+                    changes.entry(key).or_insert(first).push(op);
                 }
-                None if *op == Op::Clear => after.clear(*partition),
+                None if *op == Op::Clear => {
+                    clears.insert(*partition, op);
+                    for change in changes.values_mut().filter(|change| change.partition == *partition) {
+                        change.push(op);
+                    }
+                }
                 _ => {}
             }
         }
-        changes
-            .iter_mut()
-            .for_each(|(key, change)| change.after = after.row(change.partition, key).flatten().cloned());
         Ok(changes)
     }
 }
 
-/// The values that rows take in an index, or `None` if two rows end up with the same. A row that may expire before
+/// The values that rows take in an index, or `None` if two rows may end up with the same. A row that may expire before
 /// the commit is applied takes its value again.
-fn new_values(index: IndexId, changes: &BTreeMap<&[u8], Change>) -> Option<Vec<Vec<u8>>> {
+fn new_values(index: IndexId, changes: &BTreeMap<&[u8], RowChange<'_>>) -> Option<Vec<Vec<u8>>> {
     let (mut all, mut taken) = (BTreeSet::new(), Vec::new());
-    for Change { before, after, .. } in changes.values() {
-        let Some(value) = after.as_ref().and_then(|row| index.occupied_values(row)) else { continue };
-        let kept = before
-            .as_ref()
-            .filter(|row| row.expires_at().is_none())
-            .and_then(|row| index.occupied_values(row));
-        taken.extend((kept.as_ref() != Some(&value)).then(|| value.clone()));
-        all.insert(value).then_some(())?;
+    for change in changes.values() {
+        let lasting = change.before.as_ref().filter(|row| row.expires_at().is_none());
+        let kept = lasting.and_then(|row| index.occupied_values(row));
+        for value in change.possible_values(index) {
+            taken.extend((kept.as_ref() != Some(&value)).then(|| value.clone()));
+            all.insert(value).then_some(())?;
+        }
     }
     Some(taken)
 }
