@@ -6,11 +6,10 @@
 //! recovery.
 
 use super::Engine;
-use crate::directory::{GroupDirectory, SnapshotMeta};
+use crate::directory::GroupDirectory;
 use crate::error::GroupError;
 use crate::members::MemberChange;
 use crate::survivors::{LogSummary, Survivors};
-use crate::wire::HardStateRecord;
 
 impl Engine {
     pub(super) fn summarize_log(&self) -> LogSummary {
@@ -36,16 +35,11 @@ impl Engine {
     pub(super) fn save_to(&self, directory: GroupDirectory) -> Result<(), GroupError> {
         let (store, index) = (&self.context.shared.store, self.context.shared.applied());
         let tables = store.group_snapshot()?;
-        let snapshot = SnapshotMeta {
-            index,
-            term: raft::Storage::term(self.member.log(), index)
-                .map_err(|_| GroupError::SnapshotSuperseded)?,
-            voters: self.member.voters().clone(),
-            hard: HardStateRecord { commit: index, ..self.member.log().hard() },
-            machine: self.machine.clone(),
-            tables: tables.tables().to_vec(),
-            ..self.base.clone()
-        };
+        let term =
+            raft::Storage::term(self.member.log(), index).map_err(|_| GroupError::SnapshotSuperseded)?;
+        let mut snapshot = self.describe_snapshot(index, term, tables.tables());
+        // The new directory has no log entries after the snapshot.
+        snapshot.hard.commit = index;
         directory.adopt(snapshot, tables, store)
     }
 

@@ -140,20 +140,25 @@ impl Engine {
             }
             tables => tables?,
         };
-        let snapshot = SnapshotMeta {
-            index,
-            term,
-            voters: self.member.voters().clone(),
-            hard: self.member.log().hard(),
-            machine: self.machine.clone(),
-            tables: tables.tables().to_vec(),
-            ..self.base.clone()
-        };
+        let snapshot = self.describe_snapshot(index, term, tables.tables());
         let known = self.journal.directory.manifest().checkpoints.clone();
         let place = place(&self.journal.directory);
         self.jobs.push(Job::Write(Box::new(Writing { snapshot, tables, known, place })));
         self.writing = SnapshotState::Writing(from);
         Ok(())
+    }
+
+    /// The metadata for a snapshot of the applied state, whose last entry has this index and term.
+    pub(super) fn describe_snapshot(&self, index: u64, term: u64, tables: &[u8]) -> SnapshotMeta {
+        SnapshotMeta {
+            index,
+            term,
+            voters: self.member.voters().clone(),
+            hard: self.member.log().hard(),
+            machine: self.machine.clone(),
+            tables: tables.to_vec(),
+            ..self.base.clone()
+        }
     }
 
     /// Limits the log size of a RAM group, whose members never restart from a snapshot. The log is short
