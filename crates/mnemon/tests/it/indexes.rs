@@ -197,6 +197,25 @@ async fn values_are_unique_across_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_duplicate_that_comes_from_a_stale_read_is_retried() {
+    let cluster = TestCluster::start(2).await.unwrap();
+    let seats = cluster[0].define::<Seat>("seats").copies(Placement::Count(1)).partitioned(4).await.unwrap();
+    seats.write(&seat(0, 0)).await.unwrap();
+    let numbered = cluster[0].transaction(async |transaction| {
+        let step = transaction.read(&seats, &0).await?.and_then(|first| first.ticket).unwrap();
+        for id in 1..12_i64 {
+            transaction.write(&seats, &seat(id, 100 + id * step)).await?;
+        }
+        if step == 0 {
+            seats.write(&seat(0, 1)).await?;
+        }
+        Ok::<_, Error>(step)
+    });
+    assert_eq!(numbered.await, Ok(1));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn indexes_that_several_nodes_add_at_once_all_exist() {
     let cluster = TestCluster::start(3).await.unwrap();
     let seats = cluster[0].open_or_create::<Seat>("seats").copies(Placement::All).await.unwrap();

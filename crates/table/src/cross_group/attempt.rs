@@ -403,11 +403,11 @@ impl CrossGroupAttempt {
             locks => {
                 let coordinator = locks.unwrap_or_else(|| Coordinator::new(self.catalog.clone()));
                 let mut commit = Commit { checks: reads.checks, ops, ..Commit::default() };
-                let (catalog, tables, value_locks) = (&self.catalog, &self.tables, &mut self.value_locks);
+                let tables = Vec::from_iter(self.tables.values().map(|used| used.handle.clone()));
+                let value_locks = &mut self.value_locks;
                 Box::pin(async move {
-                    for used in tables.values() {
-                        value_locks.extend(catalog.claim_unique_values(&used.handle, &mut commit).await?);
-                    }
+                    let coordinator =
+                        coordinator.claim_unique_values(tables, &mut commit, value_locks).await?;
                     coordinator.commit(commit).await
                 })
             }

@@ -60,7 +60,7 @@ impl Coordinators {
 
 /// Dropping a coordinator releases the locks that it has not committed with.
 pub(crate) struct Coordinator {
-    catalog: Arc<Catalog>,
+    pub(super) catalog: Arc<Catalog>,
     id: TransactionId,
     /// The groups in which the transaction may hold locks.
     groups: Arc<Mutex<BTreeSet<u32>>>,

@@ -124,9 +124,9 @@ impl UniquePartition {
         let whole = |table: Arc<Table>| table_of_partition(&table.name()).map(str::to_owned);
         let tables: BTreeSet<_> =
             commit.tables().into_iter().filter_map(|id| whole(catalog.table_with_id(id)?)).collect();
-        for name in tables {
-            values.extend(catalog.claim_unique_values(&catalog.table_as_whole(&name)?, &mut commit).await?);
-        }
+        let tables = tables.iter().map(|name| catalog.table_as_whole(name)).collect::<Result<Vec<_>, _>>()?;
+        let coordinator = contention.take_locks().unwrap_or_else(|| Coordinator::new(catalog.clone()));
+        let coordinator = coordinator.claim_unique_values(tables, &mut commit, values).await?;
         let is_written =
             commit.ops.iter().any(|op| op.table == self.id && !op.op.is_read() && op.op.key().is_some());
         if is_written
@@ -138,11 +138,7 @@ impl UniquePartition {
             // This node's view of the layout is changing.
             return Err(TableError::Transforming(self.schema.name().to_owned()));
         }
-        contention
-            .take_locks()
-            .unwrap_or_else(|| Coordinator::new(catalog.clone()))
-            .commit_with_results(commit)
-            .await
+        coordinator.commit_with_results(commit).await
     }
 
     fn store_error(&self, error: TableError) -> StoreError {

@@ -263,10 +263,13 @@ impl Sites {
             commit.checks.extend(part.checks);
             commit.ops.extend(part.ops);
         }
+        let mut tables = Vec::new();
         for name in self.handles.keys().filter(|name| self.catalog.partitioned_table(name).is_some()) {
-            self.catalog.claim_unique_values(&self.catalog.table_as_whole(name)?, &mut commit).await?;
+            tables.push(self.catalog.table_as_whole(name)?);
         }
-        locks.unwrap_or_else(|| Coordinator::new(self.catalog)).commit(commit).await
+        let coordinator = locks.unwrap_or_else(|| Coordinator::new(self.catalog));
+        let coordinator = coordinator.claim_unique_values(tables, &mut commit, &mut Vec::new()).await?;
+        coordinator.commit(commit).await
     }
 }
 

@@ -11,48 +11,62 @@ use mnemon_store::{Check, Commit, IndexId, Op, TableId, TableOp};
 use super::CrossGroupAttempt;
 use super::row_change::RowChange;
 use crate::boxed::Boxed;
-use crate::catalog::Catalog;
+use crate::cross_group::coordinator::before_decision;
 use crate::cross_group::rows::Piece;
-use crate::cross_group::{Contention, Extent, RowLock};
+use crate::cross_group::{Contention, Coordinator, Extent, RowLock};
 use crate::error::TableError;
 use crate::table::Table;
 
-impl Catalog {
-    /// Adds the checks that keep a table's values unique across its partitions. Returns the locks for a retry.
+impl Coordinator {
+    /// Adds the checks that keep the values of these tables unique across their partitions, and the locks for a retry.
     ///
     /// # Errors
-    /// `Duplicate` if the commit repeats a value; as [`CrossGroupAttempt::fetch`].
+    /// `Duplicate` if the commit repeats a value and its reads are valid; as [`CrossGroupAttempt::fetch`].
     pub(crate) async fn claim_unique_values(
-        self: &Arc<Self>,
-        handle: &Arc<Table>,
+        self,
+        tables: Vec<Arc<Table>>,
         commit: &mut Commit<'_>,
-    ) -> Result<Vec<RowLock>, TableError> {
-        if handle.partitions().is_none() || !handle.schema().has_unique_index() {
-            return Ok(Vec::new());
+        locks: &mut Vec<RowLock>,
+    ) -> Result<Self, TableError> {
+        for handle in tables {
+            if handle.partitions().is_none() || !handle.schema().has_unique_index() {
+                continue;
+            }
+            let mut attempt = CrossGroupAttempt::begin(self.catalog.clone(), &Contention::default()).await?;
+            let (checks, repeated) = attempt.value_checks(&handle, commit).await?;
+            commit.checks.extend(checks);
+            locks.append(&mut attempt.value_locks);
+            if let Some(index) = repeated {
+                // The values may come from stale reads. Committing only the checks reports that as a conflict.
+                commit.ops.clear();
+                commit.checks.retain(|check| !matches!(check, Check::Unused { .. }));
+                self.commit(std::mem::take(commit)).await.map_err(before_decision)?;
+                return Err(handle.schema().duplicate_error(index));
+            }
         }
-        let mut attempt = CrossGroupAttempt::begin(self.clone(), &Contention::default()).await?;
-        let checks = attempt.value_checks(handle, commit).await?;
-        commit.checks.extend(checks);
-        Ok(attempt.value_locks)
+        Ok(self)
     }
 }
 
 impl CrossGroupAttempt {
+    /// Returns the checks for one table, and the first index in which the commit repeats a value.
     fn value_checks<'f>(
         &'f mut self,
         handle: &'f Arc<Table>,
         commit: &'f Commit<'_>,
-    ) -> Boxed<'f, Vec<Check<'static>>> {
+    ) -> Boxed<'f, (Vec<Check<'static>>, Option<IndexId>)> {
         Box::pin(async move {
             let table = self.add_table(handle)?;
-            let (changes, mut checks) = (self.changes(table, commit).await?, Vec::new());
+            let (changes, mut checks, mut repeated) = (self.changes(table, commit).await?, Vec::new(), None);
             for (key, RowChange { partition, .. }) in &changes {
                 let version = self.used_row(table, key).seen.map_or(0, |(version, _)| version);
                 checks.push(Check::Key { table: *partition, key: key.to_vec().into(), version });
             }
             for index in Vec::from_iter(handle.schema().unique_indexes()) {
-                let taken =
-                    new_values(index, &changes).ok_or_else(|| handle.schema().duplicate_error(index))?;
+                let Some(taken) = new_values(index, &changes) else {
+                    repeated = Some(index);
+                    break;
+                };
                 if !taken.is_empty() {
                     self.locate_pieces(table).await?;
                 }
@@ -66,7 +80,7 @@ impl CrossGroupAttempt {
                 }
             }
             checks.extend(self.pieces.values().flat_map(Piece::checks));
-            Ok(checks)
+            Ok((checks, repeated))
         })
     }
 
