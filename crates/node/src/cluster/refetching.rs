@@ -5,13 +5,11 @@
 //! per group and run, so that a failing disk does not fill up with old copies.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mnemon_disc::volume;
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupError, Placed};
-use mnemon_store::Group;
 use parking_lot::Mutex;
 
 use super::groups::GroupController;
@@ -59,21 +57,12 @@ impl GroupController {
         if !is_due || !self.request_own_removal(group, placed).await {
             return Ok(false);
         }
-        let member = copy.map(|copy| copy.member);
-        if let Some(member) = &member {
-            self.copies.remove(group);
-            let replica: Arc<dyn Group> = member.clone();
-            self.catalog.remove_group(&replica);
+        self.copies.deletions.fetch_add(1, Ordering::SeqCst);
+        if let Some(copy) = &copy {
+            self.close(copy).await?;
         }
         let path = self.copies.directory(group);
-        self.copies.deletions.fetch_add(1, Ordering::SeqCst);
-        let kept_in = blocking(move || {
-            if let Some(member) = member {
-                member.close();
-            }
-            Ok(volume::move_aside(&path)?)
-        })
-        .await?;
+        let kept_in = blocking(move || Ok(volume::move_aside(&path)?)).await?;
         failed.replaced.lock().insert(group);
         failed.unusable.lock().remove(&group);
         self.copies.unreadable.write().remove(&group);
