@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, TryFutureExt as _, select_ok};
 use mnemon_store::two_phase::{Claim, Step, TransactionId};
 use mnemon_store::{Group, StoreError};
 use serde::{Deserialize, Serialize};
@@ -65,6 +65,22 @@ impl Catalog {
             Reply::Flag(flag) => Ok(flag),
             Reply::Rows(_) => Err(undecodable()),
         }
+    }
+
+    /// Like `step`, for a step that is safe to repeat. Without a local replica, it asks all others at once, because a
+    /// request to a silent node fails only when the link times out.
+    pub(super) fn step_on_any_replica(&self, group: u32, step: Step) -> Boxed<'_, bool> {
+        let placer = self.router.placer().filter(|placer| placer.replica(group).is_none());
+        let nodes = placer.map(|placer| placer.nodes(group)).unwrap_or_default();
+        let mut asked: Vec<Boxed<'_, bool>> = Vec::new();
+        for (name, peer) in self.router.other_members() {
+            let Some(peer) = peer.filter(|_| nodes.contains(&name)) else { continue };
+            let request = Request::Step(step.clone());
+            asked.push(GroupCall { catalog: self, group, to: Destination::whole(""), request }.step_on(peer));
+        }
+        // This call uses the local replica, or finds those of a group that is moving.
+        asked.push(Box::pin(self.step(group, step)));
+        Box::pin(select_ok(asked).map_ok(|(flag, _)| flag))
     }
 
     /// Runs a request from the coordinator of a transaction, and returns the encoded reply. Returns `None`, without
@@ -139,7 +155,17 @@ struct GroupCall<'c> {
     request: Request,
 }
 
-impl GroupCall<'_> {
+impl<'c> GroupCall<'c> {
+    fn step_on(self, peer: Peer) -> Boxed<'c, bool> {
+        Box::pin(async move {
+            match self.send(peer).await? {
+                Some(Reply::Flag(flag)) => Ok(flag),
+                Some(Reply::Rows(_)) => Err(undecodable()),
+                None => Err(StoreError::Closed.into()),
+            }
+        })
+    }
+
     async fn send(&self, peer: Peer) -> Result<Option<Reply>, TableError> {
         let request = postcard::to_stdvec(&(self.group, &self.request));
         let request = request.map_err(|cause| StoreError::Encoding(cause.to_string()))?;

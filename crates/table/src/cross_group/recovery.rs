@@ -103,6 +103,6 @@ impl Catalog {
                 return Ok(false);
             }
         }
-        self.step(group, step).await
+        self.step_on_any_replica(group, step).await
     }
 }
