@@ -239,7 +239,7 @@ pub(crate) async fn describe(catalog: &Catalog, name: &str) -> Result<Term, Tabl
         ("index", atoms(indexes.iter().map(|index| &*index.name).collect())),
         ("access_mode", word(schema.access().to_string())),
         ("storage", word(schema.storage().to_string())),
-        ("copies", Term::from(schema.placement().to_string().as_str())),
+        ("copies", Term::from(catalog.current_placement(&schema).to_string().as_str())),
         ("load_order", Term::Int(schema.load_order().into())),
         ("size", number(info.size)),
         ("memory_bytes", number(info.memory_bytes)),

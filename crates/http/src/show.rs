@@ -158,7 +158,10 @@ pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
         attributes: attributes.collect(),
         access: if schema.access() == AccessMode::ReadOnly { "ro" } else { "rw" }.to_owned(),
         storage: schema.storage().to_string(),
-        copies: layout.map_or_else(|| schema.placement().to_string(), |layout| layout.copies.to_string()),
+        copies: layout.map_or_else(
+            || catalog.current_placement(&schema).to_string(),
+            |layout| layout.copies.to_string(),
+        ),
         eventual: layout.map_or(schema.consistency(), |layout| layout.consistency) == Consistency::Eventual,
         ttl_ms: schema.ttl_ms(),
         max_entries: schema.max_entries(),

@@ -75,6 +75,9 @@ async fn a_ram_replica_takes_over_only_after_the_disk_replica_is_forgotten() {
     let saved =
         async || cluster[0].catalog().replicas_of_table("t").ok()?.iter().position(|(_, of)| of.is_on_disc());
     let survivor = eventually(saved).await;
+    let schema = eventually(async || cluster[0].catalog().table_anywhere("t").ok()).await.schema();
+    let placement = cluster[0].catalog().current_placement(&schema).to_string();
+    assert_eq!(placement, ["n0:disc,n1:ram", "n0:ram,n1:disc"][survivor]);
     for node in 0..2 {
         voters_become(&cluster[node], &[cluster[survivor].name()]).await;
         increment(&open(&cluster[node]).await).await;

@@ -350,7 +350,8 @@ pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
 pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
     match session.table(arg(args, 1)) {
         Ok(table) => {
-            let mut facts = describe(&table);
+            let placement = session.host().catalog.current_placement(&table.schema());
+            let mut facts = describe(&table, &placement);
             facts.extend(describe_copies(session.host().catalog.holders(&table)));
             let risk = session.host().catalog.risk_of_mixed(&table.name());
             facts.extend(risk.map(|risk| (Reply::StaticBulk("risk"), Reply::bulk(risk))));
@@ -370,7 +371,7 @@ pub(crate) fn describe_partitioned(
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let of_one_copy =
         ["loaded", "damage", "placement", "size", "memory_bytes", "disc_bytes", "expiring", "subscribers"];
-    let mut facts = describe(table);
+    let mut facts = describe(table, table.schema().placement());
     if let Some(of) = table.partitions().filter(|_| table.is_database()) {
         // The handle of a partitioned database has the schema of the local one.
         let layout = of.partition_layout;
@@ -415,7 +416,7 @@ fn describe_copies(holders: Option<Holders>) -> [(Reply, Reply); 3] {
         .map(|(name, fact)| (Reply::StaticBulk(name), fact))
 }
 
-fn describe(table: &Table) -> Vec<(Reply, Reply)> {
+fn describe(table: &Table, placement: &Placement) -> Vec<(Reply, Reply)> {
     let schema = table.schema();
     let info = table.info();
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
@@ -439,7 +440,7 @@ fn describe(table: &Table) -> Vec<(Reply, Reply)> {
         ("load_order", Reply::Int(schema.load_order().into())),
         ("loaded", Reply::Int(i64::from(table.check_open().is_ok()))),
         ("damage", table.damage().map_or(Reply::Null, Reply::bulk)),
-        ("placement", Reply::bulk(schema.placement().to_string())),
+        ("placement", Reply::bulk(placement.to_string())),
         ("consistency", Reply::bulk(schema.consistency().to_string())),
         ("ttl_ms", optional(schema.ttl_ms())),
         ("max_entries", optional(schema.max_entries())),

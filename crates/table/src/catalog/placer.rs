@@ -121,6 +121,20 @@ impl Catalog {
         Some(self.router.placer()?.own_name())
     }
 
+    /// The placement to report for a table. With mixed storage, it lists the replicas that are assigned now. They
+    /// differ from those in `schema` after a node was removed, or a RAM replica has become a disk replica.
+    #[must_use]
+    pub fn current_placement(&self, schema: &Schema) -> Placement {
+        if matches!(schema.placement(), Placement::Mixed(_))
+            && let Ok(mut replicas) = self.replicas_of_table(schema.name())
+            && !replicas.is_empty()
+        {
+            replicas.sort_by(|one, other| one.0.cmp(&other.0));
+            return Placement::Mixed(replicas);
+        }
+        schema.placement().clone()
+    }
+
     /// Describes the effect of a node failure on a table with one disk replica and some RAM replicas.
     #[must_use]
     pub fn risk_of_mixed(&self, name: &str) -> Option<String> {
