@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -41,6 +41,8 @@ struct State {
     trees: HashMap<(u64, u64), Rows>,
     fail_reads: Option<io::ErrorKind>,
     fail_writes: Option<io::ErrorKind>,
+    /// The disk is full while this is positive.
+    full: Arc<AtomicU64>,
     damaged: bool,
     ingested: u64,
     walked: u64,
@@ -59,6 +61,11 @@ impl MemoryTrees {
     /// Makes all later writes fail with `kind`. `None` clears the fault.
     pub fn fail_writes(&self, kind: Option<io::ErrorKind>) {
         self.0.lock().fail_writes = kind;
+    }
+
+    /// Simulates a full disk whenever `faults` is positive. Trees can then be read and removed, but not written.
+    pub fn set_full_while(&self, faults: Arc<AtomicU64>) {
+        self.0.lock().full = faults;
     }
 
     /// Makes all later reads report corruption.
@@ -131,7 +138,7 @@ impl MemoryTrees {
 impl RowTrees for MemoryTrees {
     fn create(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError> {
         let mut state = self.0.lock();
-        state.check_write()?;
+        state.check_growth()?;
         let rows = Rows::default();
         state.trees.insert((table, generation), rows.clone());
         Ok(Arc::new(MemoryTree { rows, trees: self.clone() }))
@@ -144,7 +151,7 @@ impl RowTrees for MemoryTrees {
     fn copy(&self, table: u64, from: u64, to: u64) -> Result<(), DiscError> {
         let rows = self.rows(table, from)?.lock().clone();
         let mut state = self.0.lock();
-        state.check_write()?;
+        state.check_growth()?;
         state.trees.insert((table, to), Arc::new(Mutex::new(rows)));
         Ok(())
     }
@@ -160,6 +167,13 @@ impl RowTrees for MemoryTrees {
 }
 
 impl State {
+    fn check_growth(&mut self) -> Result<(), DiscError> {
+        if self.full.load(Ordering::Relaxed) > 0 {
+            return Err(DiscError::io("write", "rows")(io::ErrorKind::StorageFull.into()));
+        }
+        self.check_write()
+    }
+
     fn check_write(&mut self) -> Result<(), DiscError> {
         if self.stop_at.is_some_and(|stop| self.steps >= stop) {
             return Err(DiscError::io("write", "rows")(io::ErrorKind::Other.into()));
@@ -216,7 +230,7 @@ impl RowTree for MemoryTree {
         assert!(ascending, "a batch must be sorted by key");
         {
             let mut state = self.trees.0.lock();
-            state.check_write()?;
+            state.check_growth()?;
             state.ingested += 1;
         }
         self.rows.lock().extend(changes);

@@ -32,7 +32,7 @@ pub(crate) struct State {
     /// How long a sync of a log takes, and how long blocking work waits before it starts.
     pub(crate) latency_ms: AtomicU64,
     /// The number of faults that keep the disk full.
-    pub(crate) full: AtomicU64,
+    pub(crate) full: Arc<AtomicU64>,
     /// The number of completed syncs.
     pub(crate) syncs: AtomicU64,
 }
@@ -121,6 +121,7 @@ impl Volume for Disk {
         let mut directories = self.directories.borrow_mut();
         let directory = directories.entry(path.to_owned()).or_default();
         directory.rows = directory.rows.restart();
+        directory.rows.set_full_while(self.state.full.clone());
         Arc::new(directory.rows.clone())
     }
 
