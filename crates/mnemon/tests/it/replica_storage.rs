@@ -5,6 +5,7 @@ use std::time::Duration;
 use mnemon::testing::TestCluster;
 use mnemon::{Durability, Error, MembershipError, Node, Placement, Storage, Table};
 use mnemon_table::CopyChange;
+use serde::{Deserialize, Serialize};
 
 type Counters = Table<(String, i64)>;
 
@@ -171,5 +172,36 @@ async fn a_traversal_that_changes_nodes_returns_each_key_once() {
         keys.sort();
         assert_eq!(keys, Vec::from_iter((0..40).map(mnemon::Term::Int)));
     }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn attributes_that_a_write_keeps_count_towards_the_key_limit() {
+    #[derive(Serialize, Deserialize)]
+    struct Old {
+        id: u8,
+        title: String,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct New {
+        id: u8,
+        title: String,
+        #[serde(default)]
+        notes: String,
+    }
+    let cluster = TestCluster::start(1).await.unwrap();
+    let copies: Placement = "n0:disc_only".parse().unwrap();
+    cluster[0].create_table::<Old>("t").copies(copies).await.unwrap();
+    let new = cluster[0].open_or_create::<New>("t").await.unwrap();
+    cluster[0].add_index("t", "title+notes").await.unwrap();
+    let old = cluster[0].table::<Old>("t").unwrap();
+
+    // An index entry can hold one such text, but not two.
+    let long = "x".repeat(40_000);
+    new.write(&New { id: 1, title: String::new(), notes: long.clone() }).await.unwrap();
+    old.write(&Old { id: 1, title: "short".into() }).await.unwrap();
+    assert!(matches!(old.write(&Old { id: 1, title: long.clone() }).await, Err(Error::BadRecord { .. })));
+    let stored = new.read(&1).await.unwrap().unwrap();
+    assert_eq!((stored.title.as_str(), stored.notes.len()), ("short", long.len()));
     cluster.shutdown().await;
 }

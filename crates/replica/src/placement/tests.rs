@@ -126,3 +126,13 @@ fn one_survivor_at_a_time_starts_a_generation_of_a_disk_group() {
     assert_eq!(groups.change(start(0, 3, 2), &all), Err(StoreError::Cancelled), "the survey is outdated");
     assert_eq!(groups.change(start(1, 3, 2), &all), Ok(1));
 }
+
+#[test]
+fn a_group_relies_on_its_learner_once_the_disk_replica_is_gone() {
+    let storage =
+        GroupStorage::Mixed(BTreeMap::from([(10, ReplicaStorage::Disc), (20, ReplicaStorage::Ram)]));
+    for (nodes, expected) in [(vec![10, 20], [true, false]), (vec![20], [false, true])] {
+        let placed = Placed { nodes, storage: storage.clone(), ..Placed::default() };
+        assert_eq!([10, 20].map(|node| placed.relies_on(node)), expected);
+    }
+}

@@ -12,6 +12,7 @@ use mnemon_store::{
     Cause, Check, Commit, Expiry, IndexId, Kind, ManualClock, Op, SchemaJob, Store, StoreConfig, TableId,
     TableOp, TableOptions, When,
 };
+use mnemon_term::{Record, Term};
 
 use crate::step::record;
 
@@ -199,4 +200,27 @@ fn a_full_disc_rejects_no_commit_and_a_read_error_is_permanent() {
     trees.fail_reads(None);
     assert_eq!(member.apply(31..32), None);
     assert!(member.store.check_trees().is_err());
+}
+
+#[test]
+fn an_index_build_counts_the_rows_that_its_entries_keep_in_memory() {
+    const ROW_BYTES: usize = 10_000;
+    let trees = MemoryTrees::default();
+    let store = Member::start(&FaultyDisc::new(), Some(&trees), Kind::Set).store;
+    let terms = vec![Term::from(vec![1_u8]), Term::Int(1), Term::from(vec![0_u8; ROW_BYTES])];
+    let op = Op::Put {
+        body: Record::new(&terms).unwrap().into_bytes().into(),
+        key: vec![1_u8].into(),
+        expiry: Expiry::Never,
+        when: When::Always,
+        over_bytes_only: false,
+    };
+    store.commit_agreed_write(1, &TableOp { table: TABLE, op }).unwrap().1.unwrap();
+    store.flush_trees().unwrap();
+    assert!(store.pending_bytes() < ROW_BYTES);
+
+    // A full disk keeps the entry in the write buffer.
+    trees.fail_writes(Some(ErrorKind::StorageFull));
+    store.add_index(&store.copy(TABLE).unwrap(), IndexId::on(1)).unwrap();
+    assert!(store.pending_bytes() > ROW_BYTES);
 }
