@@ -5,6 +5,7 @@
 
 mod conformance;
 mod handles;
+mod replica_storage;
 mod scripts;
 mod seeds;
 mod settings;
