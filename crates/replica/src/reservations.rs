@@ -27,7 +27,7 @@ use crate::write_hold;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How often a waiting reservation rechecks which members have yet to confirm and which are unreachable.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a member must be unreachable before the leader aborts a table move that the member started.
+/// How long a member must be unreachable before the leader lifts its fences and revokes its reservations.
 const ABORT_AFTER_MS: u64 = 2_000;
 
 /// A guard that withdraws a reservation request if it is dropped before the reply arrives. Without the reply,
@@ -49,6 +49,14 @@ impl Drop for Withdrawal<'_> {
             drop(self.shared.queue(self.as_of, &Body::Withdraw { name, as_of: self.as_of }));
             drop(self.inbox.send(Input::CheckForWork));
         }
+    }
+}
+
+impl RaftReplica {
+    /// Whether a table is reserved, and no job in this group's log will end the reservation.
+    fn is_reserved_without_job(&self, table: TableId) -> bool {
+        let is_reserved = self.shared.reserved.borrow().contains_key(&table);
+        is_reserved && self.shared.jobs.borrow().attempts().all(|attempt| attempt.reservation != Some(table))
     }
 }
 
@@ -188,10 +196,14 @@ impl Group for RaftReplica {
             return;
         }
         for lock in locks.iter().filter(|lock| lock.by.member != own.member) {
-            if let Some(fence) = lock.fence
-                && self.links.unreachable_ms(lock.by.member).is_some_and(|ms| ms >= ABORT_AFTER_MS)
-            {
+            if self.links.unreachable_ms(lock.by.member).is_none_or(|ms| ms < ABORT_AFTER_MS) {
+                continue;
+            }
+            if let Some(fence) = lock.fence {
                 drop(self.change_guarded(GuardedChange::Unfence { table: lock.table, fence: fence.id }));
+            } else if self.is_reserved_without_job(lock.table) {
+                // The log orders this against the owner's `Open`, and the later one has no effect.
+                drop(self.change_guarded(GuardedChange::Revoke(lock.table)));
             }
         }
     }

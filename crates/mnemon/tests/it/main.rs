@@ -11,6 +11,7 @@ mod derived;
 mod fetching;
 mod global;
 mod indexes;
+mod interruptions;
 mod joins;
 mod late;
 mod layout;

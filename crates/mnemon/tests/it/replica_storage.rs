@@ -18,7 +18,7 @@ async fn increment(table: &Counters) {
 }
 
 /// Repeats an attempt until it has a result. A node cannot open a table while it receives its replica.
-async fn eventually<T>(attempt: impl AsyncFn() -> Option<T>) -> T {
+pub(crate) async fn eventually<T>(attempt: impl AsyncFn() -> Option<T>) -> T {
     let mut poll = tokio::time::interval(Duration::from_millis(20));
     let repeated = async {
         loop {

@@ -79,7 +79,13 @@ impl Catalog {
             let schema = own.schema().alter().build()?.eventual()?;
             let claim = Claim { replaces: Replaces::LocalTable, attempt: None };
             let mut reserved = self.reserve_place(&Located::new(&schema, EVENTUAL_GROUP), claim).await?;
-            if self.give_up_database(own).is_err() {
+            let given_up = {
+                // The end of the reservation reopens the database, so it must not be closed after that.
+                let _following = self.following.lock();
+                reserved.check_held()?;
+                self.give_up_database(own)
+            };
+            if given_up.is_err() {
                 let (node, keys) = (self.placer(name)?.own_name(), Some(own.size() as u64));
                 return Err(TableError::Occupied { table, node, keys });
             }

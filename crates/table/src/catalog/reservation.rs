@@ -22,7 +22,8 @@ use crate::table::Table;
 #[derive(Clone, Copy)]
 pub(super) struct Claim {
     pub(super) replaces: Replaces,
-    /// The attempt of a job that owns the reservation. Without one, it ends when this node restarts.
+    /// The attempt of a job that owns the reservation. Without one, it ends when this node restarts or
+    /// becomes unreachable.
     pub(super) attempt: Option<AttemptId>,
 }
 
@@ -167,6 +168,8 @@ impl Catalog {
                 TableError::Transforming(name.clone())
             }
             StoreError::Exists(_) => TableError::TableExists(name.clone()),
+            // The reservation was revoked.
+            StoreError::NoTable(_) => TableError::Transforming(name.clone()),
             StoreError::Occupied { node, occupied } => {
                 let keys = if let Occupied::Keys(keys) = occupied { Some(keys) } else { None };
                 TableError::Occupied { table: name.clone(), node, keys }
