@@ -1,5 +1,8 @@
 //! Tables stay usable when a creation, a schema change or a local replica is interrupted.
 
+use std::future::poll_fn;
+use std::task::Poll;
+
 use mnemon::testing::TestCluster;
 use mnemon::{Placement, Schema, Storage};
 
@@ -22,5 +25,29 @@ async fn a_name_that_an_unreachable_node_has_reserved_becomes_free() {
     eventually(async || owner.table("t").ok()).await;
     assert!(load.finish().await.is_err());
     assert_eq!(table.read(&1).await.unwrap(), Some((1, 2)));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_schema_change_of_a_ram_table_survives_a_restart() {
+    let mut cluster = TestCluster::start(1).await.unwrap();
+    cluster[0].create_table::<Pair>("t").ram().copies(Placement::All).await.unwrap();
+    {
+        let catalog = cluster[0].catalog();
+        let mut change = catalog.change_table_ttl("t", Some(60_000));
+        // Abandon the change as soon as the RAM group has applied it.
+        poll_fn(|context| {
+            if catalog.table("t").unwrap().schema().ttl_ms().is_some() {
+                return Poll::Ready(());
+            }
+            change.as_mut().poll(context).map(Result::unwrap)
+        })
+        .await;
+        drop(change);
+        catalog.clean_up().await;
+    }
+    cluster.restart_all().await.unwrap();
+    let table = eventually(async || cluster[0].catalog().table("t").ok()).await;
+    assert_eq!(table.schema().ttl_ms(), Some(60_000));
     cluster.shutdown().await;
 }

@@ -40,6 +40,7 @@ impl Catalog {
             if let Err(cause) = self.repair_partition_settings().await {
                 tracing::debug!(%cause, "could not apply a table's settings to a partition; will retry");
             }
+            self.repair_ram_placeholders().await;
             let mut suspects = BTreeMap::new();
             for (number, name, table) in self.unreferenced_tables() {
                 let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };

@@ -12,7 +12,7 @@ use super::goal::StoredDefinition;
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::remote::Alteration;
-use crate::schema::{AccessMode, Schema, SchemaBuilder};
+use crate::schema::{AccessMode, Schema, SchemaBuilder, Storage};
 use crate::table_version::TableVersion;
 
 type SettingsChange<'c> = &'c (dyn Fn(&Schema) -> Result<Schema, TableError> + Sync);
@@ -135,5 +135,34 @@ impl Catalog {
             }
         }
         self.remember_schema(table).await.map_err(|cause| cause.after_partial("the new schema was committed"))
+    }
+
+    /// Updates the outdated placeholders of the RAM tables whose groups this node leads. A schema change leaves one
+    /// behind if it is interrupted before `remember_schema`.
+    pub(super) async fn repair_ram_placeholders(&self) {
+        for table in self.tables() {
+            let is_led = table.schema().storage() == Storage::Ram && table.replica().deletes_expired();
+            if is_led && let Err(cause) = self.repair_placeholder(&table).await {
+                tracing::debug!(table = table.name(), %cause, "could not store a RAM table's schema; will retry");
+            }
+        }
+    }
+
+    async fn repair_placeholder(&self, table: &TableVersion) -> Result<(), TableError> {
+        let Some(placeholder) = self.placeholder_of(table) else { return Ok(()) };
+        let name = table.name();
+        // Eventual tables and partitions take their settings from a goal.
+        if self.has_goal(&name) || self.is_partition(&name) || table.copy().is_write_locked() {
+            return Ok(());
+        }
+        let main = self.main_group(&name)?;
+        let stored = StoredDefinition::parse(placeholder, main.store().copy(placeholder)?.definition())?;
+        if stored.schema().version() >= table.schema().version() {
+            return Ok(());
+        }
+        // The barrier fails if these rows were dropped or moved. The change is conditional, so it may be delayed.
+        table.read_barrier().await?;
+        let change = stored.replace(Schema::clone(&table.schema()), Vec::new())?;
+        Ok(main.change_guarded(change).await?)
     }
 }
