@@ -188,6 +188,7 @@ mod sessions;
 mod shape;
 mod spans;
 mod table;
+mod table_wait;
 #[cfg(feature = "replication")]
 pub mod testing;
 mod transaction;

@@ -178,6 +178,7 @@ impl Node {
     /// When awaited: [`Error::BadSchema`] describing the mismatch, in which case the table is unchanged, and
     /// the errors of [`create_table`](Self::create_table). [`Error::Unsupported`] if the table is eventual and
     /// the default of a new field is not constant, such as a random ID.
+    /// [`Error::Transforming`] if another job of the table keeps being interrupted for a minute.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

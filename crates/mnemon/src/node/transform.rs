@@ -15,6 +15,7 @@ use crate::layout::{LayoutMismatch, decode, fits, order_of, unknown_attributes, 
 use crate::shape::{Shape, field_indexes, shape_of};
 use crate::spans;
 use crate::table::Table;
+use crate::table_wait::TableWait;
 
 /// The delay before retrying a transformation that conflicted with another schema change.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
@@ -46,6 +47,7 @@ impl Node {
     /// them, or lacks an indexed attribute (drop the index first); [`Error::Term`] if a record is not an
     /// `Old`; [`Error::Aborted`] if `change` panics. Also [`Error::NoTable`], and [`Error::Unsupported`] for
     /// `db0`…`db15` and eventual tables.
+    /// [`Error::Transforming`] if another job of the table keeps being interrupted for a minute.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -75,14 +77,16 @@ impl Node {
     {
         // The closure is shared between attempts. The mutex exists only to make it `Sync`.
         let change = Arc::new(Mutex::new(change));
+        let mut wait = TableWait::new(name);
         loop {
             let change = change.clone();
             let change = move |old: Old| (change.lock().unwrap_or_else(PoisonError::into_inner))(old);
             match spans::slow("transform_table", Some(name), self.transform_unless_done(name, change)).await {
                 // Another schema change is running or has just finished. It may be this same transformation.
-                Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_EVERY).await,
+                Err(Error::Transforming(_)) => wait.check(self.catalog())?,
                 result => return result,
             }
+            tokio::time::sleep(RETRY_EVERY).await;
         }
     }
 

@@ -22,6 +22,7 @@ use crate::layout::{attribute_of, fits, unknown_attributes, with_fields};
 use crate::node::transform::attributes_of;
 use crate::shape::{Shape, field_indexes, shape_of};
 use crate::spans;
+use crate::table_wait::TableWait;
 use crate::typed_record::DeclaredIndex;
 
 /// Pause between attempts to open a table that is being created or transformed.
@@ -341,25 +342,25 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
         Box::pin(async move {
             let schema = schema?;
             let name = schema.name().to_owned();
+            let mut wait = TableWait::new(&name);
             loop {
                 let opens = opens && !catalog.is_partition(&name);
                 if opens && catalog.table_anywhere(&name).is_ok() {
                     match spans::slow("open", Some(&name), open::<T>(&catalog, &schema, &options)).await {
                         // Another node is applying the same schema change.
-                        Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
+                        Err(Error::Transforming(_)) => {}
                         opened => return opened,
                     }
-                    continue;
-                }
-                match create(&catalog, schema.clone()).await {
-                    // Another caller, here or on another node, has created the table or is still creating it.
-                    Err(Error::TableExists(_) | Error::Transforming(_))
-                        if opens && !schema.has_reserved_name() =>
-                    {
-                        tokio::time::sleep(RETRY_INTERVAL).await;
+                } else {
+                    match create(&catalog, schema.clone()).await {
+                        // Another caller, here or on another node, has created the table or is still creating it.
+                        Err(Error::TableExists(_) | Error::Transforming(_))
+                            if opens && !schema.has_reserved_name() => {}
+                        created => return Table::created(&catalog, created?),
                     }
-                    created => return Table::created(&catalog, created?),
                 }
+                wait.check(&catalog)?;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         })
     }
