@@ -34,8 +34,10 @@ impl FormatLevel {
     pub const REPLICA_STORAGE: Self = Self(11);
     /// Adds requests for a page of a remote `set` or `bag`.
     pub const RECORD_PAGES: Self = Self(11);
+    /// Adds the return of replicas that were placed by name after an interrupted leave.
+    pub const WITHDRAWAL: Self = Self(12);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
 }
 
 impl Default for FormatLevel {

@@ -72,6 +72,9 @@ impl SnapshotMeta {
         let storages: BTreeMap<u32, &GroupStorage> =
             groups().map(|(group, of)| (*group, &of.storage)).collect();
         bytes.extend(encode(&storages)?);
+        let withdrawn: BTreeMap<u32, &BTreeSet<u128>> =
+            groups().map(|(group, of)| (*group, &of.withdrawn)).collect();
+        bytes.extend(encode(&withdrawn)?);
         Ok(bytes)
     }
 
@@ -105,7 +108,9 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     machine.transactions = take_or_default(&mut rest)?;
     machine.transactions.rebuild_locks();
     let mut storages: BTreeMap<u32, GroupStorage> = take_or_default(&mut rest)?;
+    let mut withdrawn: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
+        placed.withdrawn = withdrawn.remove(group).unwrap_or_default();
         let uniform = if in_ram.contains(group) { GroupStorage::RAM } else { GroupStorage::DISC };
         placed.storage = storages.remove(group).unwrap_or(uniform);
         placed.registry = registries.remove(group).unwrap_or_default();
@@ -308,6 +313,7 @@ mod tests {
         let unregistered = machine.clone();
         let register = GroupChange::Registry { group: 1, change: RegistryChange::Register(10) };
         machine.groups.change(register, &BTreeMap::new()).unwrap();
+        machine.groups.placed.get_mut(&1).unwrap().withdrawn.insert(20);
         machine.guards.origins.insert(mnemon_store::TableId::of_group(0, 300), 7);
         let snapshot = SnapshotMeta {
             format: FORMAT,

@@ -33,6 +33,10 @@ pub struct Placed {
     /// Snapshots append this field too.
     #[serde(skip)]
     pub registry: ReplicaRegistry,
+    /// The named nodes that have given up their replicas in order to leave, but are still members of the cluster.
+    /// Snapshots append this field too.
+    #[serde(skip)]
+    pub withdrawn: BTreeSet<u128>,
 }
 
 impl Placed {
@@ -65,8 +69,8 @@ impl Placed {
     /// lost: there is no source for its rows.
     #[must_use]
     pub fn needs(&self, node: u128) -> bool {
-        self.copies.is_some_and(|copies| (1..usize::from(copies)).contains(&self.nodes.len()))
-            && !self.nodes.contains(&node)
+        let is_short = self.copies.is_some_and(|copies| self.nodes.len() < usize::from(copies));
+        (is_short || self.withdrawn.contains(&node)) && !self.nodes.is_empty() && !self.nodes.contains(&node)
     }
 }
 
@@ -100,6 +104,8 @@ pub(crate) enum GroupChange {
     MakeWithStorage { nodes: Vec<u128>, copies: Option<u16>, storage: GroupStorage },
     /// Records that a RAM replica of a mixed group has become a disk replica.
     SavedToDisc { group: u32, node: u128 },
+    /// Like `Drain`, but the groups that are placed by name record the node, so that `Reinstate` returns it.
+    Withdraw(u128),
 }
 
 /// All groups except the main group, by number.
@@ -128,10 +134,12 @@ impl Groups {
                 self.drain(node, members);
                 Ok(0)
             }
+            GroupChange::Withdraw(node) => {
+                self.withdraw(node, members);
+                Ok(0)
+            }
             GroupChange::Reinstate(node) => {
-                let mut candidates = members.clone();
-                candidates.retain(|_, member| member.node == node);
-                self.fill(&candidates);
+                self.reinstate(node, members);
                 Ok(0)
             }
             GroupChange::Make { nodes, copies } => self.make(nodes, copies, GroupStorage::DISC),
@@ -169,6 +177,7 @@ impl Groups {
                 placed.excluded.remove(&member);
                 if placed.nodes.is_empty() {
                     placed.nodes.push(node);
+                    placed.withdrawn.remove(&node);
                 }
                 self.fill(members);
                 Ok(group)
@@ -187,19 +196,20 @@ impl Groups {
                 placed.excluded.insert(member);
                 Ok(group)
             }
-            GroupChange::Place { group, nodes, copies } => {
-                let storage = &self.placed.get(&group).ok_or(StoreError::NoGroup(group))?.storage;
-                // Several lost groups can all have an empty node list, so that list need not be unique.
-                if !nodes.is_empty()
-                    && self.group_of(&nodes, copies, storage).is_some_and(|other| other != group)
-                {
-                    return Err(StoreError::Exists("a replica group on these nodes".to_owned()));
-                }
-                let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
-                (placed.nodes, placed.copies) = (nodes, copies);
-                Ok(group)
-            }
+            GroupChange::Place { group, nodes, copies } => self.place(group, nodes, copies),
         }
+    }
+
+    fn place(&mut self, group: u32, nodes: Vec<u128>, copies: Option<u16>) -> Result<u32, StoreError> {
+        let storage = &self.placed.get(&group).ok_or(StoreError::NoGroup(group))?.storage;
+        // Several lost groups can all have an empty node list, so that list need not be unique.
+        if !nodes.is_empty() && self.group_of(&nodes, copies, storage).is_some_and(|other| other != group) {
+            return Err(StoreError::Exists("a replica group on these nodes".to_owned()));
+        }
+        let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
+        (placed.nodes, placed.copies) = (nodes, copies);
+        placed.withdrawn.clear();
+        Ok(group)
     }
 
     fn make(
@@ -222,12 +232,36 @@ impl Groups {
 
     fn group_of(&self, nodes: &[u128], copies: Option<u16>, storage: &GroupStorage) -> Option<u32> {
         let is_same = |placed: &Placed| {
-            placed.copies == copies
+            // A new table must not inherit a node that may return to the group.
+            placed.withdrawn.is_empty()
+                && placed.copies == copies
                 && placed.storage.matches(storage, nodes)
                 && placed.nodes.len() == nodes.len()
                 && nodes.iter().all(|node| placed.nodes.contains(node))
         };
         self.placed.iter().find(|(_, placed)| is_same(placed)).map(|(group, _)| *group)
+    }
+
+    fn withdraw(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+        let is_named = |placed: &Placed| placed.copies.is_none() && placed.nodes.contains(&node);
+        let named: Vec<bool> = self.placed.values().map(is_named).collect();
+        self.drain(node, members);
+        for (placed, was_named) in self.placed.values_mut().zip(named) {
+            if was_named && !placed.nodes.contains(&node) {
+                placed.withdrawn.insert(node);
+            }
+        }
+    }
+
+    fn reinstate(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
+        for placed in self.placed.values_mut() {
+            if placed.needs(node) && placed.withdrawn.remove(&node) {
+                placed.nodes.push(node);
+            }
+        }
+        let mut candidates = members.clone();
+        candidates.retain(|_, member| member.node == node);
+        self.fill(&candidates);
     }
 
     /// Like `vacate`, but keeps the node in the groups that would have no voter left.
@@ -266,6 +300,10 @@ impl Groups {
     /// Reassigns a removed node's replicas to its replacement `by`, or otherwise to other nodes.
     pub(crate) fn replace(&mut self, gone: u128, by: Option<u128>, members: &BTreeMap<u64, Member>) {
         for placed in self.placed.values_mut() {
+            if by.is_some() && placed.needs(gone) && placed.withdrawn.remove(&gone) {
+                // The replacement also inherits the replicas of an unfinished leave.
+                placed.nodes.push(gone);
+            }
             let Some(place) = placed.nodes.iter().position(|node| *node == gone) else { continue };
             match by {
                 // No other node has the rows, so the group is lost.
@@ -282,9 +320,10 @@ impl Groups {
         self.fill(members);
     }
 
-    /// Releases the RAM replicas of a node that was removed from the cluster.
+    /// Releases the RAM replicas of a node that was removed from the cluster, and makes its withdrawal final.
     pub(crate) fn forget_node(&mut self, node: u128) {
         for placed in self.placed.values_mut() {
+            placed.withdrawn.remove(&node);
             placed.registry.forget_node(node, &placed.nodes);
         }
     }

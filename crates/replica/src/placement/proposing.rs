@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mnemon_control::AttemptId;
+use mnemon_control::{AttemptId, FormatLevel};
 use mnemon_store::StoreError;
 use tokio::sync::watch;
 
@@ -119,12 +119,17 @@ impl RaftReplica {
     }
 
     /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement, and keep
-    /// the node if it is their last one.
+    /// the node if it is their last one. From [`FormatLevel::WITHDRAWAL`] on, the node can return to them.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group).
     pub fn vacate_node(&self, node: u128) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.propose_group_change(GroupChange::Drain(node))
+        let can_return = self.status().borrow().level >= FormatLevel::WITHDRAWAL;
+        self.propose_group_change(if can_return {
+            GroupChange::Withdraw(node)
+        } else {
+            GroupChange::Drain(node)
+        })
     }
 
     /// Adds a member to every group that [needs](Placed::needs) it. Has no effect if the node was removed.

@@ -136,3 +136,26 @@ fn a_group_relies_on_its_learner_once_the_disk_replica_is_gone() {
         assert_eq!([10, 20].map(|node| placed.relies_on(node)), expected);
     }
 }
+
+#[test]
+fn a_node_returns_to_its_named_groups_after_an_interrupted_leave() {
+    let (mut leaving, all) = (Groups::default(), members(&[1, 2, 3]));
+    let make = |nodes: &[u128]| GroupChange::Make { nodes: nodes.to_vec(), copies: None };
+    for change in [make(&[10, 20]), GroupChange::Withdraw(20), GroupChange::Withdraw(20)] {
+        leaving.change(change, &all).unwrap();
+    }
+    leaving.fill(&all);
+    assert_eq!(leaving.placed[&1].nodes, [10]);
+    assert!(leaving.placed[&1].needs(20) && !leaving.placed[&1].needs(30));
+    assert_eq!(leaving.change(make(&[10]), &all), Ok(2));
+
+    let (mut removed, mut replaced, mut moved) = (leaving.clone(), leaving.clone(), leaving.clone());
+    removed.forget_node(20);
+    replaced.replace(20, Some(40), &members(&[1, 3, 4]));
+    moved.change(GroupChange::Place { group: 1, nodes: vec![30], copies: None }, &all).unwrap();
+    let reinstated = [leaving, removed, replaced, moved].map(|mut groups| {
+        groups.change(GroupChange::Reinstate(20), &all).unwrap();
+        groups.placed[&1].nodes.clone()
+    });
+    assert_eq!(reinstated, [vec![10, 20], vec![10], vec![10, 40], vec![30]]);
+}
