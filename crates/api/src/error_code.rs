@@ -28,10 +28,12 @@ pub enum ErrorCode {
     Unreachable,
     /// The request failed for another reason.
     Internal,
+    /// The change is not confirmed, and may still take effect.
+    OutcomeUnknown,
 }
 
 impl ErrorCode {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::BadQuery,
         Self::NoSeries,
         Self::NoHistory,
@@ -43,6 +45,7 @@ impl ErrorCode {
         Self::NoQuorum,
         Self::Unreachable,
         Self::Internal,
+        Self::OutcomeUnknown,
     ];
 
     /// The code as it appears in JSON.
@@ -60,6 +63,7 @@ impl ErrorCode {
             Self::NoQuorum => "NOQUORUM",
             Self::Unreachable => "UNREACHABLE",
             Self::Internal => "ERR",
+            Self::OutcomeUnknown => "OUTCOMEUNKNOWN",
         }
     }
 }

@@ -65,7 +65,10 @@ fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, NotLeaving>, Cl
     // cannot serve them.
     let mut stop_delay_s = std::env::var("MNEMON_STOP_DELAY").ok().and_then(|seconds| seconds.parse().ok());
     let passes = |cause: &CliError| match cause {
-        CliError::Api(failure) => matches!(failure.code(), Some(ErrorCode::Joining | ErrorCode::NoQuorum)),
+        CliError::Api(failure) => matches!(
+            failure.code(),
+            Some(ErrorCode::Joining | ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown)
+        ),
         CliError::Unreachable { .. } => true,
         _ => false,
     };

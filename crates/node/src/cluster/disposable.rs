@@ -57,7 +57,10 @@ impl ClusterStatus {
     pub(super) async fn leave_before_stopping(&self) {
         let until = Instant::now() + LEAVE_WITHIN;
         while let Err(failure) = self.leave().await {
-            let is_transient = matches!(failure.code(), Some(ErrorCode::Moving | ErrorCode::NoQuorum));
+            let is_transient = matches!(
+                failure.code(),
+                Some(ErrorCode::Moving | ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown)
+            );
             if !is_transient || !self.has_successor() || Instant::now() >= until {
                 return tracing::warn!(cause = failure.message, "stopping without leaving the cluster");
             }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use mnemon_api::{ErrorCode, Failure};
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica, Status};
+use mnemon_store::StoreError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -41,7 +42,13 @@ fn unconfirmed_removal(node: &str, cause: &str) -> Failure {
     let message = format!(
         "the removal of {node} is not confirmed; it may still take effect, and is safe to retry: {cause}"
     );
-    Failure::new(ErrorCode::NoQuorum, message)
+    Failure::new(ErrorCode::OutcomeUnknown, message)
+}
+
+/// The failure of the proposal that reassigns this node's replicas.
+fn not_vacated(cause: &StoreError) -> Failure {
+    let is_unknown = matches!(cause, StoreError::OutcomeUnknown(_));
+    Failure::new(if is_unknown { ErrorCode::OutcomeUnknown } else { ErrorCode::NoQuorum }, cause.to_string())
 }
 
 fn partitions_moving(count: usize) -> Failure {
@@ -189,7 +196,7 @@ impl ClusterStatus {
     async fn move_replicas_away(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         if main.groups().borrow().clone().values().any(|placed| placed.nodes.contains(&own)) {
-            main.vacate_node(own).await.map_err(|cause| refused("NOQUORUM", cause.to_string()))?;
+            main.vacate_node(own).await.map_err(|cause| not_vacated(&cause))?;
         }
         let until = Instant::now() + DRAIN_TIMEOUT;
         loop {
@@ -324,5 +331,18 @@ pub(super) async fn notice_removal(
             announce(&state_sender, State::Removed(cause.to_owned()));
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unconfirmed_removal_has_an_unknown_outcome() {
+        assert_eq!(unconfirmed_removal("n2", "timed out").error, "OUTCOMEUNKNOWN");
+        let unknown = not_vacated(&StoreError::OutcomeUnknown("timed out".into()));
+        assert_eq!(unknown.code(), Some(ErrorCode::OutcomeUnknown));
+        assert_eq!(not_vacated(&StoreError::NoQuorum("no leader".into())).error, "NOQUORUM");
     }
 }

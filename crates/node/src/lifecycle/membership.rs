@@ -81,7 +81,9 @@ impl Lifecycle {
 fn classify(failure: Failure) -> MembershipError {
     match failure.code() {
         Some(ErrorCode::NoNode) => MembershipError::NoNode(failure.message),
-        Some(ErrorCode::Joining | ErrorCode::NoQuorum) => MembershipError::Unavailable(failure.message),
+        Some(ErrorCode::Joining | ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown) => {
+            MembershipError::Unavailable(failure.message)
+        }
         _ => MembershipError::Refused(failure.message),
     }
 }
