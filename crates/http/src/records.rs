@@ -62,7 +62,7 @@ pub(crate) async fn list(
 async fn read(catalog: &Catalog, name: &str, wanted: &Wanted) -> Result<Records, TableError> {
     catalog.catch_up_if_unknown(name).await?;
     let unsupported = |cause| TableError::Unsupported { table: name.to_owned(), cause };
-    if catalog.table_as_whole(name)?.is_database() {
+    if catalog.routed_table(name)?.is_database() {
         return Err(unsupported("a Redis database has no records; use SCAN"));
     }
     let table = catalog.open_anywhere(name).await?;

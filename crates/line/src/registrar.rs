@@ -155,7 +155,7 @@ impl Registrar {
             // `lasting_id` does not change when a table is moved, so a move is not mistaken for a new bucket.
             let id = match catalog.table_anywhere(&table) {
                 Ok(table) => table.lasting_id(),
-                // The table has no handle while its replica on this node is being loaded.
+                // The table may have no handle while its move is being applied.
                 Err(_) => *self.buckets.0.announced_tables.lock().get(&name)?,
             };
             Some((name, id))

@@ -237,8 +237,9 @@ impl Node {
     /// # Errors
     /// [`Error::NoTable`]; [`Error::BadSchema`] if the names or types of `T`'s fields do not match the
     /// attributes; [`Error::Unsupported`] for `db0`…`db15`, which hold strings and hashes instead of records.
+    /// [`Error::Loading`] while this node is receiving its replica, which `wait_for_tables` waits for.
     pub fn table<T: Serialize + DeserializeOwned>(&self, name: &str) -> Result<Table<T>, Error> {
-        let table = self.0.catalog.table_anywhere(name)?;
+        let table = self.0.catalog.table_unless_arriving(name)?;
         if table.is_database() {
             let cause = "the databases db0…db15 hold strings and hashes, not records; use `create_table` to create a table for records";
             return Err(Error::Unsupported { table: name.to_owned(), cause });

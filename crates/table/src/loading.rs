@@ -170,6 +170,9 @@ impl Catalog {
         if names.iter().any(|name| self.is_unknown(name.as_ref())) {
             self.catch_up_on_tables().await?;
         }
+        while Instant::now() < until && names.iter().any(|name| self.is_arriving(name.as_ref())) {
+            sleep(CHECK_INTERVAL).await;
+        }
         let tables: Vec<Arc<Table>> =
             names.iter().map(|name| self.table_as_whole(name.as_ref())).collect::<Result<_, _>>()?;
         let (remote, tables): (Vec<_>, Vec<_>) = tables.into_iter().partition(|table| table.is_remote());
@@ -183,6 +186,11 @@ impl Catalog {
                 .find(|table| table.copy().is_loading())
                 .map_or(Ok(()), |table| Err(table.unavailable_error()))
         })
+    }
+
+    /// Whether this node is assigned a replica of the table, but does not have it yet.
+    fn is_arriving(&self, name: &str) -> bool {
+        self.group_of(name).is_some() && matches!(self.table_as_whole(name), Err(TableError::Loading { .. }))
     }
 
     async fn loaded(&self, tables: &[Arc<Table>]) -> Result<(), TableError> {

@@ -345,7 +345,8 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
             let mut wait = TableWait::new(&name);
             loop {
                 let opens = opens && !catalog.is_partition(&name);
-                if opens && catalog.table_anywhere(&name).is_ok() {
+                // Wait for an arriving replica, because the program may use `dirty_` reads next.
+                if opens && catalog.table_unless_arriving(&name).is_ok() {
                     match spans::slow("open", Some(&name), open::<T>(&catalog, &schema, &options)).await {
                         // Another node is applying the same schema change.
                         Err(Error::Transforming(_)) => {}
@@ -356,6 +357,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
                         // Another caller, here or on another node, has created the table or is still creating it.
                         Err(Error::TableExists(_) | Error::Transforming(_))
                             if opens && !schema.has_reserved_name() => {}
+                        Err(Error::Loading { .. }) if opens && catalog.table_anywhere(&name).is_ok() => {}
                         created => return Table::created(&catalog, created?),
                     }
                 }

@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::task::Poll;
+use std::time::Duration;
 
 use mnemon::testing::TestCluster;
 use mnemon::{Placement, Schema, Storage};
@@ -49,5 +50,26 @@ async fn an_interrupted_schema_change_of_a_ram_table_survives_a_restart() {
     cluster.restart_all().await.unwrap();
     let table = eventually(async || cluster[0].catalog().table("t").ok()).await;
     assert_eq!(table.schema().ttl_ms(), Some(60_000));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_opens_while_its_local_replica_is_missing() {
+    let cluster = TestCluster::start(2).await.unwrap();
+    let define = || cluster[1].open_or_create::<Pair>("t").ram().copies(Placement::All);
+    define().await.unwrap().write(&(1, 2)).await.unwrap();
+    let catalog = cluster[1].catalog();
+    // The replica stays hidden until the node next reconciles its group.
+    let hide = |is_hidden| catalog.leave_group(catalog.group_of("t").unwrap(), is_hidden);
+    hide(true);
+    assert_eq!(catalog.open_anywhere("t").await.unwrap().count_rows().await, Ok(1));
+
+    hide(true);
+    let (read, waited, ()) = tokio::join!(
+        async { define().await.unwrap().dirty_read(&1) },
+        cluster[1].wait_for_tables(&["t"], Duration::from_secs(60)),
+        async { hide(false) },
+    );
+    assert_eq!((read, waited), (Ok(Some((1, 2))), Ok(())));
     cluster.shutdown().await;
 }

@@ -35,10 +35,10 @@ impl Catalog {
     /// stored. Supports partitioned databases.
     ///
     /// # Errors
-    /// Same as `table_anywhere`.
+    /// Same as `table_unless_arriving`.
     pub fn table_as_whole(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let partitioned = database_number(name).and_then(|number| Some((number, self.partitioned(number)?)));
-        let Some((number, of)) = partitioned else { return self.table_anywhere(name) };
+        let Some((number, of)) = partitioned else { return self.table_unless_arriving(name) };
         let own = self.database(number);
         let (copy, replica) =
             (own.first_version().shared_copy().clone(), own.first_version().replica().clone());
@@ -57,7 +57,10 @@ impl Catalog {
     }
 
     /// Like `table_as_whole`, but also returns a handle while this node's replica is still arriving.
-    pub(super) fn routed_table(&self, name: &str) -> Result<Arc<Table>, TableError> {
+    ///
+    /// # Errors
+    /// Same as `table_anywhere`.
+    pub fn routed_table(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let _following = self.following.lock();
         match self.table_as_whole(name) {
             Err(TableError::Loading { .. }) if self.group_of(name).is_some() => self.remote_table(name, None),
@@ -104,8 +107,19 @@ impl Catalog {
     /// remote, except for the `dirty_` ones.
     ///
     /// # Errors
-    /// `NoTable`, `Loading`.
+    /// `NoTable`; `Loading` if this node is starting and does not know the name yet.
     pub fn table_anywhere(&self, name: &str) -> Result<Arc<Table>, TableError> {
+        match self.table_unless_arriving(name) {
+            Err(TableError::Loading { .. }) => self.routed_table(name),
+            found => found,
+        }
+    }
+
+    /// Like `table_anywhere`, for a caller that expects `dirty_` reads to work if this node is assigned a replica.
+    ///
+    /// # Errors
+    /// `NoTable`; `Loading`, also while that replica is arriving.
+    pub fn table_unless_arriving(&self, name: &str) -> Result<Arc<Table>, TableError> {
         match self.table(name) {
             Err(TableError::NoCopy { .. }) => self.remote_table(name, None),
             Err(_) if self.partitioned_table(name).is_some() => self.remote_table(name, None),

@@ -182,7 +182,7 @@ impl Transaction {
         names: BTreeSet<&str>,
     ) -> Result<(), TableError> {
         // An attempt that lacks one of the snapshots would only conflict again.
-        let open = |name| catalog.table_as_whole(name).map_err(|_| TableError::Conflict);
+        let open = |name| catalog.routed_table(name).map_err(|_| TableError::Conflict);
         let tables = names.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let mut sites = Sites::new(catalog, true, self.0.deadline_ms, 0);
         sites.open_together(&tables).await?;

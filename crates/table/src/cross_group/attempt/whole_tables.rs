@@ -60,7 +60,7 @@ impl CrossGroupAttempt {
     }
 
     async fn read_whole(&self, table: TableId, request: Request) -> Result<Reply, TableError> {
-        let handle = self.catalog.table_as_whole(&self.tables[&table].handle.name())?;
+        let handle = self.catalog.routed_table(&self.tables[&table].handle.name())?;
         handle.read_in(request, |to| Ok(ReadState::After(self.writes_to(table, to)?.into()))).await
     }
 
