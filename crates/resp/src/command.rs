@@ -21,7 +21,7 @@ pub(crate) mod entry;
 mod expiry;
 mod hash;
 mod hyperloglog;
-mod info;
+pub(crate) mod info;
 mod introspection;
 pub(crate) mod key;
 mod list;

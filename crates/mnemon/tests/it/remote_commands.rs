@@ -265,3 +265,15 @@ async fn a_database_stores_keys_in_partitions_past_240() {
     client.check(&[("DBSIZE", "5")]).await;
     stop(nodes).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn info_counts_the_keys_of_a_database_without_a_local_replica() {
+    let nodes =
+        cluster_with("remote_info", 2, |node| node.resp(([127, 0, 0, 1], 0).into()).password("operator"))
+            .await;
+    Client::connect(&nodes[0], 0).await.check(&[("T.PLACE db1 COPIES n1", "OK")]).await;
+    let mut far = Client::connect(&nodes[1], 1).await;
+    far.check(&[("SET a 1", "OK"), ("SET b 2 EX 600", "OK"), ("INFO keyspace", "# Keyspace")]).await;
+    assert_eq!(far.line().await, "db1:keys=2,expires=1,avg_ttl=0");
+    stop(nodes).await;
+}

@@ -1,12 +1,14 @@
 //! `INFO`: the state of the server in the form that Redis's tools read.
 
 use std::fmt::Write;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures_util::future::join_all;
 use mnemon_channels::Kind;
 use mnemon_store::memory::kilobytes_in;
-use mnemon_table::DATABASES;
 use mnemon_table::schema::Storage;
+use mnemon_table::{DATABASES, Table};
 
 use crate::answer::Answer;
 use crate::command::argument::is;
@@ -14,7 +16,7 @@ use crate::command::connection::REDIS_VERSION;
 use crate::command::replication::{effective_durability, role};
 use crate::host::Host;
 use crate::protocol::{Args, Reply};
-use crate::session::Session;
+use crate::session::{Execution, Session};
 
 /// A section: its name, whether `INFO` shows it by default, and the function that writes it.
 type Section = (&'static str, bool, fn(&Host, &mut Lines));
@@ -38,22 +40,53 @@ const SECTIONS: [Section; 14] = [
 
 /// `INFO [section [section ...]]`
 pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
-    let host = session.host();
+    render(session.host(), &requested_sections(args), session.speaks_cluster())
+}
+
+/// Like `info`, but first fetches the sizes of remote databases, for at most a second. Returns `None` if the reply
+/// needs none.
+pub(crate) fn with_remote_sizes(session: &Session, args: Args<'_>) -> Option<Execution> {
+    let sections = requested_sections(args);
+    if session.speaks_cluster() || !sections.iter().any(|(name, ..)| *name == "Keyspace") {
+        return None;
+    }
+    let host = session.host().clone();
+    let remote: Vec<_> = (0..DATABASES).filter_map(|number| remote_database(&host, number)).collect();
+    if remote.is_empty() {
+        return None;
+    }
+    Some(Execution::Later(Box::pin(async move {
+        let refreshes: Vec<_> = remote.iter().map(|table| table.refresh_info()).collect();
+        join_all(refreshes).await;
+        render(&host, &sections, false)
+    })))
+}
+
+/// The handle of an unpartitioned database that has no replica on this node.
+fn remote_database(host: &Host, number: usize) -> Option<Arc<Table>> {
+    let name = format!("db{number}");
+    host.catalog.remote_group(&name)?;
+    host.catalog.routed_table(&name).ok().filter(|table| table.partitions().is_none())
+}
+
+fn requested_sections(args: Args<'_>) -> Vec<Section> {
     let wanted = args.skip(1);
     let asked = |words: &[&str]| wanted.iter().any(|arg| words.iter().any(|word| is(word, arg)));
     let usual = wanted.is_empty() || asked(&["default"]);
     let all = asked(&["all", "everything"]);
-    let mut text = Lines(String::with_capacity(2048), session.speaks_cluster());
-    for (name, unasked, write) in SECTIONS {
-        if all || usual && unasked || asked(&[name]) {
-            if !text.0.is_empty() {
-                text.0.push_str("\r\n");
-            }
-            text.0.push_str("# ");
-            text.0.push_str(name);
+    SECTIONS.into_iter().filter(|&(name, unasked, _)| all || usual && unasked || asked(&[name])).collect()
+}
+
+fn render(host: &Host, sections: &[Section], speaks_cluster: bool) -> Answer {
+    let mut text = Lines(String::with_capacity(2048), speaks_cluster);
+    for (name, _, write) in sections {
+        if !text.0.is_empty() {
             text.0.push_str("\r\n");
-            write(host, &mut text);
         }
+        text.0.push_str("# ");
+        text.0.push_str(name);
+        text.0.push_str("\r\n");
+        write(host, &mut text);
     }
     Reply::text(text.0).into()
 }
@@ -250,8 +283,13 @@ fn cpu(_: &Host, lines: &mut Lines) {
 
 fn keyspace(host: &Host, lines: &mut Lines) {
     for (number, table) in host.catalog.databases() {
-        let info = table.info();
-        if info.size > 0 && host.catalog.remote_group(&table.name()).is_none() {
+        let info = match remote_database(host, number) {
+            // Redis Cluster clients add up the counts of all nodes.
+            Some(remote) if !lines.1 => remote.recent_info(),
+            _ if host.catalog.remote_group(&table.name()).is_some() => continue,
+            _ => table.info(),
+        };
+        if info.size > 0 {
             let facts = format_args!("keys={},expires={},avg_ttl=0", info.size, info.expiring);
             lines.put(&format!("db{number}"), facts);
         }

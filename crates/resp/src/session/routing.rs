@@ -10,7 +10,7 @@ use mnemon_table::{Partitioned, Table, TableError, check_whole};
 use super::{Execution, Session, Started};
 use crate::answer::Answer;
 use crate::command::argument::arg;
-use crate::command::{Command, Family, flag};
+use crate::command::{Command, Family, flag, info};
 use crate::protocol::Args;
 use crate::routing::{self, Caller, Routed, Slots};
 
@@ -58,6 +58,9 @@ impl Session {
                 && command.has_keys();
             let moved = || Answer::refused(&TableError::Transforming(self.database.name()));
             return has_left.then(moved).map(Execution::Done);
+        }
+        if command.name == "info" {
+            return info::with_remote_sizes(self, args);
         }
         if command.name == "subscribe" {
             return Some(self.subscribe_and_wait(command, args));
