@@ -160,8 +160,19 @@ impl AlarmLog {
     #[must_use]
     pub fn changes(&self, since: Option<u64>) -> (u64, Vec<AlarmRecord>) {
         let state = self.state.lock();
+        if since == Some(state.changes) {
+            return (state.changes, Vec::new());
+        }
         let is_new = |known: &&StoredAlarm| since.is_none_or(|since| known.changed > since);
         (state.changes, state.records.iter().filter(is_new).map(|known| known.record.clone()).collect())
+    }
+
+    /// Like [`changes`](Self::changes), but returns all records that this node, `own`, has raised or changed.
+    #[must_use]
+    pub fn own_records(&self, own: &str) -> (u64, Vec<AlarmRecord>) {
+        let state = self.state.lock();
+        let is_own = |known: &&StoredAlarm| known.changed > 0 || known.record.node == own;
+        (state.changes, state.records.iter().filter(is_own).map(|known| known.record.clone()).collect())
     }
 
     /// Merges records from another node. May block.

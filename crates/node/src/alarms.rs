@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_http::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRule};
+use mnemon_http::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRule, MonitoredNode as _};
 use mnemon_otp::ChildSpec;
 use tokio::time::MissedTickBehavior;
 
@@ -83,6 +83,6 @@ async fn share_periodically(monitor: Weak<NodeMonitor>) {
         ticks.tick().await;
         let Some(monitor) = monitor.upgrade() else { return };
         let Some(cluster) = &monitor.cluster else { return };
-        cluster.share_alarms(&monitor.alarms, monitor.users_digest(), &mut heard).await;
+        cluster.share_alarms(monitor.name(), &monitor.alarms, monitor.users_digest(), &mut heard).await;
     }
 }

@@ -154,6 +154,7 @@ impl ClusterStatus {
     #[cfg(feature = "http")]
     pub(crate) async fn share_alarms(
         &self,
+        _own_name: &str,
         _log: &AlarmLog,
         _users: Option<String>,
         _heard: &mut HashMap<(), ()>,

@@ -75,7 +75,7 @@ impl AlarmRecord {
 
     /// Whether this version supersedes `other`. Concurrent changes resolve the same way on every node.
     pub(super) fn wins_over(&self, other: &Self) -> bool {
-        (self.revision, to_json_line(self)) > (other.revision, to_json_line(other))
+        self != other && (self.revision, to_json_line(self)) > (other.revision, to_json_line(other))
     }
 
     /// Truncates long text fields.

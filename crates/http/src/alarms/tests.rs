@@ -253,3 +253,14 @@ fn warnings_are_evicted_before_critical_alarms() {
     let past = node.past();
     assert_eq!((past.len(), past[0].0.as_str()), (RETAINED_MAX, "disc "));
 }
+
+#[test]
+fn own_records_exclude_copies_and_include_those_of_an_earlier_run() {
+    let alarm = Alarm { name: "node_down".to_owned(), ..Alarm::default() };
+    let mut node = Node::new("n1");
+    node.log.merge(vec![AlarmRecord::new("n1", &alarm, 1), AlarmRecord::new("n2", &alarm, 2)]);
+    node.pass(3, &[Alarm { subject: "n3".to_owned(), ..alarm }]);
+    let (position, records) = node.log.own_records("n1");
+    assert_eq!(records.iter().map(|record| record.node.as_str()).collect::<Vec<_>>(), ["n1", "n1"]);
+    assert_eq!(node.log.changes(Some(position)), (position, Vec::new()));
+}

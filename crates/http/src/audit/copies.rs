@@ -2,6 +2,7 @@
 //!
 //! Invariants: an entry that arrives twice is stored once, and copies never displace the node's own entries.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -64,7 +65,8 @@ impl AuditLog {
     pub async fn share(&self, node: &Arc<dyn MonitoredNode>) {
         let mut others = node.nodes();
         others.retain(|other| !other.is_this && other.state == "up");
-        self.sent.lock().retain(|id, _| others.iter().any(|other| other.id == *id));
+        let up: BTreeSet<String> = others.iter().map(|other| other.id.clone()).collect();
+        self.sent.lock().retain(|id, _| up.contains(id));
         for other in others {
             let since = self.sent.lock().get(&other.id).copied();
             let (written, entries) = self.written_since(node.name(), since);

@@ -31,24 +31,29 @@ struct AlarmUpdate {
 }
 
 /// For each node, the sequence number of the last alarm change and the digest of users that it has received.
-/// A node that was unreachable is sent all alarms again.
+/// A node that was unreachable is sent the alarms again.
 pub(crate) type SentAlarmPositions = HashMap<NodeId, (u64, Option<String>)>;
 
 impl ClusterStatus {
     /// Sends the other nodes the alarms, audit entries and digest of `users` that they have not yet received.
     pub(crate) async fn share_alarms(
         &self,
+        own_name: &str,
         log: &AlarmLog,
         users: Option<String>,
         heard: &mut SentAlarmPositions,
     ) {
         self.peers.user_digests.lock().insert(self.peers.own(), users.clone());
         let links = self.peers.links();
+        let partners = self.peers.partners(&self.copies.all());
         heard.retain(|node, _| self.peers.can_reach(*node));
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
             let since = heard.get(&node).map(|(position, _)| *position);
             let has_users = heard.get(&node).is_some_and(|(_, sent)| *sent == users);
-            let (last, alarms) = log.changes(since);
+            // The history grows with the cluster, so only a node's partners send it the alarms of other nodes.
+            let is_distant = partners.as_ref().is_some_and(|partners| !partners.contains(&node));
+            let (last, alarms) =
+                if since.is_none() && is_distant { log.own_records(own_name) } else { log.changes(since) };
             if has_users && alarms.is_empty() {
                 continue;
             }

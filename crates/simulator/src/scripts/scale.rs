@@ -69,9 +69,9 @@ async fn operate(cluster: &Rc<Cluster>, operation: NodeOperation, via: usize) {
 
 async fn measure(cluster: &Cluster) -> Traffic {
     let members = cluster.members();
-    sleep(SETTLE).await;
+    note_traffic(cluster, "settling", SETTLE).await;
     let before: Vec<u64> = members.iter().map(|node| cluster.network.sent_bytes(*node)).collect();
-    sleep(MEASURE_FOR).await;
+    note_traffic(cluster, "measuring", MEASURE_FOR).await;
     let rate =
         |(node, before): (&usize, u64)| (cluster.network.sent_bytes(*node) - before) / MEASURE_FOR.as_secs();
     let mut rates: Vec<u64> = members.iter().zip(before).map(rate).collect();
@@ -85,6 +85,25 @@ async fn measure(cluster: &Cluster) -> Traffic {
         ),
     );
     Traffic { median, second_highest }
+}
+
+/// Waits for `period`, and notes the traffic of each second, which distinguishes a burst from a steady rate.
+async fn note_traffic(cluster: &Cluster, phase: &str, period: Duration) {
+    let members = cluster.members();
+    let totals = || members.iter().map(|node| cluster.network.sent_bytes(*node)).collect::<Vec<u64>>();
+    let (mut medians, mut maxima) = (Vec::new(), Vec::new());
+    for _ in 0..period.as_secs() {
+        let before = totals();
+        sleep(Duration::from_secs(1)).await;
+        let mut sent: Vec<u64> = totals().into_iter().zip(before).map(|(now, before)| now - before).collect();
+        sent.sort_unstable();
+        medians.push(sent[sent.len() / 2]);
+        maxima.push(sent[sent.len() - 1]);
+    }
+    note(
+        "run",
+        format_args!("idle traffic in each second of {phase}: median {medians:?}, highest {maxima:?}"),
+    );
 }
 
 /// The margins allow for neighbours that are also voters or replicas, which is more common in a small cluster.
