@@ -62,6 +62,9 @@ enum Command {
         /// The fault [default: each in turn].
         #[arg(long, value_parser = PossibleValuesParser::new(Fault::KINDS))]
         fault: Option<String>,
+        /// Runs each step only once, with a different node and fault each time.
+        #[arg(long, conflicts_with = "fault")]
+        rotate: bool,
         /// Selects the cluster, the tables and the parameters [default: a random seed].
         #[arg(long)]
         seed: Option<u64>,
@@ -132,14 +135,15 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
                 finished,
             );
         }
-        Command::Sweep { operation, fault, seed } => {
+        Command::Sweep { operation, fault, rotate, seed } => {
             let seed = seed.unwrap_or_else(fresh_seed);
-            for operation in
-                Operation::KINDS.iter().filter(|kind| operation.as_ref().is_none_or(|only| only == *kind))
-            {
-                for fault in
-                    Fault::KINDS.iter().filter(|kind| fault.as_ref().is_none_or(|only| only == *kind))
-                {
+            for operation in selected(Operation::KINDS, operation.as_deref()) {
+                if rotate {
+                    println!("sweep --operation {operation} --rotate --seed {seed}");
+                    runner.sweep_in_rotation(seed, operation, &mut finished);
+                    continue;
+                }
+                for fault in selected(Fault::KINDS, fault.as_deref()) {
                     println!("sweep --operation {operation} --fault {fault} --seed {seed}");
                     runner.sweep(&Sweep::draw(seed, operation, fault), &mut finished);
                 }
@@ -167,6 +171,10 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
     }
     println!("{summary}");
     Ok(has_passed)
+}
+
+fn selected<'k>(kinds: &[&'k str], only: Option<&'k str>) -> Vec<&'k str> {
+    only.map_or_else(|| kinds.to_vec(), |kind| vec![kind])
 }
 
 fn work(mode: Mode, level: Level) -> Result<()> {

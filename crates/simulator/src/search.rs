@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 pub use summary::Summary;
 
+use crate::faults::Fault;
 use crate::invariants::Invariant;
 use crate::report::{Report, Violation};
 use crate::run::Mode;
@@ -83,10 +84,38 @@ impl Runner {
     }
 
     /// Injects the fault of a sweep at every step of its operation, on every node.
-    pub fn sweep(&self, sweep: &Sweep, mut finished: impl FnMut(Scenario, Report) + Send) {
-        for step in 0.. {
+    pub fn sweep(&self, sweep: &Sweep, finished: impl FnMut(Scenario, Report) + Send) {
+        self.sweep_rounds(sweep, |step, node| sweep.point(step, Target::Nodes(vec![node])), finished);
+    }
+
+    /// Injects one fault at every step of an operation. The node and the kind of fault change from step to step.
+    pub fn sweep_in_rotation(
+        &self,
+        seed: u64,
+        operation: &str,
+        finished: impl FnMut(Scenario, Report) + Send,
+    ) {
+        let sweeps = Vec::from_iter(Fault::KINDS.iter().map(|fault| Sweep::draw(seed, operation, fault)));
+        let (nodes, kinds) = (sweeps[0].base.nodes as u64, sweeps.len() as u64);
+        let point = |round: u64, node: usize| {
+            let step = round * nodes + node as u64;
+            // The shift after each cycle lets every kind meet every node.
+            let kind = (seed % kinds + step + step / kinds) % kinds;
+            sweeps[kind as usize].point(step, Target::Nodes(vec![node]))
+        };
+        self.sweep_rounds(&sweeps[0], point, finished);
+    }
+
+    /// Runs rounds of one scenario per node, until the operation ends before the fault in a whole round.
+    fn sweep_rounds(
+        &self,
+        sweep: &Sweep,
+        point: impl Fn(u64, usize) -> Scenario + Sync,
+        mut finished: impl FnMut(Scenario, Report) + Send,
+    ) {
+        for round in 0.. {
             let mut is_reached = false;
-            let points = (0..sweep.base.nodes).map(|node| sweep.point(step, Target::Nodes(vec![node])));
+            let points = (0..sweep.base.nodes).map(|node| point(round, node));
             self.run_all(points, |scenario, report| {
                 is_reached |= report.faults.len() == scenario.faults.len();
                 finished(scenario, report);
