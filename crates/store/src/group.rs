@@ -233,7 +233,8 @@ pub trait Group: Replica {
     }
 
     /// Proposes to release the locks and reservations that this node held before it restarted. On the leader,
-    /// also aborts the table moves of unreachable members by lifting their fences. Does not wait.
+    /// also lifts the fences of unreachable members, and revokes their reservations unless a job owns them.
+    /// Does not wait.
     fn release_abandoned(&self) {}
 
     /// Reports whether the name of a reserved table is free on this node: `occupied` is `None` if it is, and
