@@ -166,6 +166,7 @@ impl Row {
     }
 
     /// The key's bytes.
+    #[inline]
     #[must_use]
     pub fn key(&self) -> &[u8] {
         let start = self.key_start();
@@ -173,12 +174,14 @@ impl Row {
     }
 
     /// The value's bytes; empty when the value is a collection.
+    #[inline]
     #[must_use]
     pub fn body(&self) -> &[u8] {
         &self.0.slice[self.key_start() + self.header().key_len as usize..]
     }
 
     /// The value.
+    #[inline]
     #[must_use]
     pub fn value(&self) -> Value<'_> {
         match &self.header().collection {

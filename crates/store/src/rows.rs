@@ -300,12 +300,16 @@ fn keyed_range<'a>(rows: &'a BTreeSet<ByKey>, span: Span<'_>) -> impl DoubleEnde
     rows.range::<[u8], _>((span.from, span.to)).map(|row| (row.0.key(), &row.0))
 }
 
-fn index_range<'a>(rows: &'a BTreeMap<Box<[u8]>, Row>, span: Span<'_>) -> impl DoubleEndedIterator<Item = Entry<'a>> {
+fn index_range<'a>(
+    rows: &'a BTreeMap<Box<[u8]>, Row>,
+    span: Span<'_>,
+) -> impl DoubleEndedIterator<Item = Entry<'a>> {
     rows.range::<[u8], _>((span.from, span.to)).map(|(position, row)| (&**position, row))
 }
 
 fn walk_ordered<'a>(range: impl DoubleEndedIterator<Item = Entry<'a>>, reverse: bool) -> ScanStep {
-    let (found, stopped_at) = ordered_page(range, reverse, |position, row| (Position::from_slice(position), row.clone()));
+    let (found, stopped_at) =
+        ordered_page(range, reverse, |position, row| (Position::from_slice(position), row.clone()));
     ScanStep { found, stopped_at }
 }
 

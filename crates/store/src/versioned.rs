@@ -8,7 +8,7 @@ use crate::disc_only::ReadAhead;
 use crate::old_versions::OldVersions;
 use crate::removals::Removals;
 use crate::row::Row;
-use crate::rows::{PAGE_ROWS, HashedKey, Position, Rows, Span};
+use crate::rows::{HashedKey, PAGE_ROWS, Position, Rows, Span};
 use crate::snapshot::VersionRetention;
 
 /// A row map whose earlier states remain readable to open snapshots.

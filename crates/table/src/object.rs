@@ -79,11 +79,19 @@ pub(crate) fn objects(row: &Row) -> Vec<Object> {
 }
 
 /// Appends the records under one key for which `is_wanted` holds, given a record and its version.
-pub(crate) fn push_objects(row: &Row, found: &mut Vec<Object>, mut is_wanted: impl FnMut(RecordRef<'_>, u64) -> bool) {
+pub(crate) fn push_objects(
+    row: &Row,
+    found: &mut Vec<Object>,
+    mut is_wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
+) {
     match row.value() {
-        Value::Bytes(body) if is_wanted(RecordRef::trusted(body), row.version()) => found.push(Object(Form::Row(row.clone()))),
+        Value::Bytes(body) if is_wanted(RecordRef::trusted(body), row.version()) => {
+            found.push(Object(Form::Row(row.clone())))
+        }
         Value::Bytes(_) => {}
-        Value::Collection(_) => found.extend(objects(row).into_iter().filter(|object| is_wanted(object.record(), row.version()))),
+        Value::Collection(_) => {
+            found.extend(objects(row).into_iter().filter(|object| is_wanted(object.record(), row.version())))
+        }
     }
 }
 

@@ -181,9 +181,7 @@ pub(crate) fn match_object(
     // The pattern of an older program lacks the attributes that were appended since.
     let is_older = table.schema().had_arity(pattern.slots().len());
     let padded = is_older.then(|| pattern.padded_to(table.schema().arity()));
-    find(view, table, route, (None, false), |record, _| {
-        padded.as_ref().unwrap_or(pattern).matches(record)
-    })
+    find(view, table, route, (None, false), |record, _| padded.as_ref().unwrap_or(pattern).matches(record))
 }
 
 /// Reads the records that the access path `route` selects, and returns those for which `wanted` is true.

@@ -12,7 +12,7 @@ const END: usize = usize::MAX;
 /// Entries are numbered in the order of their insertion.
 pub(super) struct Buckets {
     state: ahash::RandomState,
-    /// The newest entry of each bucket. The length is 0 or a power of two.
+    /// The newest entry of each bucket. The length is a power of two.
     heads: Vec<usize>,
     /// The hash of each entry, and the next entry of its bucket.
     entries: Vec<(u64, usize)>,
@@ -20,13 +20,21 @@ pub(super) struct Buckets {
 
 impl Default for Buckets {
     fn default() -> Self {
-        // A secret seed prevents deliberate collisions. The order of the results does not depend on it.
-        let [a, b, c, d] = [0_u8, 1, 2, 3].map(|part| RandomState::new().hash_one(part));
-        Self { state: ahash::RandomState::with_seeds(a, b, c, d), heads: Vec::new(), entries: Vec::new() }
+        Self::with_capacity(0)
     }
 }
 
 impl Buckets {
+    pub(super) fn with_capacity(entries: usize) -> Self {
+        // A secret seed prevents deliberate collisions. The order of the results does not depend on it.
+        let [a, b, c, d] = [0_u8, 1, 2, 3].map(|part| RandomState::new().hash_one(part));
+        Self {
+            state: ahash::RandomState::with_seeds(a, b, c, d),
+            heads: vec![END; (2 * entries).next_power_of_two()],
+            entries: Vec::with_capacity(entries),
+        }
+    }
+
     pub(super) fn hash_of<'v>(&self, values: impl IntoIterator<Item = TermRef<'v>>) -> u64 {
         let mut hasher = self.state.build_hasher();
         for value in values {
@@ -50,7 +58,7 @@ impl Buckets {
 
     /// The newest entry with this hash.
     pub(super) fn first(&self, hash: u64) -> Option<usize> {
-        self.seek(hash, self.heads[hash as usize & self.heads.len().checked_sub(1)?])
+        self.seek(hash, self.heads[hash as usize & (self.heads.len() - 1)])
     }
 
     /// The next older entry with the hash of `entry`.

@@ -52,7 +52,8 @@ impl Stage {
         if !self.is_complete {
             self.load(source, context).await?;
         }
-        let hash_of = |row| self.buckets.hash_of(source.on.iter().map(|(_, other)| self.input.value(row, *other)));
+        let hash_of =
+            |row| self.buckets.hash_of(source.on.iter().map(|(_, other)| self.input.value(row, *other)));
         // Separate short loops let the processor overlap the cache misses of several rows.
         let hashes: Vec<u64> = (0..self.input.rows()).map(hash_of).collect();
         self.candidates = hashes.into_iter().map(|hash| self.buckets.first(hash)).collect();
@@ -143,7 +144,7 @@ impl Stage {
 }
 
 fn index(records: &[Object], source: &Source) -> Buckets {
-    let mut buckets = Buckets::default();
+    let mut buckets = Buckets::with_capacity(records.len());
     for record in records {
         let hash = buckets.hash_of(source.on.iter().map(|(own, _)| attribute(record, *own)));
         buckets.push(hash);
@@ -152,7 +153,7 @@ fn index(records: &[Object], source: &Source) -> Buckets {
 }
 
 fn distinct_values(batch: &Batch, place: Place) -> Result<Vec<Term>, TableError> {
-    let (mut buckets, mut values) = (Buckets::default(), Vec::<Term>::new());
+    let (mut buckets, mut values) = (Buckets::with_capacity(batch.rows()), Vec::<Term>::new());
     for row in 0..batch.rows() {
         let value = batch.value(row, place);
         let hash = buckets.hash_of([value]);

@@ -47,6 +47,7 @@ impl<'a> SeqRef<'a> {
     }
 
     /// The element at a position from 0. O(position), skipping each element before it in constant time.
+    #[inline]
     pub fn get(self, index: usize) -> Option<TermRef<'a>> {
         match self.0 {
             Source::Encoded { body, count, depth } => {
