@@ -9,6 +9,7 @@ mod replica_storage;
 mod scripts;
 mod seeds;
 mod settings;
+mod silent_coordinator;
 mod stored;
 mod upgrades;
 
