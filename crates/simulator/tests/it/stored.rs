@@ -12,7 +12,7 @@ fn the_scenarios_of_fixed_bugs_pass() {
 }
 
 #[test]
-#[ignore = "takes a minute of CPU time: `just all` runs it"]
+#[ignore = "takes minutes of CPU time: `just all` runs it"]
 fn the_slow_scenarios_of_fixed_bugs_pass() {
     assert_all_pass("scenarios/fixed_slow");
 }
