@@ -243,11 +243,14 @@ impl Groups {
     }
 
     fn withdraw(&mut self, node: u128, members: &BTreeMap<u64, Member>) {
-        let is_named = |placed: &Placed| placed.copies.is_none() && placed.nodes.contains(&node);
-        let named: Vec<bool> = self.placed.values().map(is_named).collect();
+        let before = self.placed.clone();
         self.drain(node, members);
-        for (placed, was_named) in self.placed.values_mut().zip(named) {
-            if was_named && !placed.nodes.contains(&node) {
+        for (placed, before) in self.placed.values_mut().zip(before.into_values()) {
+            if !before.is_founded && !before.is_in_ram() && before.voting_nodes().first() == Some(&node) {
+                // The node may have founded the group already, and its successor would found it a second time.
+                *placed = before;
+            } else if placed.copies.is_none() && before.nodes.contains(&node) && !placed.nodes.contains(&node)
+            {
                 placed.withdrawn.insert(node);
             }
         }

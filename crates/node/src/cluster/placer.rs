@@ -263,6 +263,8 @@ impl Placer for ClusterTables {
             return false;
         }
         match placement {
+            // A node may return to this group, which would undo the new placement.
+            _ if !placed.withdrawn.is_empty() => false,
             Placement::Mixed(wanted) => {
                 BTreeMap::from_iter(self.storages(group)) == BTreeMap::from_iter(wanted.clone())
             }

@@ -159,3 +159,16 @@ fn a_node_returns_to_its_named_groups_after_an_interrupted_leave() {
     });
     assert_eq!(reinstated, [vec![10, 20], vec![10], vec![10, 40], vec![30]]);
 }
+
+#[test]
+fn a_leave_does_not_change_the_founder_of_a_disk_group() {
+    for copies in [None, Some(2)] {
+        let (mut groups, all) = (Groups::default(), members(&[1, 2, 3]));
+        groups.change(GroupChange::Make { nodes: vec![10, 20], copies }, &all).unwrap();
+        groups.change(GroupChange::Withdraw(10), &all).unwrap();
+        assert_eq!(groups.placed[&1].nodes, [10, 20]);
+        groups.change(GroupChange::Founded(1), &all).unwrap();
+        groups.change(GroupChange::Withdraw(10), &all).unwrap();
+        assert!(!groups.placed[&1].nodes.contains(&10));
+    }
+}
