@@ -319,6 +319,10 @@ impl<'c> BulkLoad<'c> {
             *begun |= matches!(applied, Ok(_) | Err(StoreError::OutcomeUnknown(_)));
         }
         match applied {
+            // The reservation was revoked.
+            Err(StoreError::NoTable(_)) if matches!(self.way, LoadMode::Reserved { .. }) => {
+                Err(TableError::Transforming(self.table.name()))
+            }
             // Only this load can write to the locked table, so a conflict means that the table was dropped.
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => {
                 Err(TableError::NoTable(self.table.name()))

@@ -151,7 +151,10 @@ impl Catalog {
                 Located { placeholder: Some(placeholder.id), ..Located::new(&schema, MAIN) }.to_bytes()?;
         }
         let rows = self.reserve_name(group.clone(), new, claim).await?;
-        let table = Table::new(schema, group.store().copy(rows.id)?, group, self.shared());
+        // The rows are missing if the reservation was revoked.
+        let copy =
+            group.store().copy(rows.id).map_err(|_| TableError::Transforming(schema.name().to_owned()))?;
+        let table = Table::new(schema, copy, group, self.shared());
         Ok(self.bulk_load_reserved(changing, table, rows, placeholder))
     }
 
