@@ -1,5 +1,5 @@
 //! Joins 100,000 orders with 10,000 users, compared with QLC over Mnesia. Both sides run outside a transaction, and
-//! build a list of pairs. The cases `key` and `index` start with lookups, which Mnemon soon replaces with a hash table.
+//! build a list of pairs. In the case `key`, Mnemon soon replaces its lookups with a hash table.
 
 use std::io::Write;
 

@@ -155,7 +155,7 @@ impl<T, O> Join<T, O> {
         self.collect(None).await
     }
 
-    /// Returns the rows as a stream, which ends after an error. The errors are those of [`all`](Self::all).
+    /// Returns the rows as a stream, which ends after an error. See [`all`](Self::all) for the errors.
     pub fn stream(&self) -> impl Stream<Item = Result<O, Error>> + Unpin {
         let next = move |cursor: Result<Cursor, Error>| async move {
             let (mut cursor, mut rows) = (cursor?, Vec::new());

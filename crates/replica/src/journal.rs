@@ -45,7 +45,7 @@ struct LogRecord<'a> {
     entries: Vec<LogEntry<'a>>,
 }
 
-/// The start number of a RAM member. Those of a disk member are higher, because it may have begun as a RAM learner.
+/// The start number of a RAM member. A disk member's numbers are higher, because it may have begun as a RAM learner.
 const RAM_START: u64 = 1;
 
 /// The state recovered from the log after the snapshot.

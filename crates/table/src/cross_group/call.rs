@@ -78,7 +78,7 @@ impl Catalog {
             let request = Request::Step(step.clone());
             asked.push(GroupCall { catalog: self, group, to: Destination::whole(""), request }.step_on(peer));
         }
-        // This call uses the local replica, or finds those of a group that is moving.
+        // This call uses the local replica, or follows a group that is moving.
         asked.push(Box::pin(self.step(group, step)));
         Box::pin(select_ok(asked).map_ok(|(flag, _)| flag))
     }

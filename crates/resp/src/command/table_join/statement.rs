@@ -26,7 +26,7 @@ pub(super) struct Statement {
     aliases: Vec<String>,
 }
 
-/// Whether the arguments of `T.EXPLAIN` are those of a join.
+/// Whether the arguments of `T.EXPLAIN` describe a join.
 pub(crate) fn is_join(args: Args<'_>) -> bool {
     keyword(arg(args, 2)).is_some()
 }
