@@ -66,8 +66,8 @@ fn misplaced_at(bound: &Term, side: Side) -> Option<Vec<Range>> {
     Some(match (bound, side) {
         (Term::Map(_), _) => return None,
         (Term::Float(value), _) if value.get().abs() >= LARGE_FLOAT => return None,
-        // All floats are stored before the integers above `i64::MAX`.
-        (Term::Atom(_), Side::Above) if is_large => vec![(Term::Int(i64::MAX), Term::atom(""))],
+        // All floats, and atoms such as `''`, are stored before the integers above `i64::MAX`.
+        (Term::Atom(_), Side::Above) if is_large => vec![(Term::Int(i64::MAX), bound.clone())],
         (Term::Atom(name), Side::Below) if !is_large && name.as_str() < "%" => {
             vec![reserved_atoms(), Extended::bounds()]
         }

@@ -26,6 +26,19 @@ async fn generated_specifications_select_the_same_as_ets() {
 }
 
 #[tokio::test]
+async fn every_atom_is_greater_than_a_large_integer() {
+    let Some(server) = Server::start().await else { return };
+    server
+        .run(
+            "ok = Call(mnemon, {create_table, t}),
+             [ok = Call(t, {write, {t, Value, Value}}) || Value <- ['', '$a', a, 1 bsl 63]],
+             {ok, Found} = Call(t, {select, [{{t, '_', '$1'}, [{'>', '$1', 1 bsl 64}], ['$1']}]}),
+             ['', '$a', a] = lists:sort(Found)",
+        )
+        .await;
+}
+
+#[tokio::test]
 async fn a_specification_cannot_use_unlimited_memory() {
     let Some(server) = Server::start().await else { return };
     server
