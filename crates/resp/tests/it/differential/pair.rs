@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use mnemon_resp::protocol::Reply;
 
-use super::commands::words;
+use super::commands::{called, words};
 use super::limitations::is_documented;
 use super::placements::Target;
 use super::{Command, equal_enough};
@@ -18,6 +18,12 @@ const MAX_PAGES: usize = 100;
 
 /// A reply and its bytes.
 type Received = (Reply, Vec<u8>);
+
+/// The position of the cursor in a `SCAN`, or in a script that calls it.
+fn scan_cursor_at(command: &Command) -> Option<usize> {
+    let inner = called(command).unwrap_or_else(|| command.clone());
+    (inner[0] == b"SCAN").then(|| command.len() - inner.len() + 1)
+}
 
 pub(super) struct Pair {
     pub(super) target: Target,
@@ -61,8 +67,10 @@ impl Pair {
             self.record_refusal(1);
             return None;
         }
-        if self.target.placement.is_partitioned() && command[0] == b"SCAN" {
-            self.finish_scan(command, &mut ours.0);
+        if self.target.placement.is_partitioned()
+            && let Some(cursor_at) = scan_cursor_at(command)
+        {
+            self.finish_scan(command, cursor_at, &mut ours.0);
         }
         self.compare(command, &ours, &[]);
         Some(ours.0)
@@ -117,7 +125,7 @@ impl Pair {
     }
 
     /// Replaces the first page of a `SCAN` with one that has all keys, because a page covers only one partition.
-    fn finish_scan(&mut self, command: &Command, reply: &mut Reply) {
+    fn finish_scan(&mut self, command: &Command, cursor_at: usize, reply: &mut Reply) {
         let (mut next, mut keys) = (command.clone(), Vec::new());
         for _ in 0..MAX_PAGES {
             let Reply::Array(page) = &mut *reply else { return };
@@ -127,7 +135,7 @@ impl Pair {
                 *found = keys;
                 return;
             }
-            next[1].clone_from(cursor);
+            next[cursor_at].clone_from(cursor);
             *reply = self.ask_ours(&next).0;
         }
     }
@@ -138,7 +146,7 @@ impl Pair {
         let ([cursor, Reply::Array(page)], [_, Reply::Array(all)]) = (&ours[..], &theirs[..]) else {
             return false;
         };
-        let is_paged = self.target.placement.is_partitioned() && command[0] == b"SCAN";
+        let is_paged = self.target.placement.is_partitioned() && scan_cursor_at(command).is_some();
         is_paged && *cursor != Reply::bulk("0") && page.iter().all(|key| all.contains(key))
     }
 
