@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use mnemon_http::{AlarmLog, AlarmRecord};
 use mnemon_links::{Class, NodeId};
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,7 @@ impl ClusterStatus {
         let links = self.peers.links();
         let partners = self.peers.partners(&self.copies.all());
         heard.retain(|node, _| self.peers.can_reach(*node));
+        let mut calls = Vec::new();
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
             let since = heard.get(&node).map(|(position, _)| *position);
             let has_users = heard.get(&node).is_some_and(|(_, sent)| *sent == users);
@@ -65,11 +67,15 @@ impl ClusterStatus {
             };
             // JSON allows the fields to differ between versions.
             let request = Request::Alarms(serde_json::to_string(&news).unwrap_or_default());
-            let reply = links.call_on(node, Class::Bulk, encode(&request), SHARE_TIMEOUT).await;
-            // A node with an older version refuses every alarm update, so a refusal is not retried.
-            if reply.is_ok_and(|reply| !matches!(decode(&reply), Some(Reply::Later(_)))) {
-                heard.insert(node, (last, users.clone()));
-            }
+            calls.push(async move {
+                let reply = links.call_on(node, Class::Bulk, encode(&request), SHARE_TIMEOUT).await.ok()?;
+                // A node with an older version refuses every alarm update, so a refusal is not retried.
+                (!matches!(decode(&reply), Some(Reply::Later(_)))).then_some((node, last))
+            });
+        }
+        // The calls overlap, because most of them must first open a connection in a large cluster.
+        for (node, last) in join_all(calls).await.into_iter().flatten() {
+            heard.insert(node, (last, users.clone()));
         }
         if let Some(node) = self.peers.monitored.get().and_then(Weak::upgrade)
             && let Some(audit) = node.audit_log()
