@@ -4,7 +4,7 @@
 //! falls behind a timestamp that it has seen, so a write is ordered after every write that its node had
 //! received, regardless of clock skew.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
@@ -67,12 +67,14 @@ impl HybridTimestamp {
 pub(crate) struct HybridClock {
     /// Time and counter of the latest timestamp issued or observed.
     latest: AtomicU64,
+    /// The largest lead of `latest` over the monotonic time since the cluster time last reached it.
+    lead_ms: AtomicI64,
     node: u64,
 }
 
 impl HybridClock {
     pub(crate) fn new(node: u64) -> Self {
-        Self { latest: AtomicU64::new(0), node: (node << 1) & NODE_MASK }
+        Self { latest: AtomicU64::new(0), lead_ms: AtomicI64::new(i64::MIN), node: (node << 1) & NODE_MASK }
     }
 
     /// Issues a timestamp later than all that this node has issued or observed.
@@ -93,9 +95,18 @@ impl HybridClock {
         HybridTimestamp(self.tick(now_ms).0 | NODE_MASK)
     }
 
-    /// The time of the latest timestamp issued or observed.
-    pub(crate) fn latest_ms(&self) -> u64 {
-        self.latest.load(Ordering::SeqCst) >> COUNT_BITS
+    /// The time with which a peer's timestamps are compared. This is the cluster time, unless that was set back.
+    ///
+    /// Each node's clock then stops when the node learns of the change, which can be minutes apart. The result
+    /// continues the old time instead, so that the nodes that stopped later are not rejected.
+    pub(crate) fn reference_ms(&self, now_ms: u64, monotonic_ms: u64) -> u64 {
+        let latest_ms = self.latest.load(Ordering::SeqCst) >> COUNT_BITS;
+        if latest_ms <= now_ms {
+            self.lead_ms.store(i64::MIN, Ordering::SeqCst);
+            return now_ms;
+        }
+        let lead_ms = latest_ms.wrapping_sub(monotonic_ms).cast_signed();
+        monotonic_ms.saturating_add_signed(self.lead_ms.fetch_max(lead_ms, Ordering::SeqCst).max(lead_ms))
     }
 
     /// Observes a timestamp, so that later local writes are ordered after it.
@@ -118,6 +129,17 @@ mod tests {
         let after = two.tick(10);
         assert!(after > early && after.time_ms() == 1_000);
         assert!(one.tick(2_000) > after);
+    }
+
+    #[test]
+    fn the_reference_continues_the_old_time_until_the_cluster_time_has_caught_up() {
+        let clock = HybridClock::new(1);
+        clock.tick(9_000);
+        assert_eq!(clock.reference_ms(1_000, 50_000), 9_000);
+        assert_eq!(clock.reference_ms(3_000, 52_000), 11_000);
+        assert_eq!(clock.reference_ms(9_500, 58_500), 9_500);
+        clock.tick(9_510);
+        assert_eq!(clock.reference_ms(9_500, 58_500), 9_510);
     }
 
     #[test]

@@ -275,8 +275,8 @@ impl EventualReplica {
 
     /// By how many milliseconds a clock is ahead of this node's, if that is too much.
     pub(crate) fn ahead_by(&self, now: HybridTimestamp) -> Option<u64> {
-        // Also compare with the hybrid clock, which stays ahead on all nodes if the cluster time is set back.
-        let by_ms = now.time_ms().saturating_sub(self.store.now_ms().max(self.clock.latest_ms()));
+        let reference_ms = self.clock.reference_ms(self.store.now_ms(), self.store.monotonic_ms());
+        let by_ms = now.time_ms().saturating_sub(reference_ms);
         (u128::from(by_ms) > AHEAD_MAX.as_millis()).then_some(by_ms)
     }
 

@@ -214,6 +214,24 @@ fn writes_that_are_over_a_minute_ahead_are_refused_until_their_time_has_come() {
 }
 
 #[test]
+fn a_node_that_learns_late_that_the_time_was_set_back_still_replicates() {
+    const SET_BACK_MS: u64 = 3_600_000;
+    let cluster = Cluster::new(2, Seed::of("a_node_that_learns_late").random(0));
+    let [late, other] = &cluster.nodes[..] else { unreachable!("there are two") };
+    let write_at_the_old_time = |node: &Node, key| {
+        node.engine.clock.tick(node.clock.now_ms() + SET_BACK_MS);
+        node.run(STRINGS, &put_until(key, "1", Expiry::Never)).unwrap();
+    };
+    write_at_the_old_time(other, "a");
+    write_at_the_old_time(late, "b");
+    cluster.settle();
+    cluster.nodes.iter().for_each(|node| node.clock.advance(90_000));
+    write_at_the_old_time(late, "c");
+    cluster.settle();
+    assert_eq!(other.rows().len(), 3);
+}
+
+#[test]
 fn a_batch_that_arrives_again_after_its_key_was_deleted_and_forgotten_changes_nothing() {
     let seed = Seed::of("a_batch_that_arrives_again");
     let cluster = Cluster::new(2, seed.random(0));
