@@ -59,23 +59,6 @@ pub enum Workload {
 }
 
 impl Workload {
-    pub(crate) const ALL: &[Self] = &[
-        Self::Rows,
-        Self::Registers,
-        Self::Counters,
-        Self::Transactions,
-        Self::Scripts,
-        Self::BlockingPops,
-        Self::Expiry,
-        Self::Subscriptions,
-        Self::HandleRegisters,
-        Self::ClosureTransactions,
-        Self::Fetches,
-        Self::SpreadLists,
-        Self::Bank,
-        Self::Tickets,
-    ];
-
     /// Whether a [`TableClient`] can run this on the table.
     fn suits(self, table: &Table) -> bool {
         match self {

@@ -3,6 +3,7 @@
 //! Each scenario uses only a random subset of the kinds of operation, fault and workload. Kinds then repeat
 //! within a run, and combinations occur that a uniform choice would almost never produce.
 
+use clap::ValueEnum as _;
 use mnemon_sim::Random;
 
 use super::{
@@ -165,7 +166,7 @@ impl Scenario {
             tables.push(table);
             tables.extend(random.chance(30).then_some(twin));
         }
-        let mut workloads = some_of(Workload::ALL, 6, random);
+        let mut workloads = some_of(Workload::value_variants(), 6, random);
         if !workloads.contains(&Workload::Rows) {
             workloads.push(Workload::Rows);
         }
