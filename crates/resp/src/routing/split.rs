@@ -28,8 +28,8 @@ const CROSS_SLOT: Answer = Answer::error(
      as {tag}, in each key name",
 );
 const TWO_DATABASES: Answer = Answer::error(
-    "CROSSSLOT this command cannot use the partitioned database together with the other database; read the keys \
-     from one database and write them to the other",
+    "CROSSSLOT this command cannot use the partitioned database together with the other database; COPY and MOVE \
+     need both to be replicated with strong consistency, as with T.PLACE name COPIES all",
 );
 
 /// The calls of a command and how to merge their replies. The error is the reply of a command that needs no calls.
