@@ -116,6 +116,11 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
             report.violation.as_ref().filter(|_| known::explain(&scenario, &report).is_none())
         {
             println!("seed {} failed: {violation}", scenario.seed);
+            // The runs of a sweep share one seed, so only the file can repeat one of them.
+            let name = format!("failure-{}-{}.json", scenario.seed, summary.runs);
+            if let Err(cause) = save(&runner, &scenario, &name) {
+                eprintln!("cannot save {name}: {cause}");
+            }
         }
         summary.add(scenario, report);
     };
@@ -206,16 +211,23 @@ fn show(scenario: &Scenario, report: &Report) -> bool {
     report.violation.is_none()
 }
 
-/// Reduces a scenario if it has failed, and saves the result next to the binary.
+/// Reduces a scenario if it has failed, and saves the result.
 fn reduce(runner: &Runner, scenario: Scenario, report: Report) -> Result<bool> {
     if report.violation.is_none() {
         return Ok(show(&scenario, &report));
     }
-    let file: PathBuf = runner.binary.with_file_name(format!("scenario-{}.json", scenario.seed));
+    let name = format!("scenario-{}.json", scenario.seed);
     println!("reducing the scenario of seed {}", scenario.seed);
     let (scenario, report) = runner.reduce(scenario, report);
-    std::fs::write(&file, serde_json::to_string_pretty(&scenario)? + "\n")?;
     show(&scenario, &report);
-    println!("replay it with: just sim-replay {}", file.display());
+    save(runner, &scenario, &name)?;
     Ok(false)
+}
+
+/// Saves a scenario next to the binary, and prints how to replay it.
+fn save(runner: &Runner, scenario: &Scenario, name: &str) -> Result<()> {
+    let file: PathBuf = runner.binary.with_file_name(name);
+    std::fs::write(&file, serde_json::to_string_pretty(scenario)? + "\n")?;
+    println!("replay it with: just sim-replay {}", file.display());
+    Ok(())
 }
