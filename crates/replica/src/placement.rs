@@ -58,6 +58,13 @@ impl Placed {
         self.nodes.contains(&node) && self.voting_nodes().iter().all(|voter| *voter == node)
     }
 
+    /// Whether a member was excluded, and another of the `voters` can replace it. An excluded member is the only
+    /// voter if it has reconnected and the other voter was removed first. It then has every write.
+    #[must_use]
+    pub fn must_replace(&self, member: u64, voters: &[u64]) -> bool {
+        self.excluded.contains(&member) && voters != [member]
+    }
+
     /// Whether a node is a member of the group and has its final role.
     #[must_use]
     pub fn is_settled(&self, node: u128, now: &Status) -> bool {

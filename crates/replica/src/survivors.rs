@@ -28,7 +28,7 @@ pub struct LogSummary {
     /// Whether it sees a leader.
     pub has_leader: bool,
     /// Whether it is one of exactly two voters, with no membership change pending.
-    pub(crate) is_one_of_two: bool,
+    pub is_one_of_two: bool,
 }
 
 impl LogSummary {

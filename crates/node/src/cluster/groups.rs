@@ -147,7 +147,7 @@ impl GroupController {
         let status = copy.status();
         let now = status.borrow();
         let is_in_place = |member: &Member| {
-            placed.nodes.contains(&member.node) && !placed.excluded.contains(&member.number)
+            placed.nodes.contains(&member.node) && !placed.must_replace(member.number, &now.voters)
         };
         is_wanted
             && placed.is_founded
@@ -316,6 +316,10 @@ impl GroupController {
             return Ok(());
         }
         if !placed.excluded.contains(&other) {
+            // While a change of the voters is pending, the other replica may have writes that this one lacks.
+            if !copy.member.summarize_log().await.is_some_and(|log| log.is_one_of_two) {
+                return Ok(());
+            }
             let excluded = main.exclude_member(copy.links.group(), other, own).await;
             excluded.map_err(|cause| cause.to_string())?;
         }
@@ -330,7 +334,7 @@ impl GroupController {
         now: &Status,
         placed: &Placed,
     ) -> Result<(), String> {
-        let is_excluded = |member: &Member| placed.excluded.contains(&member.number);
+        let is_excluded = |member: &Member| placed.must_replace(member.number, &now.voters);
         let is_settled = |node: &u128| {
             let member = now.members.iter().find(|member| member.node == *node);
             member.is_some_and(|member| !is_excluded(member) && now.is_settled(member.number))
@@ -367,7 +371,8 @@ impl GroupController {
     pub(super) async fn was_removed(&self, copy: &GroupCopy, is_wanted: bool) -> bool {
         let (group, number) = (copy.links.group(), copy.member.membership().member);
         let silence_ms = copy.member.without_leader_ms();
-        if is_wanted && silence_ms.is_none_or(|silence_ms| silence_ms < SILENCE_MS) {
+        let has_seen_removal = copy.member.status().borrow().was_removed(number);
+        if is_wanted && !has_seen_removal && silence_ms.is_none_or(|silence_ms| silence_ms < SILENCE_MS) {
             return false;
         }
         let request = encode(&Request::IsMember { group, number });

@@ -112,11 +112,11 @@ impl GroupController {
             let now = status.borrow();
             now.leader.is_some()
                 && now.address_of(own).is_some()
+                && !placed.must_replace(own, &now.voters)
                 && placed.is_settled(self.peers.own().0, &now)
         };
-        // An excluded replica is about to be replaced, so it does not count. Check the status again after the
-        // read, because it may have been outdated.
-        !placed.excluded.contains(&own) && is_settled() && copy.member.read().await.is_ok() && is_settled()
+        // Check the status again after the read, because it may have been outdated.
+        is_settled() && copy.member.read().await.is_ok() && is_settled()
     }
 
     /// Whether the group has a leader that can send the rows, or is able to recover without help.

@@ -172,3 +172,12 @@ fn a_leave_does_not_change_the_founder_of_a_disk_group() {
         assert!(!groups.placed[&1].nodes.contains(&10));
     }
 }
+
+#[test]
+fn an_excluded_member_is_kept_while_it_is_the_only_voter() {
+    let placed = Placed { excluded: [1].into(), ..Placed::default() };
+    assert!(!placed.must_replace(1, &[1]));
+    assert!(placed.must_replace(1, &[1, 2]));
+    assert!(placed.must_replace(1, &[2]));
+    assert!(!placed.must_replace(2, &[1, 2]));
+}
