@@ -63,7 +63,7 @@ pub(super) async fn enter(mut entering: Entering) {
     let state = match entering.join_and_serve().await {
         Ok(()) => State::In,
         Err(cause) => {
-            entering.catalog.groups_are_here();
+            // The catalog stays incomplete. Otherwise replicated databases would reopen as empty local ones.
             tracing::error!(cause, "this node could not join its cluster");
             State::Refused(cause)
         }

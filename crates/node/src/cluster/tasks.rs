@@ -86,7 +86,6 @@ async fn monitor_joining(status: ClusterStatus, joining: Arc<Workers>) {
     joining.join_next().await;
     let has_panicked = matches!(*status.state.borrow(), State::Entering(_));
     if has_panicked {
-        status.catalog.groups_are_here();
         let cause = "an internal error occurred while this node was joining its cluster; check its log and restart it";
         announce(&status.state_sender, State::Refused(cause.to_owned()));
     }

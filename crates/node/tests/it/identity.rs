@@ -1,16 +1,22 @@
-//! A node that is started from a copy of a running node's directory.
+//! A node that is started from a copy of a running node's directory, or under its name.
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
-use mnemon_node::{Node, NodeError};
+use mnemon_node::{Node, NodeBuilder, NodeError};
+use mnemon_table::TableError;
 
 use crate::place;
 
 async fn start(name: &str, data: &Path, through: Option<&Node>) -> Result<Node, NodeError> {
+    builder(name, data, through).start().await
+}
+
+fn builder(name: &str, data: &Path, through: Option<&Node>) -> NodeBuilder {
     let join = through.and_then(Node::cluster_addr).map(|address| address.to_string());
     let node = Node::builder().name(name).data(data).cluster(SocketAddr::from(([127, 0, 0, 1], 0)));
-    node.secret("the secret of the identity tests").join(join).start().await
+    node.secret("the secret of the identity tests").join(join)
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -42,5 +48,23 @@ async fn a_copy_of_a_running_node_is_refused_but_a_restart_at_a_new_address_is_n
         "{refused}"
     );
     second.shutdown().await;
+    first.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_node_keeps_its_databases_closed_until_it_starts_alone() {
+    let data = place("refused-name");
+    let first = start("n1", &data.join("first"), None).await.unwrap();
+    let refused = builder("n1", &data.join("second"), Some(&first));
+    let refused = refused.load_in_background(true).start().await.unwrap();
+    assert!(matches!(refused.loaded().await, Err(NodeError::Cluster(_))));
+    assert!(matches!(refused.catalog().absence("users"), TableError::Loading { .. }));
+    let database = refused.wait_for_tables(&["db0"], Duration::ZERO).await;
+    assert!(matches!(database, Err(TableError::Loading { .. })), "{database:?}");
+    refused.shutdown().await;
+
+    let alone = Node::builder().data(data.join("second")).start().await.unwrap();
+    alone.wait_for_tables(&["db0"], Duration::ZERO).await.unwrap();
+    alone.shutdown().await;
     first.shutdown().await;
 }
