@@ -36,8 +36,10 @@ impl FormatLevel {
     pub const RECORD_PAGES: Self = Self(11);
     /// Adds the return of replicas that were placed by name after an interrupted leave.
     pub const WITHDRAWAL: Self = Self(12);
+    /// Adds the recovery of a RAM group from a replica that was excluded.
+    pub const COMPLETE_RECOVERY: Self = Self(13);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(12);
+    pub const NEWEST: Self = Self(13);
 }
 
 impl Default for FormatLevel {

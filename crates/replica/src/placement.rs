@@ -6,6 +6,7 @@
 mod proposing;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use mnemon_store::StoreError;
 use mnemon_store::group::EVENTUAL_GROUP;
@@ -165,10 +166,10 @@ impl Groups {
                     return Err(StoreError::Cancelled);
                 }
                 if placed.registry.generation != generation {
-                    // The other voter has continued without the excluded members, so recovery must not choose
-                    // them.
-                    let generation = placed.registry.generation;
-                    for member in std::mem::take(&mut placed.excluded) {
+                    // A new generation has one voter, so earlier exclusions no longer apply.
+                    let (generation, excluded) = (placed.registry.generation, take(&mut placed.excluded));
+                    let releases = matches!(change, RegistryChange::FenceAndRelease { .. });
+                    for member in excluded.into_iter().filter(|_| releases) {
                         placed.registry.apply(RegistryChange::Release { generation, member }, &placed.nodes);
                     }
                 }

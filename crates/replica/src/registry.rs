@@ -8,9 +8,9 @@
 //! Invariants:
 //! 1. A replica is registered before it is opened, under an ID that is never used again. Each ID is opened at
 //!    most once.
-//! 2. A replica is released only when it no longer runs, holds no rows, or was removed or excluded by its own
-//!    group. Every replica that can vote or hold an acknowledged write is therefore registered, learners
-//!    included. The exception is a node that the operator removes from the cluster.
+//! 2. A replica is released only when it no longer runs, holds no rows, or was removed by its own group. Every
+//!    replica that can vote or hold an acknowledged write is therefore registered, learners included. The
+//!    exception is a node that the operator removes from the cluster.
 //! 3. A recovery fences every registered replica. A fenced replica takes no part in Raft and has no lease, so
 //!    the log position that it reports is final. No replica is registered during a recovery.
 //! 4. The survivor is chosen only when every replica has reported or was released. It is the replica with the
@@ -73,12 +73,11 @@ pub enum RegistryChange {
         /// The replica's member ID.
         member: u64,
     },
-    /// Starts a recovery.
-    Fence {
-        /// The generation that the proposer has seen.
+    /// Like `Fence`, but also releases the excluded members. Used only below format level 13.
+    FenceAndRelease {
+        /// As for `Fence`.
         generation: u64,
-        /// The highest member ID known to the proposer's replica. It exceeds the registry's `last_member`
-        /// only if a forced recovery of the main group lost entries.
+        /// As for `Fence`.
         last_member: u64,
     },
     /// Records the log position of a replica that has stopped.
@@ -89,6 +88,15 @@ pub enum RegistryChange {
         member: u64,
         /// Term and index of its last entry.
         last_entry: (u64, u64),
+    },
+    /// Starts a recovery. Excluded members take part in it: an exclusion may be committed after the voters have
+    /// reconnected, so it does not prove that another replica has the member's writes.
+    Fence {
+        /// The generation that the proposer has seen.
+        generation: u64,
+        /// The highest member ID known to the proposer's replica. It exceeds the registry's `last_member`
+        /// only if a forced recovery of the main group lost entries.
+        last_member: u64,
     },
 }
 
@@ -142,6 +150,7 @@ impl ReplicaRegistry {
                 self.replicas.remove(&member);
             }
             RegistryChange::Fence { generation, last_member }
+            | RegistryChange::FenceAndRelease { generation, last_member }
                 if generation == self.generation && !self.is_recovering() =>
             {
                 self.last_member = self.last_member.max(last_member);

@@ -215,8 +215,8 @@ impl GroupController {
             }
         };
         if needs_recovery || is_unknown(main, group, last_member).await? {
-            let fence = RegistryChange::Fence { generation: registry.generation, last_member };
-            return propose(main, group, fence).await.map(drop);
+            let started = main.start_ram_recovery(group, registry.generation, last_member).await;
+            return started.map(drop).map_err(|cause| cause.to_string());
         }
         let (own, mut status) = (copy.member.membership().member, copy.member.status());
         while copy.member.closed().is_none() {

@@ -71,6 +71,25 @@ impl RaftReplica {
         is_applied(self.propose_group_change(GroupChange::Registry { group, change }))
     }
 
+    /// Starts the recovery of a RAM group; see [`RegistryChange::Fence`]. Returns `false` if the group is no longer
+    /// in `generation`, or is being recovered already.
+    ///
+    /// # Errors
+    /// As [`make_group`](Self::make_group); `NoGroup`.
+    pub fn start_ram_recovery(
+        &self,
+        group: u32,
+        generation: u64,
+        last_member: u64,
+    ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
+        let change = if self.status().borrow().level >= FormatLevel::COMPLETE_RECOVERY {
+            RegistryChange::Fence { generation, last_member }
+        } else {
+            RegistryChange::FenceAndRelease { generation, last_member }
+        };
+        self.change_registry(group, change)
+    }
+
     /// Chooses `survivor` to [recover](Self::recover) a disk group, and excludes the members `others`. Returns
     /// `false` if the group is no longer in `generation`, or another survivor has not been released yet.
     ///

@@ -12,23 +12,47 @@ fn members(numbers: &[u64]) -> BTreeMap<u64, Member> {
     numbers.iter().map(|number| (*number, member(number))).collect()
 }
 
-#[test]
-fn an_excluded_ram_replica_never_survives_a_recovery() {
+/// A RAM group after `changes`. Before them, it has the members 1 and 2, and the first has excluded the second.
+fn after_exclusion(changes: &[RegistryChange]) -> Placed {
     let mut groups = Groups::default();
     let registry = |change| GroupChange::Registry { group: 1, change };
-    let changes = [
+    let before = [
         GroupChange::MakeInRam { nodes: vec![10, 20], copies: None },
         registry(RegistryChange::Register(10)),
         registry(RegistryChange::Register(20)),
         GroupChange::Exclude { group: 1, member: 2, by: 1 },
-        // The first member acknowledges writes alone, and then its node restarts.
-        registry(RegistryChange::Release { generation: 1, member: 1 }),
-        registry(RegistryChange::Fence { generation: 1, last_member: 2 }),
     ];
-    for change in changes {
+    for change in before.into_iter().chain(changes.iter().copied().map(registry)) {
         groups.change(change, &members(&[])).unwrap();
     }
-    assert_eq!(groups.placed[&1].registry.phase(2), None);
+    groups.placed.remove(&1).unwrap()
+}
+
+#[test]
+fn an_excluded_ram_replica_survives_a_recovery_if_it_is_the_last_one() {
+    let placed = after_exclusion(&[
+        RegistryChange::Release { generation: 1, member: 1 },
+        RegistryChange::Fence { generation: 1, last_member: 2 },
+        RegistryChange::Report { generation: 2, member: 2, last_entry: (3, 50) },
+    ]);
+    assert_eq!(placed.registry.first, Some(2));
+    assert!(placed.excluded.is_empty(), "the next leader would remove the survivor");
+}
+
+#[test]
+fn a_ram_replica_that_continued_alone_is_preferred_to_the_excluded_one() {
+    let placed = after_exclusion(&[
+        RegistryChange::Fence { generation: 1, last_member: 2 },
+        RegistryChange::Report { generation: 2, member: 2, last_entry: (3, 60) },
+        RegistryChange::Report { generation: 2, member: 1, last_entry: (4, 51) },
+    ]);
+    assert_eq!(placed.registry.first, Some(1));
+}
+
+#[test]
+fn a_recovery_below_level_13_releases_the_excluded_replicas() {
+    let placed = after_exclusion(&[RegistryChange::FenceAndRelease { generation: 1, last_member: 2 }]);
+    assert_eq!(placed.registry.phase(2), None);
 }
 
 #[test]
