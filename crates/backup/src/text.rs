@@ -305,6 +305,7 @@ pub async fn import_reporting(
         bytes += found.as_ref().map_or(0, |found| found.record.as_bytes().len());
         batch.extend(found);
         if batch.len() >= BATCH_RECORDS || bytes >= BATCH_BYTES || end.is_some() && !batch.is_empty() {
+            let epoch = if table.is_remote() && !is_database { remote_epoch(table, &schema)? } else { epoch };
             report.replaced += write(table, epoch, &batch).await?;
             report.records += batch.len() as u64;
             batch.clear();
@@ -315,6 +316,17 @@ pub async fn import_reporting(
             Some(Ok(())) => return Ok(report),
             None => {}
         }
+    }
+}
+
+/// The current schema epoch of a remote table, if it still has the attributes of `schema`. Its handle begins a new
+/// epoch whenever it learns of any schema change, even of an index that was added before the import.
+fn remote_epoch(table: &Table, schema: &Schema) -> Result<u64, TableError> {
+    let epoch = table.schema_epoch();
+    if table.schema().has_records_of(schema) {
+        Ok(epoch)
+    } else {
+        Err(TableError::Transforming(table.name()))
     }
 }
 

@@ -5,6 +5,7 @@ use mnemon_term::{Record, RecordRef};
 
 use crate::catalog::{Catalog, NOT_IN_PARTITIONS, is_numbered};
 use crate::error::TableError;
+use crate::prepared::Prepared;
 use crate::schema::Kind;
 use crate::table_version::TableVersion;
 
@@ -169,7 +170,8 @@ impl TableVersion {
     async fn submit_checked(&self, epoch: u64, ops: Vec<Op<'_>>, counts: bool) -> Result<u64, TableError> {
         let table = self.id();
         if self.is_remote() {
-            return self.commit_elsewhere(ops.into_iter().map(|op| TableOp { table, op }).collect()).await;
+            let ops = ops.into_iter().map(|op| TableOp { table, op }).collect();
+            return self.commit_elsewhere(Prepared::new(epoch, ops)).await;
         }
         let keys: Vec<Vec<u8>> = ops.iter().filter_map(|op| op.key().map(<[u8]>::to_vec)).collect();
         let commit = Commit {

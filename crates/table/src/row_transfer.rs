@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use mnemon_platform::channel;
-use mnemon_store::{Commit, Op, Row, StoreError, TableOp};
+use mnemon_store::{Check, Commit, Op, Row, StoreError, TableOp};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use crate::catalog::{NOT_IN_PARTITIONS, TableSnapshot};
 use crate::error::TableError;
 use crate::operations::READ_DEADLINE_MS;
+use crate::prepared::Prepared;
 use crate::remote::{Reply, Request};
 use crate::router::Destination;
 use crate::row_stream::RowStream;
@@ -23,11 +24,11 @@ const PAGES_AHEAD: usize = 4;
 
 impl TableVersion {
     /// Applies operations that another node prepared for this table, replacing their table IDs with the local
-    /// one.
+    /// one. `epoch` is the schema epoch in which the sender's schema was checked.
     ///
     /// # Errors
     /// `Refused` for the first operation that is invalid for its row; the errors of a write.
-    pub(crate) async fn apply_commit(&self, bytes: &[u8]) -> Result<Reply, TableError> {
+    pub(crate) async fn apply_commit(&self, bytes: &[u8], epoch: u64) -> Result<Reply, TableError> {
         self.check_exists()?;
         let Commit { mut ops, with_before, .. } = Commit::decode(bytes)?;
         for op in &mut ops {
@@ -38,7 +39,8 @@ impl TableVersion {
             op.table = self.id();
         }
         let keys: Vec<Vec<u8>> = ops.iter().filter_map(|op| op.op.key().map(<[u8]>::to_vec)).collect();
-        let commit = Commit { time_ms: self.now_ms(), checks: Vec::new(), ops, with_before };
+        let checks = vec![Check::SchemaEpoch { table: self.id(), epoch }];
+        let commit = Commit { time_ms: self.now_ms(), checks, ops, with_before };
         let committed = self.replica().commit(&commit);
         let applied = committed.await.map_err(|refused| self.explain(refused))?;
         let replaced = self.count_replaced(applied.before);
@@ -52,10 +54,11 @@ impl TableVersion {
     /// Applies operations to a remote table. Returns the number of rows replaced.
     ///
     /// # Errors
-    /// The errors of a write; `OutcomeUnknown` if only some partitions applied their operations.
-    pub(crate) async fn commit_elsewhere(&self, ops: Vec<TableOp<'_>>) -> Result<u64, TableError> {
-        let commit = Commit { ops, with_before: true, ..Commit::default() }.encode()?;
-        self.ask(Request::Commit(commit)).await?.size()
+    /// The errors of a write; `Transforming` if the schema has changed since the operations were prepared;
+    /// `OutcomeUnknown` if only some partitions applied their operations.
+    pub(crate) async fn commit_elsewhere(&self, ops: Prepared<Vec<TableOp<'_>>>) -> Result<u64, TableError> {
+        let commit = Commit { ops: ops.value, with_before: true, ..Commit::default() }.encode()?;
+        self.ask_prepared(Prepared::new(ops.schema_epoch, Request::Commit(commit))).await?.size()
     }
 }
 

@@ -10,6 +10,7 @@ mod definitions;
 mod derived;
 mod fetching;
 mod global;
+mod imports;
 mod indexes;
 mod interruptions;
 mod joins;

@@ -306,7 +306,7 @@ impl<'c> BulkLoad<'c> {
 
     pub(super) async fn submit(&mut self, ops: Vec<TableOp<'_>>) -> Result<(), TableError> {
         if self.table.is_remote() {
-            return self.table.commit_elsewhere(ops).await.map(drop);
+            return self.table.commit_elsewhere(ops.into()).await.map(drop);
         }
         let mut checks = Vec::new();
         if let LoadMode::InPlace { sealed, .. } | LoadMode::Reserved { sealed, .. } = &self.way {
