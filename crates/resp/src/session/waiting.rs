@@ -2,7 +2,7 @@
 //!
 //! A blocking command is tried immediately unless other clients are blocked on its keys (see `arrival.rs`), and
 //! again whenever it has its turn in their queue. Inside `MULTI`, in scripts and in sessions without a client, it is
-//! tried only once. A command that finds no quorum keeps waiting until its own timeout.
+//! tried only once. A command that finds a locked database or no quorum keeps waiting until its own timeout.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -230,7 +230,7 @@ impl Waiting {
             if is_locked(&answer) {
                 sleep_until(until.min(Instant::now() + RETRY_PAUSE)).await;
                 if Instant::now() >= until {
-                    break;
+                    return Reply::NullArray.into();
                 }
             } else if lacks_quorum(&answer) {
                 if self.read_with_quorum(self.probe(), until).await.is_none() {

@@ -144,3 +144,14 @@ fn blocking_ends_when_requested() {
     drop(server);
     assert!(clients[0].rest().is_empty(), "the end of the server ends the wait");
 }
+
+#[tokio::test]
+async fn a_client_that_times_out_on_a_locked_database_gets_a_null_reply() {
+    let server = serve(|_| {});
+    let mut client = Client::connect(server.local_addr());
+    assert_eq!(client.say("RPUSH q 1"), Reply::Int(1));
+    let load = server.host().catalog().bulk_load_in_place("db0").await.unwrap();
+    assert_eq!(client.say("BLPOP q 0.05"), Reply::NullArray);
+    drop(load);
+    assert_eq!(client.say("BLPOP q 0"), array(&["q", "1"]));
+}
