@@ -4,7 +4,7 @@ use std::cell::{Cell, Ref, RefCell};
 use std::fmt;
 
 use crate::invariants::backups::Backup;
-use crate::invariants::balances::Audit;
+use crate::invariants::balances::{Audit, Transfer};
 use crate::machine;
 use crate::tables::Table;
 use crate::timeline::{self, Moment};
@@ -98,6 +98,7 @@ impl fmt::Display for Call {
 pub(crate) struct History {
     calls: RefCell<Vec<Call>>,
     pub(crate) backups: RefCell<Vec<Backup>>,
+    pub(crate) transfers: RefCell<Vec<Transfer>>,
     pub(crate) audits: RefCell<Vec<Audit>>,
     last_value: Cell<u64>,
 }

@@ -78,7 +78,7 @@ pub enum Invariant {
     IdleTraffic,
     /// A cluster backup has every table, shows the strong ones at one instant, and pauses writers only briefly.
     Backups,
-    /// No transaction, attempt or backup sees a part of a transfer between two tables.
+    /// A transfer between two tables takes effect once, and no transaction, attempt or backup sees a part of it.
     Balances,
     /// No two rows have the same value in a unique index.
     Uniqueness,

@@ -16,7 +16,7 @@ use super::durability::must_exist;
 use crate::cluster::Cluster;
 use crate::history::{Action, Call};
 use crate::timeline::{self, Moment};
-use crate::workloads::bank::Bank;
+use crate::workloads::bank::{Balances, Bank};
 
 /// The contents of a cluster backup.
 pub(crate) struct Backup {
@@ -50,7 +50,7 @@ impl Backup {
                 keys.insert(table.name().to_owned(), BTreeSet::new());
             }
         }
-        let mut totals = BTreeMap::<Bank, i64>::new();
+        let mut banks = BTreeMap::<Bank, Balances>::new();
         let traversed =
             traverse(BackupReader::open(&name, rows).expect("the backup is intact"), |table, entry| {
                 let key = match entry {
@@ -60,8 +60,9 @@ impl Backup {
                     }
                     _ => unreachable!("all keys are strings"),
                 };
-                if let Some(bank) = Bank::of_key(&String::from_utf8_lossy(key)) {
-                    *totals.entry(bank).or_default() += balance(&entry).expect("an account has a balance");
+                if let Some((bank, account)) = Bank::account(key) {
+                    banks.entry(bank).or_default()[account] +=
+                        balance(&entry).expect("an account has a balance");
                 }
                 let is_new = keys
                     .get_mut(table.name())
@@ -70,12 +71,14 @@ impl Backup {
                 Ok(())
             });
         traversed.expect("the rows match their schemas");
-        totals.retain(|bank, _| {
+        banks.retain(|bank, _| {
             bank.0.iter().all(|(table, _)| keys.contains_key(&cluster.tables[*table].name))
         });
-        let audit = |(bank, total)| Audit { bank, auditor: name.clone(), total, end: timeline::now() };
-        cluster.history.audits.borrow_mut().extend(totals.into_iter().map(audit));
-        Some(Self { name, began, ended: timeline::now(), keys })
+        let ended = timeline::now();
+        let audit =
+            |(bank, balances)| Audit { bank, auditor: name.clone(), balances, start: began, end: ended };
+        cluster.history.audits.borrow_mut().extend(banks.into_iter().map(audit));
+        Some(Self { name, began, ended, keys })
     }
 
     /// Whether the backup has the row that a call has inserted, or `None` if that is not checked.

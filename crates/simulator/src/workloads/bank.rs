@@ -1,19 +1,25 @@
 //! The bank workload: transfers between the accounts of two tables, whose balances add up to zero.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use mnemon_table::query::Query;
-use mnemon_table::{Table, TableError, Transaction, TransactionOptions};
+use mnemon_table::{Object, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Term, TermRef};
+use parking_lot::Mutex;
 
 use super::TableClient;
 use super::rows::balance_in;
 use crate::client::Failure;
-use crate::invariants::balances::Audit;
-use crate::{machine, timeline};
+use crate::history::Outcome;
+use crate::invariants::balances::{Audit, Transfer};
+use crate::machine;
+use crate::timeline::{self, Moment};
 
 /// Even accounts are in the first table, and odd ones in the second.
 const ACCOUNTS: usize = 6;
+
+/// An amount for each account.
+pub(crate) type Balances = [i64; ACCOUNTS];
 
 /// The positions and eras of two tables, which may be the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,16 +31,16 @@ impl Bank {
         format!("bank.{first}.{first_era}.{second}.{second_era}.{account}")
     }
 
-    /// The bank of an account's key.
-    pub(crate) fn of_key(key: &str) -> Option<Self> {
-        let mut numbers = key.strip_prefix("bank.")?.split('.').flat_map(str::parse);
+    /// The bank and the number of the account that has this key.
+    pub(crate) fn account(key: &[u8]) -> Option<(Self, usize)> {
+        let mut numbers = str::from_utf8(key).ok()?.strip_prefix("bank.")?.split('.').flat_map(str::parse);
         let mut table = || numbers.next().zip(numbers.next());
-        Some(Self([table()?, table()?]))
+        Some((Self([table()?, table()?]), numbers.next()?))
     }
 }
 
 /// Accounts, each with the amount to add. An audit has none.
-type Transfer = Vec<(usize, i64)>;
+type Postings = Vec<(usize, i64)>;
 
 impl TableClient {
     /// Makes a transfer or an audit in the bank of this table and the next that suits.
@@ -52,11 +58,18 @@ impl TableClient {
         let mut transfer =
             vec![(self.random.index(ACCOUNTS), amount), (self.random.index(ACCOUNTS), -amount)];
         transfer.retain(|_| is_transfer);
+        let (start, mut amounts) = (timeline::now(), Balances::default());
+        transfer.iter().for_each(|(account, amount)| amounts[*account] += amount);
         let result = if has_records && self.random.chance(60) {
             self.bank_closure(bank, transfer).await
         } else {
             self.bank_commands(bank, transfer).await
         };
+        if is_transfer {
+            let outcome = result.as_ref().map_or_else(Failure::outcome, |()| Outcome::Done);
+            let transfer = Transfer { bank, amounts, start, end: timeline::now(), outcome };
+            self.cluster.history.transfers.borrow_mut().push(transfer);
+        }
         // The error may concern the other table.
         result.map_err(|cause| Failure::new("ERR", cause))
     }
@@ -68,7 +81,7 @@ impl TableClient {
         }
     }
 
-    async fn bank_commands(&mut self, bank: Bank, transfer: Transfer) -> Result<(), Failure> {
+    async fn bank_commands(&mut self, bank: Bank, transfer: Postings) -> Result<(), Failure> {
         let table = |account: usize| &self.cluster.tables[bank.0[account % 2].0];
         let add = |&(account, amount): &(usize, i64)| match table(account).database() {
             Some(number) => {
@@ -83,22 +96,25 @@ impl TableClient {
         let reads = (0..ACCOUNTS).filter(|_| transfer.is_empty()).flat_map(read);
         let reselect = self.table().database().map(|number| format!("SELECT {number}"));
         let commands: Vec<_> = transfer.iter().flat_map(add).chain(reads).chain(reselect).collect();
-        let replies = self.client.transaction(&commands).await?;
+        let (start, replies) = (timeline::now(), self.client.transaction(&commands).await?);
         if transfer.is_empty() {
-            self.record_audit(bank, "MULTI", replies.iter().filter_map(balance_in).sum());
+            let mut rows =
+                commands.iter().zip(&replies).filter(|(command, _)| !command.starts_with("SELECT"));
+            let balance = |_| rows.next().and_then(|(_, reply)| balance_in(reply)).unwrap_or(0);
+            self.record_audit(bank, "MULTI", start, std::array::from_fn(balance));
         }
         Ok(())
     }
 
-    /// Runs a closure. An audit counts even in an attempt that is repeated.
-    async fn bank_closure(&mut self, bank: Bank, transfer: Transfer) -> Result<(), Failure> {
+    /// Runs a closure. An audit must be consistent even in an attempt that is discarded, but may be outdated.
+    async fn bank_closure(&mut self, bank: Bank, transfer: Postings) -> Result<(), Failure> {
         let options = TransactionOptions {
             read_only: transfer.is_empty() && self.random.chance(50),
             ..TransactionOptions::default()
         };
         let (other, searches) = (self.cluster.tables[bank.0[1].0].name.clone(), self.random.chance(20));
-        let wrong_total = Arc::new(OnceLock::new());
-        let seen = wrong_total.clone();
+        let (start, attempts) = (timeline::now(), Arc::new(Mutex::new(Vec::new())));
+        let seen = attempts.clone();
         let result = self.with_handle(move |catalog, first| async move {
             let (tables, transfer, seen) = (&[first, catalog.open_anywhere(&other).await?], &transfer, &seen);
             let body = move |transaction: Transaction| async move {
@@ -107,10 +123,9 @@ impl TableClient {
                         .update_counter(&tables[account % 2], &Term::from(bank.key(*account)), 1, *amount)
                         .await?;
                 }
-                let total =
-                    if transfer.is_empty() { total(&transaction, tables, bank, searches).await? } else { 0 };
-                if total != 0 {
-                    seen.get_or_init(|| total);
+                if transfer.is_empty() {
+                    let balances = balances(&transaction, tables, bank, searches).await?;
+                    seen.lock().push(balances);
                 }
                 Ok(())
             };
@@ -118,36 +133,48 @@ impl TableClient {
         });
         let result = result.await;
         let kind = format!("a closure (read-only: {}, searches: {searches})", options.read_only);
-        self.record_audit(bank, &kind, wrong_total.get().copied().unwrap_or(0));
+        for (discarded, balances) in attempts.lock().iter().rev().enumerate() {
+            let is_committed = result.is_ok() && discarded == 0;
+            self.record_audit(bank, &kind, if is_committed { start } else { Moment::default() }, *balances);
+        }
         result
     }
 
-    fn record_audit(&self, bank: Bank, kind: &str, total: i64) {
+    fn record_audit(&self, bank: Bank, kind: &str, start: Moment, balances: Balances) {
         let auditor = format!("{kind} on {}", machine::name(self.client.node));
-        self.cluster.history.audits.borrow_mut().push(Audit { bank, auditor, total, end: timeline::now() });
+        self.cluster.history.audits.borrow_mut().push(Audit {
+            bank,
+            auditor,
+            balances,
+            start,
+            end: timeline::now(),
+        });
     }
 }
 
-async fn total(
+async fn balances(
     transaction: &Transaction,
     tables: &[Arc<Table>; 2],
     bank: Bank,
     searches: bool,
-) -> Result<i64, TableError> {
-    let mut found = Vec::new();
+) -> Result<Balances, TableError> {
+    let mut balances = Balances::default();
     for (side, table) in tables.iter().enumerate() {
-        let keys = Vec::from_iter((side..ACCOUNTS).step_by(2).map(|account| bank.key(account)));
+        let mut found = Vec::new();
         if searches {
-            let is_account = |key| {
-                keys.iter().any(|own| matches!(key, Some(TermRef::Binary(key)) if key == own.as_bytes()))
-            };
-            let all = transaction.select(table, &Query::all()).await?;
-            found.extend(all.iter().filter(|object| is_account(object.record().get(0))).cloned());
+            found.extend(transaction.select(table, &Query::all()).await?);
         } else {
-            for key in keys {
-                found.extend(transaction.read(table, &Term::from(key)).await?);
+            for account in (side..ACCOUNTS).step_by(2) {
+                found.extend(transaction.read(table, &Term::from(bank.key(account))).await?);
+            }
+        }
+        for record in found.iter().map(Object::record) {
+            if let Some(TermRef::Binary(key)) = record.get(0)
+                && let Some((_, account)) = Bank::account(key).filter(|of| of.0 == bank && of.1 % 2 == side)
+            {
+                balances[account] += record.get(1).and_then(TermRef::as_int).unwrap_or(0);
             }
         }
     }
-    Ok(found.iter().filter_map(|object| object.record().get(1)?.as_int()).sum())
+    Ok(balances)
 }
