@@ -47,6 +47,25 @@ fn count_until(client: &mut Connection, counter: &str, end: &AtomicBool) {
     panic!("the layout did not change in time");
 }
 
+/// Writes a string with a TTL and a hash of 2 MiB each, which a migration copies in chunks. Returns a function that
+/// checks them.
+fn write_large_rows(client: &mut Connection) -> impl Fn(&mut Connection, &[&str]) + use<> {
+    const EXPIRY_MS: u64 = 9_000_000_000_000;
+    // Every 4 KiB differ, so that chunks in the wrong order are detected.
+    let hash: BTreeMap<usize, String> =
+        (0..512).map(|field| (field, format!("{field:04}").repeat(1_024))).collect();
+    let string: String = hash.values().map(String::as_str).collect();
+    run::<()>(client, &format!("SET large_string {string} PXAT {EXPIRY_MS}"));
+    redis::cmd("HSET").arg("large_hash").arg(&hash).query::<()>(client).expect("the hash is written");
+    move |client: &mut Connection, change: &[&str]| {
+        // `assert_eq!` would print megabytes.
+        assert!(run::<String>(client, "GET large_string") == string, "the string differs after {change:?}");
+        assert_eq!(run::<u64>(client, "PEXPIRETIME large_string"), EXPIRY_MS, "{change:?}");
+        let found: BTreeMap<usize, String> = run(client, "HGETALL large_hash");
+        assert!(found == hash, "the hash differs after {change:?}");
+    }
+}
+
 #[test]
 fn a_database_changes_its_layout_without_a_failed_or_lost_write() {
     let cluster = three_nodes("database_layouts");
@@ -55,6 +74,7 @@ fn a_database_changes_its_layout_without_a_failed_or_lost_write() {
     for write in ["HSET h f v", "RPUSH l a b", "SADD s a", "ZADD z 1.5 a", "SET e v PXAT 9000000000000"] {
         run::<()>(&mut client, write);
     }
+    let check_large_rows = write_large_rows(&mut client);
     let reads = ["HGETALL h", "LRANGE l 0 -1", "SMEMBERS s", "ZSCORE z a", "PEXPIRETIME e", "DBSIZE"];
     let expected: [Value; 6] = reads.map(|read| run(&mut client, read));
     run::<()>(&mut client, "T.PLACE db0 PARTITIONS 4 COPIES 2");
@@ -78,6 +98,7 @@ fn a_database_changes_its_layout_without_a_failed_or_lost_write() {
         });
         assert_eq!(run::<u8>(&mut client, "DEL c0 c1 c2"), 3);
         assert_eq!(reads.map(|read| run::<Value>(&mut client, read)), expected, "{change:?}");
+        check_large_rows(&mut client, change);
         wait_until(|| loads(&cluster, 1, "db0").into_values().sum::<usize>() == replicas);
     }
 }

@@ -68,6 +68,42 @@ fn finish(mut client: Child) {
     assert!(said.ends_with("ok\n"), "{said}{}", String::from_utf8_lossy(&output.stderr));
 }
 
+/// Two keys in different partitions of twelve, for which this node does not reply with `MOVED`.
+fn local_keys(cluster_port: &mut Connection) -> [String; 2] {
+    let partition = |key: &str| usize::from(mnemon_table::slot(key.as_bytes())) * 12 / 16_384;
+    let keys = (0..100).map(|number| format!("k{number}"));
+    let mut keys = keys.filter(|key| ask::<()>(cluster_port, &["GET", key.as_str()]).is_ok());
+    let first = keys.next().expect("the node has a partition");
+    let second = keys.find(|key| partition(key) != partition(&first)).expect("the node has two partitions");
+    [first, second]
+}
+
+fn only_the_ordinary_port_spans_partitions(cluster_port: &mut Connection, ordinary_port: &mut Connection) {
+    let keys = local_keys(cluster_port);
+    let [a, b] = keys.each_ref().map(String::as_str);
+    let script = "redis.call('SET', KEYS[1], 1) return redis.call('SET', KEYS[2], 1)";
+    let requests: [&[&[&str]]; 3] = [
+        &[&["MSET", a, "1", b, "1"]],
+        &[&["MULTI"], &["SET", a, "1"], &["SET", b, "1"], &["EXEC"]],
+        &[&["EVAL", script, "2", a, b]],
+    ];
+    for request in requests {
+        let errors = |client: &mut Connection| -> Vec<redis::RedisError> {
+            request.iter().filter_map(|command| ask::<()>(client, command).err()).collect()
+        };
+        let refused = errors(cluster_port);
+        assert_eq!(
+            refused.first().and_then(|error| error.code()),
+            Some("CROSSSLOT"),
+            "{request:?}: {refused:?}"
+        );
+        assert_eq!(ask::<u8>(ordinary_port, &["EXISTS", a, b]).expect("a count"), 0, "{request:?}");
+        let refused = errors(ordinary_port);
+        assert!(refused.is_empty(), "{request:?}: {refused:?}");
+        assert_eq!(ask::<u8>(ordinary_port, &["DEL", a, b]).expect("a count"), 2, "{request:?}");
+    }
+}
+
 #[test]
 fn redis_cluster_clients_survive_a_kill_and_a_join() {
     let ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
@@ -102,6 +138,7 @@ fn redis_cluster_clients_survive_a_kill_and_a_join() {
         ask::<()>(&mut own, &["GET", &key.to_string()]).is_err_and(|refused| refused.code() == Some("MOVED"))
     };
     assert!((0..100).any(&mut is_moved), "a third of the keys are on the other two nodes");
+    only_the_ordinary_port_spans_partitions(&mut own, &mut client);
 
     let running: Vec<Child> = clients().into_iter().map(|client| start(client, ports[0])).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

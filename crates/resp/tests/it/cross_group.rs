@@ -27,6 +27,8 @@ fn transactions_span_partitions_and_groups() {
             a_watch_in_another_group_aborts(&mut connect(node), &mut connect(node + 1));
             a_blocked_client_is_woken_by_any_partition(&mut connect(node), &mut connect(node + 1));
         }
+        mget_never_sees_half_of_an_mset_or_del(&mut connect(0), [connect(1), connect(2)]);
+        a_slow_script_commits_beside_writers_on_other_nodes(&mut connect(0), [connect(1), connect(2)]);
     });
 }
 
@@ -115,4 +117,71 @@ fn a_blocked_client_is_woken_by_any_partition(client: &mut Client, other: &mut C
             assert_eq!(popped.join().unwrap(), bulks([key, "x"]));
         });
     }
+}
+
+/// Each partition has its only replica on a different node, so `a` and `b` are in two groups.
+fn mget_never_sees_half_of_an_mset_or_del(reader: &mut Client, writers: [Client; 2]) {
+    const CHANGES: usize = 30;
+    let read_until_enough_changes = || {
+        let (mut last, mut changes) = (Reply::Null, 0);
+        for _ in 0..100_000 {
+            let reply = reader.say("MGET a b");
+            assert!(matches!(&reply, Reply::Array(pair) if pair[0] == pair[1]), "{reply:?}");
+            changes += usize::from(reply != last);
+            last = reply;
+            if changes == CHANGES {
+                return;
+            }
+        }
+        panic!("the reader saw only {changes} changes");
+    };
+    std::thread::scope(|scope| {
+        let reading = scope.spawn(read_until_enough_changes);
+        let write = |first: u64, mut writer: Client| {
+            // One writer uses the even numbers, and the other the odd ones.
+            let mut number = first;
+            while !reading.is_finished() {
+                assert_eq!(writer.say(&format!("MSET a {number} b {number}")), Reply::OK);
+                let deleted = writer.say("DEL a b");
+                assert!(matches!(deleted, Reply::Int(0 | 2)), "{deleted:?}");
+                number += 2;
+            }
+        };
+        let [even, odd] = writers;
+        std::thread::scope(|scope| {
+            scope.spawn(|| write(0, even));
+            write(1, odd);
+        });
+    });
+}
+
+/// Reads two counters, runs for 300 ms, and adds a million to each.
+const SLOW_INCREMENTS: &str =
+    "local function now() local t = redis.call('TIME') return t[1] * 1000 + t[2] / 1000 end
+    local a, b, start = redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2]), now()
+    while now() - start < 300 do end
+    return redis.call('MSET', KEYS[1], a + 1000000, KEYS[2], b + 1000000)";
+
+fn a_slow_script_commits_beside_writers_on_other_nodes(client: &mut Client, writers: [Client; 2]) {
+    assert_eq!(client.say("MSET a 0 b 0"), Reply::OK);
+    let (a, b) = std::thread::scope(|scope| {
+        let script = scope.spawn(|| client.call(&["EVAL", SLOW_INCREMENTS, "2", "a", "b"]));
+        let count = |increment: &str, mut writer: Client| {
+            let mut expected = 1_000_000_u64;
+            while !script.is_finished() {
+                let reply = writer.say(increment);
+                assert!(matches!(reply, Reply::Int(_)), "{increment}: {reply:?}");
+                expected += 1;
+            }
+            Reply::Bulk(expected.to_string().into_bytes())
+        };
+        let [first, second] = writers;
+        let expected = std::thread::scope(|scope| {
+            let b = scope.spawn(|| count("INCR b", second));
+            (count("INCR a", first), b.join().unwrap())
+        });
+        assert_eq!(script.join().unwrap(), Reply::OK);
+        expected
+    });
+    assert_eq!(client.say("MGET a b"), Reply::Array(vec![a, b]));
 }
