@@ -134,7 +134,7 @@ async fn run_workloads(cluster: &Rc<Cluster>) {
     }
     subscribers.shutdown().await;
     invariants::check_history(cluster);
-    received.borrow().iter().for_each(|received| events::check(cluster, received));
+    events::check(cluster, &received.borrow());
     leftovers::check(cluster).await;
     invariants::upgrades::check(cluster).await;
 }

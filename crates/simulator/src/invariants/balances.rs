@@ -55,14 +55,17 @@ fn check_audit(audit: &Audit, transfers: &[Transfer]) -> Checked {
             && transfer.start < audit.end
             && !matches!(transfer.outcome, Outcome::Refused(_))
     };
-    for (account, balance) in audit.balances.iter().enumerate() {
-        let (mut least, mut most) = (0, 0);
-        for transfer in transfers.iter().filter(may_be_included) {
-            let amount = transfer.amounts[account];
-            let is_certain = transfer.outcome == Outcome::Done && transfer.end < audit.start;
-            least += if is_certain { amount } else { amount.min(0) };
-            most += if is_certain { amount } else { amount.max(0) };
+    let (mut least, mut most) = (Balances::default(), Balances::default());
+    for transfer in transfers.iter().filter(may_be_included) {
+        let is_certain = transfer.outcome == Outcome::Done && transfer.end < audit.start;
+        for (account, amount) in transfer.amounts.into_iter().enumerate() {
+            least[account] += if is_certain { amount } else { amount.min(0) };
+            most[account] += if is_certain { amount } else { amount.max(0) };
         }
+    }
+    for ((account, balance), (least, most)) in
+        audit.balances.iter().enumerate().zip(least.into_iter().zip(most))
+    {
         if !(least..=most).contains(balance) {
             return Err(format!("the transfers allow {least} to {most} for account {account}"));
         }

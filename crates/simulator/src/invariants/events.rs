@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, POLL};
 use crate::history::{Action, Call};
 use crate::machine;
 use crate::tables::Table;
-use crate::timeline;
+use crate::timeline::{self, Moment};
 use crate::workloads::subscriptions::Events;
 
 /// Checks that a drop explains each of the `ends` of subscriptions in a node's current process. They are
@@ -66,36 +66,43 @@ fn inserts(cluster: &Cluster, table: &Table) -> Vec<Call> {
     calls
 }
 
-/// Checks the events of one subscription against the inserted rows.
-pub(crate) fn check(cluster: &Cluster, events: &Events) {
-    let (table, subscriber) = (&cluster.tables[events.table], machine::name(events.node));
-    let inserts = inserts(cluster, table);
-    let mut awaited: BTreeMap<&str, &Call> = inserts.iter().map(|call| (call.key.as_str(), call)).collect();
-    for key in &events.keys {
-        let Some(received) = awaited.remove(key.as_str()) else { continue };
-        if received.is_refused() {
+/// Checks the events of all subscriptions against the inserted rows.
+pub(crate) fn check(cluster: &Cluster, received: &[Events]) {
+    for (index, table) in cluster.tables.iter().enumerate() {
+        let inserts = inserts(cluster, table);
+        for events in received.iter().filter(|events| events.table == index) {
+            let checked = check_received(events, &inserts, !table.was_unordered.get());
+            let subscriber = machine::name(events.node);
             Invariant::Events
-                .violated(Some(table), format!("a subscriber on {subscriber} received {received}"));
-        }
-        // A transformation or a restore writes old rows again, in any order.
-        if table.was_unordered.get() || !received.is_done() || received.start < events.since {
-            continue;
-        }
-        let is_skipped =
-            |call: &&&Call| call.era == received.era && call.start > events.since && call.precedes(received);
-        if let Some(skipped) = awaited.values().find(is_skipped) {
-            let since = events.since;
-            let message =
-                format!("a subscriber on {subscriber} since {since} received {received} without {skipped}");
-            Invariant::Events.violated(Some(table), message);
+                .require(table, checked.map_err(|cause| format!("a subscriber on {subscriber} {cause}")));
         }
     }
+}
+
+/// Checks that a subscriber has received no refused row and, if `is_ordered`, has skipped none. A transformation or a
+/// restore writes old rows again, in any order.
+fn check_received(events: &Events, inserts: &[Call], is_ordered: bool) -> Checked {
+    let by_key: BTreeMap<&str, &Call> = inserts.iter().map(|call| (call.key.as_str(), call)).collect();
+    let is_due = |call: &&Call| is_ordered && call.is_done() && call.start > events.since;
+    let mut awaited: BTreeMap<_, &Call> =
+        inserts.iter().filter(is_due).map(|call| ((call.era, call.end), call)).collect();
+    for received in events.keys.iter().filter_map(|key| by_key.get(key.as_str())) {
+        if received.is_refused() {
+            return Err(format!("received {received}"));
+        }
+        if awaited.remove(&(received.era, received.end)).is_some()
+            && let Some((_, skipped)) =
+                awaited.range((received.era, Moment::default())..(received.era, received.start)).next()
+        {
+            return Err(format!("since {} received {received} without {skipped}", events.since));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timeline::Moment;
 
     #[test]
     fn every_row_that_is_acknowledged_after_the_last_gap_must_arrive() {
@@ -106,5 +113,24 @@ mod tests {
         let excused = [insert(1, "early"), insert(6, "a"), insert(7, "unknown").unknown()];
         assert_eq!(check_complete(&events, &excused), Ok(()));
         assert!(check_complete(&events, &[insert(6, "a"), insert(7, "last")]).is_err());
+    }
+
+    #[test]
+    fn a_skipped_or_refused_row_is_found() {
+        let insert = |start_ms, key: &str| Call {
+            key: key.to_owned(),
+            ..Call::done(start_ms, start_ms + 5, Action::Insert)
+        };
+        let inserts = [insert(1, "early"), insert(10, "a"), insert(12, "b"), insert(20, "c")];
+        let inserts = [&inserts[..], &[insert(30, "refused").refused()]].concat();
+        let is_valid = |keys: &[&str], is_ordered| {
+            let keys = keys.iter().map(|key| (*key).to_owned()).collect();
+            let events = Events { table: 0, node: 0, since: Moment::at(5), is_open: true, keys };
+            check_received(&events, &inserts, is_ordered).is_ok()
+        };
+        assert!(is_valid(&["b", "a", "c"], true));
+        assert!(!is_valid(&["a", "c", "b"], true));
+        assert!(is_valid(&["a", "c", "b"], false));
+        assert!(!is_valid(&["refused"], false));
     }
 }
