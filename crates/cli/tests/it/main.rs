@@ -48,6 +48,8 @@ mod lab;
 #[cfg(target_os = "linux")]
 mod larger;
 mod layouts;
+#[cfg(unix)]
+mod libraries;
 mod manual;
 #[cfg(unix)]
 mod messages;

@@ -1,0 +1,91 @@
+//! Job queues and caches with default settings on a partitioned database, while a node is killed.
+//!
+//! Each program works without a pause. It prints one byte once it has completed some work, reads a line after the
+//! kill, and reaches the end of its input when all partitions are available again. It reports every error and every
+//! unfinished job on stderr, and then fails. The programs enforce their own deadlines.
+
+use std::io::{Read as _, Write as _};
+use std::process::{Command, Stdio};
+
+use crate::cluster::ask;
+use crate::eventual_partitions::three;
+use crate::process::wait_until;
+use crate::spring::python;
+
+/// A write that is on its way to the killed node fails with `OUTCOMEUNKNOWN`, which these libraries do not retry. A
+/// library that receives this error runs again on a new cluster, at most this many times in all.
+const ROUNDS: usize = 6;
+
+/// Node.js with the directory of its packages.
+fn node(script: &str) -> Command {
+    let mut node = Command::new("node");
+    node.envs(std::env::var_os("MNEMON_NODE_MODULES").map(|modules| ("NODE_PATH", modules)));
+    node.args(["-e", script, "--"]);
+    node
+}
+
+fn are_installed() -> bool {
+    let succeeds = |mut import: Command| import.output().is_ok_and(|output| output.status.success());
+    succeeds(python("import celery, django_redis, rq")) && succeeds(node("require('bullmq')"))
+}
+
+#[test]
+#[ignore = "waits for failures: `just all` runs it"]
+fn celery_rq_bullmq_and_django_redis_work_on_partitions_while_a_node_is_killed() {
+    if !are_installed() {
+        let are_required = std::env::var_os("MNEMON_REQUIRE_CLIENTS").is_some_and(|value| value == "1");
+        assert!(!are_required, "celery, rq, bullmq and django-redis are required, and one is missing");
+        return println!("skipped: celery, rq, bullmq or django-redis is missing");
+    }
+    let mut libraries = vec!["celery", "rq", "django-redis", "bullmq"];
+    for _ in 0..ROUNDS {
+        let failures = run_during_a_kill(&libraries);
+        for (library, report) in &failures {
+            assert!(report.contains("OUTCOMEUNKNOWN"), "{library} failed: {report}");
+            println!("{library} runs again: {report}");
+        }
+        libraries = failures.into_iter().map(|(library, _)| library).collect();
+        if libraries.is_empty() {
+            return;
+        }
+    }
+    panic!("{libraries:?} received OUTCOMEUNKNOWN in every round");
+}
+
+/// Returns the libraries that have failed, with their reports.
+fn run_during_a_kill<'l>(libraries: &[&'l str]) -> Vec<(&'l str, String)> {
+    let mut cluster = three("libraries", &[]);
+    let mut client = cluster.client(0);
+    ask::<()>(&mut client, &["T.PLACE", "db0", "PARTITIONS", "16", "COPIES", "2"]).expect("db0 is placed");
+    let port = cluster.node(0).address().port().to_string();
+    let mut programs = Vec::from_iter(libraries.iter().map(|&library| {
+        let mut program = match library {
+            "bullmq" => node(include_str!("libraries.js")),
+            _ => python(include_str!("libraries.py")),
+        };
+        program.arg(&port).arg(library).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        (library, program.spawn().expect("the interpreter is installed"))
+    }));
+    // Reading and writing fail only if a program has exited, which is reported below.
+    for (_, program) in &mut programs {
+        drop(program.stdout.as_mut().expect("it is piped").read_exact(&mut [0]));
+    }
+    cluster.kill(2);
+    for (_, program) in &mut programs {
+        drop(program.stdin.as_mut().expect("it is piped").write_all(b"killed\n"));
+    }
+    // `DBSIZE` needs a quorum of every partition.
+    wait_until(|| ask::<usize>(&mut client, &["DBSIZE"]).is_ok());
+    for (_, program) in &mut programs {
+        drop(program.stdin.take());
+    }
+    let mut failures = Vec::new();
+    for (library, program) in programs {
+        let output = program.wait_with_output().expect("the program exits");
+        if !output.status.success() || !output.stdout.ends_with(b"ok\n") {
+            let report = String::from_utf8_lossy(&output.stderr);
+            failures.push((library, format!("{}\n{report}", output.status)));
+        }
+    }
+    failures
+}
