@@ -5,28 +5,20 @@
 //! unfinished job on stderr, and then fails. The programs enforce their own deadlines.
 
 use std::io::{Read as _, Write as _};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use crate::cluster::ask;
 use crate::eventual_partitions::three;
 use crate::process::wait_until;
+use crate::redis_cluster::{node, succeeds};
 use crate::spring::python;
 
 /// A write that is on its way to the killed node fails with `OUTCOMEUNKNOWN`, which these libraries do not retry. A
 /// library that receives this error runs again on a new cluster, at most this many times in all.
 const ROUNDS: usize = 6;
 
-/// Node.js with the directory of its packages.
-fn node(script: &str) -> Command {
-    let mut node = Command::new("node");
-    node.envs(std::env::var_os("MNEMON_NODE_MODULES").map(|modules| ("NODE_PATH", modules)));
-    node.args(["-e", script, "--"]);
-    node
-}
-
 fn are_installed() -> bool {
-    let succeeds = |mut import: Command| import.output().is_ok_and(|output| output.status.success());
-    succeeds(python("import celery, django_redis, rq")) && succeeds(node("require('bullmq')"))
+    succeeds(&mut python("import celery, django_redis, rq")) && succeeds(&mut node("require('bullmq')"))
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::io::Read as _;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use redis::cluster::ClusterClient;
@@ -18,8 +17,16 @@ fn free_port() -> u16 {
 }
 
 /// Whether the command succeeds.
-fn succeeds(command: &mut Command) -> bool {
+pub(crate) fn succeeds(command: &mut Command) -> bool {
     command.output().is_ok_and(|output| output.status.success())
+}
+
+/// Node.js with the directory of its packages.
+pub(crate) fn node(script: &str) -> Command {
+    let mut node = Command::new("node");
+    node.envs(std::env::var_os("MNEMON_NODE_MODULES").map(|modules| ("NODE_PATH", modules)));
+    node.args(["-e", script, "--"]);
+    node
 }
 
 /// The installed clients, each of which takes a port argument. `MNEMON_REQUIRE_CLIENTS=1` requires all of them.
@@ -31,20 +38,8 @@ fn clients() -> Vec<Command> {
         python.args(["-c", include_str!("redis_cluster.py")]);
         Some(python)
     };
-    let node = || {
-        let node = || {
-            let modules = std::env::var_os("MNEMON_NODE_MODULES").map(PathBuf::from);
-            let mut node = Command::new("node");
-            node.envs(modules.map(|modules| ("NODE_PATH", modules)));
-            node
-        };
-        succeeds(node().args(["-e", "require('ioredis')"])).then(|| {
-            let mut node = node();
-            node.args(["-e", include_str!("redis_cluster.js"), "--"]);
-            node
-        })
-    };
-    let found: Vec<Command> = [python(), node()].into_iter().flatten().collect();
+    let ioredis = succeeds(&mut node("require('ioredis')")).then(|| node(include_str!("redis_cluster.js")));
+    let found: Vec<Command> = [python(), ioredis].into_iter().flatten().collect();
     let are_required = std::env::var_os("MNEMON_REQUIRE_CLIENTS").is_some_and(|value| value == "1");
     assert!(found.len() == 2 || !are_required, "python3-redis and ioredis are required, and one is missing");
     found
