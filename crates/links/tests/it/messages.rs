@@ -1,10 +1,8 @@
 //! Messages: ordering, classes, and delivery when a node goes down.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use mnemon_links::{Class, ClusterError, Links, NodeId};
-use tokio::time::timeout;
 
 use crate::nodes::{Node, Recorder, TEST_TIMEOUT, config};
 
@@ -126,19 +124,21 @@ async fn messages_never_come_twice_nor_out_of_order_when_connections_break() {
         }
         two.links.forget(NodeId(1));
     }
-    // A message sent now may still use the old connection and be lost with it.
-    let (first, until) = (sent, tokio::time::Instant::now() + TEST_TIMEOUT);
-    let last = || {
-        let messages = two.notes.messages.lock();
-        messages.last().map(|(_, message)| message.clone()).unwrap_or_default()
-    };
-    while last() < first.to_be_bytes().to_vec() {
+    // `forget` does not wait for the connection's task, which may deliver some later messages and lose the rest.
+    let until = tokio::time::Instant::now() + TEST_TIMEOUT;
+    loop {
         assert!(tokio::time::Instant::now() < until, "nothing arrives any more");
-        assert!(one.links.send(NodeId(2), Class::Consensus, sent.to_be_bytes().to_vec()));
+        let (last, losses) = (sent.to_be_bytes().to_vec(), one.notes.lost.lock().len());
+        assert!(one.links.send(NodeId(2), Class::Consensus, last.clone()));
         sent += 1;
-        drop(timeout(Duration::from_millis(10), two.notes.changed.notified()).await);
+        // The request follows the message, so its reply means that the message has arrived or was reported lost.
+        if one.links.call(NodeId(2), Vec::new(), TEST_TIMEOUT).await.is_ok() {
+            if two.notes.messages.lock().last().is_some_and(|(_, message)| *message == last) {
+                break;
+            }
+            assert!(one.notes.lost.lock().len() > losses, "the last message was lost without a report");
+        }
     }
-    two.until("the last message", |_| last() == (sent - 1).to_be_bytes()).await;
     let got: Vec<Vec<u8>> =
         std::mem::take(&mut *two.notes.messages.lock()).into_iter().map(|(_, m)| m).collect();
     assert!(got.is_sorted_by(|before, after| before < after));
