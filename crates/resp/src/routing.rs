@@ -19,10 +19,11 @@ mod wire;
 use std::sync::Arc;
 
 use mnemon_table::router::Address;
-use mnemon_table::{Catalog, Partitioned};
+use mnemon_table::{Catalog, Partitioned, TableError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{self, Command, Family, Run, Splitting, flag};
 use crate::host::Host;
@@ -69,6 +70,12 @@ impl Routed {
     /// Runs the command once the returned future is polled.
     pub(crate) fn run(self) -> PendingReply {
         self.run_after(None)
+    }
+
+    /// The error for a command that its partition's former replica has rejected, and that cannot be repeated.
+    pub(crate) fn refuse_as_moved(&self) -> Answer {
+        let table = tables_to_reach(self.command, self.args.as_args(), self.caller.database).pop();
+        Answer::refused(&TableError::Transforming(table.unwrap_or_default()))
     }
 
     /// Starts the command, whose keys are all in one remote partition of `of`.

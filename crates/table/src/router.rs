@@ -243,12 +243,19 @@ impl Router {
             return;
         }
         let location = call.locate();
-        let reply = match &location {
+        let mut reply = match &location {
             Location::Here { table, group } => self.try_replicas(call, Some(table), *group, deadline).await,
             Location::Remote { group } => self.try_replicas(call, None, Some(*group), deadline).await,
             Location::Missing(cause) => C::failed(cause.clone()),
             Location::Outdated => C::failed(TableError::Transforming(to.table().to_owned())),
         };
+        if C::outcome(&reply) == Outcome::Rejected(Rejected::NoTable)
+            && to.is_partition()
+            && to.is_for_client()
+        {
+            // A partition is also dropped when its table gets another layout. The next split finds a dropped table.
+            reply = C::failed(TableError::Transforming(to.table().to_owned()));
+        }
         let outcome = C::outcome(&reply);
         part.reply = Some(reply);
         part.next = match outcome {
@@ -287,7 +294,6 @@ impl Router {
             _ if has_moved() => true,
             // Only a move or the loss of its replicas locks or removes a partition.
             (Rejected::Locked | Rejected::Loading, _) if to.is_partition() => true,
-            (Rejected::NoTable, _) => to.is_partition() && to.is_for_client(),
             // The table's group may have locked it for a move that this node has not yet applied.
             (Rejected::Locked, Location::Here { group: Some(_), .. } | Location::Remote { .. }) => {
                 self.moves.agreed().await.is_ok() && has_moved()

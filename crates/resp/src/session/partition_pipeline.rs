@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use mnemon_table::router::{Outcome, Rejected};
+
 use super::aside::LARGE_WRITE_BYTES;
 use super::routing::{OnPartition, is_rejected_by_move};
 use super::{Execution, PendingReply, Session};
@@ -92,8 +94,14 @@ impl InFlight {
         self.add(slots, &Pending::Proposed(is_followed.clone()));
         Box::pin(async move {
             let answer = answering.await;
-            let is_retried = is_rejected_by_move(&answer) && !is_followed.load(Ordering::Relaxed);
-            if is_retried { again.run().await } else { answer }
+            match answer.outcome() {
+                _ if is_rejected_by_move(&answer) && !is_followed.load(Ordering::Relaxed) => {
+                    again.run().await
+                }
+                // These errors describe the partition's replica, not the table.
+                Outcome::Rejected(Rejected::NoTable | Rejected::NoReplica) => again.refuse_as_moved(),
+                _ => answer,
+            }
         })
     }
 }
@@ -174,10 +182,13 @@ impl Session {
 mod tests {
     use mnemon_sim::Late;
     use mnemon_store::SystemClock;
+    use mnemon_table::TableError;
 
     use super::*;
+    use crate::answer::Answer;
     use crate::command::find_with_index;
     use crate::host::{Host, Settings};
+    use crate::operator::decoded;
     use crate::protocol::ArgsBuf;
 
     #[tokio::test]
@@ -192,5 +203,25 @@ mod tests {
         assert!(session.execute_pipelined(found, args).is_none());
         session.replies_arrived();
         assert!(session.execute_pipelined(found, args).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_followed_write_to_a_removed_partition_reports_a_move_of_its_table() {
+        let (catalog, _late) = Late::catalog(Box::new(SystemClock));
+        let session = Session::new(Arc::new(Host::new(catalog, Settings::default())), "a test");
+        let write: ArgsBuf = "T.WRITE t [1,2]".split(' ').collect();
+        let (command, partition) = (find_with_index(b"T.WRITE").unwrap().1, || "t~1".to_owned());
+        let moved = Answer::refused(&TableError::Transforming("t".to_owned()));
+        for error in [
+            TableError::NoTable(partition()),
+            TableError::NoCopy { table: partition(), nodes: String::new() },
+        ] {
+            let mut in_flight = InFlight::default();
+            let [first, _second] = [(); 2].map(|()| {
+                let rejection = Box::pin(std::future::ready(Answer::refused(&error)));
+                in_flight.proposed(&[7], rejection, session.routed(command, write.as_args()))
+            });
+            assert_eq!(decoded(&first.await), decoded(&moved));
+        }
     }
 }

@@ -4,9 +4,9 @@ use parking_lot::Mutex;
 
 use super::deadline::PAUSES;
 use super::*;
-use crate::catalog::Placing;
+use crate::catalog::{Partitioned, Placing};
 use crate::remote::{Node, Request, TableCall};
-use crate::schema::Schema;
+use crate::schema::{Placement, Schema};
 use crate::table::Table;
 
 const QUORUM_WAIT: Duration = Duration::from_secs(5);
@@ -126,6 +126,16 @@ async fn a_request_is_split_again_only_if_nothing_was_applied() {
     };
     assert_eq!(route(layouts(true)).await, [(Outcome::Done, vec![1])]);
     assert_eq!(route(layouts(false)).await, [(Outcome::Done, vec![1]), (LOCKED, vec![])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_is_missing_at_the_deadline_is_not_reported_as_a_missing_table() {
+    let schema = Schema::builder("t").partitioned(1).placement(Placement::Count(1)).build().unwrap();
+    let to = Partitioned::of_table(&schema).unwrap().destination(0);
+    let call = Scripted { to, ..scripted(false, &[Outcome::Rejected(Rejected::NoTable)]) };
+    let started = Instant::now();
+    assert_eq!(route(vec![vec![call]]).await[0].0, LOCKED);
+    assert!(started.elapsed().abs_diff(MOVE_WAIT) <= PAUSES[1], "{:?}", started.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
