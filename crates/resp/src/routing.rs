@@ -18,7 +18,7 @@ mod wire;
 
 use std::sync::Arc;
 
-use mnemon_table::router::Address;
+use mnemon_table::router::{Address, Destination};
 use mnemon_table::{Catalog, Partitioned, TableError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -96,21 +96,23 @@ impl Routed {
                 Some(FirstAttempt { reply: Some(answer), .. }) if answer.outcome().is_final(only_reads) => {
                     answer
                 }
-                first => self.run_after(first).await,
+                first => self.run_after(first.map(|first| (address.to, first))).await,
             }
         })
     }
 
     /// Passes the command to the router, which does not repeat `first` before it has tried the other replicas.
-    fn run_after(self, mut first: Option<FirstAttempt>) -> PendingReply {
+    fn run_after(self, mut first: Option<(Destination, FirstAttempt)>) -> PendingReply {
         Box::pin(async move {
             let Self { caller, command, args, needs_first_replica } = &self;
-            let began = first.as_ref().map_or_else(Instant::now, |first| first.sent_at);
+            let began = first.as_ref().map_or_else(Instant::now, |(_, first)| first.sent_at);
             let split = || {
                 let (mut calls, merge) = split::split(caller, command, args.as_args())?;
                 for call in &mut calls {
                     call.needs_first_replica = *needs_first_replica;
-                    call.first_attempt = Mutex::new(first.take());
+                    // If the layout has changed since, that attempt's rejection does not apply to this call.
+                    let first = first.take().filter(|(to, _)| *to == call.to);
+                    call.first_attempt = Mutex::new(first.map(|(_, attempt)| attempt));
                 }
                 Ok::<_, PendingReply>((calls, merge))
             };
