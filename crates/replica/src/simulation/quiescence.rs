@@ -218,7 +218,11 @@ enum Request {
 impl Request {
     fn is_done(&mut self) -> bool {
         match self {
-            Self::Write(answer) => matches!(answer.try_recv(), Ok(Answer::Schema(Ok(())))),
+            // Requests never time out here, so an unknown outcome means that the write arrived in a snapshot.
+            Self::Write(answer) => matches!(
+                answer.try_recv(),
+                Ok(Answer::Schema(Ok(())) | Answer::Failed(StoreError::OutcomeUnknown(_)))
+            ),
             Self::Read(CommitResult::Ready(answer) | CommitResult::Unsynced(Unsynced { answer, .. })) => {
                 answer.is_ok()
             }
