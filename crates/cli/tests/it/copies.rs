@@ -68,7 +68,11 @@ fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
     }
     assert_eq!(ask::<Vec<String>>(&mut third, &["MGET", "a", "b"]).unwrap().len(), 2);
     assert!(refusal(&mut third, &["MGET", "a", "b", "c"]).contains("TOOLARGE"));
-    assert_eq!(ask::<Vec<String>>(&mut first, &["MGET", "a", "b", "c"]).unwrap().len(), 3);
+    // The first node also forwards reads while its replica is catching up.
+    wait_until(|| match ask::<Vec<String>>(&mut first, &["MGET", "a", "b", "c"]) {
+        Err(error) if error.code() == Some("TOOLARGE") => false,
+        values => values.unwrap().len() == 3,
+    });
     assert!(refusal(&mut third, &["SET", "a", &large.repeat(3)]).contains("TOOLARGE"));
 
     // A flush on a node without a replica clears the replicated database as well as the node's local one.

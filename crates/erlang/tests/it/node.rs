@@ -10,8 +10,9 @@ use mnemon_otp::{Supervisor, System};
 use mnemon_store::SystemClock;
 use mnemon_table::Catalog;
 
-/// A timeout that no wait in a passing test reaches.
-const DEADLINE: Duration = Duration::from_secs(60);
+/// A timeout that no wait in a passing test reaches. The longest script needs 15 seconds of CPU time, and shares
+/// its core with other tests.
+const DEADLINE: Duration = Duration::from_secs(300);
 
 /// Prepended to every script. `Node` is the server, and `Call` calls one of its registered names.
 const PRELUDE: &str = "

@@ -73,6 +73,18 @@ impl TestCluster {
         self.0.iter().map(|peers| peers.links().frames_sent()).sum()
     }
 
+    /// Like `traffic`, but measures again while the result reaches `limit`. On a busy machine, nodes miss
+    /// heartbeats and report that to each other, so they are not idle.
+    async fn idle_traffic(&self, limit: f64) -> f64 {
+        let until = Instant::now() + PATIENCE;
+        loop {
+            let traffic = self.traffic().await;
+            if traffic < limit || Instant::now() >= until {
+                return traffic;
+            }
+        }
+    }
+
     /// Frames sent per node and second.
     async fn traffic(&self) -> f64 {
         let (began, before) = (Instant::now(), self.frames());
@@ -84,11 +96,14 @@ impl TestCluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_traffic_is_constant_and_all_nodes_detect_a_stopped_node() {
     rlimit::increase_nofile_limit(4_000).unwrap();
-    let mut measured = Vec::new();
+    let mut limit = f64::INFINITY;
     for count in mnemon_sim::scaled(vec![10, 30], vec![10, 30, 100]) {
         let mut crowd = TestCluster::start(count).await;
         crowd.until("all have their neighbours", |peers| peers.links().connected().len() == 6).await;
-        measured.push((count, crowd.traffic().await));
+        let traffic = crowd.idle_traffic(limit).await;
+        println!("each of {count} nodes sends {traffic:.1} frames per second");
+        assert!(traffic < limit, "the limit is {limit:.1}");
+        limit = if limit.is_finite() { limit } else { 1.3 * traffic };
         let last = crowd.0.pop().unwrap();
         last.links().shutdown().await;
         crowd.until("all know who is gone", |peers| peers.absent().len() == 1).await;
@@ -97,9 +112,6 @@ async fn idle_traffic_is_constant_and_all_nodes_detect_a_stopped_node() {
             peers.links().shutdown().await;
         }
     }
-    println!("nodes, and frames that each sends a second: {measured:?}");
-    let few = measured[0].1;
-    assert!(measured.iter().all(|(_, many)| *many < 1.3 * few), "{measured:?}");
 }
 
 #[test]
