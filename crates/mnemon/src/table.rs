@@ -1,7 +1,7 @@
-//! The typed table handle and its single-key reads.
+//! The typed table handle.
 //!
-//! Writes, queries, dirty operations, `fetch` and subscriptions are in submodules. Operations that span several keys
-//! or steps belong to [`Transaction`](crate::Transaction).
+//! Reads, writes, queries, dirty operations, `fetch` and subscriptions are in submodules. Operations that span several
+//! keys or steps belong to [`Transaction`](crate::Transaction).
 
 mod builder;
 mod differences;
@@ -13,6 +13,7 @@ mod migrations;
 mod new_fields;
 mod opening;
 mod query;
+mod reads;
 mod subscription;
 mod unreadable;
 mod walk;
@@ -27,8 +28,7 @@ pub use subscription::{Event, Subscription};
 pub(crate) use walk::key;
 
 use std::marker::PhantomData;
-use std::pin::{Pin, pin};
-use std::ptr;
+use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ use serde::de::DeserializeOwned;
 use crate::codec::{self, Codec};
 use crate::encoded::Encoded;
 use crate::shape::{Shape, shape_of};
-use crate::{budget, spans};
+use crate::spans;
 
 /// A table whose records are values of `T`.
 ///
@@ -142,101 +142,6 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         let codec = Codec::new::<T>(&table)?;
         let (catalog, differences) = (Arc::downgrade(catalog), Arc::default());
         Ok(Self { info_watch: table.watch_info(), table, codec, catalog, differences, records: PhantomData })
-    }
-
-    /// Returns the record stored under `key`. In a bag, returns the oldest one.
-    ///
-    /// # Errors
-    /// See [`Table`] for the errors common to all methods.
-    #[doc(alias = "get")]
-    #[doc(alias = "find")]
-    pub async fn read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
-        budget::consume().await;
-        let work = pin!(async move {
-            loop {
-                let version = self.version();
-                version.caught_up().await?;
-                if version.has_prepared_writes() {
-                    break;
-                }
-                match self.dirty_read(key) {
-                    Err(_) if self.table.is_remote() => break,
-                    // The table moved to another replication group during the read. Retry, so that the read sees
-                    // that group's latest commits.
-                    _ if !ptr::eq(version, self.version()) => {}
-                    found => return found,
-                }
-            }
-            Ok(self.lookup_remote(key).await?.into_iter().next())
-        });
-        self.traced("read", work).await
-    }
-
-    /// Returns whether a record exists for `key`.
-    ///
-    /// # Errors
-    /// See [`Table`] for the errors common to all methods.
-    #[doc(alias = "contains")]
-    #[doc(alias = "exists")]
-    #[doc(alias = "member")]
-    pub async fn contains_key<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
-        budget::consume().await;
-        let work = pin!(async move {
-            loop {
-                let version = self.version();
-                version.caught_up().await?;
-                if version.has_prepared_writes() {
-                    break;
-                }
-                match codec::row(&self.table, key) {
-                    Err(_) if self.table.is_remote() => break,
-                    // The table moved during the read, so retry.
-                    _ if !ptr::eq(version, self.version()) => {}
-                    Ok(None) => return self.check_key(&codec::term(key)?).map(|()| false),
-                    found => return found.map(|row| row.is_some()),
-                }
-            }
-            Ok(!self.lookup_remote(key).await?.is_empty())
-        });
-        self.traced("contains_key", work).await
-    }
-
-    /// Returns all records stored under `key`. A bag returns them in insertion order.
-    ///
-    /// # Errors
-    /// See [`Table`] for the errors common to all methods.
-    #[doc(alias = "get_all")]
-    #[doc(alias = "get_many")]
-    pub async fn lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
-        budget::consume().await;
-        let work = pin!(async move {
-            loop {
-                let version = self.version();
-                version.caught_up().await?;
-                if version.has_prepared_writes() {
-                    break;
-                }
-                match self.dirty_lookup(key) {
-                    Err(_) if self.table.is_remote() => break,
-                    // The table moved during the read, so retry.
-                    _ if !ptr::eq(version, self.version()) => {}
-                    found => return found,
-                }
-            }
-            self.lookup_remote(key).await
-        });
-        self.traced("lookup", work).await
-    }
-
-    /// Reads the records under `key` from a node that has a replica.
-    #[cold]
-    async fn lookup_remote<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
-        let key = codec::term(key)?;
-        let found = self.table.with_current_schema(|| self.table.lookup(&key)).await?;
-        if found.is_empty() {
-            self.check_key(&key)?;
-        }
-        found.iter().map(|object| self.value(object.version(), object.record())).collect()
     }
 
     /// Same as [`Codec::check_key`].

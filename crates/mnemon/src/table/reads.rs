@@ -1,0 +1,99 @@
+//! Single-key reads, which see every acknowledged write of a strong table.
+
+use std::pin::pin;
+use std::ptr;
+
+use mnemon_table::TableError as Error;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Table;
+use crate::{budget, codec};
+
+impl<T: Serialize + DeserializeOwned> Table<T> {
+    /// Returns the record stored under `key`. In a bag, returns the oldest one.
+    ///
+    /// # Errors
+    /// See [`Table`] for the errors common to all methods.
+    #[doc(alias = "get")]
+    #[doc(alias = "find")]
+    pub async fn read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
+        self.read_key("read", key, || self.dirty_read(key), |found| found.into_iter().next()).await
+    }
+
+    /// Returns whether a record exists for `key`.
+    ///
+    /// # Errors
+    /// See [`Table`] for the errors common to all methods.
+    #[doc(alias = "contains")]
+    #[doc(alias = "exists")]
+    #[doc(alias = "member")]
+    pub async fn contains_key<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
+        let in_replica = || match codec::row(&self.table, key)? {
+            Some(_) => Ok(true),
+            None => self.check_key(&codec::term(key)?).map(|()| false),
+        };
+        self.read_key("contains_key", key, in_replica, |found| !found.is_empty()).await
+    }
+
+    /// Returns all records stored under `key`. A bag returns them in insertion order.
+    ///
+    /// # Errors
+    /// See [`Table`] for the errors common to all methods.
+    #[doc(alias = "get_all")]
+    #[doc(alias = "get_many")]
+    pub async fn lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
+        self.read_key("lookup", key, || self.dirty_lookup(key), |found| found).await
+    }
+
+    /// Calls `in_replica` once this node's replica is current. If that replica cannot answer, routes the read and
+    /// passes its records to `from_routed`.
+    #[inline]
+    async fn read_key<K: Serialize + ?Sized, R>(
+        &self,
+        operation: &'static str,
+        key: &K,
+        in_replica: impl Fn() -> Result<R, Error>,
+        from_routed: impl FnOnce(Vec<T>) -> R,
+    ) -> Result<R, Error> {
+        budget::consume().await;
+        // A local table needs no read barrier, unless it is locked for a move. Skipping the futures below makes
+        // reads from a small table about 10 % faster.
+        let version = self.version();
+        if !version.id().is_shared() && !version.is_remote() && !version.is_write_locked() {
+            let found = in_replica();
+            if ptr::eq(version, self.version()) {
+                return found;
+            }
+        }
+        let work = pin!(async move {
+            loop {
+                let version = self.version();
+                version.caught_up().await?;
+                if version.has_prepared_writes() {
+                    break;
+                }
+                match in_replica() {
+                    Err(_) if self.table.is_remote() => break,
+                    // The table moved to another replication group during the read. Retry, so that the read sees
+                    // that group's latest commits.
+                    _ if !ptr::eq(version, self.version()) => {}
+                    found => return found,
+                }
+            }
+            self.lookup_remote(key).await.map(from_routed)
+        });
+        self.traced(operation, work).await
+    }
+
+    /// Reads the records under `key` from a node that has a replica.
+    #[cold]
+    async fn lookup_remote<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
+        let key = codec::term(key)?;
+        let found = self.table.with_current_schema(|| self.table.lookup(&key)).await?;
+        if found.is_empty() {
+            self.check_key(&key)?;
+        }
+        found.iter().map(|object| self.value(object.version(), object.record())).collect()
+    }
+}
