@@ -108,10 +108,8 @@ impl Fault {
         };
         // A peer notices an absence a few seconds late, and absences add up.
         if cluster.scenario.settings.replace_after_s < 60 {
-            let members = cluster.members();
-            let absent =
-                members.iter().filter(|node| nodes.contains(node) || !cluster.is_ready(**node)).count();
-            cluster.tables.iter().for_each(|table| table.note_long_absence(members.len(), absent));
+            let members = cluster.members().len();
+            cluster.tables.iter().for_each(|table| table.note_long_absence(members));
         }
         class.inspect(|class| class.begin());
         match self {

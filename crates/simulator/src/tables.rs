@@ -180,13 +180,13 @@ impl Table {
         self.reset(now, now, Effect::Lost(since));
     }
 
-    /// Records that `absent` machines may be unreachable for longer than `--replace-after`, after which
-    /// partitions in RAM may be recreated empty.
-    pub(crate) fn note_long_absence(&self, members: usize, absent: usize) {
+    /// Records that machines may be unreachable for longer than `--replace-after`, after which eventual partitions
+    /// and RAM partitions with one copy may be recreated empty.
+    pub(crate) fn note_long_absence(&self, members: usize) {
         let is_exposed = |of: &Placement| {
             of.storage == Storage::Ram
                 && of.partitions.is_some()
-                && (of.is_eventual || of.replicas(members) <= absent.max(1))
+                && (of.is_eventual || of.replicas(members) <= 1)
         };
         if self.placements.borrow().iter().any(is_exposed) {
             self.distrust(timeline::now());

@@ -2,7 +2,8 @@
 //!
 //! Invariants: when a node joins or leaves, only that node's share of the partitions moves. An absent node
 //! keeps its partitions for a grace period, because it may return. Only RAM partitions whose nodes have all
-//! stopped are abandoned immediately.
+//! stopped are abandoned immediately. A strong partition with several copies is never abandoned while one of its
+//! nodes is merely unreachable.
 
 mod planner;
 
@@ -14,7 +15,7 @@ use futures_util::future::join_all;
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica};
 use mnemon_store::Replica as _;
-use mnemon_table::schema::Placement;
+use mnemon_table::schema::{Consistency, Placement};
 use tokio::time::sleep;
 
 use super::groups::GroupController;
@@ -84,11 +85,15 @@ impl GroupController {
             plan.skipped.extend(places.map(|(partition, _)| (table, partition)));
             let partitions = of.names().iter().map(|name| self.holders(name)).collect::<Option<_>>()?;
             let (copies, in_ram) = (usize::from(of.partition_layout.copies), of.partition_layout.in_ram);
-            plan.tables.push(Assignment { partitions, copies, in_ram });
+            let is_eventual = of.partition_layout.consistency == Consistency::Eventual;
+            plan.tables.push(Assignment { partitions, copies, in_ram, is_eventual });
         }
         let status = main.status().borrow().clone();
         for Member { node, number, .. } in &status.members {
             plan.nodes.extend(self.state_of(NodeId(*node)).map(|state| (*node, state)));
+            if self.peers.absence(NodeId(*node)).is_some_and(|absence| !absence.is_stopped()) {
+                plan.unreachable.insert(*node);
+            }
             plan.zones.extend(status.zones.get(number).map(|zone| (*node, zone.clone())));
         }
         plan.relieve(|node| self.peers.overloaded.has(NodeId(node)));

@@ -14,6 +14,7 @@ pub(super) struct Assignment {
     pub(super) partitions: Vec<Vec<u128>>,
     pub(super) copies: usize,
     pub(super) in_ram: bool,
+    pub(super) is_eventual: bool,
 }
 
 /// A change to the set of nodes that hold one partition.
@@ -47,6 +48,8 @@ pub(super) struct Plan {
     pub(super) tables: Vec<Assignment>,
     /// A node that is not listed is lost, and its replicas are reassigned.
     pub(super) nodes: BTreeMap<u128, NodeState>,
+    /// The absent members that are not known to have stopped. They may have their rows even if they count as lost.
+    pub(super) unreachable: BTreeSet<u128>,
     pub(super) zones: BTreeMap<u128, String>,
     /// Partitions that must not move, as (table, partition).
     pub(super) skipped: BTreeSet<(usize, usize)>,
@@ -148,7 +151,7 @@ impl<'p> TablePlan<'p> {
 
     /// A step for the first partition that has too few or too many replicas.
     fn repair(&self) -> Option<Step> {
-        let Assignment { copies, in_ram, .. } = &self.plan.tables[self.table];
+        let Assignment { copies, in_ram, is_eventual, .. } = &self.plan.tables[self.table];
         let goes = |node| {
             self.is(node, NodeState::Leaving) || self.is(node, NodeState::Stopping) && *in_ram && *copies == 1
         };
@@ -156,6 +159,11 @@ impl<'p> TablePlan<'p> {
             let mut nodes: Vec<u128> =
                 holders.iter().copied().filter(|node| self.plan.nodes.contains_key(node)).collect();
             let is_empty = *in_ram && nodes.iter().all(|node| self.is(*node, NodeState::Ended));
+            // Unreachable replicas of a strong partition have acknowledged writes, and may still accept more.
+            let is_unreachable = |node| self.plan.unreachable.contains(node);
+            if is_empty && *copies > 1 && !is_eventual && holders.iter().any(is_unreachable) {
+                return None;
+            }
             let staying: Vec<u128> = nodes.iter().copied().filter(|node| !goes(*node)).collect();
             if is_empty {
                 nodes = vec![self.best_node(&[], &[])?];

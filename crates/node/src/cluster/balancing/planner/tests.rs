@@ -6,7 +6,7 @@ use super::*;
 
 fn table(count: u128, copies: usize, nodes: u128) -> Assignment {
     let holders = |partition: u128| (partition..).take(copies).map(|node| node % nodes).collect();
-    Assignment { partitions: (0..count).map(holders).collect(), copies, in_ram: false }
+    Assignment { partitions: (0..count).map(holders).collect(), copies, in_ram: false, is_eventual: false }
 }
 
 fn in_ram(table: Assignment) -> Assignment {
@@ -134,6 +134,26 @@ fn what_was_in_ram_begins_anew_when_all_its_nodes_have_ended() {
 }
 
 #[test]
+fn a_strong_ram_partition_with_several_copies_waits_for_its_unreachable_nodes() {
+    // Node 0 has been unreachable for long. The state of node 1 is `None` if that is true of it too.
+    let first_step = |table: Assignment, other: Option<NodeState>, is_member: bool| {
+        let mut plan = plan(&[in_ram(table)], 5);
+        plan.nodes.retain(|node, _| *node > 1);
+        plan.nodes.extend(other.map(|state| (1, state)));
+        plan.unreachable
+            .extend([0, 1].into_iter().filter(|node| is_member && !plan.nodes.contains_key(node)));
+        plan.next().map(|step| step.is_empty)
+    };
+    let (two_copies, is_member) = (|| table(1, 2, 5), true);
+    assert_eq!(first_step(two_copies(), None, is_member), None);
+    assert_eq!(first_step(two_copies(), Some(NodeState::Ended), is_member), None);
+    assert_eq!(first_step(two_copies(), Some(NodeState::Up), is_member), Some(false), "node 1 has the rows");
+    assert_eq!(first_step(two_copies(), None, !is_member), Some(true), "both nodes were forgotten");
+    assert_eq!(first_step(table(1, 1, 5), None, is_member), Some(true));
+    assert_eq!(first_step(Assignment { is_eventual: true, ..two_copies() }, None, is_member), Some(true));
+}
+
+#[test]
 fn placement_reaches_its_goal_over_all_zones_whichever_nodes_come_and_go() {
     let seed = Seed::of("placement_reaches_its_goal");
     for round in 0..60 {
@@ -177,7 +197,7 @@ fn placement_reaches_its_goal_over_all_zones_whichever_nodes_come_and_go() {
 
 #[test]
 fn a_node_that_stops_finds_another_one_when_the_first_dies_half_way() {
-    let mut plan = plan(&[Assignment { partitions: vec![vec![0, 1]], copies: 1, in_ram: true }], 3);
+    let mut plan = plan(&[Assignment { partitions: vec![vec![0, 1]], ..in_ram(table(1, 1, 3)) }], 3);
     plan.nodes.extend([(0, NodeState::Stopping), (1, NodeState::Ended)]);
     assert_eq!(Vec::from_iter(plan.map(|step| step.nodes)), [vec![0], vec![0, 2], vec![2]]);
 }
