@@ -16,8 +16,8 @@ use mnemon_disc::{Disc, DiscError, DiscFile};
 
 use super::fiber;
 
-/// The prefix of the names of log segments.
-const LOG_PREFIX: &str = "log-";
+/// The prefixes of the names of log segments. A segment is opened as a spare, and stays open when it is renamed.
+const LOG_PREFIXES: [&str; 2] = ["log-", "spare-"];
 
 /// The disk of one machine.
 #[derive(Default)]
@@ -166,7 +166,8 @@ struct OpenDirectory {
 
 impl OpenDirectory {
     fn wrap(&self, name: &str, file: Arc<dyn DiscFile>) -> Arc<dyn DiscFile> {
-        Arc::new(OpenFile { file, state: self.state.clone(), is_log: name.starts_with(LOG_PREFIX) })
+        let is_log = LOG_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        Arc::new(OpenFile { file, state: self.state.clone(), is_log })
     }
 }
 
