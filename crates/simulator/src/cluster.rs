@@ -60,8 +60,10 @@ pub(crate) struct NodeState {
     is_ready: Cell<bool>,
     /// Whether the node has ever been ready with its current disk.
     has_joined: Cell<bool>,
-    /// Whether the node was asked to leave, so that it may find itself removed.
+    /// Whether the node was asked to leave, so that it may have given up replicas.
     pub(crate) may_leave: Cell<bool>,
+    /// Whether the node may find itself removed, and exit with an error. A refused leave must not cause that.
+    pub(crate) may_be_removed: Cell<bool>,
     /// Whether the node may refuse to start from its directory. The operator then erases it.
     pub(crate) may_refuse: Cell<bool>,
     /// When the latest request to leave ended, or `u64::MAX` while one is in flight.
@@ -105,6 +107,7 @@ impl Cluster {
                 is_ready,
                 has_joined,
                 may_leave,
+                may_be_removed: Cell::new(false),
                 may_refuse: Cell::new(false),
                 leave_ended_ms: Cell::new(0),
                 holds,
@@ -262,6 +265,7 @@ impl Cluster {
     pub(crate) fn join(&self, node: usize) {
         *self.nodes[node].seeds.borrow_mut() = (self.members(), None);
         self.nodes[node].may_leave.set(false);
+        self.nodes[node].may_be_removed.set(false);
         self.nodes[node].is_member.set(true);
     }
 
@@ -291,7 +295,7 @@ impl Cluster {
         // A node needs space to create its data directory. Once started, it must wait for space.
         let is_disk_full =
             matches!(exit, Exit::NotStarted(_)) && node.machine.disk.state.full.load(Relaxed) > 0;
-        if *exit == Exit::Left || (has_failed && node.may_leave.get() && !is_disk_full) {
+        if *exit == Exit::Left || (has_failed && node.may_be_removed.get() && !is_disk_full) {
             node.is_member.set(false);
             self.tables.iter().for_each(|table| table.note_departure(index, self.members().len()));
         } else if has_failed && !is_disk_full && node.may_refuse.take() {

@@ -36,7 +36,8 @@ pub(crate) async fn check(cluster: &Rc<Cluster>, index: usize) -> Option<BTreeSe
                 },
             },
         };
-        if table.is_eventual() && alarms::has_alarm(cluster, |alarm| alarm.name == "clock_ahead").await {
+        let may_differ = table.is_eventual() && invariant != Invariant::Availability;
+        if may_differ && alarms::has_alarm(cluster, |alarm| alarm.name == "clock_ahead").await {
             return None;
         }
         if is_last {

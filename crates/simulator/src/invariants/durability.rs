@@ -34,14 +34,14 @@ pub(super) fn must_exist(insert: &Call, resets: &[Reset]) -> Option<bool> {
         Effect::Lost(since) if insert.end < since && exists == Some(true) => exists,
         Effect::Restored(began, _) if insert.end < began => exists,
         Effect::Restored(_, ended) if insert.start > ended && insert.end < reset.start => Some(false),
-        Effect::Removed if insert.end < reset.start && !is_lost_during(reset, resets) => Some(false),
+        Effect::Removed if insert.end < reset.start && !may_be_undone(reset, resets) => Some(false),
         _ => None,
     };
     resets.iter().fold(Some(true), apply)
 }
 
-/// Whether a loss may have undone `reset` before it was acknowledged.
-fn is_lost_during(reset: &Reset, resets: &[Reset]) -> bool {
+/// Whether a loss may have undone `reset`, as it may undo any other write.
+fn may_be_undone(reset: &Reset, resets: &[Reset]) -> bool {
     resets.iter().any(|other| matches!(other.effect, Effect::Lost(_)) && other.end > reset.start)
 }
 

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::Invariant;
 use super::availability::WITHIN_MS;
-use crate::client::http;
+use crate::client::{Failure, http};
 use crate::cluster::{Cluster, POLL};
 use crate::machine;
 use crate::operations::command;
@@ -28,9 +28,15 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
         }
     }
     for node in cluster.members() {
-        while let Some(left) = leftover(cluster, node).await {
+        while cluster.is_member(node)
+            && let Some(found) = leftover(cluster, node).await.transpose()
+        {
             if timeline::now().ms > until_ms {
-                Invariant::Leftovers.violated(None, format!("{} still has {left}", machine::name(node)));
+                let problem = match found {
+                    Ok(left) => format!("still has {left}"),
+                    Err(cause) => format!("cannot be checked: {cause}"),
+                };
+                Invariant::Leftovers.violated(None, format!("{} {problem}", machine::name(node)));
             }
             sleep(5 * POLL).await;
         }
@@ -38,12 +44,12 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
 }
 
 /// Describes a running job, or a replica of a table that is not a database.
-async fn leftover(cluster: &Cluster, node: usize) -> Option<String> {
-    let status: Status = http::get(cluster, node, "/api/v1/status").await.ok()?;
+async fn leftover(cluster: &Cluster, node: usize) -> Result<Option<String>, Failure> {
+    let status: Status = http::get(cluster, node, "/api/v1/status").await?;
     if let Some(change) = status.changes.first() {
-        return Some(format!("the job {change:?}"));
+        return Ok(Some(format!("the job {change:?}")));
     }
-    let placement: Placement = http::get(cluster, node, "/api/v1/placement").await.ok()?;
+    let placement: Placement = http::get(cluster, node, "/api/v1/placement").await?;
     let mut tables = placement.groups.iter().flat_map(|group| &group.tables);
-    tables.find(|table| !table.starts_with("db")).map(|table| format!("a replica of {table}"))
+    Ok(tables.find(|table| !table.starts_with("db")).map(|table| format!("a replica of {table}")))
 }

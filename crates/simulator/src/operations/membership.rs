@@ -48,7 +48,11 @@ pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
     cluster.nodes[node].may_leave.set(true);
     loop {
         cluster.nodes[node].leave_ended_ms.set(u64::MAX);
+        let was_uncertain = cluster.nodes[node].may_be_removed.replace(true);
         let reply = post(cluster, node, "/api/v1/leave", &json!({})).await;
+        if reply.as_ref().is_err_and(|failure| !failure.is_unknown()) {
+            cluster.nodes[node].may_be_removed.set(was_uncertain);
+        }
         cluster.nodes[node].leave_ended_ms.set(timeline::now().ms);
         match reply {
             // The request times out or is refused while replicas are still being moved.
@@ -116,7 +120,11 @@ pub(super) async fn recover(cluster: &Cluster, via: usize) -> Done {
     expect_only(cluster, &survivors);
     // Recovery removes a survivor that a fault hides from it.
     let was_calm = cluster.calm.is_calm();
-    survivors[1..].iter().for_each(|node| cluster.nodes[*node].may_leave.set(true));
+    let set_uncertain = |node: usize, is_uncertain| {
+        cluster.nodes[node].may_leave.set(is_uncertain);
+        cluster.nodes[node].may_be_removed.set(is_uncertain);
+    };
+    survivors[1..].iter().for_each(|node| set_uncertain(*node, true));
     cluster.calm.outages.begin();
     lost.iter().for_each(|node| cluster.destroy(*node));
     let faults = cluster.calm.faults();
@@ -129,7 +137,7 @@ pub(super) async fn recover(cluster: &Cluster, via: usize) -> Done {
     }
     if let [_, second] = survivors[..] {
         if was_calm && cluster.calm.faults() == faults {
-            cluster.nodes[second].may_leave.set(false);
+            set_uncertain(second, false);
         } else {
             expect_only(cluster, &[via]);
             // The manual requires that removed nodes do not keep running.
