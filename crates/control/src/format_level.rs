@@ -38,8 +38,12 @@ impl FormatLevel {
     pub const WITHDRAWAL: Self = Self(12);
     /// Adds the recovery of a RAM group from a replica that was excluded.
     pub const COMPLETE_RECOVERY: Self = Self(13);
+    /// Adds further fences within one attempt of a job, so that a migration can lift a fence that takes too long.
+    pub const REPEATED_FENCES: Self = Self(14);
+    /// Adds requests that change the load order or the annotation of a remote table.
+    pub const REMOTE_ANNOTATIONS: Self = Self(14);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(13);
+    pub const NEWEST: Self = Self(14);
 }
 
 impl Default for FormatLevel {

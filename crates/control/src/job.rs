@@ -12,6 +12,21 @@ pub struct JobId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AttemptId(pub u64);
 
+impl AttemptId {
+    /// The ID of the fence that this attempt sets after it has lifted `lifted` others. The IDs differ, so that a
+    /// delayed request to lift one fence cannot lift the next.
+    #[must_use]
+    pub fn fence(self, lifted: u8) -> u64 {
+        self.0 | (u64::from(lifted) << (u64::BITS - u8::BITS))
+    }
+
+    /// Whether a fence belongs to this attempt.
+    #[must_use]
+    pub fn owns_fence(self, fence: u64) -> bool {
+        fence & (u64::MAX >> u8::BITS) == self.0
+    }
+}
+
 /// A requested change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {

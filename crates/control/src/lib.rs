@@ -23,6 +23,6 @@ pub use format_level::FormatLevel;
 pub use job::{Attempt, AttemptId, Failure, Job, JobId, JobSpec, JobState, Outcome, Progress};
 pub use job_log::JobLog;
 pub use jobs::{JobChange, JobReply, Jobs, Verdict};
-pub use reconciler::reconcile;
+pub use reconciler::{FENCE_LIMIT, reconcile};
 pub use runner::{run_assigned, run_attempt};
 pub use waiting::wait;

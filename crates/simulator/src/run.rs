@@ -16,7 +16,7 @@ use crate::machine::network::Network;
 use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
-use crate::scripts::{backup_pause, forget_during_split, scale};
+use crate::scripts::{backup_pause, forget_during_split, scale, stalled_switch};
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
 
@@ -36,6 +36,8 @@ pub enum Mode {
     Scale,
     /// Cluster backups whose coordinator freezes at each step in turn. The first node must have no replicas.
     BackupPause,
+    /// One writer on the first node, while the scenario's fault stalls the switch of its only table.
+    StalledSwitch,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -82,6 +84,10 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::BackupPause => {
             create_tables(cluster).await;
             backup_pause::check(cluster).await;
+        }
+        Mode::StalledSwitch => {
+            create_tables(cluster).await;
+            stalled_switch::check(cluster).await;
         }
         Mode::Scale => {
             create_tables(cluster).await;

@@ -12,12 +12,12 @@ use crate::index_id::IndexId;
 /// Blocks writes and schema changes on a table while its rows are copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
-    /// Identifies one attempt to move or drop the table.
+    /// Identifies one try to replace or drop the table.
     pub id: u64,
     /// The main group's placeholder for this table. The placeholder has a fence with the same ID, called the
     /// deciding fence, which determines whether the move completes.
     ///
-    /// `None` if this is the deciding fence. Lifting that fence aborts the move, so the group may lift it at
+    /// `None` if this is the deciding fence. Lifting that fence prevents the switch, so the group may lift it at
     /// any time. Other fences may be lifted only after the deciding one.
     pub placeholder: Option<TableId>,
 }

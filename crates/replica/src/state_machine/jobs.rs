@@ -21,9 +21,9 @@ impl StateMachine {
             self.jobs.attempts().map(|attempt| (attempt.id, attempt.reservation)).collect();
         let reply = change(&mut self.jobs);
         ended.retain(|(attempt, _)| !self.jobs.is_current(*attempt));
-        for (AttemptId(fence), reservation) in ended {
-            let fenced = self.guards.fences.iter().find(|(_, of)| of.id == fence).map(|(table, _)| *table);
-            let unfence = fenced.map(|table| GuardedChange::Unfence { table, fence });
+        for (attempt, reservation) in ended {
+            let fenced = self.guards.fences.iter().find(|(_, fence)| attempt.owns_fence(fence.id));
+            let unfence = fenced.map(|(&table, fence)| GuardedChange::Unfence { table, fence: fence.id });
             for change in unfence.into_iter().chain(reservation.map(GuardedChange::Revoke)) {
                 self.change_guarded(to, index, change, by)?;
             }

@@ -1,7 +1,9 @@
 //! The scripted runs.
 
-use mnemon_simulator::scenario::{Copies, Placement, Storage, TableSpec};
-use mnemon_simulator::{Mode, Report, Scenario};
+use mnemon_simulator::scenario::{
+    Copies, Placement, PlannedFault, PlannedOperation, Storage, TableSpec, Target, Trigger,
+};
+use mnemon_simulator::{Fault, Mode, Operation, Report, Scenario, TableOperation};
 
 use crate::runner;
 
@@ -31,6 +33,45 @@ fn a_frozen_backup_coordinator_delays_no_write_by_more_than_100_ms() {
     };
     let tables = vec![table("t1", &[1, 2], Storage::Disc), table("db2", &[2], Storage::Ram)];
     assert_passes(&Scenario { nodes: 3, tables, ..Scenario::for_conformance() }, Mode::BackupPause);
+}
+
+/// Changes a table through the first of three nodes, and stalls the third node's disk once the table is fenced. Returns the
+/// number of log lines with `message`.
+fn stall_switch(copies: Copies, change: TableOperation, message: &str) -> usize {
+    let placement = Placement { copies, storage: Storage::Disc, partitions: None, is_eventual: false };
+    let operation = Operation::Table("t1".to_owned(), change);
+    let kind = operation.kind();
+    let stall = PlannedFault {
+        trigger: Trigger::Fenced { operation: 0, step: 0 },
+        target: Target::Nodes(vec![2]),
+        // The stall and an election together are shorter than the quorum wait, so no request fails.
+        fault: Fault::SlowDisk { latency_ms: 3_200 },
+        for_ms: 2_000,
+    };
+    let scenario = Scenario {
+        tables: vec![TableSpec { name: "t1".to_owned(), placement }],
+        operations: vec![PlannedOperation { at_ms: 100, via: 0, operation }],
+        faults: vec![stall],
+        ..Scenario::for_conformance()
+    };
+    let report = assert_passes(&scenario, Mode::StalledSwitch);
+    assert_eq!(report.successes[kind], (1, 1), "{}", report.timeline.join("\n"));
+    report.timeline.iter().filter(|line| line.contains(message)).count()
+}
+
+#[test]
+fn a_stalled_target_delays_writes_only_until_the_fence_is_lifted() {
+    for source in [Copies::Named(vec![0]), Copies::All, Copies::Local(0)] {
+        let change = TableOperation::Partition { partitions: 3, copies: 2 };
+        assert_eq!(stall_switch(source, change, "was postponed"), 1);
+    }
+}
+
+#[test]
+fn a_stalled_runner_delays_writes_only_until_its_attempt_is_ended() {
+    // Only a node of the target group can run this job.
+    let change = TableOperation::Place(Copies::Named(vec![2]));
+    assert!(stall_switch(Copies::All, change, "table change started") > 1);
 }
 
 #[test]

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use mnemon_store::{Fence, Group, GuardedChange, Store, StoreError, TableId};
 
 use super::Catalog;
@@ -24,12 +24,14 @@ impl Catalog {
             let Some(main) = groups.first() else { return };
             groups.iter().for_each(|group| group.release_abandoned());
             let led = || groups.iter().skip(1).filter(|group| group.deletes_expired());
+            let mut lifts = Vec::new();
             for group in led() {
                 for (table, fence) in group.fences() {
-                    if let Err(cause) = lift_if_aborted(&**main, &**group, table, fence).await {
-                        tracing::debug!(%cause, "could not check whether a table move was aborted; will retry");
-                    }
+                    lifts.push(lift_if_aborted(&**main, &**group, table, fence));
                 }
+            }
+            for cause in join_all(lifts).await.into_iter().filter_map(Result::err) {
+                tracing::debug!(%cause, "could not check whether a table move was aborted; will retry");
             }
             self.clear_replaced_databases();
             if main.deletes_expired()
@@ -124,7 +126,7 @@ impl Catalog {
     }
 }
 
-/// Lifts the fence on a table's rows if the move was aborted, that is, if the main group has lifted its own
+/// Lifts the fence on a table's rows if the switch was aborted, that is, if the main group has lifted its own
 /// fence without switching to the new table.
 pub(super) async fn lift_if_aborted(
     main: &dyn Group,

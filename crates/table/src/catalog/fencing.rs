@@ -2,7 +2,7 @@
 //!
 //! Every migration and drop ends in one log entry, the *switch*, which replaces or removes the table or its
 //! placeholder. That table is fenced first, and the switch succeeds only while this *deciding* fence stands. Lifting
-//! it therefore aborts the change, and any member may do so.
+//! it therefore prevents that switch, and any member may do so.
 //!
 //! Rows in other groups get a second fence that names the placeholder. `cleanup.rs` lifts it only after the deciding
 //! fence, so the old rows never accept a write after the switch, even on nodes that have not seen the switch.

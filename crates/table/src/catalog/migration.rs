@@ -3,7 +3,8 @@
 //!
 //! 1. *Copy:* all rows are streamed to the target, which no client can see.
 //! 2. *Catch up:* the rows that have changed meanwhile are copied again, until few remain.
-//! 3. *Fence:* the source rejects writes, which wait in the router, and the last changes are copied.
+//! 3. *Fence:* the source rejects writes, which wait in the router, and the last changes are copied. If that takes
+//!    too long, the fence is lifted and the migration catches up again.
 //! 4. *Switch:* one log entry replaces the source with the target.
 //!
 //! The source is unchanged until the switch, so an interrupted migration needs no rollback. `cleanup.rs` lifts its
@@ -11,6 +12,7 @@
 
 mod attempt;
 mod duplicates;
+mod fence;
 mod plan;
 mod restoring;
 mod rewriting;
@@ -19,19 +21,21 @@ mod target;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::try_join_all;
 use mnemon_control::AttemptId;
 use mnemon_store::SchemaJob;
 
 use super::Catalog;
-use super::fencing::{FencePurpose, MoveFence};
+use super::fencing::FencePurpose;
 use super::moving::{RowMapping, records};
 use crate::error::TableError;
 use crate::row_stream::{RowChange, RowStream};
-use crate::schema::{Placement, Schema};
+use crate::schema::Schema;
 use crate::table::Table;
 pub(super) use duplicates::Duplicates;
+use fence::{Fenced, LocalLock};
 pub use plan::LayoutChange;
 pub use restoring::{RestoreInto, RowReplacement};
 pub(crate) use staging::StagingStep;
@@ -43,6 +47,8 @@ const FEW_ROWS: u64 = 256;
 const STALLED_ROUNDS_MAX: u32 = 3;
 /// How often the copy starts again while writes continue, for example because the source was cleared.
 const RESTARTS_MAX: u32 = 3;
+/// Lets the groups lift their fences, and the waiting writes run, before the next fence.
+const PAUSE_BETWEEN_FENCES: Duration = Duration::from_secs(1);
 /// The number of partitions that are read concurrently.
 const CONCURRENT_STREAMS: usize = 64;
 
@@ -56,19 +62,13 @@ struct Migration<'m> {
     attempt: AttemptId,
 }
 
-/// Blocks writes to the source until it is dropped.
-enum Fenced<'m> {
-    Local(LocalLock<'m>),
-    Replicated(MoveFence),
-    /// The target's session holds the fence.
-    InSession,
-}
-
 /// The state of a running migration.
 struct Copying<'m> {
     target: Target<'m>,
     mapping: Option<RowMapping>,
     fenced: Option<Fenced<'m>>,
+    /// The number of fences that have exceeded their time limit.
+    lifted_fences: u8,
     /// Rows that are written last, by key; see [`Copying::write`].
     deferred: BTreeMap<Box<[u8]>, RowChange>,
 }
@@ -121,25 +121,45 @@ impl<'m> Migration<'m> {
         let open = |to| RowStream::live(self.source, to);
         let mut streams =
             try_join_all(Vec::from_iter(self.source.destinations().into_iter().map(open))).await?;
-        let Round { rows: mut fewest, records } = self.round(&mut streams, copying).await?;
-        let mut stalled = 0;
-        // Always catch up once, because a few large rows can take long to copy.
+        let Round { rows, records } = self.round(&mut streams, copying).await?;
+        loop {
+            self.catch_up(&mut streams, copying, rows).await?;
+            self.progress.enter("switching", 0);
+            if self.fenced_round(&mut streams, copying).await? {
+                return copying.write_deferred(self.source).await.map(|()| records);
+            }
+            tokio::time::sleep(PAUSE_BETWEEN_FENCES).await;
+        }
+    }
+
+    /// Copies rounds until few rows remain. Always copies one, because a few large rows can take long to copy.
+    async fn catch_up(
+        &self,
+        streams: &mut [RowStream],
+        copying: &mut Copying<'m>,
+        all_rows: u64,
+    ) -> Result<(), TableError> {
+        let (mut fewest, mut stalled) = (all_rows, 0);
         loop {
             self.progress.enter("catching up", 0);
-            let Round { rows, .. } = self.round(&mut streams, copying).await?;
-            // Most deferred rows fit by now, which keeps the fence short.
-            let deferred = copying.take_deferred();
-            copying.write(self.source, deferred).await?;
+            let rows = self.copy_changes(streams, copying).await?;
             stalled += u32::from(rows >= fewest);
             fewest = fewest.min(rows);
             if rows <= FEW_ROWS || stalled == STALLED_ROUNDS_MAX {
-                break;
+                return Ok(());
             }
         }
-        self.progress.enter("switching", 0);
-        self.fence(copying, FencePurpose::Move).await?;
-        try_join(self.round(&mut streams, copying), self.check_schema()).await?;
-        copying.write_deferred(self.source).await.map(|()| records)
+    }
+
+    /// Copies a round of changed rows, and returns their number. Also retries the deferred rows, most of which then fit.
+    async fn copy_changes(
+        &self,
+        streams: &mut [RowStream],
+        copying: &mut Copying<'m>,
+    ) -> Result<u64, TableError> {
+        let Round { rows, .. } = self.round(streams, copying).await?;
+        let deferred = copying.take_deferred();
+        copying.write(self.source, deferred).await.map(|()| rows)
     }
 
     /// Copies one round of every stream.
@@ -166,20 +186,6 @@ impl<'m> Migration<'m> {
         Ok(round)
     }
 
-    async fn fence(&self, copying: &mut Copying<'m>, purpose: FencePurpose) -> Result<(), TableError> {
-        if copying.fenced.is_some() {
-            return Ok(());
-        }
-        copying.fenced = Some(if let Target::Staged(staging) = &copying.target {
-            staging.run(StagingStep::Fence).await.map(|()| Fenced::InSession)?
-        } else if *self.before.placement() == Placement::Local {
-            Fenced::Local(LocalLock::take(self.catalog, self.source).await?)
-        } else {
-            Fenced::Replicated(self.catalog.fence(self.before.name(), self.attempt.0, purpose).await?)
-        });
-        Ok(())
-    }
-
     /// Fails if the source's schema has changed, because the switch would undo that change.
     async fn check_schema(&self) -> Result<(), TableError> {
         let (schema, _) = self.catalog.current_schema(self.source).await?;
@@ -189,7 +195,7 @@ impl<'m> Migration<'m> {
 
 impl<'m> Copying<'m> {
     fn new(target: Target<'m>, mapping: Option<RowMapping>) -> Self {
-        Self { target, mapping, fenced: None, deferred: BTreeMap::new() }
+        Self { target, mapping, fenced: None, lifted_fences: 0, deferred: BTreeMap::new() }
     }
 
     /// Writes changes to the target. Its rows were read at different times, so two may have the same unique values
@@ -230,36 +236,5 @@ impl<'m> Copying<'m> {
         let (mapping, changes) = mapped.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?;
         self.mapping = Some(mapping);
         changes
-    }
-}
-
-/// Blocks writes to a local table. Dropping this unblocks them, unless the table was given up.
-struct LocalLock<'m> {
-    catalog: &'m Catalog,
-    table: &'m Arc<Table>,
-}
-
-impl<'m> LocalLock<'m> {
-    async fn take(catalog: &'m Catalog, table: &'m Arc<Table>) -> Result<Self, TableError> {
-        let (lock, local) = (Self { catalog, table }, table.first_version());
-        // This waits for running commits.
-        catalog.set_version(local, local.next_schema_version(), true).await?;
-        Ok(lock)
-    }
-
-    /// Durably marks the table as replaced. It then stays locked until the outcome of its job is known, even across
-    /// a restart.
-    async fn give_up(self) -> Result<(), TableError> {
-        self.catalog.mark_given_up(self.table, true)?;
-        self.catalog.own_is_synced().await
-    }
-}
-
-impl Drop for LocalLock<'_> {
-    fn drop(&mut self) {
-        let local = self.table.first_version();
-        if !local.is_given_up() {
-            drop(self.catalog.set_version(local, local.next_schema_version(), false));
-        }
     }
 }

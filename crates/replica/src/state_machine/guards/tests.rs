@@ -242,7 +242,11 @@ fn cancelling_a_job_drops_its_reservation_lifts_its_fence_and_rejects_its_delaye
     let Answer::Job(JobReply::Submitted(job, attempt)) = submitted else { panic!("{submitted:?}") };
     let reserve = || Body::JobStep(attempt, JobStep::Reserve(new_table("db1~", None)));
     let Answer::Table(Ok(reserved)) = group.apply(MOVER, reserve()) else { panic!("not reserved") };
-    group.guarded(MOVER, GuardedChange::Fence { table, fence: Fence { id: attempt.0, ..DECIDING } }).unwrap();
+    for id in [attempt.fence(0), attempt.fence(1)] {
+        group.guarded(MOVER, GuardedChange::Fence { table, fence: Fence { id, ..DECIDING } }).unwrap();
+        // The second time, this is a delayed request, which must not lift the new fence.
+        group.guarded(OTHER, GuardedChange::Unfence { table, fence: attempt.fence(0) }).unwrap();
+    }
     assert!(group.has(reserved) && group.is_locked(table));
 
     group.apply(OTHER, Body::Job(JobChange::Cancel(job)));
