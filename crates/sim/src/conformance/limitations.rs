@@ -79,6 +79,7 @@ pub const ALL: &[Limitation] = &[
             (Redis, "HyperLogLog"),
             (Redis, "`GETDEL`"),
             (Redis, "`GETEX` with an expiry"),
+            (Redis, "`EXPIRE` with both `XX` and `LT`"),
             (Redis, "`SMOVE` within a hash tag"),
             (Redis, "`BITOP` within a hash tag"),
             (Redis, "`SUNIONSTORE` and other `…STORE` commands within a hash tag"),

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use mnemon_control::FormatLevel;
+
 use super::{Catalog, check_whole};
 use crate::boxed::Boxed;
 use crate::error::TableError;
@@ -37,6 +39,9 @@ impl Catalog {
         name: &str,
         alteration: Alteration,
     ) -> Result<Reply, TableError> {
+        if matches!(alteration, Alteration::LoadOrder(_) | Alteration::Annotation { .. }) {
+            self.router.require_level(FormatLevel::REMOTE_ANNOTATIONS).await?;
+        }
         let table = self.table_anywhere(name)?;
         let reply = table.ask(Request::Alter(alteration)).await?;
         // This only updates the handle's schema. If it fails, the handle's next request does so.
@@ -64,6 +69,10 @@ impl Catalog {
                 self.change_setting(name, |schema| schema.max_entries(*max_entries).max_bytes(*max_bytes))
                     .await?;
             }
+            Alteration::LoadOrder(order) => {
+                self.change_setting(name, |schema| schema.load_order(*order)).await?
+            }
+            Alteration::Annotation { old, new } => self.replace_annotation(name, old, new).await?,
             Alteration::Placed(placement) => self.record_placement(name, placement).await?,
             Alteration::Reshape { source, schema, columns } => {
                 let (source, schema) = (parse_schema(source)?, parse_schema(schema)?);

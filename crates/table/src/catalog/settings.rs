@@ -62,16 +62,27 @@ impl Catalog {
     /// Changes the order in which a table is loaded at startup.
     ///
     /// # Errors
-    /// `NoTable`; `NoCopy` on a node without a replica.
+    /// `NoTable`; `NeedsUpgrade`.
     pub fn change_table_load_order<'f>(&'f self, name: &'f str, order: i32) -> Boxed<'f, ()> {
-        Box::pin(self.change_setting(name, move |schema| schema.load_order(order)))
+        let here = Box::pin(self.change_setting(name, move |schema| schema.load_order(order)));
+        Box::pin(self.alter_anywhere(name, Alteration::LoadOrder(order), here))
     }
 
     /// Replaces a table's annotation if it equals `old`. A missing annotation counts as empty.
     ///
     /// # Errors
-    /// `Conflict` if it differs; `NoTable`; `NoCopy` on a node without a replica.
+    /// `Conflict` if it differs; `NoTable`; `NeedsUpgrade`.
     pub fn change_table_annotation<'f>(&'f self, name: &'f str, old: &'f str, new: &'f str) -> Boxed<'f, ()> {
+        let alteration = Alteration::Annotation { old: old.to_owned(), new: new.to_owned() };
+        Box::pin(self.alter_anywhere(name, alteration, self.replace_annotation(name, old, new)))
+    }
+
+    pub(super) fn replace_annotation<'f>(
+        &'f self,
+        name: &'f str,
+        old: &'f str,
+        new: &'f str,
+    ) -> Boxed<'f, ()> {
         Box::pin(async move {
             let change = |schema: &Schema| match schema.annotation().unwrap_or_default() {
                 current if current == old || current == new => schema.alter().annotation(new).build(),

@@ -155,6 +155,11 @@ pub(crate) enum Alteration {
         max_bytes: Option<u64>,
     },
     AddUniqueIndex(String),
+    LoadOrder(i32),
+    Annotation {
+        old: String,
+        new: String,
+    },
 }
 
 impl Request {

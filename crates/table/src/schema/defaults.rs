@@ -39,7 +39,7 @@ impl Schema {
     }
 
     /// Returns the successor of `old` that has this schema's attributes and settings. `added` holds the defaults of
-    /// the attributes that `old` lacks.
+    /// the attributes that `old` lacks. The load order and the annotation stay those of `old`.
     ///
     /// # Errors
     /// `BadRecord` if a default does not have its attribute's type.
@@ -49,8 +49,9 @@ impl Schema {
         }
         let defaults = [&old.defaults(), added].concat();
         let defaults = if defaults.is_empty() { Vec::new() } else { Record::new(&defaults)?.into_bytes() };
-        let extended = old.with_attributes_of(&Self(Definition { defaults, ..self.0.clone() }));
-        extended.with_settings(self.settings(), old.version() + 1)
+        let (load_order, annotation) = (old.load_order(), old.0.annotation.clone());
+        let wanted = Self(Definition { defaults, load_order, annotation, ..self.0.clone() });
+        old.with_attributes_of(&wanted).with_settings(wanted.settings(), old.version() + 1)
     }
 
     /// Whether `goal` has the same attributes, or has added some to this eventual table.

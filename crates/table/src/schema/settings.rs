@@ -6,7 +6,7 @@ use super::definition::Definition;
 use super::{AccessMode, Schema};
 use crate::TableError;
 
-/// A table's indexes, access mode, time to live and bounds.
+/// A table's indexes, access mode, time to live, bounds, load order and annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     indexes: Vec<IndexId>,
@@ -14,12 +14,15 @@ pub(crate) struct Settings {
     ttl_ms: Option<u64>,
     max_entries: Option<u64>,
     max_bytes: Option<u64>,
+    load_order: i32,
+    annotation: Option<String>,
 }
 
 impl Schema {
     pub(crate) fn settings(&self) -> Settings {
-        let Definition { access, ttl_ms, max_entries, max_bytes, .. } = self.0;
-        Settings { indexes: self.index_ids().to_vec(), access, ttl_ms, max_entries, max_bytes }
+        let Definition { access, ttl_ms, max_entries, max_bytes, load_order, .. } = self.0;
+        let (indexes, annotation) = (self.index_ids().to_vec(), self.0.annotation.clone());
+        Settings { indexes, access, ttl_ms, max_entries, max_bytes, load_order, annotation }
     }
 
     /// The settings of each of this table's partitions, which share the bounds.
@@ -31,13 +34,15 @@ impl Schema {
 
     /// Returns this schema with other settings, under the given version.
     pub(crate) fn with_settings(&self, settings: Settings, version: u64) -> Result<Self, TableError> {
-        let Settings { indexes, access, ttl_ms, max_entries, max_bytes } = settings;
+        let Settings { indexes, access, ttl_ms, max_entries, max_bytes, load_order, annotation } = settings;
         Self::try_from(Definition {
             indexes,
             access,
             ttl_ms,
             max_entries,
             max_bytes,
+            load_order,
+            annotation,
             version,
             ..self.0.clone()
         })
@@ -64,7 +69,7 @@ mod tests {
     fn a_changed_partition_equals_a_new_partition_of_the_changed_table() {
         let table = Schema::builder("t").placement(Placement::Count(1)).partitioned(3).build().unwrap();
         let changed = table.alter().index("val").ttl_ms(5).max_entries(10).access(AccessMode::ReadOnly);
-        let changed = changed.build().unwrap();
+        let changed = changed.load_order(5).annotation("a").build().unwrap();
         let partition = |of: &Schema| of.partition(1, Placement::Nodes(vec!["n1".to_owned()])).unwrap();
         let updated = partition(&table).with_settings(changed.partition_settings(), changed.version());
         assert_eq!(updated.unwrap(), partition(&changed));
