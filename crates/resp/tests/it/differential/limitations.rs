@@ -14,7 +14,7 @@ pub(super) fn is_documented(placement: Placement, commands: &[&Command], reply: 
     let any = |condition: fn(&Command) -> bool| commands.iter().copied().any(condition);
     let is_unsupported = text.starts_with("ERR operation not supported on table");
     let is_cross_slot = text.starts_with("CROSSSLOT ");
-    if is_cross_slot && placement == Placement::EventualPartitioned && spans_partitions(placement, commands) {
+    if is_cross_slot && placement == Placement::EventualPartitioned && spans_partitions(commands) {
         return true;
     }
     if placement.is_eventual() && text.starts_with("TOOLARGE ") {
@@ -54,19 +54,18 @@ fn has_tag(command: &Command, tag: &str) -> bool {
 
 /// "Spans partitions": the keys are in different partitions, a script uses the whole database, or a transaction has
 /// a command without keys.
-fn spans_partitions(placement: Placement, commands: &[&Command]) -> bool {
-    let has_several = placement.partitions() > 1
-        && TAGS.iter().all(|tag| commands.iter().any(|command| has_tag(command, tag)));
+fn spans_partitions(commands: &[&Command]) -> bool {
+    let has_several = TAGS.iter().all(|tag| commands.iter().any(|command| has_tag(command, tag)));
     if let [only] = commands {
         let is_on_all_keys = called(only)
             .is_some_and(|called| is_one_of(&called, &["DBSIZE", "KEYS", "SCAN", "RANDOMKEY", "FLUSHDB"]));
-        return is_on_all_keys && placement.partitions() > 1
+        return is_on_all_keys
             || has_several && !is_one_of(only, &["MGET", "DEL", "UNLINK", "EXISTS", "TOUCH"]);
     }
     let is_keyless = |command: &Command| {
         !is_one_of(command, &["MULTI", "PING", "ECHO"]) && !TAGS.iter().any(|tag| has_tag(command, tag))
     };
-    has_several || placement.is_partitioned() && commands.iter().copied().any(is_keyless)
+    has_several || commands.iter().copied().any(is_keyless)
 }
 
 /// "Needs agreement": the command writes depending on what it has read, or makes its transaction do so.

@@ -24,7 +24,7 @@ const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 const PLACEMENTS: [(Placement, usize, &str); 6] = [
     (Placement::AllNodes, 2, "COPIES all"),
     (Placement::SomeNodes, 4, "COPIES n1,n2"),
-    (Placement::Ram, 6, "PARTITIONS 1 COPIES 2 STORAGE ram"),
+    (Placement::Ram, 6, "COPIES n1,n2 STORAGE ram"),
     (Placement::Partitioned, 8, "PARTITIONS 2 COPIES 1"),
     (Placement::Eventual, 10, "CONSISTENCY eventual"),
     (Placement::EventualPartitioned, 12, "PARTITIONS 2 COPIES 1 CONSISTENCY eventual"),
@@ -43,17 +43,8 @@ pub(super) enum Placement {
 }
 
 impl Placement {
-    /// The number of partitions, or 0. A strong database can be in RAM only as a partition.
-    pub(super) fn partitions(self) -> usize {
-        match self {
-            Self::Ram => 1,
-            Self::Partitioned | Self::EventualPartitioned => 2,
-            _ => 0,
-        }
-    }
-
     pub(super) fn is_partitioned(self) -> bool {
-        self.partitions() > 0
+        matches!(self, Self::Partitioned | Self::EventualPartitioned)
     }
 
     pub(super) fn is_eventual(self) -> bool {
