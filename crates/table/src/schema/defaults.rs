@@ -39,7 +39,7 @@ impl Schema {
     }
 
     /// Returns the successor of `old` that has this schema's attributes and settings. `added` holds the defaults of
-    /// the attributes that `old` lacks. The load order and the annotation stay those of `old`.
+    /// the attributes that `old` lacks. The load order and the annotation are copied from `old`.
     ///
     /// # Errors
     /// `BadRecord` if a default does not have its attribute's type.
