@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 
 use mnemon_resp::protocol::Reply;
 use mnemon_resp::{Server, ServerConfig};
+use mnemon_sim::conformance::Placement;
 use mnemon_sim::{Late, scaled};
 use mnemon_store::SystemClock;
 
@@ -23,7 +24,7 @@ use crate::client::serve;
 use crate::cluster::on_a_follower;
 use commands::{Random, Rewriter, words};
 use pair::Pair;
-use placements::{Placement, Target};
+use placements::{Target, min_compared_percent};
 use redis::Redis;
 
 /// How many more commands a short run may send until it has compared a transaction.
@@ -195,7 +196,7 @@ fn compare_with_redis(target: Target, redis: SocketAddr, seed: u64, commands: us
         compare_all(&mut pair);
     }
     println!("{target:?}: compared {compared} of {sent} commands");
-    let required = sent * target.placement.min_compared_percent() / 100;
+    let required = sent * min_compared_percent(target.placement) / 100;
     assert!(compared >= required, "only {compared} of {sent} commands were compared on {target:?}");
 }
 

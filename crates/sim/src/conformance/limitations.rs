@@ -40,6 +40,16 @@ pub fn find<C>(feature: &Feature<C>, placement: Placement, has_replica: bool) ->
     })
 }
 
+/// Whether the limitation with this title affects a placement.
+///
+/// # Panics
+/// If no limitation has this title.
+#[must_use]
+pub fn affects(title: &str, placement: Placement) -> bool {
+    let limitation = ALL.iter().find(|limitation| limitation.title == title);
+    limitation.unwrap_or_else(|| panic!("no limitation is called {title:?}")).placements.contains(&placement)
+}
+
 const EVENTUAL: &[Placement] = &[Eventual, EventualPartitioned];
 const PARTITIONED: &[Placement] = &[Partitioned, EventualPartitioned];
 const SUBSET: &[Placement] = &[SomeNodes, Ram, Mixed];

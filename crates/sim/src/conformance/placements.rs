@@ -49,6 +49,18 @@ impl Placement {
         }
     }
 
+    /// Whether the rows are split into partitions.
+    #[must_use]
+    pub fn is_partitioned(self) -> bool {
+        matches!(self, Self::Partitioned | Self::EventualPartitioned)
+    }
+
+    /// Whether the replicas are eventually consistent.
+    #[must_use]
+    pub fn is_eventual(self) -> bool {
+        matches!(self, Self::Eventual | Self::EventualPartitioned)
+    }
+
     /// The options of `T.CREATE`. Two partitions with one copy each leave one node without a replica.
     #[must_use]
     pub fn table_options(self) -> &'static str {

@@ -1,39 +1,38 @@
-//! The refusals that `docs/features.md` and `docs/cluster.md` describe.
+//! Matches refused commands to the conformance suite's [`limitations`].
 //!
 //! A refusal is expected only if the placement, the commands and the error all match one limitation.
 
 use mnemon_resp::protocol::Reply;
+use mnemon_sim::conformance::{Placement, limitations};
 
 use super::Command;
 use super::commands::{TAGS, called};
-use super::placements::Placement;
 
 /// Whether `reply` is a documented refusal of `commands`: one command, or a transaction with its `MULTI`.
 pub(super) fn is_documented(placement: Placement, commands: &[&Command], reply: &Reply) -> bool {
     let Reply::Error(text) = reply else { return false };
     let any = |condition: fn(&Command) -> bool| commands.iter().copied().any(condition);
+    let applies = |title| limitations::affects(title, placement);
     let is_unsupported = text.starts_with("ERR operation not supported on table");
     let is_cross_slot = text.starts_with("CROSSSLOT ");
-    if is_cross_slot && placement == Placement::EventualPartitioned && spans_partitions(commands) {
+    if is_cross_slot && applies("Spans partitions") && spans_partitions(commands) {
         return true;
     }
     if placement.is_eventual() && text.starts_with("TOOLARGE ") {
         // An eventual table replicates the resulting value, and checks its size first.
         return any(|command| is_one_of(command, &["SETRANGE", "SETBIT"]));
     }
-    if placement.is_eventual() && is_unsupported {
-        if text.contains("cannot merge concurrent writes") {
-            return any(has_no_merge_rule);
-        }
+    if is_unsupported && text.contains("cannot merge concurrent writes") {
+        return applies("No merge rule") && any(has_no_merge_rule);
+    }
+    if is_unsupported && text.contains("it is eventually consistent") {
         // A command such as `LMOVE` may be refused for its read before its type is checked.
-        if text.contains("it is eventually consistent") {
-            return any(needs_agreement) || any(has_no_merge_rule);
-        }
+        return applies("Needs agreement") && (any(needs_agreement) || any(has_no_merge_rule));
     }
     let is_across = is_cross_slot && placement.is_partitioned() || text.starts_with("CROSSGROUP ");
     (is_unsupported || is_across)
-        && (placement != Placement::Local && any(swaps)
-            || placement == Placement::EventualPartitioned && any(uses_two_databases))
+        && (applies("Local databases only") && any(swaps)
+            || applies("Spans databases") && any(uses_two_databases))
 }
 
 fn name(command: &Command) -> String {

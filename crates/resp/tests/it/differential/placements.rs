@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mnemon_resp::protocol::Reply;
+use mnemon_sim::conformance::Placement;
 use mnemon_table::Catalog;
 
 use super::redis::Redis;
@@ -19,46 +20,23 @@ use crate::cluster::{exec, on_three_nodes};
 const COMMANDS: usize = 300;
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Each placement with its first database and the options of `T.PLACE`. Two partitions with one copy each leave
-/// one node without a replica, and an eventual partition with one copy has no stale reads.
-const PLACEMENTS: [(Placement, usize, &str); 6] = [
-    (Placement::AllNodes, 2, "COPIES all"),
-    (Placement::SomeNodes, 4, "COPIES n1,n2"),
-    (Placement::Ram, 6, "COPIES n1,n2 STORAGE ram"),
-    (Placement::Partitioned, 8, "PARTITIONS 2 COPIES 1"),
-    (Placement::Eventual, 10, "CONSISTENCY eventual"),
-    (Placement::EventualPartitioned, 12, "PARTITIONS 2 COPIES 1 CONSISTENCY eventual"),
+/// Each placement with its first database.
+const PLACEMENTS: [(Placement, usize); 6] = [
+    (Placement::AllNodes, 2),
+    (Placement::SomeNodes, 4),
+    (Placement::Ram, 6),
+    (Placement::Partitioned, 8),
+    (Placement::Eventual, 10),
+    (Placement::EventualPartitioned, 12),
 ];
 
-/// A column of `docs/features.md`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Placement {
-    Local,
-    AllNodes,
-    SomeNodes,
-    Ram,
-    Partitioned,
-    Eventual,
-    EventualPartitioned,
-}
-
-impl Placement {
-    pub(super) fn is_partitioned(self) -> bool {
-        matches!(self, Self::Partitioned | Self::EventualPartitioned)
-    }
-
-    pub(super) fn is_eventual(self) -> bool {
-        matches!(self, Self::Eventual | Self::EventualPartitioned)
-    }
-
-    /// The share of commands that a run must compare. The margin allows for chance in a short run.
-    pub(super) fn min_compared_percent(self) -> usize {
-        match self {
-            Self::Local => 100,
-            Self::AllNodes | Self::SomeNodes | Self::Ram | Self::Partitioned => 85,
-            Self::Eventual => 35,
-            Self::EventualPartitioned => 25,
-        }
+/// The share of commands that a run must compare. The margin allows for chance in a short run.
+pub(super) fn min_compared_percent(placement: Placement) -> usize {
+    match placement {
+        Placement::Local => 100,
+        Placement::Eventual => 35,
+        Placement::EventualPartitioned => 25,
+        _ => 85,
     }
 }
 
@@ -84,15 +62,15 @@ fn random_commands_get_the_replies_of_redis_on_every_placement() {
         let members: &[Member] =
             &nodes.iter().map(|node| (node.resp_addr().unwrap(), node.catalog().clone())).collect::<Vec<_>>();
         let client = &mut Client::connect(members[0].0);
-        for (_, first, options) in PLACEMENTS {
+        for (placement, first) in PLACEMENTS {
+            let options = placement.table_options();
             for database in [first, first + 1] {
                 assert_eq!(client.say(&format!("T.PLACE db{database} {options}")), Reply::OK, "{options}");
             }
         }
         nodes.iter().for_each(|node| wait_until_balanced(node.http_addr().unwrap()));
         std::thread::scope(|scope| {
-            for ((placement, first, _), redis) in
-                PLACEMENTS.into_iter().zip(peers.iter().map(|peer| peer.addr))
+            for ((placement, first), redis) in PLACEMENTS.into_iter().zip(peers.iter().map(|peer| peer.addr))
             {
                 scope.spawn(move || compare_placement(members, placement, first, redis, seed));
             }
@@ -116,8 +94,7 @@ fn compare_placement(
     redis: SocketAddr,
     seed: u64,
 ) {
-    let is_on_all_nodes = matches!(placement, Placement::AllNodes | Placement::Eventual);
-    for has_replica in [true, false].into_iter().filter(|has_replica| *has_replica || !is_on_all_nodes) {
+    for &has_replica in placement.replica_cases() {
         let addr = wait_for_node(members, first_database, has_replica);
         compare_with_redis(Target { addr, placement, has_replica, first_database }, redis, seed, COMMANDS);
     }
@@ -165,7 +142,7 @@ fn replica_state(catalog: &Catalog, database: usize) -> Option<bool> {
 
 /// Also checks that the two hash tags are in different partitions.
 fn check_refused_script_command_writes_nothing(client: &mut Client) {
-    let (_, database, _) =
+    let (_, database) =
         PLACEMENTS.into_iter().find(|entry| entry.0 == Placement::EventualPartitioned).unwrap();
     assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
     check_error(client, "EVAL return(redis.pcall(unpack(ARGV))) 1 {a} MSET new{a} 1 new{b} 2", "CROSSSLOT ");
@@ -264,13 +241,13 @@ fn check_refused_watch_selects_no_partition(client: &mut Client) {
 
 /// The concurrent runs cannot send `FLUSHALL`.
 fn check_flushall_clears_every_placement(client: &mut Client) {
-    for (_, database, options) in PLACEMENTS {
+    for (placement, database) in PLACEMENTS {
         assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
-        assert_eq!(client.say("SET k v"), Reply::OK, "{options}");
+        assert_eq!(client.say("SET k v"), Reply::OK, "{placement:?}");
     }
     assert_eq!(client.say("FLUSHALL"), Reply::OK);
-    for (_, database, options) in PLACEMENTS {
+    for (placement, database) in PLACEMENTS {
         assert_eq!(client.say(&format!("SELECT {database}")), Reply::OK);
-        assert_eq!(client.say("DBSIZE"), Reply::Int(0), "{options}");
+        assert_eq!(client.say("DBSIZE"), Reply::Int(0), "{placement:?}");
     }
 }
