@@ -20,7 +20,7 @@ use crate::cluster::{exec, on_three_nodes};
 const COMMANDS: usize = 300;
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Each placement with its first database.
+/// Each placement with its first database. The eventual partitions have one copy, so they have no stale reads.
 const PLACEMENTS: [(Placement, usize); 6] = [
     (Placement::AllNodes, 2),
     (Placement::SomeNodes, 4),
