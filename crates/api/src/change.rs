@@ -18,7 +18,7 @@ pub struct Changes {
 /// A table change in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Change {
-    /// The table.
+    /// The table. For a detached leave, `@` and the name of the node.
     pub table: String,
     /// The requested change: `add index age`, `transform`, `storage disc, …`.
     pub what: String,
@@ -60,7 +60,7 @@ impl fmt::Display for Change {
 /// `POST /api/v1/tables/NAME/cancel-change`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cancelled {
-    /// Whether a change was or is being rolled back. `false` if the change had already completed.
+    /// Whether a change was or is being rolled back. `false` if the change had reached its last step.
     pub cancelled: bool,
     /// Whether the rollback has finished. If not, `GET /api/v1/changes` shows its progress.
     pub ended: bool,

@@ -330,6 +330,15 @@ pub struct LetGo {
     pub name: String,
 }
 
+/// `POST /api/v1/start-leave`
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LeaveStarted {
+    /// The node that is leaving.
+    pub name: String,
+    /// The ID of its job in `GET /api/v1/changes`.
+    pub job: u64,
+}
+
 /// `GET /api/v1/placement`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Placement {

@@ -56,6 +56,9 @@ enum CtlCommand {
     /// Removes the node from its cluster and stops it, after transferring its cluster data to the remaining
     /// nodes.
     Leave {
+        /// Returns at once, and leaves in a job that continues even if the node restarts.
+        #[arg(long, conflicts_with = "if_scaled_down")]
+        detach: bool,
         /// Leaves only if the Kubernetes StatefulSet was scaled down and this pod will not restart; for the
         /// pod's preStop hook.
         #[arg(long)]
@@ -115,9 +118,9 @@ enum CtlCommand {
         #[command(flatten)]
         options: Options,
     },
-    /// Cancels a table change in progress and restores the table's previous state.
+    /// Cancels a table change in progress and restores the table's previous state, or cancels a detached leave.
     Cancel {
-        /// The table.
+        /// The table, or `@` and the name of the leaving node.
         name: String,
         #[command(flatten)]
         options: Options,
@@ -172,7 +175,8 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
             let found: Placement = target.read("/api/v1/placement")?;
             show(*output, &found.groups, |groups| cluster::list_groups(groups));
         }
-        CtlCommand::Leave { if_scaled_down, wait_for_members, options } => {
+        CtlCommand::Leave { detach: true, options, .. } => leaving::start(options)?,
+        CtlCommand::Leave { detach: false, if_scaled_down, wait_for_members, options } => {
             if *wait_for_members {
                 pod_restart::wait_for_members(&options.target);
             }
@@ -207,7 +211,7 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
         CtlCommand::Cancel { name, options: Options { output, target } } => {
             let path = format!("/api/v1/tables/{}/cancel-change", percent_encode(name));
             let cancelled: Cancelled = target.decode_response(&target.post(&path, b"{}")?)?;
-            show(*output, &cancelled, |cancelled| cancel_message(cancelled).to_owned());
+            show(*output, &cancelled, |cancelled| cancel_message(name, cancelled).to_owned());
         }
         CtlCommand::Clients(Options { output, target }) => {
             let clients = all_clients(target)?;
@@ -354,11 +358,12 @@ fn list_tables(tables: &[TableSummary]) -> String {
     table(&header, rows) + &damaged.collect::<String>()
 }
 
-fn cancel_message(cancelled: &Cancelled) -> &'static str {
+fn cancel_message(name: &str, cancelled: &Cancelled) -> &'static str {
     match (cancelled.cancelled, cancelled.ended) {
+        (true, true) if name.starts_with('@') => "cancelled: the node stays in the cluster\n",
         (true, true) => "cancelled: the table is unchanged\n",
         (true, false) => "cancelled: the rollback is in progress; follow it with `mnemon ctl changes`\n",
-        (false, _) => "too late to cancel: the change has already completed\n",
+        (false, _) => "too late to cancel: the change has reached its last step\n",
     }
 }
 

@@ -42,8 +42,10 @@ impl FormatLevel {
     pub const REPEATED_FENCES: Self = Self(14);
     /// Adds requests that change the load order or the annotation of a remote table.
     pub const REMOTE_ANNOTATIONS: Self = Self(14);
+    /// Adds jobs that resume a transformation, the creation of a partitioned table, or a leave.
+    pub const RESUMED_JOBS: Self = Self(15);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(14);
+    pub const NEWEST: Self = Self(15);
 }
 
 impl Default for FormatLevel {

@@ -30,7 +30,7 @@ impl AttemptId {
 /// A requested change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
-    /// The table, database or partition. Each has at most one unfinished job.
+    /// The table, database or partition, or `@` and the name of a node. Each has at most one unfinished job.
     pub table: String,
     /// A description for operators.
     pub description: String,
@@ -54,7 +54,7 @@ pub struct Job {
     pub state: JobState,
     /// The last report of the current or final attempt.
     pub progress: Progress,
-    /// Whether the change has taken effect, so that the job can no longer fail or be cancelled.
+    /// Whether the change may have taken effect, so that the job can no longer fail or be cancelled.
     pub is_decided: bool,
     /// The number of interrupted attempts.
     pub interruptions: u32,

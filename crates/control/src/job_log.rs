@@ -18,3 +18,13 @@ pub trait JobLog: Group {
     /// with the attempt. Refused with `Cancelled` if the attempt has ended.
     fn reserve_for(&self, attempt: AttemptId, table: NewTable) -> CommitResult<Result<TableId, StoreError>>;
 }
+
+impl dyn JobLog {
+    /// Logs a change on behalf of an attempt.
+    ///
+    /// # Errors
+    /// `Cancelled` if the attempt has ended; `NoQuorum`, `OutcomeUnknown`.
+    pub async fn record(&self, change: JobChange) -> Result<(), StoreError> {
+        if self.change_job(change).await? == JobReply::Applied { Ok(()) } else { Err(StoreError::Cancelled) }
+    }
+}

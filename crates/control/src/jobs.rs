@@ -35,6 +35,11 @@ pub enum JobChange {
     End(AttemptId, Verdict),
     /// Cancels a job, unless it has taken effect.
     Cancel(JobId),
+    /// Precedes a final step that this log cannot reject. The job can then no longer be cancelled, and its attempts
+    /// must not report [`Verdict::Failed`].
+    Decide(AttemptId),
+    /// Reverses `Decide`, so that the job can fail or be cancelled again.
+    Undecide(AttemptId),
 }
 
 /// The result of an attempt.
@@ -122,6 +127,8 @@ impl Jobs {
             JobChange::Start(attempt) => self.start(attempt),
             JobChange::Report(attempt, progress) => self.report(attempt, progress),
             JobChange::End(attempt, verdict) => self.end_attempt(attempt, verdict),
+            JobChange::Decide(attempt) => self.job_mut(attempt).map(|job| job.is_decided = true),
+            JobChange::Undecide(attempt) => self.job_mut(attempt).map(|job| job.is_decided = false),
             JobChange::Cancel(job) => {
                 let is_undecided = self.unfinished.get(&job).is_some_and(|job| !job.is_decided);
                 is_undecided.then(|| self.end(job, Outcome::Cancelled))

@@ -1,4 +1,4 @@
-//! The control plane: jobs that change a cluster's tables, and that survive the node which requested them.
+//! The control plane: jobs that change a cluster, and that survive the node which requested them.
 //!
 //! 1. A command submits a [`Job`] to the main group's log, and [waits](wait) for its outcome.
 //! 2. One node at a time [runs](run_attempt) an *attempt* of the job, and reports its progress to the log.
@@ -7,7 +7,8 @@
 //!
 //! Invariant: an attempt can take effect only while the log lists it as current. It builds its result under a
 //! reserved name. The entry that opens this name also completes the job, and any entry that ends the attempt drops
-//! the reservation. A job therefore takes effect at most once, and needs no rollback.
+//! the reservation. A job therefore takes effect at most once, and needs no rollback. If the final step is not such an
+//! entry, [`JobChange::Decide`] precedes it, and the next attempt first finds out whether it was applied.
 //!
 //! This crate does not interpret a job's goal, and does not depend on a consensus library.
 

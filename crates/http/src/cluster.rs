@@ -38,6 +38,14 @@ pub(crate) async fn leave(State(shared): State<Shared>) -> Response {
     answer(shared.node.remove_member(None).await, name)
 }
 
+/// `POST /api/v1/start-leave`
+pub(crate) async fn start_leave(State(shared): State<Shared>) -> Response {
+    match shared.node.start_leave().await {
+        Ok(job) => json(StatusCode::OK, &api::LeaveStarted { name: shared.node.name().to_owned(), job }),
+        Err(refused) => json(StatusCode::CONFLICT, &refused),
+    }
+}
+
 /// `POST /api/v1/nodes/NAME/forget`
 pub(crate) async fn forget(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
     answer(shared.node.remove_member(Some(name.clone())).await, name)

@@ -238,6 +238,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
+    /// Starts a job that removes this node from the cluster, and returns its ID.
+    fn start_leave(&self) -> ClusterFuture<u64> {
+        Box::pin(std::future::ready(Err(no_cluster())))
+    }
+
     /// The tables that are placed on a subset of the nodes, grouped by that subset.
     fn placement(&self) -> Vec<Group> {
         Vec::new()

@@ -24,6 +24,7 @@ mod groups;
 mod hash_seed;
 mod introductions;
 mod joining;
+mod leave_job;
 mod leaving;
 mod local_databases;
 mod lost_quorum;

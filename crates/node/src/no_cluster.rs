@@ -138,6 +138,10 @@ impl ClusterStatus {
         match *self {}
     }
 
+    pub(crate) async fn start_leave(&self) -> Result<u64, Failure> {
+        match *self {}
+    }
+
     pub(crate) async fn leave(&self) -> Result<(), Failure> {
         match *self {}
     }

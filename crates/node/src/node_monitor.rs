@@ -306,6 +306,11 @@ impl MonitoredNode for NodeMonitor {
         })
     }
 
+    fn start_leave(&self) -> ClusterFuture<u64> {
+        let cluster = self.cluster.clone();
+        Box::pin(async move { cluster.ok_or_else(no_cluster)?.start_leave().await })
+    }
+
     fn placement(&self) -> Vec<Group> {
         self.cluster.as_ref().map(ClusterStatus::placement).unwrap_or_default()
     }

@@ -77,6 +77,11 @@ pub enum NodeOperation {
     Join,
     /// Removes the node that receives the command.
     Leave,
+    /// Starts a job that removes the node that receives the command.
+    DetachedLeave {
+        /// When the operator tries to cancel the job.
+        cancel_after_ms: Option<u64>,
+    },
     /// Destroys a machine, and removes its node.
     Forget(usize),
     /// Destroys a machine, and starts a new node under the same name.
@@ -125,7 +130,8 @@ impl Operation {
     /// The size of the smallest cluster in which the operation is possible.
     pub(crate) fn min_nodes(&self) -> usize {
         use NodeOperation::{
-            Backup, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
+            StopIfAllowed, Wipe,
         };
         use TableOperation::{
             AddCopy, ChangeStorage, Clear, DropCopy, MoveCopy, Partition, Place, Recreate, Restore, Transform,
@@ -133,7 +139,8 @@ impl Operation {
         match self {
             Self::Table(_, TableOperation::ChangeSetting(_)) => 1,
             Self::Nodes(Forget(_) | Replace(_) | Wipe(_) | Revert(_)) => 3,
-            Self::Nodes(Leave | Recover) | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
+            Self::Nodes(Leave | DetachedLeave { .. } | Recover)
+            | Self::Table(_, AddCopy(_) | DropCopy(_) | MoveCopy(..)) => 2,
             Self::Nodes(Backup | Join | RollingRestart | StopIfAllowed(_))
             | Self::Table(_, Recreate(_) | Place(_) | Partition { .. } | Transform)
             | Self::Table(_, ChangeStorage(_) | Clear | Restore { .. }) => 1,
@@ -143,22 +150,33 @@ impl Operation {
     /// Whether the operation loses a machine, which the guarantees cover only in a calm cluster.
     pub(crate) fn needs_calm(&self) -> bool {
         use NodeOperation::{
-            Backup, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
+            StopIfAllowed, Wipe,
         };
         match self {
             Self::Nodes(Forget(_) | Replace(_) | Recover | Wipe(_) | Revert(_)) => true,
-            Self::Nodes(Backup | Join | Leave | RollingRestart | StopIfAllowed(_)) | Self::Table(..) => false,
+            Self::Nodes(Backup | Join | Leave | DetachedLeave { .. } | RollingRestart | StopIfAllowed(_))
+            | Self::Table(..) => false,
         }
     }
 
     /// The number of machines that the operation takes from [`Cluster::spare`]. A run creates them at its start.
     pub(crate) fn spare_machines(&self) -> usize {
         use NodeOperation::{
-            Backup, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart, StopIfAllowed, Wipe,
+            Backup, DetachedLeave, Forget, Join, Leave, Recover, Replace, Revert, RollingRestart,
+            StopIfAllowed, Wipe,
         };
         match self {
             Self::Nodes(Join) => 1,
-            Self::Nodes(Leave | Forget(_) | Replace(_) | Recover | RollingRestart | StopIfAllowed(_))
+            Self::Nodes(
+                Leave
+                | DetachedLeave { .. }
+                | Forget(_)
+                | Replace(_)
+                | Recover
+                | RollingRestart
+                | StopIfAllowed(_),
+            )
             | Self::Nodes(Wipe(_) | Revert(_) | Backup)
             | Self::Table(..) => 0,
         }
@@ -179,6 +197,9 @@ impl Operation {
             Self::Nodes(NodeOperation::Backup) => backups::back_up_under_load(cluster, via).await,
             Self::Nodes(NodeOperation::Join) => membership::join(cluster).await,
             Self::Nodes(NodeOperation::Leave) => membership::leave(cluster, via).await,
+            Self::Nodes(NodeOperation::DetachedLeave { cancel_after_ms }) => {
+                membership::leave_detached(cluster, via, *cancel_after_ms).await
+            }
             Self::Nodes(NodeOperation::Forget(position)) => membership::forget(cluster, *position, via).await,
             Self::Nodes(NodeOperation::Replace(position)) => membership::replace(cluster, *position).await,
             Self::Nodes(NodeOperation::Wipe(position)) => identity::wipe(cluster, *position).await,
@@ -231,6 +252,7 @@ impl NodeOperation {
     define_kinds! {
         Self::Join => "join",
         Self::Leave => "leave",
+        Self::DetachedLeave { .. } => "detached-leave",
         Self::Forget(_) => "forget",
         Self::Replace(_) => "replace",
         Self::Recover => "recover",

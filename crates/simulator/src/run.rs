@@ -16,7 +16,7 @@ use crate::machine::network::Network;
 use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
-use crate::scripts::{backup_pause, forget_during_split, scale, stalled_switch};
+use crate::scripts::{backup_pause, forget_during_split, resumed_jobs, scale, stalled_switch};
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
 
@@ -38,6 +38,10 @@ pub enum Mode {
     BackupPause,
     /// One writer on the first node, while the scenario's fault stalls the switch of its only table.
     StalledSwitch,
+    /// Transformations and creations whose node is killed at each step in turn. Needs three nodes and no tables.
+    ResumedTableJobs,
+    /// Detached leaves that are cancelled, or interrupted by a crash. Needs four nodes.
+    ResumedLeaves,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -81,6 +85,8 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::Workloads => run_workloads(cluster).await,
         Mode::Conformance => conformance::check(cluster).await,
         Mode::ForgetDuringSplit => forget_during_split::check(cluster).await,
+        Mode::ResumedTableJobs => resumed_jobs::check_tables(cluster).await,
+        Mode::ResumedLeaves => resumed_jobs::check_leaves(cluster).await,
         Mode::BackupPause => {
             create_tables(cluster).await;
             backup_pause::check(cluster).await;

@@ -3,5 +3,6 @@
 pub(crate) mod backup_pause;
 pub(crate) mod forget_during_split;
 mod latency;
+pub(crate) mod resumed_jobs;
 pub(crate) mod scale;
 pub(crate) mod stalled_switch;

@@ -102,6 +102,14 @@ impl Schema {
         self.attribute_names()
     }
 
+    pub(crate) fn is_reshaped_by(&self, id: u64) -> bool {
+        self.0.reshaped_by == Some(id)
+    }
+
+    pub(crate) fn set_reshaped_by(&mut self, id: u64) {
+        self.0.reshaped_by = Some(id);
+    }
+
     /// Returns this schema as an unpartitioned local table.
     pub(crate) fn unpartitioned(&self) -> Result<Self, TableError> {
         self.alter().version(self.version()).unpartitioned().placement(Placement::Local).build()

@@ -342,7 +342,7 @@ impl TableVersion {
     }
 }
 
-fn row_mapping(
+pub(crate) fn row_mapping(
     schema: Schema,
     change: impl Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
 ) -> RowMapping {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mnemon_http::api::{ErrorCode, Failure, LetGo, Status};
+use mnemon_http::api::{ErrorCode, Failure, LeaveStarted, LetGo, Status};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -36,6 +36,21 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
         }
     };
     show(*output, &gone, |gone| format!("{} has left the cluster and is stopping\n", gone.name));
+    Ok(())
+}
+
+/// Starts a job that makes the node leave.
+///
+/// # Errors
+/// `Unreachable`, `Refused`.
+pub(super) fn start(Options { output, target }: &Options) -> Result<(), CliError> {
+    let started: LeaveStarted = target.decode_response(&target.post("/api/v1/start-leave", b"{}")?)?;
+    show(*output, &started, |LeaveStarted { name, job }| {
+        format!(
+            "{name} is leaving in job {job}; follow it with `mnemon ctl changes --follow` on another node, or stop it \
+             with `mnemon ctl cancel @{name}`\n"
+        )
+    });
     Ok(())
 }
 

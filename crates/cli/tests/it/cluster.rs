@@ -459,3 +459,14 @@ fn clients_receive_node_up_and_down_events() {
     assert_eq!(next(), serde_json::json!({ "event": "leaving", "node": "n2" }));
     assert_eq!(next()["event"], "down");
 }
+
+#[test]
+fn a_detached_leave_removes_the_node_after_the_command_has_returned() {
+    use crate::partitions::ctl;
+    let mut cluster = Cluster::found("detached_leave", &[]);
+    cluster.join();
+    let started = ctl(&cluster, 1, &["leave", "--detach"]);
+    assert!(started.contains("mnemon ctl cancel @n2"), "{started}");
+    wait_until(|| !ctl(&cluster, 0, &["nodes"]).contains("n2"));
+    ctl(&cluster, 0, &["changes", "--follow"]);
+}

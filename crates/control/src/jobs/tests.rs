@@ -33,6 +33,21 @@ fn a_table_has_one_job_until_its_reservation_opens() {
 }
 
 #[test]
+fn a_decided_job_cannot_be_cancelled_until_its_next_attempt_reverses_the_decision() {
+    let mut jobs = Jobs::default();
+    let (job, old) = start(&mut jobs, "t", true);
+    jobs.apply(JobChange::Decide(old), 0);
+    jobs.node_lost("n1");
+    jobs.apply(JobChange::Assign(job, "n2".to_owned()), 0);
+    jobs.apply(JobChange::Undecide(old), 0);
+    assert_eq!(jobs.apply(JobChange::Cancel(job), 0), JobReply::Outdated);
+    let new = jobs.attempts().next().unwrap().id;
+    jobs.apply(JobChange::Undecide(new), 0);
+    jobs.apply(JobChange::Cancel(job), 0);
+    assert_eq!(outcome(&jobs, job), Some(&Outcome::Cancelled));
+}
+
+#[test]
 fn a_replaced_attempt_cannot_affect_its_job() {
     let mut jobs = Jobs::default();
     let (job, old) = start(&mut jobs, "t", true);
@@ -44,6 +59,7 @@ fn a_replaced_attempt_cannot_affect_its_job() {
         JobChange::Start(old),
         JobChange::Report(old, Progress::default()),
         JobChange::End(old, Verdict::Done),
+        JobChange::Decide(old),
         JobChange::Assign(job, "n3".to_owned()),
     ] {
         assert_eq!(jobs.apply(delayed, 0), JobReply::Outdated);

@@ -234,6 +234,9 @@ fn cluster_routes() -> Vec<Entry> {
         act("/api/v1/leave", Admin, "leave the cluster", cluster::leave)
             .with_summary("Makes this node leave its cluster and stop.")
             .answers::<LetGo>(),
+        act("/api/v1/start-leave", Admin, "start to leave the cluster", cluster::start_leave)
+            .with_summary("Starts a job that makes this node leave its cluster and stop.")
+            .answers::<api::LeaveStarted>(),
         show("/api/v1/rolling-restart", Viewer, rolling_restart::guide)
             .with_summary("Which node to restart next, and whether that is safe now.")
             .query(&[("since", "Start of the rolling restart: the `now_ms` value of the first response.")])

@@ -111,7 +111,7 @@ impl GroupController {
     /// A node's state for the planner, or `None` if the node is considered lost.
     fn state_of(&self, node: NodeId) -> Option<NodeState> {
         Some(match self.peers.absence(node) {
-            None if self.peers.leaving.has(node) => NodeState::Leaving,
+            None if self.is_leaving(node) => NodeState::Leaving,
             None if self.peers.stopping.has(node) => NodeState::Stopping,
             None if self.peers.can_reach(node) => NodeState::Up,
             Some(absence) if absence.since.elapsed() >= self.replace_after => return None,

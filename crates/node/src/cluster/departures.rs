@@ -1,5 +1,5 @@
-//! Nodes that have announced that they are leaving or stopping. A node repeats the announcement while it
-//! waits, so if it aborts, the announcement expires and the node receives partitions again.
+//! Nodes that have announced that they are stopping, or leaving without a job. A node repeats the announcement while
+//! it waits, so if it aborts, the announcement expires and the node receives partitions again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

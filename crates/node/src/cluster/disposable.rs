@@ -74,7 +74,7 @@ impl ClusterStatus {
         let stays = |node: NodeId| {
             node != peers.own()
                 && peers.can_reach(node)
-                && !peers.leaving.has(node)
+                && !self.controller.is_leaving(node)
                 && !peers.stopping.has(node)
         };
         self.failure().is_none() && self.members().iter().any(|member| stays(NodeId(member.node)))

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, join_all};
 use mnemon_api::{ErrorCode, Failure};
 use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica, Status};
-use mnemon_store::StoreError;
+use mnemon_store::{SchemaJob, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -24,7 +25,7 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(8);
 /// How long to wait for this node's tables to move before asking the operator to retry.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the main group must be leaderless before a node asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,15 +39,15 @@ fn joining() -> Failure {
 }
 
 /// The failure of a removal that may have been proposed.
-fn unconfirmed_removal(node: &str, cause: &str) -> Failure {
+pub(super) fn unconfirmed_removal(node: &str, cause: &str) -> Failure {
     let message = format!(
         "the removal of {node} is not confirmed; it may still take effect, and is safe to retry: {cause}"
     );
     Failure::new(ErrorCode::OutcomeUnknown, message)
 }
 
-/// The failure of the proposal that reassigns this node's replicas.
-fn not_vacated(cause: &StoreError) -> Failure {
+/// The failure of a proposal to the main group.
+pub(super) fn not_committed(cause: &StoreError) -> Failure {
     let is_unknown = matches!(cause, StoreError::OutcomeUnknown(_));
     Failure::new(if is_unknown { ErrorCode::OutcomeUnknown } else { ErrorCode::NoQuorum }, cause.to_string())
 }
@@ -123,22 +124,46 @@ impl ClusterStatus {
         member.ok_or_else(joining)
     }
 
-    /// Leaves the cluster: moves this node's tables, pauses and hands over its writes to eventual tables, and has it removed last. If this
-    /// fails or is cancelled, the node accepts writes again.
+    pub(super) fn check_may_leave(&self, main: &RaftReplica) -> Result<(), Failure> {
+        check_not_last(&main.status().borrow(), main.membership().member)?;
+        check_quorum_without(main, &self.peers.absent().into_keys().collect())?;
+        self.check_no_last_copy(main)
+    }
+
+    /// Runs one round of a leave that lapses unless the caller repeats it. `leave_job.rs` needs no caller.
     pub(crate) async fn leave(&self) -> Result<(), Failure> {
+        self.check_may_leave(&*self.present()?)?;
+        self.peers.leaving.add(self.peers.own());
+        self.notify_members(&Request::Leaving).await;
+        self.leave_round(&SchemaJob::default(), Box::pin(async { Ok(()) })).await
+    }
+
+    pub(super) async fn notify_members(&self, request: &Request) {
+        let reachable = self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node));
+        let calls = reachable.map(|node| self.peers.links().call(node, encode(request), DRAIN_TIMEOUT));
+        join_all(Vec::from_iter(calls)).await;
+    }
+
+    /// Moves this node's tables, pauses and hands over its writes to eventual tables, awaits `decide`, and has the
+    /// node removed. Fails with `MOVING` if that needs more time. If this fails or is dropped, writes continue.
+    pub(super) async fn leave_round(
+        &self,
+        progress: &SchemaJob,
+        decide: BoxFuture<'_, Result<(), StoreError>>,
+    ) -> Result<(), Failure> {
         let member = self.present()?;
         let own = member.membership().member;
-        check_not_last(&member.status().borrow(), own)?;
-        check_quorum_without(&member, &self.peers.absent().into_keys().collect())?;
-        self.check_no_last_copy(&member)?;
-        self.move_partitions_away().await?;
+        self.check_may_leave(&member)?;
+        self.move_partitions_away(progress).await?;
         // A table is either reserved before this point, and `move_replicas_away` waits for it, or it is refused.
         let _removal = self.peers.own_removal.subscribe();
+        progress.enter("moving replicas", 0);
         self.move_replicas_away(&member).await?;
+        progress.enter("handing over", 0);
         let until = Instant::now() + LEAVE_WITHIN;
         let replicas = self.peers.eventual.get().ok_or_else(joining)?;
         let handed_over = self.controller.hand_over_eventual(replicas).await.map_err(not_ready)?;
-        let (mut last, mut has_asked) = ("no other node can be reached".to_owned(), false);
+        let (mut last, mut decide) = ("no other node can be reached".to_owned(), Some(decide));
         while Instant::now() < until {
             let now = member.status().borrow().clone();
             check_not_last(&now, own)?;
@@ -146,8 +171,9 @@ impl ClusterStatus {
                 hand_over(&main).await;
             }
             // A voter may have died since the first check, or too recently for that check to notice.
-            if !std::mem::replace(&mut has_asked, true) {
+            if let Some(decide) = decide.take() {
                 check_quorum_without(&member, &self.unresponsive_voters(&now, own).await)?;
+                decide.await.map_err(|cause| not_committed(&cause))?;
             }
             match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
                 Some(Reply::Gone) => {
@@ -196,7 +222,7 @@ impl ClusterStatus {
     async fn move_replicas_away(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         if main.groups().borrow().clone().values().any(|placed| placed.nodes.contains(&own)) {
-            main.vacate_node(own).await.map_err(|cause| not_vacated(&cause))?;
+            main.vacate_node(own).await.map_err(|cause| not_committed(&cause))?;
         }
         let until = Instant::now() + DRAIN_TIMEOUT;
         loop {
@@ -224,8 +250,8 @@ impl ClusterStatus {
         }
     }
 
-    /// Announces that this node is leaving and waits for its partitions to move.
-    async fn move_partitions_away(&self) -> Result<(), Failure> {
+    /// Waits for the balancer to move this node's partitions.
+    async fn move_partitions_away(&self, progress: &SchemaJob) -> Result<(), Failure> {
         let left = || {
             let all = self.catalog.everything_partitioned();
             all.iter()
@@ -234,14 +260,13 @@ impl ClusterStatus {
                 .count()
                 + self.peers.eventual.get().map_or(0, EventualReplicas::in_transit)
         };
-        self.peers.leaving.add(self.peers.own());
-        for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
-            drop(self.peers.links().call(node, encode(&Request::Leaving), DRAIN_TIMEOUT).await);
-        }
         let until = Instant::now() + DRAIN_TIMEOUT;
-        while left() > 0 {
+        while let count @ 1.. = left() {
+            let total = progress.progress().total.max(count as u64);
+            progress.enter("moving partitions", total);
+            progress.advance(total - count as u64);
             if Instant::now() >= until {
-                return Err(partitions_moving(left()));
+                return Err(partitions_moving(count));
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -276,8 +301,8 @@ impl ClusterStatus {
 }
 
 impl GroupController {
-    /// Returns this node to the groups that an interrupted leave has left with too few replicas, once its
-    /// announcement has expired or it has restarted. Runs until the node stops.
+    /// Returns this node to the groups that an abandoned leave has left with too few replicas. Runs until the node
+    /// stops.
     pub(super) async fn reinstate_after_leave(self, main: Arc<RaftReplica>) {
         let (own, mut groups) = (self.peers.own(), main.groups());
         loop {
@@ -285,7 +310,7 @@ impl GroupController {
                 return;
             }
             // The announcement of a running leave expires if this node is paused.
-            let is_leaving = self.peers.leaving.has(own) || self.peers.own_removal.receiver_count() > 0;
+            let is_leaving = self.is_leaving(own) || self.peers.own_removal.receiver_count() > 0;
             if !is_leaving && let Err(cause) = main.reinstate_node(own.0).await {
                 tracing::debug!(%cause, "cannot add this node to groups with too few replicas; retrying");
             }
@@ -341,8 +366,8 @@ mod tests {
     #[test]
     fn an_unconfirmed_removal_has_an_unknown_outcome() {
         assert_eq!(unconfirmed_removal("n2", "timed out").error, "OUTCOMEUNKNOWN");
-        let unknown = not_vacated(&StoreError::OutcomeUnknown("timed out".into()));
+        let unknown = not_committed(&StoreError::OutcomeUnknown("timed out".into()));
         assert_eq!(unknown.code(), Some(ErrorCode::OutcomeUnknown));
-        assert_eq!(not_vacated(&StoreError::NoQuorum("no leader".into())).error, "NOQUORUM");
+        assert_eq!(not_committed(&StoreError::NoQuorum("no leader".into())).error, "NOQUORUM");
     }
 }

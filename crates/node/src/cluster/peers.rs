@@ -107,7 +107,7 @@ pub(crate) struct Peers {
     pub(super) clients: OnceLock<Weak<Host>>,
     /// The local processes that other nodes can call.
     processes: OnceLock<Processes>,
-    /// Nodes that have announced that they are leaving.
+    /// Nodes that have announced that they are leaving without a job.
     pub(super) leaving: Departures,
     /// Nodes that have asked to be relieved of their partitions.
     pub(super) overloaded: Departures,

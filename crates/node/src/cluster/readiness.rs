@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_control::JobLog as _;
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
 use mnemon_store::Replica as _;
@@ -17,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
+use super::leave_job::has_leave_job;
 
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -29,11 +31,12 @@ pub(super) type MissingReplicas = watch::Sender<BTreeMap<u32, bool>>;
 impl GroupController {
     /// Waits until this node has every replica that has a source.
     pub(super) async fn caught_up(&self, main: &RaftReplica) {
-        let (own, mut groups) = (self.peers.own().0, main.groups());
-        // After an interrupted leave, `reinstate_after_leave` first assigns this node to its groups again.
+        let (own, mut groups, mut jobs) = (self.peers.own().0, main.groups(), main.jobs());
+        // After an abandoned leave, `reinstate_after_leave` first assigns this node to its groups again.
         tokio::select! {
             biased;
             _ = groups.wait_for(|groups| !groups.values().any(|placed| placed.needs(own))) => {}
+            _ = jobs.wait_for(|jobs| has_leave_job(jobs, NodeId(own))) => {}
             _ = main.ended() => {}
         }
         let mut wanted = main.groups().borrow().clone();

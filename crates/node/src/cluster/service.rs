@@ -101,6 +101,8 @@ pub(super) enum Request {
     Overloaded,
     /// Return the port for Sentinel clients. Older versions reject this.
     SentinelPort,
+    /// The sender is running its job to leave. The receiver only publishes the event.
+    LeaveStarted,
 }
 
 impl Request {
@@ -222,6 +224,10 @@ impl Handler for Service {
                 }
                 Some(Request::Leaving) => {
                     peers.leaving.add(from.node);
+                    peers.publish_leaving(&from.name);
+                    Reply::Taken
+                }
+                Some(Request::LeaveStarted) => {
                     peers.publish_leaving(&from.name);
                     Reply::Taken
                 }

@@ -5,11 +5,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use mnemon_replica::RaftReplica;
 use mnemon_table::Placer as _;
 
 use super::groups::GroupController;
 use super::joining::{Entering, enter};
+use super::leave_job::leaving_node;
 use super::leaving::notice_removal;
 use super::outdated::stop_when_outdated;
 use super::peers::Absence;
@@ -51,7 +53,8 @@ impl Tasks {
         tasks.add_for_member("reinstatement", status, GroupController::reinstate_after_leave);
         tasks.add_for_member("balancing", status, GroupController::balance);
         tasks.add_for_member("reconciler", status, reconcile_jobs);
-        tasks.add_for_member("jobs", status, run_jobs);
+        let cluster = status.clone();
+        tasks.add_for_member("jobs", status, move |_, main| run_jobs(cluster.clone(), main));
         if status.is_disposable {
             tasks.add("disposal", status, ClusterStatus::remove_lost_members);
         }
@@ -133,8 +136,11 @@ async fn reconcile_jobs(controller: GroupController, main: Arc<RaftReplica>) {
     mnemon_control::reconcile(&*main, || cluster.nodes_up()).await;
 }
 
-async fn run_jobs(controller: GroupController, main: Arc<RaftReplica>) {
-    let (catalog, cluster) = (controller.catalog.clone(), ClusterTables { controller });
-    let run = |job, attempt| catalog.clone().run_job(job, attempt);
+async fn run_jobs(status: ClusterStatus, main: Arc<RaftReplica>) {
+    let cluster = ClusterTables { controller: status.controller.clone() };
+    let run = |job, attempt| match leaving_node(&job) {
+        Some(node) => status.clone().run_leave_job(main.clone(), (job, node), attempt).boxed(),
+        None => status.catalog.clone().run_job(job, attempt),
+    };
     mnemon_control::run_assigned(&*main, || cluster.own_name(), run).await;
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use mnemon_http::api::Nodes;
+use mnemon_http::api::{Changes, Nodes};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{Done, noted, skipped};
-use crate::client::http;
+use crate::client::{Failure, http};
 use crate::cluster::{Cluster, POLL};
 use crate::machine;
 use crate::scenario::{Copies, Placement};
@@ -35,17 +35,17 @@ pub(super) async fn join(cluster: &Cluster) -> Done {
     Ok(())
 }
 
-pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
-    if cluster
-        .members()
-        .iter()
-        .filter(|member| !cluster.nodes[**member].may_leave.get() && **member != node)
-        .count()
-        == 0
-    {
+/// Records that a node may leave, unless it could be the last one.
+fn expect_leave(cluster: &Cluster, node: usize) -> Done {
+    if cluster.members().into_iter().all(|member| member == node || cluster.nodes[member].may_leave.get()) {
         return skipped("no other node is certain to stay");
     }
     cluster.nodes[node].may_leave.set(true);
+    Ok(())
+}
+
+pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
+    expect_leave(cluster, node)?;
     loop {
         cluster.nodes[node].leave_ended_ms.set(u64::MAX);
         let was_uncertain = cluster.nodes[node].may_be_removed.replace(true);
@@ -67,6 +67,44 @@ pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
         sleep(POLL).await;
     }
     Ok(())
+}
+
+pub(super) async fn leave_detached(cluster: &Cluster, node: usize, cancel_after_ms: Option<u64>) -> Done {
+    expect_leave(cluster, node)?;
+    let (state, job) = (&cluster.nodes[node], format!("@{}", machine::name(node)));
+    state.leave_ended_ms.set(u64::MAX);
+    state.may_be_removed.set(true);
+    let is_replaced = || !state.may_leave.get();
+    let mut started = post(cluster, node, "/api/v1/start-leave", &json!({})).await;
+    while started.as_ref().is_err_and(Failure::is_unknown) {
+        sleep(RETRY_AFTER).await;
+        if is_replaced() || !cluster.is_member(node) {
+            break;
+        }
+        started = post(cluster, node, "/api/v1/start-leave", &json!({})).await;
+    }
+    if let Some(after_ms) = cancel_after_ms {
+        sleep(Duration::from_millis(after_ms)).await;
+        let path = format!("/api/v1/tables/{job}/cancel-change");
+        drop(post(cluster, cluster.running_member(0), &path, &json!({})).await);
+    }
+    // A job that was started must remove the node, or be listed as failed or cancelled.
+    let has_failed = |Changes { changes, failed }| {
+        changes.iter().all(|change| change.table != job)
+            && (started.is_err() || is_replaced() || failed.iter().any(|change| change.table == job))
+    };
+    while cluster.is_member(node) {
+        sleep(RETRY_AFTER).await;
+        if cluster.is_ready(node) && http::get(cluster, node, "/api/v1/changes").await.is_ok_and(has_failed) {
+            break;
+        }
+    }
+    state.leave_ended_ms.set(timeline::now().ms);
+    if cluster.is_member(node) {
+        started.and(Err(Failure::new("ERR", "the job has failed or was cancelled")))
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether the main group keeps its quorum without one of its nodes.

@@ -282,6 +282,7 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
     let on_nodes = [
         NodeOperation::Join,
         NodeOperation::Leave,
+        NodeOperation::DetachedLeave { cancel_after_ms: first.is_multiple_of(3).then_some(first as u64) },
         NodeOperation::Forget(first),
         NodeOperation::Replace(first),
         NodeOperation::Recover,

@@ -21,6 +21,16 @@ fn eventual_copies_converge_after_a_node_is_forgotten_during_a_split() {
 }
 
 #[test]
+fn transformations_and_creations_take_effect_once_if_their_node_is_killed_at_any_step() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::ResumedTableJobs);
+}
+
+#[test]
+fn a_detached_leave_can_be_cancelled_and_resumes_after_a_crash() {
+    assert_passes(&Scenario { nodes: 4, ..Scenario::for_conformance() }, Mode::ResumedLeaves);
+}
+
+#[test]
 fn a_frozen_backup_coordinator_delays_no_write_by_more_than_100_ms() {
     let table = |name: &str, nodes: &[usize], storage| TableSpec {
         name: name.to_owned(),

@@ -42,11 +42,16 @@ impl Catalog {
         if matches!(alteration, Alteration::LoadOrder(_) | Alteration::Annotation { .. }) {
             self.router.require_level(FormatLevel::REMOTE_ANNOTATIONS).await?;
         }
-        let table = self.table_anywhere(name)?;
-        let reply = table.ask(Request::Alter(alteration)).await?;
-        // This only updates the handle's schema. If it fails, the handle's next request does so.
-        drop(table.ask(Request::Schema).await);
+        let reply = self.table_anywhere(name)?.ask(Request::Alter(alteration)).await?;
+        self.refresh_schema(name).await;
         Ok(reply)
+    }
+
+    /// Updates the schema of a remote handle. If this fails, the handle's next request does so.
+    pub(super) async fn refresh_schema(&self, name: &str) {
+        if let Ok(table) = self.table_anywhere(name) {
+            drop(table.ask(Request::Schema).await);
+        }
     }
 
     /// Changes a table that has a replica on this node.

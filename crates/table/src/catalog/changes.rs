@@ -21,7 +21,7 @@ const WAITING: &str = "waiting for its turn";
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableChange {
-    /// The name of the table.
+    /// The name of the table. For a detached leave, `@` and the name of the node.
     pub table: String,
     /// The requested change, such as `add index age`, `transform` or `storage disc`.
     pub what: String,

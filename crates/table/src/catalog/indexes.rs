@@ -108,6 +108,9 @@ impl Catalog {
     /// Copies a table to new partitions. All writers of a partition must agree on its unique indexes, so these cannot
     /// change in place.
     async fn copy_with_indexes(&self, source: Schema, schema: Schema) -> Result<(), TableError> {
+        if self.router.has_level(FormatLevel::RESUMED_JOBS) {
+            return self.reshape_replicated(source, schema, None).await.map(drop);
+        }
         self.transform_replicated(source, schema, Box::new(|row| Ok(row.clone()))).await.map(drop)
     }
 

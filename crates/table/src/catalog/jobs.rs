@@ -5,14 +5,35 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use mnemon_control::{
-    AttemptId, Failure, Job, JobChange, JobId, JobLog, JobReply, JobSpec, Outcome, Verdict, run_attempt, wait,
+    AttemptId, Failure, Job, JobChange, JobId, JobLog, JobReply, JobSpec, Outcome, Progress, Verdict,
+    run_attempt, wait,
 };
 use mnemon_store::{SchemaJob, StoreError};
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::Catalog;
+use super::migration::Reshaping;
+use super::{Catalog, LayoutChange};
 use crate::error::TableError;
 use crate::remote::RemoteError;
+use crate::schema::Schema;
+
+/// The goal of a job that any node can run. The job stores it as JSON.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum JobGoal {
+    /// Creates a partitioned table.
+    Create(Box<Schema>),
+    Reshape(Box<Reshaping>),
+    /// Has no tag, because it is the only goal below the format level `RESUMED_JOBS`.
+    #[serde(untagged)]
+    Layout(LayoutChange),
+}
+
+/// Encodes an error for the job's submitter.
+pub(super) fn failure(cause: TableError) -> Failure {
+    Failure { message: cause.to_string(), error: serde_json::to_vec(&RemoteError::from(cause)).ok() }
+}
 
 /// The behaviour of a submission if the table already has a job.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,8 +55,33 @@ impl Catalog {
         self.job_log(table).ok()?.jobs().borrow().of_table(table).cloned()
     }
 
+    /// Cancels any job that is creating a table. Returns whether it did, and no table has the name.
+    pub(super) async fn cancel_creation(&self, table: &str) -> Result<bool, TableError> {
+        let goal = self.job_of(table).and_then(|job| job.spec.goal);
+        Ok(goal.is_some_and(|goal| matches!(serde_json::from_slice(&goal), Ok(JobGoal::Create(_))))
+            && self.cancel_job(table).await? == Some(true)
+            && !self.tables.load().contains_key(table)
+            && !self.is_replicated(table))
+    }
+
     /// Submits a job whose first attempt runs on `node`. Returns `None` if the table already has a job.
-    pub(super) async fn submit_job(
+    pub(super) async fn submit_goal(
+        &self,
+        name: &str,
+        goal: &JobGoal,
+        node: String,
+    ) -> Result<Option<JobId>, TableError> {
+        let description = match goal {
+            JobGoal::Create(_) => "create".to_owned(),
+            JobGoal::Reshape(_) => "transform".to_owned(),
+            JobGoal::Layout(change) => change.to_string(),
+        };
+        let goal = Some(serde_json::to_vec(goal).map_err(|cause| TableError::BadSchema(cause.to_string()))?);
+        let spec = JobSpec { table: name.to_owned(), description, goal, resumes: !self.is_partition(name) };
+        Ok(self.submit_job(spec, node).await?.map(|(job, _)| job))
+    }
+
+    async fn submit_job(
         &self,
         spec: JobSpec,
         node: String,
@@ -83,19 +129,25 @@ impl Catalog {
     }
 
     /// Runs an attempt that the log has assigned to this node.
-    pub fn run_job(self: Arc<Self>, Job { id, spec, .. }: Job, attempt: AttemptId) -> BoxFuture<'static, ()> {
+    pub fn run_job(self: Arc<Self>, job: Job, attempt: AttemptId) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            let spec = &job.spec;
             let Ok(log) = self.job_log(&spec.table) else { return };
             let progress = SchemaJob::default();
             let work = async {
-                let change = serde_json::from_slice(spec.goal.as_deref().unwrap_or_default());
-                let change = change.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
-                if !self.is_replicated(&spec.table) {
-                    return Err(TableError::NoTable(spec.table.clone()));
+                let goal = serde_json::from_slice(spec.goal.as_deref().unwrap_or_default());
+                match goal.map_err(|cause| TableError::BadSchema(cause.to_string()))? {
+                    JobGoal::Create(schema) => self.attempt_creation(&schema, attempt).await,
+                    _ if !self.is_replicated(&spec.table) => Err(TableError::NoTable(spec.table.clone())),
+                    JobGoal::Reshape(goal) => {
+                        Box::pin(self.attempt_reshape((&job, *goal), attempt, &progress)).await
+                    }
+                    JobGoal::Layout(change) => {
+                        self.attempt_layout_change((&spec.table, &change), attempt, &progress).await
+                    }
                 }
-                self.attempt_layout_change((&spec.table, &change), attempt, &progress).await
             };
-            run_attempt(&*log, attempt, &progress, self.judge(id, &spec, work)).await;
+            run_attempt(&*log, attempt, &progress, self.judge(job.id, spec, work)).await;
         })
     }
 
@@ -124,14 +176,12 @@ impl Catalog {
         // Repeating a copy would keep a full disk full.
         let is_transient =
             cause.is_retryable() && !matches!(cause, TableError::DiscFull(_)) && !self.has_lost_rows(table);
-        let failure =
-            Failure { message: cause.to_string(), error: serde_json::to_vec(&RemoteError::from(cause)).ok() };
-        if is_transient { Verdict::Interrupted(failure) } else { Verdict::Failed(failure) }
+        if is_transient { Verdict::Interrupted(failure(cause)) } else { Verdict::Failed(failure(cause)) }
     }
 
     /// Waits until a job has ended, and the reachable nodes have applied its result.
     pub(super) async fn await_job(&self, table: &str, job: JobId) -> Result<(), TableError> {
-        self.settle_job(table, job, self.job_result(table, job).await).await
+        self.settle_job(table, job, self.job_result(table, job).await).await.map(drop)
     }
 
     /// Cleans up after a job that has ended with `result`, and waits until the reachable nodes have applied that.
@@ -149,10 +199,10 @@ impl Catalog {
         result.inspect(|_| tracing::info!(%job, table, "table change completed"))
     }
 
-    /// Waits until this node has applied the end of a job.
-    pub(super) async fn job_result(&self, table: &str, job: JobId) -> Result<(), TableError> {
+    /// Waits until this node has applied the end of a job. Returns its final progress.
+    pub(super) async fn job_result(&self, table: &str, job: JobId) -> Result<Progress, TableError> {
         let log = self.job_log(table).map_err(|cause| cause.after_partial("the job was submitted"))?;
-        let outcome = wait(&*log, job).await.map_err(|cause| {
+        let (outcome, progress) = wait(&*log, job).await.map_err(|cause| {
             StoreError::OutcomeUnknown(format!(
                 "job {job} on table {table:?} has not finished, and may continue in the background; follow it with \
                  `Node::changes` (command: T.CHANGES), or stop it with `Node::cancel_change` (command: T.CANCEL). \
@@ -160,7 +210,7 @@ impl Catalog {
             ))
         })?;
         match outcome {
-            Outcome::Done => Ok(()),
+            Outcome::Done => Ok(progress),
             Outcome::Cancelled => Err(TableError::Cancelled(table.to_owned())),
             Outcome::Failed(Failure { message, error }) => {
                 Err(match error.and_then(|error| serde_json::from_slice(&error).ok()) {
@@ -196,5 +246,23 @@ impl Catalog {
         let is_stopped =
             jobs.borrow().get(job.id).and_then(Job::outcome).is_some_and(|of| *of != Outcome::Done);
         Ok(Some(is_stopped))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::{Placement, Storage};
+
+    #[test]
+    fn a_layout_goal_has_the_same_encoding_at_every_format_level() {
+        for placement in
+            [Placement::All, Placement::Count(2), Placement::Mixed(vec![("n1".to_owned(), Storage::Ram)])]
+        {
+            let change = LayoutChange { placement: Some(placement), ..LayoutChange::default() };
+            let old = serde_json::to_vec(&change).unwrap();
+            assert!(matches!(serde_json::from_slice(&old), Ok(JobGoal::Layout(read)) if read == change));
+            assert_eq!(serde_json::to_vec(&JobGoal::Layout(change)).unwrap(), old);
+        }
     }
 }

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use mnemon_control::JobSpec;
 use mnemon_store::SchemaJob;
 use mnemon_store::group::EVENTUAL_GROUP;
 
 use super::copy_change::{Replicas, common_storage};
-use super::jobs::IfBusy;
+use super::jobs::{IfBusy, JobGoal};
 use super::placeholders::PARTITIONS;
 use super::{Catalog, CopyChange, LayoutChange};
 use crate::boxed::Boxed;
@@ -118,18 +117,15 @@ impl Catalog {
                 let change = change()?;
                 let Some(plan) = self.plan(name, &change).await? else { return Ok(()) };
                 self.check_schema_supported(&plan.after).await?;
-                let (table, description) = (name.to_owned(), change.to_string());
                 let submitted = if plan.is_local() {
+                    let (table, description) = (name.to_owned(), change.to_string());
                     let run = |catalog: Arc<Self>, attempt, progress: Arc<SchemaJob>| async move {
                         catalog.attempt_layout_change((&table, &change), attempt, &progress).await
                     };
                     self.start_own_job(name, description, IfBusy::GiveUp, run).await?
                 } else {
-                    let goal = serde_json::to_vec(&change)
-                        .map_err(|cause| TableError::BadSchema(cause.to_string()))?;
-                    let spec =
-                        JobSpec { table, description, goal: Some(goal), resumes: !self.is_partition(name) };
-                    self.submit_job(spec, self.first_runner(name, &change)?).await?.map(|(job, _)| job)
+                    let node = self.first_runner(name, change.placement.as_ref())?;
+                    self.submit_goal(name, &JobGoal::Layout(change), node).await?
                 };
                 // Otherwise another job was submitted first, and the change must be derived from its result.
                 if let Some(job) = submitted {
@@ -140,10 +136,10 @@ impl Catalog {
     }
 
     /// The node for the first attempt. Prefers a node in both placements, which can copy the rows locally.
-    fn first_runner(&self, name: &str, change: &LayoutChange) -> Result<String, TableError> {
+    pub(super) fn first_runner(&self, name: &str, new: Option<&Placement>) -> Result<String, TableError> {
         let placer = self.placer(name)?;
         let (own, up) = (placer.own_name(), placer.nodes_up());
-        let new = change.placement.as_ref().and_then(Placement::named_nodes).unwrap_or_default();
+        let new = new.and_then(Placement::named_nodes).unwrap_or_default();
         let holders = self.replicas_of_table(name).unwrap_or_default().into_iter().map(|(node, _)| node);
         let holders = holders.filter(|node| up.contains(node));
         Ok(holders.min_by_key(|node| (!new.contains(node), *node != own)).unwrap_or(own))

@@ -129,6 +129,9 @@ impl Catalog {
                 return Ok(());
             }
             self.check_placeable(name)?;
+            if self.cancel_creation(name).await? {
+                return Ok(());
+            }
             if self.is_replicated(name) {
                 // Catch up with the main group, because another node may have just moved the table.
                 self.main_group(name)?.read().await?;

@@ -7,15 +7,16 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use mnemon_control::Verdict;
+use mnemon_control::{AttemptId, FormatLevel, Verdict};
 use mnemon_store::{SchemaChange, StoreError, TableId};
 
-use super::jobs::IfBusy;
+use super::jobs::{IfBusy, JobGoal};
 use super::migration::Duplicates;
 use super::partitions::{parent_of, spread};
 use super::placeholders::{Located, PARTITIONS, table_named};
 use super::reservation::{Claim, ReservedName};
 use super::{Catalog, PartitionLayout, Partitioned};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::router::Destination;
 use crate::schema::{Placement, Schema};
@@ -44,15 +45,39 @@ impl Catalog {
         if self.group_of(&name).is_some() || self.tables.load().contains_key(&name) {
             return Err(TableError::TableExists(name));
         }
-        let create = |catalog: Arc<Self>, attempt, _| async move {
-            let claim = Claim { attempt: Some(attempt), ..Claim::NEW };
-            catalog.create_partitions(&schema, claim).await?.reserved.open(None).await?;
-            Ok(Verdict::Done)
+        let submitted = if self.router.has_level(FormatLevel::RESUMED_JOBS) {
+            // Without a quorum, fail before the outcome becomes unknown.
+            self.main_group(&name)?.read().await?;
+            self.submit_goal(&name, &JobGoal::Create(Box::new(schema)), self.placer(&name)?.own_name())
+                .await?
+        } else {
+            let create = |catalog: Arc<Self>, attempt, _| async move {
+                catalog.attempt_creation(&schema, attempt).await
+            };
+            self.start_own_job(&name, "create".to_owned(), IfBusy::GiveUp, create).await?
         };
-        match self.start_own_job(&name, "create".to_owned(), IfBusy::GiveUp, create).await? {
+        match submitted {
             Some(job) => self.await_job(&name, job).await,
             None => Err(TableError::TableExists(name)),
         }
+    }
+
+    /// Runs an attempt of the job that creates a partitioned table.
+    pub(super) fn attempt_creation<'f>(
+        &'f self,
+        schema: &'f Schema,
+        attempt: AttemptId,
+    ) -> Boxed<'f, Verdict> {
+        Box::pin(async move {
+            // A reservation checks only the other nodes for a local table, and this node may not be the submitter.
+            if self.tables.load().get(schema.name()).is_some_and(|table| !table.is_shared()) {
+                let node = self.placer(schema.name())?.own_name();
+                return Err(TableError::Occupied { table: schema.name().to_owned(), node, keys: None });
+            }
+            let claim = Claim { attempt: Some(attempt), ..Claim::NEW };
+            self.create_partitions(schema, claim).await?.reserved.open(None).await?;
+            Ok(Verdict::Done)
+        })
     }
 
     /// Chooses the initial nodes of each partition.

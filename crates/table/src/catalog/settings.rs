@@ -159,7 +159,7 @@ impl Catalog {
         }
     }
 
-    async fn repair_placeholder(&self, table: &TableVersion) -> Result<(), TableError> {
+    pub(super) async fn repair_placeholder(&self, table: &TableVersion) -> Result<(), TableError> {
         let Some(placeholder) = self.placeholder_of(table) else { return Ok(()) };
         let name = table.name();
         // Eventual tables and partitions take their settings from a goal.

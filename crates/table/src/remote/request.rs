@@ -104,6 +104,8 @@ pub(crate) enum Request {
     ReadIn(ReadState, Option<Read>),
     /// The records of up to this many keys after the listed key, or from the start if the list is empty.
     RecordsAfter(Vec<Term>, usize),
+    /// Succeeds once no staging session that has fenced the table can still switch it.
+    SettleStaging,
 }
 
 /// A read of records or keys.
@@ -180,6 +182,7 @@ impl Request {
             | Self::TimeToLive(_)
             | Self::Fence(..)
             | Self::Definition
+            | Self::SettleStaging
             | Self::OpenStream { .. }
             | Self::Page { .. }
             | Self::Subscribe { .. }
@@ -222,6 +225,7 @@ impl Request {
                 | Self::KeepAlive { .. }
                 | Self::ApplySettings
                 | Self::OpenStaging(_)
+                | Self::SettleStaging
                 | Self::Stage { .. }
                 | Self::TimeToLive(_)
                 | Self::Expire { .. }

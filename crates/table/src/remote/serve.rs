@@ -135,6 +135,7 @@ impl TableVersion {
             Request::ApplySettings => Box::pin(self.apply_table_settings()).await,
             Request::OpenStaging(schema) => Box::pin(self.open_staging(schema)).await,
             Request::Stage { session, step } => Box::pin(self.stage(*session, step)).await,
+            Request::SettleStaging => Box::pin(self.settle_staging()).await,
             Request::KeepAlive { session } => Ok(Reply::Flag(self.router.sessions.keep_alive(*session))),
             Request::Close { session } => {
                 Ok(if self.router.sessions.close(*session) { Reply::Flag(true) } else { Reply::NoSession })

@@ -47,6 +47,7 @@ impl SchemaBuilder {
             defaults: Vec::new(),
             migrations: Vec::new(),
             annotation: None,
+            reshaped_by: None,
             record_type: RecordTypeCell::default(),
         };
         Self {

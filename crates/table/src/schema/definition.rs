@@ -57,6 +57,9 @@ pub(crate) struct Definition {
     pub(crate) migrations: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) annotation: Option<String>,
+    /// The random ID of the last job that reshaped the table in its own group: see `catalog/migration/reshaping.rs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reshaped_by: Option<u64>,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
 }

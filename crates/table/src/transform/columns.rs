@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use mnemon_term::{Record, RecordRef, Term, TermRef};
+use mnemon_control::FormatLevel;
+use mnemon_term::{Record, RecordRef, Term, TermRef, from_record, to_record};
 use serde::{Deserialize, Serialize};
 
 use crate::boxed::Boxed;
@@ -42,6 +43,15 @@ impl Reshape {
         (keeps_old && self.0.len() == new.arity()).then(|| added.iter().map(constant).collect())?
     }
 
+    pub(crate) fn encode(self) -> Result<Vec<u8>, TableError> {
+        Ok(to_record(&(self.0,))?.into_bytes())
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, TableError> {
+        let (columns,) = from_record(RecordRef::parse(bytes)?)?;
+        Ok(Self(columns))
+    }
+
     /// Converts a record to the new attributes.
     ///
     /// # Errors
@@ -56,8 +66,8 @@ impl Reshape {
 }
 
 impl Catalog {
-    /// Like [`Catalog::transform_from`], but runs on a node with a replica, and can add attributes to an eventual
-    /// table.
+    /// Like [`Catalog::transform_from`], but another node resumes it after a failure, and it can add attributes to an
+    /// eventual table.
     ///
     /// # Errors
     /// Same as `transform_from`.
@@ -77,6 +87,12 @@ impl Catalog {
                     self.add_eventual_attributes(&source, schema.with_defaults(&source, &defaults)?),
                 )
                 .await;
+            }
+            if self.is_replicated_user_table(source.name())
+                && self.router.has_level(FormatLevel::RESUMED_JOBS)
+            {
+                super::check_fixed_settings(&source, &schema)?;
+                return self.reshape_replicated(source, schema, Some(reshape)).await;
             }
             if !self.is_altered_elsewhere(source.name()) {
                 return self.transform_from(source, schema, move |record| reshape.apply(record)).await;

@@ -120,7 +120,7 @@ impl GroupController {
     /// available members are leaving too. Otherwise it later gets the rows from one of them.
     fn members_missing_writes(&self, replicas: &EventualReplicas) -> Vec<Member> {
         let (mut needed, absent) = self.available_and_absent(replicas);
-        let do_all_leave = needed.iter().all(|member| self.peers.leaving.has(NodeId(member.node)));
+        let do_all_leave = needed.iter().all(|member| self.is_leaving(NodeId(member.node)));
         let lagging = replicas.everywhere.lagging();
         needed.retain(|member| lagging.contains(&member.number));
         if do_all_leave {

@@ -1,5 +1,5 @@
 //! The job that transforms or restores a strong replicated table. It needs a closure or a file, so it ends with the
-//! node that submits it.
+//! node that submits it. `reshaping.rs` has the transformations that any node can run.
 //!
 //! A partitioned table gets new partitions, and the switch in the main group completes the job. An unpartitioned
 //! table switches in its own group, which cannot check the job. That switch is therefore proposed only after the job
@@ -17,10 +17,11 @@ use super::staging::{Staging, StagingStep, aborted};
 use super::{Copying, Migration, Target};
 use crate::catalog::jobs::IfBusy;
 use crate::catalog::reservation::{Claim, Replaces};
+use crate::catalog::switching::Moving;
 use crate::catalog::{Catalog, FencePurpose, RowMapping, database_number};
 use crate::error::TableError;
-use crate::remote::Request;
 use crate::schema::{Consistency, Placement, Schema};
+use crate::table::Table;
 
 /// The source of a table's new rows.
 pub(super) enum NewRows {
@@ -122,7 +123,7 @@ impl Catalog {
         };
         let job = self.start_own_job(&name, description.to_owned(), IfBusy::Wait, work).await?;
         let job = job.ok_or_else(|| TableError::Transforming(name.clone()))?;
-        let ended = self.job_result(&name, job).await;
+        let ended = self.job_result(&name, job).await.map(drop);
         // An attempt that has not reported by now cannot switch.
         reported.close();
         let result = match (ended, reported.try_recv()) {
@@ -140,11 +141,22 @@ impl Catalog {
 
     async fn switch_staged(&self, name: &str, staging: &Staging) -> Result<(), TableError> {
         staging.run(StagingStep::Switch).await?;
-        if let Ok(table) = self.table_anywhere(name) {
-            // This only updates the schema of a remote handle. If it fails, the next request does so.
-            drop(table.ask(Request::Schema).await);
-        }
+        self.refresh_schema(name).await;
         Ok(())
+    }
+
+    /// Creates a target with the table's own layout. A partitioned table is marked as moving.
+    pub(super) async fn target_in_place(
+        &self,
+        table: &Table,
+        after: &Schema,
+        attempt: AttemptId,
+    ) -> Result<(Target<'_>, Option<Moving<'_>>), TableError> {
+        if after.partitions().is_none() {
+            return Ok((Target::Staged(Staging::open(table, after).await?), None));
+        }
+        let claim = Claim { replaces: Replaces::ReplicatedTable, attempt: Some(attempt) };
+        Ok((Target::Partitions(self.create_partitions(after, claim).await?), Some(self.moving(after.name()))))
     }
 
     /// Runs the job's only attempt. It reports before the switch, because the end of the job drops this future.
@@ -167,15 +179,7 @@ impl Catalog {
             return Err(TableError::Transforming(table.name()));
         }
         let after = with_layout_of(&before, schema.as_ref().unwrap_or(&before), version)?;
-        let (target, _moving) = if after.partitions().is_some() {
-            let claim = Claim { replaces: Replaces::ReplicatedTable, attempt: Some(attempt) };
-            (
-                Target::Partitions(self.create_partitions(&after, claim).await?),
-                Some(self.moving(after.name())),
-            )
-        } else {
-            (Target::Staged(Staging::open(&table, &after).await?), None)
-        };
+        let (target, _moving) = self.target_in_place(&table, &after, attempt).await?;
         let migration = Migration { catalog: self, source: &table, before: &before, progress, attempt };
         // The previous job may have switched the table since its schema was read.
         migration.check_schema().await?;
@@ -207,7 +211,7 @@ impl<'m> Migration<'m> {
 }
 
 /// Returns `schema` with the placement, storage and partition count of `present`.
-fn with_layout_of(present: &Schema, schema: &Schema, version: u64) -> Result<Schema, TableError> {
+pub(super) fn with_layout_of(present: &Schema, schema: &Schema, version: u64) -> Result<Schema, TableError> {
     let schema = schema.alter().version(version).consistency(Consistency::Strong);
     let schema = schema.placement(present.placement().clone()).storage(present.storage());
     match present.partitions() {

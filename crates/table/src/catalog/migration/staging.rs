@@ -20,7 +20,7 @@ use crate::catalog::reservation::{Claim, Replaces, ReservedName};
 use crate::error::TableError;
 use crate::remote::{RemoteSession, Reply, Request};
 use crate::router::Destination;
-use crate::schema::Schema;
+use crate::schema::{Schema, Storage};
 use crate::table_version::TableVersion;
 
 /// How long a session outlives its caller. This is short because the session may hold a fence.
@@ -99,6 +99,21 @@ impl TableVersion {
         let rows = catalog.reserve_name(group.clone(), new, claim).await?;
         self.open_session(Mutex::new(StagedRows { fence: None, rows, schema, group }), IDLE_LIMIT)
             .map(Reply::opened)
+    }
+
+    /// Confirms that the table has no fence, and completes the steps that follow a switch.
+    pub(crate) async fn settle_staging(&self) -> Result<Reply, TableError> {
+        self.read_barrier().await?;
+        if self.is_write_locked() {
+            return Err(TableError::Transforming(self.name()));
+        }
+        let catalog = self.catalog()?;
+        if self.schema().storage() == Storage::Ram {
+            catalog.repair_placeholder(self).await?;
+        }
+        let group = catalog.group_of_store(self.store()).ok_or(StoreError::Closed)?;
+        group.copied(None, Some(APPLY_TIMEOUT)).await;
+        Ok(Reply::Flag(true))
     }
 
     /// Runs a step in a session of this replica.
