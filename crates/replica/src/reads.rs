@@ -2,7 +2,7 @@
 //! committed before it started.
 //!
 //! Concurrent reads share one request to the leader. A request may be lost in a leader change, and is then
-//! retried.
+//! retried. The reply to any attempt counts, because a round trip may take longer than the retry interval.
 
 use mnemon_store::StoreError;
 use tokio::sync::oneshot;
@@ -20,6 +20,12 @@ struct ReadIndexRequest {
     asked_ms: u64,
     since_ms: u64,
     readers: Vec<Reader>,
+}
+
+/// Identifies one attempt of a request. Raft must never see a context twice: the heartbeat replies to its first use
+/// would confirm later requests.
+fn context(proposer: Proposer, number: u64, asked_ms: u64) -> Vec<u8> {
+    [proposer.member, proposer.start, number, asked_ms].map(u64::to_le_bytes).concat()
 }
 
 /// The pending reads of one replica.
@@ -42,41 +48,40 @@ impl Reads {
         self.proposer.start > 0
     }
 
-    fn context(&self, number: u64) -> Vec<u8> {
-        [self.proposer.member, self.proposer.start, number]
-            .iter()
-            .flat_map(|part| part.to_le_bytes())
-            .collect()
-    }
-
     /// Registers one request for these readers and returns its context.
     pub(crate) fn ask(&mut self, readers: Vec<Reader>, now_ms: u64) -> Vec<u8> {
         self.last += 1;
         self.asked.push(ReadIndexRequest { number: self.last, asked_ms: now_ms, since_ms: now_ms, readers });
-        self.context(self.last)
+        context(self.proposer, self.last, now_ms)
     }
 
-    /// Renumbers the overdue requests and returns their new contexts.
+    /// Returns the contexts for new attempts of the overdue requests.
     pub(crate) fn retry_overdue(&mut self, now_ms: u64) -> Vec<Vec<u8>> {
-        let mut last = self.last;
-        for question in self.asked.iter_mut().filter(|question| question.asked_ms + RESEND_AFTER_MS <= now_ms)
-        {
-            last += 1;
-            (question.number, question.asked_ms) = (last, now_ms);
-        }
-        let first = std::mem::replace(&mut self.last, last) + 1;
-        (first..=last).map(|number| self.context(number)).collect()
+        let overdue = self.asked.iter_mut().filter(|question| question.asked_ms + RESEND_AFTER_MS <= now_ms);
+        let retry = |question: &mut ReadIndexRequest| {
+            question.asked_ms = now_ms;
+            context(self.proposer, question.number, now_ms)
+        };
+        overdue.map(retry).collect()
     }
 
     /// Records the reply to a request: its readers may proceed once `index` is applied. Returns the time at
-    /// which the request was sent.
+    /// which the answered attempt was sent.
     pub(crate) fn answered(&mut self, context: &[u8], index: u64) -> Option<u64> {
-        let place = self.asked.iter().position(|question| self.context(question.number) == context)?;
+        let parts: [[u8; 8]; 4] = context.as_chunks().0.try_into().ok()?;
+        let [member, start, number, asked_ms] = parts.map(u64::from_le_bytes);
+        if (member, start) != (self.proposer.member, self.proposer.start) {
+            return None;
+        }
+        let place = self
+            .asked
+            .iter()
+            .position(|question| question.number == number && asked_ms <= question.asked_ms)?;
         let question = self.asked.swap_remove(place);
         if !question.readers.is_empty() {
             self.answered.push((index, question.readers));
         }
-        Some(question.asked_ms)
+        Some(asked_ms)
     }
 
     /// Releases the readers that were waiting for entries up to `index`.
@@ -117,16 +122,25 @@ mod tests {
     fn a_read_proceeds_once_its_read_index_is_applied() {
         let mut reads = Reads::new(Proposer { member: 1, start: 4 });
         let (sender, mut reader) = oneshot::channel();
-        let lost = reads.ask(vec![sender], 100);
+        reads.ask(vec![sender], 100);
         assert!(reads.retry_overdue(200).is_empty());
         let again = reads.retry_overdue(250);
-        reads.answered(&lost, 7);
-        reads.applied(9);
-        assert!(reader.try_recv().is_err(), "the first question was given up");
-        reads.answered(&again[0], 12);
+        assert_eq!(reads.answered(&again[0], 12), Some(250));
         reads.applied(11);
         assert!(reader.try_recv().is_err());
         reads.applied(12);
+        assert_eq!(reader.try_recv(), Ok(Ok(())));
+    }
+
+    #[test]
+    fn a_reply_that_arrives_after_a_retry_counts_from_the_time_of_its_own_attempt() {
+        let mut reads = Reads::new(Proposer { member: 1, start: 4 });
+        let (sender, mut reader) = oneshot::channel();
+        let (first, again) = (reads.ask(vec![sender], 100), reads.retry_overdue(250));
+        let of_earlier_run = Reads::new(Proposer { member: 1, start: 3 }).ask(Vec::new(), 100);
+        let replies = [&of_earlier_run, &first, &again[0]].map(|context| reads.answered(context, 7));
+        assert_eq!(replies, [None, Some(100), None]);
+        reads.applied(7);
         assert_eq!(reader.try_recv(), Ok(Ok(())));
     }
 

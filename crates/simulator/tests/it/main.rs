@@ -10,6 +10,7 @@ mod scripts;
 mod seeds;
 mod settings;
 mod silent_coordinator;
+mod slow_links;
 mod stored;
 mod upgrades;
 
