@@ -152,16 +152,21 @@ impl Table {
         }
     }
 
+    /// The fewest voting replicas that a placement may have, if one of them may be on `machine`.
+    fn replicas_including(&self, machine: usize, of: &Placement, members: usize) -> Option<usize> {
+        let may_have_returned = self.former_holders.borrow().contains(&machine);
+        match of.copies {
+            _ if of.may_use(machine) => Some(of.replicas(members)),
+            Copies::Named(_) | Copies::Mixed(_) if may_have_returned => Some(of.replicas(members) + 1),
+            _ => None,
+        }
+    }
+
     /// The fewest replicas that the table may have in RAM, if one of them may be on `machine`.
     fn replicas_in_ram(&self, machine: usize, members: usize) -> Option<usize> {
         let placements = self.placements.borrow();
-        let may_have_returned = self.former_holders.borrow().contains(&machine);
-        let replicas = |of: &Placement| match of.copies {
-            _ if of.may_use(machine) => Some(of.replicas(members)),
-            Copies::Named(_) if may_have_returned => Some(of.replicas(members) + 1),
-            _ => None,
-        };
-        placements.iter().filter(|of| of.storage == Storage::Ram).filter_map(replicas).min()
+        let in_ram = placements.iter().filter(|of| of.storage == Storage::Ram);
+        in_ram.filter_map(|of| self.replicas_including(machine, of, members)).min()
     }
 
     /// Records what a RAM table may lose when a process ends. See `docs/guarantees.md`.
@@ -213,7 +218,7 @@ impl Table {
         // A node that is leaving may have given up its replica already.
         let is_last = |of: &Placement| {
             let given_up = of.copies.named_voters().iter().filter(|node| leaving.contains(node)).count();
-            of.may_use(machine) && of.replicas(members + 1) <= 1 + given_up
+            self.replicas_including(machine, of, members + 1).is_some_and(|count| count <= 1 + given_up)
         };
         let is_only_there = |of: &Placement| {
             of.copies == Copies::Named(vec![machine])
