@@ -60,7 +60,7 @@ impl fmt::Display for Change {
 /// `POST /api/v1/tables/NAME/cancel-change`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cancelled {
-    /// Whether a change was or is being rolled back. `false` if the change had reached its last step.
+    /// Whether a change was or is being rolled back. `false` if the change has completed.
     pub cancelled: bool,
     /// Whether the rollback has finished. If not, `GET /api/v1/changes` shows its progress.
     pub ended: bool,

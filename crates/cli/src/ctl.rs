@@ -363,7 +363,7 @@ fn cancel_message(name: &str, cancelled: &Cancelled) -> &'static str {
         (true, true) if name.starts_with('@') => "cancelled: the node stays in the cluster\n",
         (true, true) => "cancelled: the table is unchanged\n",
         (true, false) => "cancelled: the rollback is in progress; follow it with `mnemon ctl changes`\n",
-        (false, _) => "too late to cancel: the change has reached its last step\n",
+        (false, _) => "too late to cancel: the change has already completed\n",
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) async fn list(State(shared): State<Shared>) -> Response {
 }
 
 /// `POST /api/v1/tables/NAME/cancel-change?node=NAME`. If the rollback does not finish in time, the response
-/// is 202 and the rollback continues.
+/// is 202 and the rollback continues. If the cancellation itself is still unconfirmed, it is `OUTCOMEUNKNOWN`.
 pub(crate) async fn cancel(
     State(shared): State<Shared>,
     Extension(caller): Extension<Caller>,
@@ -29,15 +29,23 @@ pub(crate) async fn cancel(
     if let Err(refused) = caller.check_write(&*shared.node, &table) {
         return refused.into_response();
     }
+    let (node, request) = (shared.node.clone(), format!("cancel-change?{table}"));
+    let is_unconfirmed =
+        || node.catalog().changes().iter().any(|change| change.table == table && !change.is_cancelled);
     let cancelling = tokio::spawn(async move {
         let (name, _) = peers::take_node(&query.unwrap_or_default())?;
         let name = name.unwrap_or_else(|| shared.node.name().to_owned());
-        let answer = peers::ask(shared.node, &name, format!("cancel-change?{table}")).await;
+        let answer = peers::ask(shared.node, &name, request).await;
         answer.map_err(|failure| peers::explain(&name, failure))
     });
     match tokio::time::timeout(shared.answer_within / 2, cancelling).await {
         Ok(Ok(answer)) => peers::respond(answer),
         Ok(Err(stopped)) => peers::respond(Err(refused(&TableError::Aborted(stopped.to_string())))),
+        Err(_) if is_unconfirmed() => {
+            let message = "the cancellation is not confirmed, and the change may still take effect; follow it with \
+                           `mnemon ctl changes`";
+            peers::respond(Err(Failure::new(ErrorCode::OutcomeUnknown, message.to_owned())))
+        }
         Err(_) => json(StatusCode::ACCEPTED, &api::Cancelled { cancelled: true, ended: false }),
     }
 }
@@ -50,8 +58,12 @@ pub(crate) async fn answer_cancel(node: &dyn MonitoredNode, table: &str) -> Resu
 }
 
 fn refused(cause: &TableError) -> Failure {
-    let error =
-        if matches!(cause, TableError::NoChange(_)) { ErrorCode::NoChange } else { ErrorCode::Internal };
+    let error = match cause {
+        TableError::NoChange(_) => ErrorCode::NoChange,
+        TableError::NoQuorum(_) => ErrorCode::NoQuorum,
+        TableError::OutcomeUnknown(_) => ErrorCode::OutcomeUnknown,
+        _ => ErrorCode::Internal,
+    };
     Failure::new(error, cause.to_string())
 }
 

@@ -40,6 +40,8 @@ pub enum Mode {
     StalledSwitch,
     /// Transformations and creations whose node is killed at each step in turn. Needs three nodes and no tables.
     ResumedTableJobs,
+    /// Cancellations of jobs whose node was killed. Needs three nodes and no tables.
+    CancelledJobs,
     /// Detached leaves that are cancelled, or interrupted by a crash. Needs four nodes.
     ResumedLeaves,
 }
@@ -86,6 +88,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::Conformance => conformance::check(cluster).await,
         Mode::ForgetDuringSplit => forget_during_split::check(cluster).await,
         Mode::ResumedTableJobs => resumed_jobs::check_tables(cluster).await,
+        Mode::CancelledJobs => resumed_jobs::check_cancellations(cluster).await,
         Mode::ResumedLeaves => resumed_jobs::check_leaves(cluster).await,
         Mode::BackupPause => {
             create_tables(cluster).await;

@@ -16,7 +16,7 @@ export function jobs(all, refresh) {
   const cancel = (job) => async () => {
     if (!await confirmed(`Cancel "${job.what}" of ${job.table}? The work done so far is undone. Its other jobs on ${job.listedBy} are cancelled too.`, "Cancel the job")) return;
     const { cancelled } = await ask(`tables/${encodeURIComponent(job.table)}/cancel-change?node=${encodeURIComponent(job.listedBy)}`, {});
-    if (!cancelled) throw new Error("The change has reached its last step and cannot be cancelled.");
+    if (!cancelled) throw new Error("The change has already completed and cannot be cancelled.");
     await refresh();
   };
   return all.length > 0 && el("section", {}, el("h2", {}, "Jobs"), table([

@@ -14,7 +14,7 @@ use mnemon_control::{
     AttemptId, FormatLevel, Job, JobChange, JobLog, JobReply, JobSpec, Jobs, Verdict, run_attempt,
 };
 use mnemon_links::NodeId;
-use mnemon_store::{Replica as _, SchemaJob};
+use mnemon_store::{Replica as _, SchemaJob, StoreError};
 use mnemon_table::TableError;
 use tokio::time::sleep;
 
@@ -129,12 +129,15 @@ impl ClusterStatus {
                     return Verdict::interrupted(failure.message);
                 }
                 // An earlier attempt's request for the removal may still arrive.
-                _ if job.is_decided => break unconfirmed_removal("this node", &failure.message),
-                _ => break failure,
+                _ if job.is_decided => {
+                    let message = unconfirmed_removal("this node", &failure.message).message;
+                    break TableError::from(StoreError::OutcomeUnknown(message)).into();
+                }
+                _ => break mnemon_control::Failure { message: failure.message, error: None },
             }
         };
         match log.record(JobChange::Undecide(attempt)).await {
-            Ok(()) => Verdict::Failed(mnemon_control::Failure { message: refusal.message, error: None }),
+            Ok(()) => Verdict::Failed(refusal),
             Err(cause) => Verdict::interrupted(cause.to_string()),
         }
     }

@@ -1,9 +1,11 @@
 //! A submitted job takes effect exactly once, whatever happens to the node that was asked.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use mnemon_http::api::{Change, Changes};
+use mnemon_resp::protocol::Reply;
 use mnemon_sim::scaled;
 use serde_json::json;
 use tokio::time::sleep;
@@ -20,6 +22,8 @@ use crate::timeline;
 const ASKED: usize = 0;
 /// A node that always runs.
 const OBSERVER: usize = 1;
+/// A second conversion undoes the first, and the attributes do not show whether it was applied.
+const SWAP: &str = "T.TRANSFORM t RENAME a:b,b:a";
 
 pub(crate) async fn check_tables(cluster: &Rc<Cluster>) {
     let placements =
@@ -27,8 +31,7 @@ pub(crate) async fn check_tables(cluster: &Rc<Cluster>) {
     for placement in placements.into_iter().take(scaled(1, usize::MAX)) {
         run(cluster, &format!("T.CREATE t ATTRS key,a,b {placement}")).await;
         run(cluster, r#"T.WRITE t {"key":1,"a":"x","b":"y"}"#).await;
-        // A second conversion would undo the first, and the attributes do not show whether it was applied.
-        interrupt_at_each_step(cluster, "T.TRANSFORM t RENAME a:b,b:a", "T.READ t 1", None).await;
+        interrupt_at_each_step(cluster, SWAP, "T.READ t 1", None).await;
         run(cluster, "T.DROP t").await;
     }
     let create = "T.CREATE t ATTRS key,a PARTITIONS 1 COPIES 2 STORAGE disc";
@@ -65,18 +68,9 @@ async fn interrupt_at_each_step(cluster: &Rc<Cluster>, change: &str, read: &str,
     let mut resumed = 0;
     for step in (0..).step_by(scaled(4, 1)) {
         let (before, jobs) = (run(cluster, read).await, submitted_jobs(cluster).await);
-        let crash_at = cluster.steps.get() + step;
-        let due = async {
-            while cluster.steps.get() < crash_at {
-                sleep(Duration::from_millis(cluster.scenario.settings.tick_ms)).await;
-            }
-        };
-        tokio::select! {
-            done = command(cluster, ASKED, None, change) => {
-                assert!(done.is_ok() && resumed > 0, "{change}: {done:?} after {resumed} resumed jobs");
-                return;
-            }
-            () = due => {}
+        if completes_within(cluster, change, step).await {
+            assert!(resumed > 0, "{change}: no job was resumed");
+            return;
         }
         let down = cluster.hold(ASKED);
         cluster.kill(ASKED);
@@ -92,6 +86,55 @@ async fn interrupt_at_each_step(cluster: &Rc<Cluster>, change: &str, read: &str,
             run(cluster, undo).await;
         }
     }
+}
+
+/// Sends a command, and waits for its success or for a number of steps.
+async fn completes_within(cluster: &Rc<Cluster>, change: &str, steps: u64) -> bool {
+    let until = cluster.steps.get() + steps;
+    let due = async {
+        while cluster.steps.get() < until {
+            sleep(Duration::from_millis(cluster.scenario.settings.tick_ms)).await;
+        }
+    };
+    tokio::select! {
+        done = command(cluster, ASKED, None, change) => {
+            assert!(done.is_ok(), "{change}: {done:?}");
+            true
+        }
+        () = due => false,
+    }
+}
+
+/// Cancels a transformation whose node was killed, at each step in turn. The reply must match the record.
+pub(crate) async fn check_cancellations(cluster: &Rc<Cluster>) {
+    run(cluster, "T.CREATE t ATTRS key,a,b COPIES 3 STORAGE disc").await;
+    run(cluster, r#"T.WRITE t {"key":1,"a":"x","b":"y"}"#).await;
+    let mut outcomes = BTreeSet::new();
+    for step in 0.. {
+        let before = run(cluster, "T.READ t 1").await;
+        if completes_within(cluster, SWAP, step).await {
+            break;
+        }
+        let down = cluster.hold(ASKED);
+        cluster.kill(ASKED);
+        if let Ok(reply) = Client::new(cluster, OBSERVER, None).call("T.CANCEL t").await {
+            let is_cancelled = reply == Reply::Int(1);
+            assert_eq!(changes(cluster).await.changes, [], "T.CANCEL replied {reply:?} at step {step}");
+            assert_eq!(run(cluster, "T.READ t 1").await == before, is_cancelled, "step {step}");
+            outcomes.insert(is_cancelled);
+        }
+        drop(down);
+        check_ready(cluster, timeline::now().ms + WITHIN_MS).await;
+        await_jobs(cluster).await;
+    }
+    assert_eq!(outcomes.len(), 2, "cancellations must be both in time and too late");
+
+    let _down = [cluster.hold(ASKED), cluster.hold(2)];
+    start_creation_and_crash(cluster, "stalled").await;
+    cluster.kill(2);
+    let reply = http::post(cluster, OBSERVER, "/api/v1/tables/stalled/cancel-change", &json!({})).await;
+    let failure = reply.expect_err("a job cannot be cancelled without a quorum");
+    assert!(["NOQUORUM", "OUTCOMEUNKNOWN"].contains(&failure.code.as_str()), "{failure}");
 }
 
 pub(crate) async fn check_leaves(cluster: &Rc<Cluster>) {

@@ -26,6 +26,11 @@ fn transformations_and_creations_take_effect_once_if_their_node_is_killed_at_any
 }
 
 #[test]
+fn a_cancellation_reports_the_final_outcome_of_an_interrupted_job() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::CancelledJobs);
+}
+
+#[test]
 fn a_detached_leave_can_be_cancelled_and_resumes_after_a_crash() {
     assert_passes(&Scenario { nodes: 4, ..Scenario::for_conformance() }, Mode::ResumedLeaves);
 }

@@ -83,7 +83,7 @@ impl Catalog {
             let remaining = table.destinations().into_iter().filter(|to| !self.has_no_replica(to.name()));
             let probes = Vec::from_iter(remaining.map(|to| table.ask_at(to, Request::Size)));
             try_join_all(probes).await.map_err(TableError::before_switch)?;
-            self.cancel_job(name).await.map_err(TableError::before_switch)?;
+            self.request_cancellation(name).await.map_err(TableError::before_switch)?;
             self.fence(name, random_number(), FencePurpose::Discard).await?.drop_table().await?;
         }
         // The leader's cleanup repeats this if it fails.

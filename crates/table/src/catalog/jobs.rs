@@ -30,9 +30,11 @@ pub(super) enum JobGoal {
     Layout(LayoutChange),
 }
 
-/// Encodes an error for the job's submitter.
-pub(super) fn failure(cause: TableError) -> Failure {
-    Failure { message: cause.to_string(), error: serde_json::to_vec(&RemoteError::from(cause)).ok() }
+/// Encodes an error for those who wait for the job.
+impl From<TableError> for Failure {
+    fn from(cause: TableError) -> Self {
+        Self { message: cause.to_string(), error: serde_json::to_vec(&RemoteError::from(cause)).ok() }
+    }
 }
 
 /// The behaviour of a submission if the table already has a job.
@@ -176,7 +178,7 @@ impl Catalog {
         // Repeating a copy would keep a full disk full.
         let is_transient =
             cause.is_retryable() && !matches!(cause, TableError::DiscFull(_)) && !self.has_lost_rows(table);
-        if is_transient { Verdict::Interrupted(failure(cause)) } else { Verdict::Failed(failure(cause)) }
+        if is_transient { Verdict::Interrupted(cause.into()) } else { Verdict::Failed(cause.into()) }
     }
 
     /// Waits until a job has ended, and the reachable nodes have applied its result.
@@ -237,15 +239,22 @@ impl Catalog {
         Ok(())
     }
 
-    /// Cancels a table's job. Returns `None` if it has none, and `Some(false)` if it is too late.
-    pub(super) async fn cancel_job(&self, table: &str) -> Result<Option<bool>, TableError> {
+    /// Cancels a table's job, unless it is decided. Returns its ID, or `None` if the table has no job.
+    pub(super) async fn request_cancellation(&self, table: &str) -> Result<Option<JobId>, TableError> {
         let Some(job) = self.job_of(table) else { return Ok(None) };
-        let log = self.job_log(table)?;
-        log.change_job(JobChange::Cancel(job.id)).await?;
-        let jobs = log.jobs();
-        let is_stopped =
-            jobs.borrow().get(job.id).and_then(Job::outcome).is_some_and(|of| *of != Outcome::Done);
-        Ok(Some(is_stopped))
+        self.job_log(table)?.change_job(JobChange::Cancel(job.id)).await?;
+        Ok(Some(job.id))
+    }
+
+    /// Cancels a table's job and waits for its end. Returns `None` if it has none, and `Some(false)` if the job has
+    /// taken effect.
+    pub(super) async fn cancel_job(&self, table: &str) -> Result<Option<bool>, TableError> {
+        let Some(job) = self.request_cancellation(table).await? else { return Ok(None) };
+        // An interrupted job can reverse its decision, so only its end shows whether it takes effect.
+        match self.job_result(table, job).await {
+            Err(unknown @ TableError::OutcomeUnknown(_)) => Err(unknown),
+            result => Ok(Some(result.is_err())),
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use super::Migration;
 use super::rewriting::with_layout_of;
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
-use crate::catalog::jobs::{JobGoal, failure};
+use crate::catalog::jobs::JobGoal;
 use crate::error::TableError;
 use crate::remote::Request;
 use crate::row_transfer::random_number;
@@ -77,7 +77,7 @@ impl Catalog {
             return Ok(Verdict::Done);
         }
         if before != source {
-            return Ok(Verdict::Failed(failure(TableError::Transforming(table.name()))));
+            return Ok(Verdict::Failed(TableError::Transforming(table.name()).into()));
         }
         let mut after = with_layout_of(&before, &schema, version)?;
         let is_staged = after.partitions().is_none();
@@ -138,5 +138,5 @@ impl Catalog {
 
 /// A decided job must not fail, because its switch may have been applied.
 fn verdict_after_decision(result: Result<(), TableError>) -> Verdict {
-    result.map_or_else(|cause| Verdict::Interrupted(failure(cause)), |()| Verdict::Done)
+    result.map_or_else(|cause| Verdict::Interrupted(cause.into()), |()| Verdict::Done)
 }
