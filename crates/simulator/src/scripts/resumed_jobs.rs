@@ -36,6 +36,9 @@ pub(crate) async fn check_tables(cluster: &Rc<Cluster>) {
     }
     let create = "T.CREATE t ATTRS key,a PARTITIONS 1 COPIES 2 STORAGE disc";
     interrupt_at_each_step(cluster, create, "T.LIST", Some("T.DROP t")).await;
+    run(cluster, r#"T.WRITE t {"key":1,"a":"x"}"#).await;
+    interrupt_at_each_step(cluster, "T.ADDINDEX t a UNIQUE", "T.INDEXREAD t a x", Some("T.DELINDEX t a"))
+        .await;
 
     start_creation_and_crash(cluster, "dropped").await;
     run(cluster, "T.DROP dropped").await;
@@ -164,10 +167,13 @@ async fn start_leave(cluster: &Cluster, node: usize) {
     await_changes(cluster, |all| all.iter().any(|change| change.table == job && change.done > 0)).await;
 }
 
-/// Runs a command on the observer, and returns its reply as text.
+/// Runs a command on the observer, and returns its reply as text. The only allowed error is `NOINDEX`.
 async fn run(cluster: &Rc<Cluster>, command: &str) -> String {
-    let reply = Client::new(cluster, OBSERVER, None).call(command).await;
-    format!("{:?}", reply.unwrap_or_else(|cause| panic!("{command}: {cause}")))
+    match Client::new(cluster, OBSERVER, None).call(command).await {
+        Ok(reply) => format!("{reply:?}"),
+        Err(cause) if cause.code == "NOINDEX" => cause.code,
+        Err(cause) => panic!("{command}: {cause}"),
+    }
 }
 
 async fn changes(cluster: &Cluster) -> Changes {
