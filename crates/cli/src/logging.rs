@@ -70,6 +70,38 @@ pub(crate) fn filter(level: Option<&str>) -> Result<EnvFilter, CliError> {
     };
     EnvFilter::builder()
         .with_default_directive(LevelFilter::INFO.into())
-        .parse(wanted)
+        .parse(with_aliases(&wanted))
         .map_err(|cause| refused(from, cause.to_string()))
+}
+
+/// Makes directives for `mnemon_node::cluster`, the deprecated name of `mnemon_cluster`, apply to that module. This
+/// includes those for all of `mnemon_node`.
+fn with_aliases(directives: &str) -> String {
+    let alias = |directive: &str| {
+        let rest = directive.strip_prefix("mnemon_node")?;
+        match rest.strip_prefix("::cluster") {
+            Some(rest) => Some(format!("mnemon_cluster::member{rest},")),
+            None => (!rest.starts_with("::")).then(|| format!("mnemon_cluster{rest},")),
+        }
+    };
+    // The last directive for a module takes precedence.
+    directives.split(',').filter_map(alias).collect::<String>() + directives
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deprecated_module_names_still_select_the_cluster_log() {
+        let is_enabled = |setting| {
+            let log = tracing_subscriber::fmt().with_env_filter(filter(Some(setting)).unwrap()).finish();
+            let check = || tracing::enabled!(target: "mnemon_cluster::member::groups", tracing::Level::DEBUG);
+            tracing::subscriber::with_default(log, check)
+        };
+        assert!(is_enabled("info,mnemon_node=debug"));
+        assert!(is_enabled("info,mnemon_node::cluster::groups=debug"));
+        assert!(!is_enabled("info,mnemon_node::disc=debug"));
+        assert!(!is_enabled("mnemon_cluster=warn,mnemon_node=debug"));
+    }
 }

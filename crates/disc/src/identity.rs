@@ -4,6 +4,7 @@
 //! files of two nodes cannot be mixed.
 
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 
 use crate::disc::{Disc, read_whole, replace};
 use crate::error::DiscError;
@@ -19,6 +20,16 @@ const FILE: FixedFile<16> = FixedFile {
     magic: *b"MNEMNODE",
     format: DIRECTORY_FORMAT,
 };
+
+/// Returns random bytes for a UUID, derived from the standard library's `RandomState` keys.
+#[must_use]
+pub fn random_uuid() -> [u8; 16] {
+    let half = || RandomState::new().hash_one(0u8).to_le_bytes();
+    let mut bytes = [0; 16];
+    bytes[..8].copy_from_slice(&half());
+    bytes[8..].copy_from_slice(&half());
+    bytes
+}
 
 /// A node's UUID.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -30,7 +30,7 @@ pub use directory_report::{DirectoryReport, FileKind, FileReport};
 pub use disc::{Disc, DiscFile};
 pub use error::DiscError;
 pub use fs_disc::FsDisc;
-pub use identity::{DIRECTORY_FORMAT, NodeId};
+pub use identity::{DIRECTORY_FORMAT, NodeId, random_uuid};
 pub use log::{Durability, Log, LogConfig, Position, Purpose, Reservation, StreamId, Synced};
 pub use manifest::{CheckpointRef, MANIFEST_FORMAT, MAX_META_BYTES, Manifest};
 pub use salvage::{Salvage, SalvagedCheckpoint};

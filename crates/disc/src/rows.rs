@@ -22,6 +22,9 @@ use crate::error::DiscError;
 
 pub use lsm::LsmTrees;
 
+/// The subdirectory that holds the trees of a node or of a replica.
+pub const ROWS_DIRECTORY: &str = "rows";
+
 /// Maximum length of a key in a tree.
 pub const MAX_ROW_KEY_BYTES: usize = u16::MAX as usize;
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use mnemon_cluster::Cluster;
 use mnemon_otp::ChildSpec;
 use mnemon_resp::{Host, Server, ServerConfig, Settings};
 use mnemon_table::Catalog;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::cluster::Cluster;
 use crate::config::RespSettings;
 use crate::error::NodeError;
 

@@ -2,7 +2,7 @@
 
 mod checking;
 #[cfg(feature = "replication")]
-mod cluster;
+pub(crate) mod cluster;
 #[cfg(feature = "erlang")]
 mod erlang;
 #[cfg(feature = "http")]
@@ -16,11 +16,11 @@ mod servers;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use mnemon_cluster::ClusterSettings;
 use mnemon_store::{Clock, Durability, SystemClock};
 use mnemon_table::schema::Storage;
 
 use crate::backups::BackupSettings;
-use crate::cluster_settings::ClusterSettings;
 use crate::error::NodeError;
 use crate::node::Node;
 #[cfg(feature = "erlang")]

@@ -9,9 +9,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use mnemon_disc::log::{WorkerRun, Workers};
+use mnemon_disc::rows::ROWS_DIRECTORY;
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_disc::volume;
-use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig};
+use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig, random_uuid};
 use mnemon_platform::lock_blocking;
 use mnemon_store::{Loading, SchemaJob, StorageChange, StoreConfig, StoreError, TableId};
 use mnemon_table::schema::Storage;
@@ -21,7 +22,6 @@ use tokio::time::MissedTickBehavior;
 
 use crate::error::NodeError;
 use crate::loading::LoadHandle;
-pub(crate) use rows::DIRECTORY as ROWS_DIRECTORY;
 use rows::RowsWork;
 use statistics::History;
 
@@ -33,8 +33,6 @@ const CHECKS_PER_RETRY: u64 = 10;
 const RESERVE_BYTES: u64 = 4 << 20;
 /// How long startup waits for the log's first segments before it writes to the log.
 const SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
-/// Random bytes of a node's UUID.
-const UUID_LEN: usize = 16;
 
 /// Size settings of the disk subsystem.
 #[derive(Clone, Copy, Debug)]
@@ -379,14 +377,4 @@ fn log_emptied_tables(catalog: &Catalog) {
 
 fn data(cause: DiscError) -> NodeError {
     NodeError::Data(cause.to_string())
-}
-
-/// Returns random bytes derived from the standard library's `RandomState` keys.
-pub(crate) fn random_uuid() -> [u8; UUID_LEN] {
-    use std::hash::{BuildHasher, RandomState};
-    let half = || RandomState::new().hash_one(0u8).to_le_bytes();
-    let mut bytes = [0; UUID_LEN];
-    bytes[..8].copy_from_slice(&half());
-    bytes[8..].copy_from_slice(&half());
-    bytes
 }

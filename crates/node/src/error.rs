@@ -51,6 +51,17 @@ pub enum NodeError {
     Process(#[from] mnemon_otp::Error),
 }
 
+impl From<mnemon_cluster::Error> for NodeError {
+    fn from(error: mnemon_cluster::Error) -> Self {
+        match error {
+            mnemon_cluster::Error::Data(cause) => Self::Data(cause),
+            mnemon_cluster::Error::Cluster(cause) => Self::Cluster(cause),
+            #[cfg(feature = "replication")]
+            mnemon_cluster::Error::Links(cause) => Self::Links(cause),
+        }
+    }
+}
+
 impl NodeError {
     /// Converts a store error that occurred while the node was not running.
     pub(crate) fn from_store_error(error: StoreError) -> Self {

@@ -19,9 +19,6 @@
     allow(dead_code, reason = "some things are noted for health checks and metrics alone")
 )]
 
-#[cfg(all(feature = "cluster-on-apple-silicon", target_os = "macos", target_arch = "aarch64"))]
-extern crate replica_with_protoc as mnemon_replica;
-
 #[cfg(feature = "http")]
 mod alarms;
 #[cfg(feature = "http")]
@@ -29,18 +26,6 @@ mod answer_json;
 mod backups;
 #[cfg(feature = "resp")]
 mod clients;
-#[cfg(all(
-    feature = "replication",
-    any(feature = "cluster-on-apple-silicon", not(all(target_os = "macos", target_arch = "aarch64")))
-))]
-mod cluster;
-#[cfg(not(all(
-    feature = "replication",
-    any(feature = "cluster-on-apple-silicon", not(all(target_os = "macos", target_arch = "aarch64")))
-)))]
-#[path = "no_cluster.rs"]
-mod cluster;
-mod cluster_settings;
 mod config;
 mod disc;
 mod disc_processes;
@@ -64,9 +49,9 @@ mod tree;
 #[cfg(feature = "resp")]
 mod users;
 
-#[cfg(feature = "replication")]
-pub use cluster_settings::new_secret;
 pub use config::NodeBuilder;
+#[cfg(feature = "replication")]
+pub use config::cluster::new_secret;
 pub use error::NodeError;
 pub use lifecycle::Lifecycle;
 #[cfg(feature = "replication")]

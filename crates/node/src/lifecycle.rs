@@ -6,10 +6,10 @@ pub(crate) mod membership;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use mnemon_cluster::ClusterStatus;
 use mnemon_table::Catalog;
 use tokio::sync::watch;
 
-use crate::cluster::ClusterStatus;
 use crate::disc::Disc;
 
 /// A node's readiness and membership. Holding it keeps the node's replicas open, so store only a weak reference.

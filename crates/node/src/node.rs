@@ -1,7 +1,7 @@
 //! One running node.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use mnemon_backup::Backups;
 use mnemon_channels::Channels;
+use mnemon_cluster::{Cluster, LocalNode};
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
 use mnemon_store::{Durability, StoreConfig};
 use mnemon_table::{Catalog, StorageController, TableError};
 
 use crate::backups::NodeBackups;
-use crate::cluster::Cluster;
 use crate::config::NodeBuilder;
 use crate::disc::{Disc, DiscBytes};
 use crate::error::NodeError;
 use crate::lifecycle::Lifecycle;
 use crate::servers::Servers;
-use crate::tree::Tree;
+use crate::tree::{Tree, supervisor};
 use crate::{disc_processes, maintenance};
 
 /// A future that is compiled once, in this crate. An `async fn` would be compiled again in every program that
@@ -92,7 +92,8 @@ impl Node {
             let mut backups = backups.await?;
             let mut cluster = match data.as_ref().zip(disc.as_ref()) {
                 Some((data, disc)) => {
-                    Cluster::start(settings.cluster, &name, data, settings.checkpoint_bytes, disc).await?
+                    Cluster::start(settings.cluster, local_node(&name, data, settings.checkpoint_bytes, disc))
+                        .await?
                 }
                 None => None,
             };
@@ -114,7 +115,7 @@ impl Node {
             cluster.iter_mut().for_each(|cluster| cluster.connect_channels(&channels));
             let (operators, others) = servers.children();
             // The supervisor stops its children in reverse order.
-            let parts = operators.into_iter().chain(cluster.as_ref().map(Cluster::child));
+            let parts = operators.into_iter().chain(cluster.as_ref().map(|of| of.child(supervisor())));
             let parts = parts.chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
             let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;
             servers.watch(&tree);
@@ -162,7 +163,7 @@ impl Node {
             disc.loaded().await?;
         }
         match &self.cluster {
-            Some(cluster) => cluster.entered().await,
+            Some(cluster) => Ok(cluster.entered().await?),
             None => Ok(()),
         }
     }
@@ -359,4 +360,10 @@ impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Node").field("name", &self.name()).finish_non_exhaustive()
     }
+}
+
+fn local_node<'n>(name: &'n str, data: &'n Path, snapshot_bytes: u64, disc: &'n Arc<Disc>) -> LocalNode<'n> {
+    let loading = disc.clone();
+    let loaded = Box::pin(async move { loading.loaded().await.map_err(|cause| cause.to_string()) });
+    LocalNode { name, data, snapshot_bytes, catalog: disc.catalog(), loaded }
 }

@@ -13,6 +13,7 @@ use mnemon_api::{
     Split,
 };
 use mnemon_backup::Backups;
+use mnemon_cluster::ClusterStatus;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_http::{
     AlarmLog, AlarmRule, AuditLog, Bucket, Caller, Check, ClusterFuture, Counts, DiscStatistics, Fetcher,
@@ -28,7 +29,6 @@ use tokio::sync::watch;
 
 use crate::answer_json::answer_json;
 use crate::clients::Clients;
-use crate::cluster::ClusterStatus;
 use crate::config::HttpSettings;
 use crate::disc::Disc;
 use crate::error::NodeError;

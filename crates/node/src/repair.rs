@@ -15,13 +15,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_disc::rows::LsmTrees;
+use mnemon_disc::rows::{LsmTrees, ROWS_DIRECTORY};
 use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{DataDirectory, DirectoryReport, Disc, DiscError, FileReport, FsDisc, LogConfig, Salvage};
 use mnemon_store::{Salvaged, Store, StoreConfig, SystemClock};
 use mnemon_table::schema::Schema;
 
-use crate::disc::ROWS_DIRECTORY;
 use crate::error::NodeError;
 
 /// Cache size for disk-only tables.

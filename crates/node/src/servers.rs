@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mnemon_channels::Channels;
+use mnemon_cluster::Cluster;
 #[cfg(feature = "erlang")]
 use mnemon_erlang::ErlangServer;
 #[cfg(feature = "http")]
@@ -23,7 +24,6 @@ use tracing::field::display;
 
 #[cfg(feature = "resp")]
 use crate::clients::Clients;
-use crate::cluster::Cluster;
 use crate::config::ServerSettings;
 use crate::error::NodeError;
 use crate::heartbeat::Heartbeat;

@@ -5,7 +5,7 @@
 //! ├── http                      one_for_one. Stops last, so that health probes keep working
 //! │   ├── clients               dynamic: one process per connection
 //! │   └── door                  accepts connections
-//! ├── cluster                   one_for_one; see `cluster/tasks.rs`
+//! ├── cluster                   one_for_one; see `mnemon-cluster`
 //! ├── disc                      one_for_one
 //! │   ├── committer             runs the log's committer; restarts on a new thread if killed
 //! │   ├── preparer              preallocates log segments; restarts the same way

@@ -102,15 +102,15 @@ fn a_lab_that_cannot_create_its_directory_names_the_path() {
 /// Files whose messages name the command first and the Rust call second.
 const COMMAND_FIRST: &[&str] = &[
     // Alarms, startup log lines and the replies to `mnemon ctl leave` are written for operators.
-    "cluster/leaving.rs",
-    "cluster/local_databases.rs",
-    "cluster/outages.rs",
+    "member/leaving.rs",
+    "member/local_databases.rs",
+    "member/outages.rs",
 ];
 
 #[test]
 fn a_library_error_suggests_a_rust_call_before_a_command() {
     let mut files = Vec::new();
-    for name in ["node", "table"] {
+    for name in ["cluster", "node", "table"] {
         rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src"), &mut files);
     }
     assert!(!files.is_empty());

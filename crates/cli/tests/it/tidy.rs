@@ -34,22 +34,39 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("line", &["otp", "table", "store", "term"]),
     ("erlang", &["etf", "otp", "platform", "table", "store", "term"]),
     (
+        "cluster",
+        &[
+            "api",
+            "channels",
+            "control",
+            "disc",
+            "distribution",
+            "eventual",
+            "http",
+            "links",
+            "otp",
+            "platform",
+            "replica",
+            "resp",
+            "store",
+            "table",
+        ],
+    ),
+    (
         "node",
         &[
             "api",
             "backup",
             "channels",
             "links",
-            "control",
+            "cluster",
             "disc",
             "distribution",
             "erlang",
-            "eventual",
             "http",
             "line",
             "otp",
             "platform",
-            "replica",
             "resp",
             "table",
             "store",
@@ -175,7 +192,7 @@ fn check_boundary(path: &str, text: &str) -> Vec<String> {
         found.extend(calls.iter().filter(|call| code.contains(**call)));
         let named: Vec<&str> = code.split("mnemon_store::").skip(1).flat_map(path_words).collect();
         found.extend(names.iter().filter(|name| named.contains(name)));
-    } else if name == "node" && !LOCAL_STORE.contains(&path) {
+    } else if ["cluster", "node"].contains(&name) && !LOCAL_STORE.contains(&path) {
         found.extend(calls.iter().filter(|call| code.contains(**call)));
     }
     let refused = |what| format!("{path}: `{what}` is behind the tables: ask `Catalog` or `Table` instead");

@@ -1,8 +1,8 @@
 //! Validation of node settings.
 
+use mnemon_cluster::multicast_group;
 use mnemon_table::schema::{Placement, Storage};
 
-use crate::cluster_settings::multicast_group;
 use crate::config::NodeBuilder;
 use crate::error::NodeError;
 

@@ -129,3 +129,14 @@ impl NodeBuilder {
         self
     }
 }
+
+/// Generates a cluster secret for [`NodeBuilder::secret`].
+///
+/// # Errors
+/// Fails if the operating system cannot provide random bytes.
+#[cfg(feature = "replication")]
+pub fn new_secret() -> Result<String, crate::NodeError> {
+    mnemon_links::Secret::random_text().map_err(|_| {
+        crate::NodeError::Cluster("cannot get random bytes from the operating system".to_owned())
+    })
+}

@@ -13,8 +13,6 @@ use tokio::time::timeout;
 
 use super::Disc;
 
-/// The subdirectory of the data directory that holds the rows.
-pub(crate) const DIRECTORY: &str = "rows";
 /// Retry delay after a failed flush.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often compaction checks for rows flushed by checkpoints.

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_api::{CutOff, ErrorCode, Failure};
+use mnemon_cluster::ClusterStatus;
 
 use super::Lifecycle;
-use crate::cluster::ClusterStatus;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

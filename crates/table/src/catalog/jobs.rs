@@ -30,7 +30,7 @@ pub(super) enum JobGoal {
     Layout(LayoutChange),
 }
 
-/// Encodes an error for those who wait for the job.
+/// Encodes an error as the outcome of a job.
 impl From<TableError> for Failure {
     fn from(cause: TableError) -> Self {
         Self { message: cause.to_string(), error: serde_json::to_vec(&RemoteError::from(cause)).ok() }

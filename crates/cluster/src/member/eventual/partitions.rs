@@ -1,0 +1,300 @@
+//! Lifecycle of a local replica of an eventual partition: it loads the rows, serves them, and finally hands
+//! over its last writes.
+//!
+//! Invariants:
+//! - A replica serves only after loading from all reachable replicas, except those whose clocks are too far
+//!   ahead. Until then this node forwards requests to them.
+//! - Two replicas exchange rows only when each knows the other's ID, so a replica never reads from one that
+//!   does not retain tombstones for it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_eventual::{EventualReplica, HandOver};
+use mnemon_links::NodeId;
+use mnemon_platform::spawn_blocking;
+use mnemon_replica::RaftReplica;
+use mnemon_store::Group;
+use mnemon_table::{Catalog, EventualPartition, PartitionReplica, TableError};
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::replication::{Remote, Replication, Route};
+use super::{EventualReplicas, PAUSE, new_replica, reply_blocking};
+use crate::member::groups::GroupController;
+use crate::member::peers::Peers;
+use crate::member::service::Reply;
+use crate::member::supervision::propagate_panic;
+
+/// How long a new replica waits for unreachable replicas. Its node may not have connected to them yet.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+/// How long a removed replica waits for unreachable replicas. After that, they receive its writes through
+/// anti-entropy with another replica.
+const REACH_ALL_WITHIN: Duration = Duration::from_secs(10);
+/// A partition's store has this many times fewer shards than the default. A node has many partitions, and with
+/// the default their shards would not fit in the CPU cache.
+const SHARD_DIVISOR: usize = 16;
+const MIN_SHARDS: usize = 4;
+
+/// This node's replica of a partition.
+#[derive(Clone)]
+pub(super) struct LocalPartition {
+    pub(super) replica: Arc<EventualReplica>,
+    id: u64,
+    /// The ids of the other replicas.
+    others: Vec<u64>,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Loading,
+    Serving,
+    HandingOver,
+}
+
+/// A request about an eventual partition.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::member) enum PartitionRequest {
+    /// A message from one replica to another.
+    Message {
+        group: u32,
+        from: u64,
+        to: u64,
+        #[serde(with = "serde_bytes")]
+        message: Vec<u8>,
+    },
+    /// Asks whether replica `id` is serving and has all rows of the replicas `of`.
+    HasRows { group: u32, id: u64, of: Vec<u64> },
+}
+
+impl PartitionRequest {
+    pub(in crate::member) async fn answer(self, peers: &Peers) -> Reply {
+        let (Self::Message { group, to: id, .. } | Self::HasRows { group, id, .. }) = self;
+        let message = if let Self::Message { message, .. } = &self { &message[..] } else { &[] };
+        let replicas = peers.eventual.get().filter(|replicas| replicas.answers(message));
+        let found = replicas.and_then(|replicas| replicas.partitions.lock().get(&group).cloned());
+        let Some(own) = found.filter(|own| own.id == id && own.phase != Phase::HandingOver) else {
+            return Reply::NoCopy;
+        };
+        let has_all = |id: &u64| own.others.contains(id) && !own.replica.incomplete().contains(id);
+        match self {
+            Self::Message { from, message, .. }
+                if own.others.contains(&from) || HandOver::is_message(&message) =>
+            {
+                let replica = own.replica;
+                let deferred = match replica.try_answer(from, message) {
+                    Ok(answer) => return Reply::Ran(answer),
+                    Err(deferred) => deferred,
+                };
+                reply_blocking(move || deferred(&replica)).await
+            }
+            Self::HasRows { of, .. } if own.phase == Phase::Serving && of.iter().all(has_all) => Reply::Taken,
+            _ => Reply::NoCopy,
+        }
+    }
+}
+
+impl EventualReplicas {
+    fn new_partition_replica(&self, catalog: &Catalog) -> Arc<EventualReplica> {
+        let mut config = catalog.group_store(Box::new(self.clock.clone()));
+        config.shards = (config.shards / SHARD_DIVISOR).max(MIN_SHARDS);
+        Arc::new(new_replica(config, self.member, &self.name).for_partition())
+    }
+
+    /// The number of partitions for which this node may hold the only copy of some writes.
+    pub(in crate::member) fn handing_over(&self) -> usize {
+        self.partitions.lock().values().filter(|own| own.phase == Phase::HandingOver).count()
+    }
+
+    /// The number of replicas on this node that are loading or handing over.
+    pub(in crate::member) fn in_transit(&self) -> usize {
+        self.partitions.lock().values().filter(|own| own.phase != Phase::Serving).count()
+    }
+}
+
+impl GroupController {
+    /// The replicas of a partition that are on members of the cluster, this node's included.
+    pub(super) fn replicas_of(&self, partition: &EventualPartition) -> Vec<Remote> {
+        let remote = |replica: &PartitionReplica| {
+            let node = self.copies.node_named(&replica.node)?;
+            Some(Remote { id: replica.id, node, name: replica.node.clone() })
+        };
+        partition.replicas.iter().filter_map(remote).collect()
+    }
+
+    /// The nodes of a group that is an eventual partition.
+    pub(in crate::member) fn nodes_of_eventual(&self, group: u32) -> Option<Vec<NodeId>> {
+        let partition = self.catalog.eventual_partition(group)?;
+        Some(self.replicas_of(&partition).into_iter().map(|replica| replica.node).collect())
+    }
+
+    /// The ID of the partition's replica assigned to this node, and the other replicas. Both are empty if the
+    /// partition was dropped.
+    pub(super) fn own_and_others(&self, group: u32) -> (Option<u64>, Vec<Remote>) {
+        let mut all =
+            self.catalog.eventual_partition(group).map(|of| self.replicas_of(&of)).unwrap_or_default();
+        let own = all.iter().position(|replica| replica.node == self.peers.own());
+        (own.map(|place| all.remove(place).id), all)
+    }
+
+    pub(super) fn is_loading_partitions(&self, replicas: &EventualReplicas) -> bool {
+        let serves =
+            |group| replicas.partitions.lock().get(&group).is_some_and(|own| own.phase == Phase::Serving);
+        let mut groups = self.catalog.eventual_partitions().into_iter();
+        groups.any(|group| !serves(group) && self.own_and_others(group).0.is_some())
+    }
+
+    /// Runs a replica for each partition assigned to this node, until the node stops.
+    pub(super) async fn keep_eventual_partitions(&self, main: &Arc<RaftReplica>, route: &Route) {
+        let Some(replicas) = self.peers.eventual.get() else { return };
+        let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
+        let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
+        // The replicas that existed before this task restarted. They may no longer be assigned to this node.
+        let mut to_start: Vec<(u32, u64)> =
+            replicas.partitions.lock().iter().map(|(group, own)| (*group, own.id)).collect();
+        loop {
+            for group in self.catalog.eventual_partitions() {
+                if !running.contains(&group)
+                    && let Some(id) = self.own_and_others(group).0
+                {
+                    to_start.push((group, id));
+                }
+            }
+            for (group, id) in std::mem::take(&mut to_start) {
+                if running.insert(group) {
+                    let (this, main) = (self.clone(), main.clone());
+                    let route = Route { partition: Some((group, id)), ..route.clone() };
+                    tasks.spawn(
+                        async move { this.run_replica(&main, route, group, id).await.map(|()| group) },
+                    );
+                }
+            }
+            tokio::select! {
+                _ = tables.changed() => {}
+                _ = members.changed() => {}
+                Some(ended) = tasks.join_next() => match propagate_panic(ended) {
+                    Some(Ok(group)) => drop(running.remove(&group)),
+                    Some(Err(cause)) => tracing::error!(%cause, "the replica of an eventual partition failed; restart this node"),
+                    None => {}
+                },
+            }
+        }
+    }
+
+    /// Creates or resumes one replica, and runs it until it is removed from its partition or the partition is
+    /// dropped.
+    async fn run_replica(
+        &self,
+        main: &RaftReplica,
+        route: Route,
+        group: u32,
+        id: u64,
+    ) -> Result<(), TableError> {
+        let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
+        let Some(replicas) = self.peers.eventual.get() else { return Ok(()) };
+        let partition = self.catalog.eventual_partition(group);
+        let existing = replicas.partitions.lock().get(&group).cloned();
+        let (replica, mut phase) = match (existing, &partition) {
+            (Some(own), _) => (own.replica, own.phase),
+            (None, Some(partition)) => {
+                let replica = replicas.new_partition_replica(&self.catalog);
+                partition.create_in(&*replica)?;
+                (replica, Phase::Loading)
+            }
+            (None, None) => return Ok(()),
+        };
+        let served: Arc<dyn Group> = replica.clone();
+        let mut replication = Replication::new(route.clone(), replica.clone());
+        let publish = |others: &[Remote], phase| {
+            let others = others.iter().map(|other| other.id).collect();
+            let own = LocalPartition { replica: replica.clone(), id, others, phase };
+            replicas.partitions.lock().insert(group, own);
+        };
+        let began = Instant::now();
+        // Register the replica first: a concurrent leave then either sees it, or has already paused writes
+        // when the loop below checks for that.
+        publish(&[], phase);
+        while phase != Phase::HandingOver
+            && let Some(partition) = &partition
+            && let (Some(wanted), others) = self.own_and_others(group)
+            && wanted == id
+        {
+            if phase == Phase::Loading {
+                self.catalog.align_eventual_partition(partition, &*replica);
+            }
+            replication.set_remotes(others.clone());
+            let is_away =
+                |other: &Remote| !self.peers.can_reach(other.node) && began.elapsed() >= CONNECT_WITHIN;
+            let is_settled = |other: &Remote| {
+                replica.has_loaded_from(other.id) || replica.rejects_rows_of(other.id) || is_away(other)
+            };
+            if phase == Phase::Loading && replicas.everywhere.takes_writes() && others.iter().all(is_settled)
+            {
+                self.catalog.serve_eventual_partition(partition, &served);
+                phase = Phase::Serving;
+            }
+            publish(&others, phase);
+            tokio::select! {
+                _ = tables.changed() => {}
+                _ = members.changed() => {}
+                () = replication.monitor() => {}
+                () = sleep(PAUSE / 4), if phase == Phase::Loading => {}
+            }
+        }
+        publish(&[], Phase::HandingOver);
+        self.catalog.remove_group(&served);
+        drop(replication);
+        self.hand_writes_over(&route, group, &replica).await;
+        replicas.partitions.lock().remove(&group);
+        // Freeing the rows can be slow.
+        drop(spawn_blocking(move || drop((served, replica))).await);
+        Ok(())
+    }
+
+    /// Sends a removed replica's last writes to all reachable remaining replicas. Waits for at least one.
+    async fn hand_writes_over(&self, route: &Route, group: u32, replica: &Arc<EventualReplica>) {
+        let remaining: Vec<u64> = self.own_and_others(group).1.iter().map(|other| other.id).collect();
+        let (writes, mut done) = (replica.retire(&remaining), BTreeSet::new());
+        let began = Instant::now();
+        loop {
+            for other in self.own_and_others(group).1.iter().filter(|other| self.peers.can_reach(other.node))
+            {
+                let ask = |message| route.ask(other, message);
+                if !done.contains(&other.id) && send_all(replica, writes.clone(), ask).await {
+                    done.insert(other.id);
+                }
+            }
+            // The partition may have moved again in the meantime.
+            let (have, lack): (Vec<Remote>, Vec<Remote>) =
+                self.own_and_others(group).1.into_iter().partition(|other| done.contains(&other.id));
+            let are_away = lack.iter().all(|other| !self.peers.can_reach(other.node));
+            if lack.is_empty() || !have.is_empty() && are_away && began.elapsed() >= REACH_ALL_WITHIN {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Sends a hand-over and returns whether the peer accepted all of it. `ask` performs one request.
+pub(super) async fn send_all<F: Future<Output = Option<Vec<u8>>>>(
+    replica: &Arc<EventualReplica>,
+    mut writes: HandOver,
+    ask: impl Fn(Vec<u8>) -> F,
+) -> bool {
+    loop {
+        let replica = replica.clone();
+        let Ok((message, rest)) = spawn_blocking(move || (writes.next_message(&replica), writes)).await
+        else {
+            return false;
+        };
+        let Some(message) = message else { return true };
+        writes = rest;
+        if !ask(message).await.is_some_and(|answer| writes.take_answer(&answer)) {
+            return false;
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Stub for builds without cluster support: without the feature, or on Apple Silicon, where the Raft library
+//! needs `protoc`.
+
+#![expect(missing_docs, reason = "`member.rs` documents the same methods")]
+
+#[cfg(feature = "http")]
+use std::collections::HashMap;
+use std::future::{Pending, Ready};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+#[cfg(feature = "http")]
+use std::sync::Weak;
+
+#[cfg(any(feature = "http", feature = "replication"))]
+use mnemon_api::{Alarm, CutOff, Failure, Group, Node, Recovery, Split};
+use mnemon_channels::Channels;
+use mnemon_distribution::Cluster as Processes;
+#[cfg(feature = "http")]
+use mnemon_http::{AlarmLog, MonitoredNode};
+use mnemon_otp::{ChildSpec, SupervisorSpec, System};
+#[cfg(feature = "resp")]
+use mnemon_resp::Host;
+
+use crate::error::Error;
+use crate::settings::{ClusterSettings, DIRECTORY, FOREIGN_DIRECTORY, LocalNode};
+
+/// Uninhabited in this build.
+pub enum Cluster {}
+
+/// Uninhabited in this build.
+#[derive(Clone)]
+pub enum ClusterStatus {}
+
+impl Cluster {
+    /// # Errors
+    /// `Cluster` if the node is configured for a cluster or was a member of one.
+    pub async fn start(
+        settings: ClusterSettings,
+        LocalNode { data, catalog, .. }: LocalNode<'_>,
+    ) -> Result<Option<Self>, Error> {
+        if settings.address.is_some() {
+            let cause = "this program was built without clusters. Rebuild it with the feature `cluster`. On Apple \
+                 Silicon, run `brew install protobuf@21`, set PROTOC to the path of that package's \
+                 `protoc`, and build with `--features cluster-on-apple-silicon`";
+            return Err(Error::Cluster(cause.to_owned()));
+        }
+        if mnemon_disc::volume::current().exists(&data.join(DIRECTORY)) {
+            return Err(Error::Cluster(FOREIGN_DIRECTORY.to_owned()));
+        }
+        catalog.groups_are_here();
+        Ok(None)
+    }
+
+    pub fn hash_seed(_settings: &ClusterSettings, _data: Option<&Path>) -> Option<[u64; 4]> {
+        None
+    }
+
+    pub fn reload_secrets(&self, _settings: &ClusterSettings) -> Result<(), Error> {
+        match *self {}
+    }
+
+    pub fn child(&self, _policy: SupervisorSpec) -> ChildSpec {
+        match *self {}
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        match *self {}
+    }
+
+    pub fn entered(&self) -> Ready<Result<(), Error>> {
+        match *self {}
+    }
+
+    #[cfg(feature = "resp")]
+    pub fn connect_clients(&mut self, _host: &Arc<Host>, _port: Option<u16>) {
+        match *self {}
+    }
+
+    pub fn connect_channels(&mut self, _channels: &Arc<Channels>) {
+        match *self {}
+    }
+
+    pub fn connect_processes(&mut self, _name: &str, _system: &System) -> Processes {
+        match *self {}
+    }
+
+    pub fn status(&self) -> ClusterStatus {
+        match *self {}
+    }
+
+    pub fn removed(&self) -> Pending<String> {
+        match *self {}
+    }
+
+    pub fn left(&self) -> Pending<()> {
+        match *self {}
+    }
+
+    pub async fn founders_joined(&self) {
+        match *self {}
+    }
+
+    pub async fn hand_over(&self) {
+        match *self {}
+    }
+
+    pub async fn shutdown(self) {
+        match self {}
+    }
+}
+
+#[cfg(any(feature = "http", feature = "replication"))]
+impl ClusterStatus {
+    pub fn failure(&self) -> Option<String> {
+        match *self {}
+    }
+
+    pub fn disc_failure(&self) -> Option<String> {
+        match *self {}
+    }
+
+    pub fn nodes(&self) -> Vec<Node> {
+        match *self {}
+    }
+
+    pub fn alarms(&self) -> Vec<Alarm> {
+        match *self {}
+    }
+
+    pub fn splits(&self) -> Vec<Split> {
+        match *self {}
+    }
+
+    pub fn cut_off(&self, _cut: &CutOff) -> Result<(), Failure> {
+        match *self {}
+    }
+
+    pub async fn start_leave(&self) -> Result<u64, Failure> {
+        match *self {}
+    }
+
+    pub async fn leave(&self) -> Result<(), Failure> {
+        match *self {}
+    }
+
+    pub async fn forget(&self, _name: &str) -> Result<(), Failure> {
+        match *self {}
+    }
+
+    #[cfg(feature = "http")]
+    pub fn enable_remote_queries(&self, _node: Weak<dyn MonitoredNode>) {
+        match *self {}
+    }
+
+    #[cfg(feature = "http")]
+    pub async fn share_alarms(
+        &self,
+        _own_name: &str,
+        _log: &AlarmLog,
+        _users: Option<String>,
+        _heard: &mut HashMap<(), ()>,
+    ) {
+        match *self {}
+    }
+
+    pub fn replication(&self) -> mnemon_api::Replication {
+        match *self {}
+    }
+
+    pub fn log_statistics(&self) -> mnemon_disc::log::LogStatistics {
+        match *self {}
+    }
+
+    pub async fn hand_over_leadership(&self) -> Result<(), String> {
+        match *self {}
+    }
+
+    pub fn check_can_shed(&self) -> Result<(), String> {
+        match *self {}
+    }
+
+    pub async fn shed_partitions(&self, _time: std::time::Duration) {
+        match *self {}
+    }
+
+    pub fn lag(&self) -> u64 {
+        match *self {}
+    }
+
+    pub async fn ask_node(&self, _name: &str, _question: String) -> Result<String, Failure> {
+        match *self {}
+    }
+
+    pub fn placement(&self) -> Vec<Group> {
+        match *self {}
+    }
+
+    pub async fn probed_placement(&self) -> Vec<Group> {
+        match *self {}
+    }
+
+    pub async fn recovery(&self) -> Result<Recovery, Failure> {
+        match *self {}
+    }
+
+    pub async fn recover(&self, _keep: &str) -> Result<(), Failure> {
+        match *self {}
+    }
+}
