@@ -14,6 +14,7 @@ mod new_fields;
 mod opening;
 mod query;
 mod reads;
+mod reencoding;
 mod subscription;
 mod unreadable;
 mod walk;

@@ -83,11 +83,7 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let mut encoded = table.encode(record)?;
-        if encoded.merger.is_some() {
-            self.keep_unknown_fields(table.untyped(), &mut encoded).await?;
-        }
-        self.0.write_with_ttl(table.untyped(), encoded.prepared(), None).await
+        table.reencoding(|| self.put(table, record, None)).await
     }
 
     /// Like [`write`](Self::write), but overrides the table's time to live, which counts from this call.
@@ -98,11 +94,18 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
+        table.reencoding(|| self.put(table, record, Some(to_ms(ttl)))).await
+    }
+
+    async fn put<T>(&self, table: &Table<T>, record: &T, ttl_ms: Option<u64>) -> Result<(), Error>
+    where
+        T: Serialize + DeserializeOwned,
+    {
         let mut encoded = table.encode(record)?;
         if encoded.merger.is_some() {
             self.keep_unknown_fields(table.untyped(), &mut encoded).await?;
         }
-        self.0.write_with_ttl(table.untyped(), encoded.prepared(), Some(to_ms(ttl))).await
+        self.0.write_with_ttl(table.untyped(), encoded.prepared(), ttl_ms).await
     }
 
     async fn keep_unknown_fields(
@@ -129,7 +132,8 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        self.0.insert_new(table.untyped(), table.encode(record)?.prepared()).await
+        let insert = || async { self.0.insert_new(table.untyped(), table.encode(record)?.prepared()).await };
+        table.reencoding(insert).await
     }
 
     /// Deletes all records under `key` without reading it. The call therefore does not report whether any
@@ -155,14 +159,20 @@ impl Transaction {
     where
         T: Serialize + DeserializeOwned,
     {
-        let (encoded, table) = (table.encode(record)?, table.untyped());
-        let stored =
-            if encoded.merger.is_some() { self.0.lookup(table, &encoded.key()?).await? } else { Vec::new() };
-        let record = stored
-            .iter()
-            .find(|stored| encoded.matches(stored))
-            .map_or(encoded.record.as_ref(), Object::record);
-        self.0.delete_object(table, Prepared::new(encoded.schema_epoch, record)).await
+        let delete = || async {
+            let (encoded, table) = (table.encode(record)?, table.untyped());
+            let stored = if encoded.merger.is_some() {
+                self.0.lookup(table, &encoded.key()?).await?
+            } else {
+                Vec::new()
+            };
+            let record = stored
+                .iter()
+                .find(|stored| encoded.matches(stored))
+                .map_or(encoded.record.as_ref(), Object::record);
+            self.0.delete_object(table, Prepared::new(encoded.schema_epoch, record)).await
+        };
+        table.reencoding(delete).await
     }
 
     /// Adds to an integer attribute and returns the new value. See [`Table::update_counter`].

@@ -50,19 +50,21 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `write`.
     pub fn dirty_write(&self, record: &T) -> Result<(), Error> {
-        let mut encoded = self.encode(record)?;
-        if let Some(merger) = &encoded.merger
-            && self.table.kind() != Kind::Bag
-            && !self.table.is_remote()
-        {
-            if let Some(when) = merger.condition(&self.table)
-                && self.table.dirty_write_if(encoded.prepared(), when)?
+        self.reencoding_now(|| {
+            let mut encoded = self.encode(record)?;
+            if let Some(merger) = &encoded.merger
+                && self.table.kind() != Kind::Bag
+                && !self.table.is_remote()
             {
-                return Ok(());
+                if let Some(when) = merger.condition(&self.table)
+                    && self.table.dirty_write_if(encoded.prepared(), when)?
+                {
+                    return Ok(());
+                }
+                encoded.merge(self.table.dirty_read(&encoded.key()?)?.as_ref())?;
             }
-            encoded.merge(self.table.dirty_read(&encoded.key()?)?.as_ref())?;
-        }
-        self.table.dirty_write(encoded.prepared())
+            self.table.dirty_write(encoded.prepared())
+        })
     }
 
     /// See [`insert_new`](Self::insert_new).
@@ -70,7 +72,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `insert_new`.
     pub fn dirty_insert_new(&self, record: &T) -> Result<bool, Error> {
-        self.table.dirty_insert_new(self.encode(record)?.prepared())
+        self.reencoding_now(|| self.table.dirty_insert_new(self.encode(record)?.prepared()))
     }
 
     /// See [`delete`](Self::delete).
@@ -87,17 +89,19 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Same as `delete_object`.
     pub fn dirty_delete_object(&self, record: &T) -> Result<bool, Error> {
-        let encoded = self.encode(record)?;
-        let is_deleted = self.table.dirty_delete_object(encoded.prepared())?;
-        if is_deleted || encoded.merger.is_none() {
-            return Ok(is_deleted);
-        }
-        match self.table.dirty_lookup(&encoded.key()?)?.iter().find(|stored| encoded.matches(stored)) {
-            Some(stored) => {
-                self.table.dirty_delete_object(Prepared::new(encoded.schema_epoch, stored.record()))
+        self.reencoding_now(|| {
+            let encoded = self.encode(record)?;
+            let is_deleted = self.table.dirty_delete_object(encoded.prepared())?;
+            if is_deleted || encoded.merger.is_none() {
+                return Ok(is_deleted);
             }
-            None => Ok(false),
-        }
+            match self.table.dirty_lookup(&encoded.key()?)?.iter().find(|stored| encoded.matches(stored)) {
+                Some(stored) => {
+                    self.table.dirty_delete_object(Prepared::new(encoded.schema_epoch, stored.record()))
+                }
+                None => Ok(false),
+            }
+        })
     }
 
     /// See [`update_counter`](Self::update_counter).

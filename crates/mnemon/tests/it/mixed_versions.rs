@@ -1,10 +1,12 @@
 //! An old and a new version of a program use the same table.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use futures_util::future::BoxFuture;
 use mnemon::query::{Pattern, Slot};
 use mnemon::{Error, Load, Node, Table};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::cluster::{cluster, stop};
 use crate::placements::{EVENTUAL, STRONG, define};
@@ -145,4 +147,29 @@ async fn an_old_type_cannot_insert_records_that_lack_a_field_without_a_default()
     let old = define::<Old>(&node, "local").await.unwrap();
     define::<Required>(&node, "local").await.unwrap();
     assert!(matches!(old.write(&Old { id: 1, cents: 1 }).await, Err(Error::BadSchema(_))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_succeeds_if_a_field_is_added_while_its_record_is_encoded() {
+    static ADD_FIELD: Mutex<Option<BoxFuture<'static, ()>>> = Mutex::new(None);
+    fn add_field<S: Serializer>(cents: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+        let adding = ADD_FIELD.lock().unwrap().take();
+        if let Some(adding) = adding {
+            tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(adding));
+        }
+        serializer.serialize_i64(*cents)
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Interrupted {
+        id: u32,
+        #[serde(serialize_with = "add_field")]
+        cents: i64,
+    }
+    let node = Node::builder().start().await.unwrap();
+    let old = define::<Interrupted>(&node, "local").await.unwrap();
+    let adding = define::<New>(&node, "local").into_future();
+    *ADD_FIELD.lock().unwrap() = Some(Box::pin(async { drop(adding.await.unwrap()) }));
+    old.dirty_write(&Interrupted { id: 1, cents: 5 }).unwrap();
+    let new = node.table::<New>("local").unwrap();
+    assert_eq!(new.read(&1).await.unwrap(), Some(New { id: 1, tier: basic(), cents: 5 }));
 }
