@@ -306,6 +306,23 @@ impl Node {
         spans::slow("set_access", Some(table), self.0.catalog.change_table_access_mode(table, access)).await
     }
 
+    /// Sets or removes the time to live of a table's future writes. Existing records keep their expiry. `ttl` is rounded
+    /// up to whole milliseconds.
+    ///
+    /// Opening the table with a definition that has a time to live sets that one again.
+    ///
+    /// # Errors
+    /// [`Error::NoTable`]; [`Error::BadSchema`] for zero.
+    pub async fn set_ttl(&self, table: &str, ttl: Option<Duration>) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
+        spans::slow(
+            "set_ttl",
+            Some(table),
+            self.0.catalog.change_table_ttl(table, ttl.map(crate::table::to_ms)),
+        )
+        .await
+    }
+
     /// Replaces the maximum number of records and of bytes of a table; `None` means no limit. Excess records are
     /// evicted in the background.
     ///
@@ -317,6 +334,7 @@ impl Node {
         max_entries: Option<u64>,
         max_bytes: Option<u64>,
     ) -> Result<(), Error> {
+        self.0.catalog.catch_up_if_unknown(table).await?;
         spans::slow(
             "set_bounds",
             Some(table),

@@ -32,6 +32,7 @@ const COMMANDS: &[&str] = &[
     "T.STORAGE table ram|disc|disc_only [DURABILITY commit|interval:MS|none]",
     "T.SUBSCRIBE table [DETAILED]",
     "T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DEFAULTS json-object]",
+    "T.TTL table ms|none",
     "T.UNSUBSCRIBE [table ...]",
     "T.WAIT timeout-ms table [table ...]",
     "T.WRITE table record [NX] [TTL ms | KEEPTTL]",

@@ -249,6 +249,17 @@ async fn a_read_only_table_is_read_and_not_written() {
 }
 
 #[tokio::test]
+async fn the_time_to_live_of_a_table_can_be_set_and_removed() {
+    let node = node().await;
+    let users = node.create_table::<User>("users").await.unwrap();
+    for (ttl, ttl_ms) in [(Some(Duration::from_micros(60_000_001)), Some(60_001)), (None, None)] {
+        node.set_ttl("users", ttl).await.unwrap();
+        assert_eq!(users.schema().ttl_ms(), ttl_ms);
+    }
+    assert!(matches!(node.set_ttl("users", Some(Duration::ZERO)).await, Err(Error::BadSchema(_))));
+}
+
+#[tokio::test]
 async fn a_type_with_an_alias_names_its_attributes() {
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
     struct Renamed {

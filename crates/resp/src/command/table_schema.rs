@@ -222,6 +222,15 @@ pub(super) fn set_access(context: &Context<'_>, args: Args<'_>) -> Result<Schema
     Ok(change(context, |catalog| async move { catalog.change_table_access_mode(&name, mode).await }))
 }
 
+/// `T.TTL table ms|none`
+pub(super) fn set_ttl(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
+    let (name, value) = (text(args, 1), arg(args, 2));
+    let refused = Answer::error("BADSCHEMA T.TTL takes a number of milliseconds above 0, or none");
+    let ttl_ms =
+        if is("none", value) { None } else { Some(natural(value).filter(|ms| *ms > 0).ok_or(refused)?) };
+    Ok(change(context, |catalog| async move { catalog.change_table_ttl(&name, ttl_ms).await }))
+}
+
 /// `T.BOUNDS table [MAXENTRIES n] [MAXBYTES n]`
 pub(super) fn set_bounds(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let (name, mut once) = (text(args, 1), SeenOptions::default());

@@ -51,6 +51,7 @@ const BLIND_WRITES: &[&str] = &[
     "t.addindex",
     "t.delindex",
     "t.access",
+    "t.ttl",
     "t.bounds",
     "t.transform",
     "t.cancel",

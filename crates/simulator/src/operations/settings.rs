@@ -7,8 +7,7 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Done, command, noted};
-use crate::client::embedded;
+use super::{Done, command};
 use crate::cluster::Cluster;
 
 /// The lowest TTL, about 30 years.
@@ -22,7 +21,7 @@ pub enum Setting {
     AddIndex,
     /// `T.DELINDEX`, after `T.ADDINDEX` in case the table has no index.
     DropIndex,
-    /// Sets a new TTL through the catalog, because no command does.
+    /// `T.TTL`
     TimeToLive,
     /// `T.BOUNDS`
     Bounds,
@@ -41,11 +40,7 @@ pub(super) async fn change(cluster: &Rc<Cluster>, name: &str, setting: Setting, 
             send(format!("T.DELINDEX {name} n")).await
         }
         Setting::TimeToLive => {
-            let (ttl_ms, table) = (MIN_TTL_MS + cluster.history.new_value(), name.to_owned());
-            let changed = embedded::call(&cluster.nodes[via].machine, name, move |catalog, _| async move {
-                catalog.change_table_ttl(&table, Some(ttl_ms)).await
-            });
-            noted(cluster, via, &format!("change the TTL of {name}"), changed).await
+            send(format!("T.TTL {name} {}", MIN_TTL_MS + cluster.history.new_value())).await
         }
         Setting::Bounds => {
             send(format!("T.BOUNDS {name} MAXENTRIES {}", MIN_ENTRIES + cluster.history.new_value())).await

@@ -133,6 +133,9 @@ fn refusals_begin_with_a_word_that_programs_can_match() {
         ("T.TRANSFORM db0", "ERR"),
         ("T.TRANSFORM users", "ERR"),
         ("T.ACCESS users no", "BADSCHEMA"),
+        ("T.TTL users 0", "BADSCHEMA"),
+        ("T.TTL users soon", "BADSCHEMA"),
+        ("T.TTL db0 1000", "ERR"),
     ] {
         error(&mut client, command, word);
     }
@@ -205,6 +208,16 @@ fn a_read_only_table_refuses_writes_in_and_out_of_transactions() {
     }
     assert_eq!(client.strings("T.READ users 1"), [ADA]);
     client.set_up(&["T.ACCESS users rw", "T.WRITE users [1,2,3]"]);
+}
+
+#[test]
+fn a_changed_time_to_live_applies_only_to_later_writes() {
+    let node = Node::new();
+    let mut client = node.client();
+    client.set_up(&["T.CREATE t", "T.WRITE t [1,1]", "T.TTL t 1000", "T.WRITE t [2,2]"]);
+    client.set_up(&["T.TTL t NONE", "T.WRITE t [3,3]"]);
+    node.clock.advance(1_000);
+    assert_eq!(client.strings("T.READ t 1 2 3"), [r#"{"key":1,"val":1}"#, r#"{"key":3,"val":3}"#]);
 }
 
 #[test]
