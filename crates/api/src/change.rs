@@ -24,9 +24,9 @@ pub struct Change {
     pub what: String,
     /// The current phase.
     pub phase: String,
-    /// Rows processed in this phase.
+    /// The rows processed in this phase. A leave counts partitions.
     pub done: u64,
-    /// The estimated number of rows in this phase, or 0 if the phase does not count rows.
+    /// The estimated total of this phase, or 0 if it is unknown.
     pub total: u64,
     /// Seconds since the change was requested.
     pub age_s: u64,
@@ -41,6 +41,17 @@ pub struct Change {
     /// Why the job was last interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
+    /// Whether the job moves a partition for rebalancing. If such a job fails, the cluster plans the move again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rebalancing: bool,
+}
+
+impl Change {
+    /// What `done` and `total` count.
+    #[must_use]
+    pub fn unit(&self) -> &'static str {
+        if self.table.starts_with('@') { "partitions" } else { "rows" }
+    }
 }
 
 impl fmt::Display for Change {
@@ -50,7 +61,7 @@ impl fmt::Display for Change {
         write!(f, "{what}: {phase}")?;
         if *total > 0 {
             let percent = (u128::from(*done) * 100 / u128::from(*total)).min(100);
-            write!(f, ", {done} of {total} rows ({percent} %)")?;
+            write!(f, ", {done} of {total} {} ({percent} %)", self.unit())?;
         }
         write!(f, ", running for {age_s} s")?;
         if self.cancelled { f.write_str(", cancelled and rolling back") } else { Ok(()) }
@@ -84,6 +95,7 @@ mod tests {
             job: None,
             node: None,
             last_error: None,
+            rebalancing: false,
         };
         assert_eq!(indexing.to_string(), "add index age: indexing, 400 of 1000 rows (40 %), running for 3 s");
         let cancelled = Change { done: 0, total: 0, cancelled: true, ..indexing };

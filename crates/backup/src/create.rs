@@ -24,6 +24,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Progress {
     rows: AtomicU64,
     bytes: AtomicU64,
+    total_bytes: AtomicU64,
     stop: AssertUnwindSafe<watch::Sender<bool>>,
 }
 
@@ -40,6 +41,12 @@ impl Progress {
         self.bytes.load(Relaxed)
     }
 
+    /// The value that [`bytes`](Self::bytes) will about reach. A restore knows it once it has verified the file.
+    #[must_use]
+    pub fn total_bytes(&self) -> Option<u64> {
+        Some(self.total_bytes.load(Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
     /// Makes the operation fail with `Unsupported` at the next page or block. A restore that has started to
     /// change tables continues.
     pub fn stop(&self) {
@@ -49,6 +56,11 @@ impl Progress {
     pub(crate) fn note(&self, rows: u64, bytes: u64) {
         self.rows.store(rows, Relaxed);
         self.bytes.store(bytes, Relaxed);
+    }
+
+    /// Records that the whole file has been read, and will now be read again.
+    pub(crate) fn begin_second_pass(&self) {
+        self.total_bytes.store(self.bytes.swap(0, Relaxed), Relaxed);
     }
 
     /// # Errors

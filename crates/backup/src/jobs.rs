@@ -82,6 +82,20 @@ pub struct Job {
     pub error: Option<String>,
     /// The error message, if the job has failed.
     pub message: Option<String>,
+    /// The progress of a running backup or restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<JobProgress>,
+}
+
+/// How much of its file a job has written or read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct JobProgress {
+    /// The bytes so far. A restore counts from 0 again after it has verified the file.
+    pub bytes: u64,
+    /// The approximate total, which is known only for a restore that has verified the file.
+    pub total_bytes: Option<u64>,
 }
 
 /// The jobs of a node, the newest last.
@@ -105,7 +119,7 @@ struct List {
 }
 
 impl Jobs {
-    fn begin(&self, what: String) -> Result<Job, BackupError> {
+    fn begin(&self, what: String, progress: Option<JobProgress>) -> Result<Job, BackupError> {
         let mut list = self.list.lock();
         let mut running = list.jobs.iter().filter(|job| job.state == JobState::Running);
         if let Some(other) = running.nth(RUNNING_MAX - 1) {
@@ -117,7 +131,7 @@ impl Jobs {
             list.jobs.remove(place);
         }
         list.last += 1;
-        let job = Job { id: list.last, what, ..Job::default() };
+        let job = Job { id: list.last, what, progress, ..Job::default() };
         list.jobs.push_back(job.clone());
         Ok(job)
     }
@@ -125,6 +139,7 @@ impl Jobs {
     fn end(&self, id: u64, outcome: Result<Value, BackupError>) {
         let mut list = self.list.lock();
         let Some(job) = list.jobs.iter_mut().find(|job| job.id == id) else { return };
+        job.progress = None;
         match outcome {
             Ok(result) => {
                 job.state = JobState::Done;
@@ -150,7 +165,9 @@ impl Backups {
     /// # Errors
     /// `Busy` if too many jobs are running.
     pub fn start(self: &Arc<Self>, task: Task) -> Result<Job, BackupError> {
-        let job = self.jobs().begin(task.what())?;
+        let has_progress =
+            matches!(task, Task::Create { .. } | Task::CreateCluster { .. } | Task::Restore(..));
+        let job = self.jobs().begin(task.what(), has_progress.then(JobProgress::default))?;
         let (own, id) = (self.clone(), job.id);
         self.runtime().spawn(async move {
             let outcome = own.perform(task).await;
@@ -162,7 +179,12 @@ impl Backups {
     /// The state of a job, or `None` if the ID is unknown or has dropped out of the list.
     #[must_use]
     pub fn job(&self, id: u64) -> Option<Job> {
-        self.jobs().get(id)
+        let (mut job, running) = (self.jobs().get(id)?, self.progress());
+        // Only one backup or restore runs at a time.
+        if let Some(progress) = &mut job.progress {
+            *progress = JobProgress { bytes: running.bytes(), total_bytes: running.total_bytes() };
+        }
+        Some(job)
     }
 
     /// Waits up to `within` for a job to finish, then returns its state.

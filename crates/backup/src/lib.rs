@@ -58,7 +58,7 @@ pub use create::{Progress, Source, write_backup};
 pub use entry::Entry;
 pub use error::BackupError;
 pub use format::{BACKUP_FORMAT, BackedTable, BackupHeader, BackupMeta};
-pub use jobs::{Job, JobState, Task};
+pub use jobs::{Job, JobProgress, JobState, Task};
 pub use key::BackupKey;
 pub use listing::BackupInfo;
 pub use names::{SCHEDULED, moment_text};

@@ -120,6 +120,7 @@ pub(crate) async fn restore_noting<R: Read + Send>(
     let homes = &Homes::find((catalog, node), reader.coverage().scope, &mut reopen, plan).await?;
     let epoch = catalog.schema_epoch();
     check(catalog, reader, (plan, homes), progress)?;
+    progress.begin_second_pass();
     let reader = reopen()?;
     let restored = Restored::default();
     let mut run = Run {

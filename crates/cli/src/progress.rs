@@ -44,9 +44,23 @@ pub(crate) async fn watch(node: &Node) -> Result<(), NodeError> {
 
 /// Creates a progress bar that is hidden without a terminal. `total` is `None` if it is unknown.
 pub(crate) fn bar(total: Option<u64>, template: &str) -> ProgressBar {
-    let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new);
+    total.map_or_else(ProgressBar::no_length, ProgressBar::new).with_style(style(template))
+}
+
+/// Updates a bar, with the first template if the total is known and with the second otherwise.
+pub(crate) fn set_progress(
+    bar: &ProgressBar,
+    (done, total): (u64, Option<u64>),
+    [known, unknown]: [&str; 2],
+) {
+    bar.set_style(style(if total.is_some() { known } else { unknown }));
+    bar.set_length(total.unwrap_or_default().max(done));
+    bar.set_position(done);
+}
+
+fn style(template: &str) -> ProgressStyle {
     // The templates are constants, and the default style is an acceptable fallback.
-    bar.with_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()))
+    ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
 /// Prints a status line, whether or not the bar is visible.

@@ -84,5 +84,6 @@ fn show(change: TableChange) -> api::Change {
         job: change.job,
         node: change.node,
         last_error: change.last_error,
+        rebalancing: change.is_rebalancing,
     }
 }

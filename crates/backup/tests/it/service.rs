@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_backup::{
-    BackedTable, BackupHeader, BackupMeta, BackupPaths, BackupWriter, Backups, Mode, RestorePlan, Schedule,
+    BackedTable, BackupHeader, BackupMeta, BackupPaths, BackupWriter, Backups, JobState, Mode, RestorePlan,
+    Schedule, Task,
 };
-use mnemon_table::schema::{Kind, Placement};
+use mnemon_table::schema::{Kind, Placement, Schema};
+use mnemon_term::Term;
 
-use crate::{catalog, people};
+use crate::{catalog, people, write};
 
 fn empty_directory(name: &str) -> PathBuf {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
@@ -92,4 +94,20 @@ async fn only_a_complete_backup_of_all_tables_clears_a_failure_and_resets_the_ag
     assert_eq!(state(), (true, false));
     backups.create(Some("complete".to_owned()), None).await.unwrap();
     assert_eq!(state(), (false, true));
+}
+
+#[tokio::test]
+async fn a_restore_job_reports_its_progress_while_it_runs() {
+    let backups = service("n1", &empty_directory("restore-progress"));
+    let table = backups.catalog().create(Schema::builder("t").build().unwrap()).await.unwrap();
+    write(&table, &[Term::Int(1), Term::Int(2)]).await;
+    let file_bytes = backups.create(Some("one".to_owned()), None).await.unwrap().bytes;
+    assert_eq!(backups.progress().total_bytes(), None);
+
+    let id = backups.start(Task::Restore("one".to_owned(), RestorePlan::all(Mode::Clear))).unwrap().id;
+    assert!(backups.job(id).unwrap().progress.is_some());
+    let ended = backups.job_ended(id, Duration::from_secs(60)).await.unwrap();
+    assert_eq!((ended.state, ended.progress), (JobState::Done, None));
+    let (read, total) = (backups.progress().bytes(), backups.progress().total_bytes().unwrap());
+    assert!(total <= read && read <= file_bytes, "{read} of {total} bytes, in a file of {file_bytes}");
 }

@@ -1,6 +1,7 @@
 //! `mnemon ctl backup`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Subcommand;
 use mnemon_backup::{BackupKey, BackupReport, Job, JobState, Scope, Summary, open_file_with_key};
@@ -13,6 +14,11 @@ use super::{Options, backup_files, format_fields, percent_encode, show};
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{OutputFormat, human_bytes, note, print, table};
+use crate::progress::{bar, set_progress};
+
+const BAR: &str = "{msg} {bar:32} {binary_bytes} of {binary_total_bytes}";
+const COUNTER: &str = "{msg} {spinner} {binary_bytes}";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {
@@ -138,7 +144,7 @@ pub(super) fn path_of(name: &str, action: &str) -> String {
     format!("/api/v1/backups/{}/{action}", percent_encode(name))
 }
 
-/// Starts a job and waits for it to finish.
+/// Starts a job and waits for it to finish. On a terminal, shows the progress of a backup or restore.
 pub(super) fn done<T: DeserializeOwned>(
     target: &Target,
     path: &str,
@@ -146,9 +152,18 @@ pub(super) fn done<T: DeserializeOwned>(
 ) -> Result<T, CliError> {
     let body = serde_json::to_vec(request).map_err(|cause| CliError::Refused(cause.to_string()))?;
     let mut job: Job = target.decode_response(&target.post(path, &body)?)?;
+    let bar = bar(None, COUNTER).with_message(job.what.clone());
     while job.state == JobState::Running {
-        job = target.read(&format!("/api/v1/jobs/{}?wait", job.id))?;
+        let progress = job.progress.filter(|_| !bar.is_hidden());
+        if let Some(progress) = progress {
+            set_progress(&bar, (progress.bytes, progress.total_bytes), [BAR, COUNTER]);
+            #[expect(clippy::disallowed_methods, reason = "the progress can only be polled")]
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let wait = if progress.is_some() { "" } else { "?wait" };
+        job = target.read(&format!("/api/v1/jobs/{}{wait}", job.id))?;
     }
+    bar.finish_and_clear();
     match job {
         Job { state: JobState::Done, result: Some(result), .. } => {
             serde_json::from_value(result).map_err(|cause| CliError::Refused(cause.to_string()))

@@ -27,9 +27,9 @@ pub struct TableChange {
     pub what: String,
     /// The current phase.
     pub phase: &'static str,
-    /// Rows processed in this phase.
+    /// The rows processed in this phase. A leave counts partitions.
     pub done: u64,
-    /// Approximate number of rows in this phase, or 0 if the phase does not count rows.
+    /// The estimated total of this phase, or 0 if it is unknown.
     pub total: u64,
     /// When the change was requested, in milliseconds since the epoch.
     pub since_ms: u64,
@@ -43,6 +43,8 @@ pub struct TableChange {
     pub node: Option<String>,
     /// Why the job was last interrupted.
     pub last_error: Option<String>,
+    /// Whether the job moves a partition for rebalancing. If such a job fails, the cluster plans the move again.
+    pub is_rebalancing: bool,
 }
 
 /// The running and queued changes.
@@ -113,6 +115,7 @@ impl Catalog {
             job: Some(job.id.0),
             node: job.attempt().map(|attempt| attempt.node.clone()),
             last_error: job.last_error.clone(),
+            is_rebalancing: self.is_partition(&job.spec.table),
         }
     }
 
@@ -167,6 +170,7 @@ impl Change {
             job: None,
             node: None,
             last_error: None,
+            is_rebalancing: false,
         }
     }
 }
