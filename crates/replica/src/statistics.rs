@@ -79,6 +79,13 @@ impl RaftReplica {
         unapplied.max(self.shared.statistics.ahead.load(Relaxed))
     }
 
+    /// Whether this replica has a proposal or a log entry that it has not applied. This needs no reply from the engine,
+    /// so it also works while the disk is stalled.
+    #[must_use]
+    pub fn has_backlog(&self) -> bool {
+        self.last_entry().1 > self.applied() || self.shared.proposals.lock().oldest().is_some()
+    }
+
     /// On the leader, the members that lack entries, by ID.
     #[must_use]
     pub fn follower_lags(&self) -> BTreeMap<u64, FollowerLag> {

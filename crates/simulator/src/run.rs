@@ -16,7 +16,7 @@ use crate::machine::network::Network;
 use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
-use crate::scripts::{backup_pause, forget_during_split, resumed_jobs, scale, stalled_switch};
+use crate::scripts::{backup_pause, forget_during_split, resumed_jobs, scale, stalled_disk, stalled_switch};
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
 
@@ -38,6 +38,8 @@ pub enum Mode {
     BackupPause,
     /// One writer on the first node, while the scenario's fault stalls the switch of its only table.
     StalledSwitch,
+    /// One write whose log sync stalls. Needs three nodes and no tables.
+    StalledDisk,
     /// Transformations and creations whose node is killed at each step in turn. Needs three nodes and no tables.
     ResumedTableJobs,
     /// Cancellations of jobs whose node was killed. Needs three nodes and no tables.
@@ -87,6 +89,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::Workloads => run_workloads(cluster).await,
         Mode::Conformance => conformance::check(cluster).await,
         Mode::ForgetDuringSplit => forget_during_split::check(cluster).await,
+        Mode::StalledDisk => stalled_disk::check(cluster).await,
         Mode::ResumedTableJobs => resumed_jobs::check_tables(cluster).await,
         Mode::CancelledJobs => resumed_jobs::check_cancellations(cluster).await,
         Mode::ResumedLeaves => resumed_jobs::check_leaves(cluster).await,

@@ -5,4 +5,5 @@ pub(crate) mod forget_during_split;
 mod latency;
 pub(crate) mod resumed_jobs;
 pub(crate) mod scale;
+pub(crate) mod stalled_disk;
 pub(crate) mod stalled_switch;

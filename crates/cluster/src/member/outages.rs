@@ -1,7 +1,8 @@
 //! Finds the replicated tables that have no usable replica.
 //!
 //! The check tests the effect and not its causes: a strong group needs a leader, and an eventual partition needs a reachable node. It runs on
-//! the main group's leader, which is connected to all nodes, and on every node that sees no such leader.
+//! the main group's leader, which is connected to all nodes, and on every node that sees no such leader. A group's leader must
+//! also apply its writes, which its own node checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use mnemon_replica::{Placed, RaftReplica};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::group_links::MAIN;
+use super::group_links::{GroupCopy, MAIN};
 use super::groups::GroupController;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -23,6 +24,8 @@ enum Outage {
     Lost,
     /// The replicas on these nodes are down, have failed or lack a quorum.
     Unusable(Vec<String>),
+    /// Its leader is on this node, and does not apply the writes that it has received.
+    Stalled,
 }
 
 impl Outage {
@@ -51,6 +54,10 @@ impl Outage {
                 "Check that these nodes are running and connected, and check their logs. Remove permanently lost nodes with \
                  `mnemon ctl forget`.",
             ),
+            Self::Stalled => (
+                format!("{what} has its leader on this node, but its writes do not complete"),
+                "Check the disks of this node and of the table's other nodes, and the network between them.",
+            ),
         };
         Alarm {
             name: "table_unavailable".to_owned(),
@@ -66,18 +73,32 @@ impl Outage {
 impl GroupController {
     /// Updates [`Self::outages`] until the node stops.
     pub(super) async fn watch_outages(self, main: Arc<RaftReplica>) {
+        let mut backlogs = BTreeMap::new();
         loop {
             sleep(CHECK_EVERY).await;
-            let alarms = match main.leader() {
-                Some(leader) if leader != main.membership().member => Vec::new(),
-                _ => self.find_outages(&main).await,
-            };
+            let earlier = std::mem::replace(&mut backlogs, self.backlogs());
+            let stalled = backlogs.iter().filter(|(group, applied)| earlier.get(group) == Some(applied));
+            let mut groups = BTreeMap::from_iter(stalled.map(|(group, _)| (*group, Outage::Stalled)));
+            let checks_all = main.leader().is_none_or(|leader| leader == main.membership().member);
+            if checks_all {
+                groups.extend(self.find_outages(&main).await);
+            }
+            let alarms = if checks_all || !groups.is_empty() { self.alarms_for(&groups) } else { Vec::new() };
             *self.outages.lock() = alarms;
         }
     }
 
-    /// One alarm for each affected table.
-    async fn find_outages(&self, main: &RaftReplica) -> Vec<Alarm> {
+    /// The applied index of each group that this node leads, and that has writes to apply.
+    fn backlogs(&self) -> BTreeMap<u32, u64> {
+        let mut copies = self.copies.all();
+        copies.retain(|GroupCopy { member, .. }| {
+            member.leader() == Some(member.membership().member) && member.has_backlog()
+        });
+        copies.iter().map(|copy| (copy.links.group(), copy.member.applied())).collect()
+    }
+
+    /// The groups without a leader, and the eventual partitions without a reachable node.
+    async fn find_outages(&self, main: &RaftReplica) -> BTreeMap<u32, Outage> {
         let mut groups = self.failing_groups(main).await;
         for group in self.catalog.eventual_partitions() {
             if let Some(nodes) = self.nodes_of_eventual(group)
@@ -87,14 +108,20 @@ impl GroupController {
                 groups.insert(group, Outage::on(self.copies.names_of(&nodes)));
             }
         }
+        if main.leader().is_none() {
+            groups.insert(
+                MAIN,
+                Outage::on(self.copies.members().into_iter().map(|member| member.name).collect()),
+            );
+        }
+        groups
+    }
+
+    /// One alarm for each table that has rows in these groups, or a partition without a group.
+    fn alarms_for(&self, groups: &BTreeMap<u32, Outage>) -> Vec<Alarm> {
         let mut alarms = Vec::new();
-        for (group, outage) in &groups {
-            let tables = self
-                .catalog
-                .tables_of_group(*group)
-                .into_iter()
-                .filter(|name| !self.catalog.is_partition(name));
-            alarms.extend(tables.map(|table| outage.alarm(&table, &table)));
+        for (group, outage) in groups {
+            alarms.extend(self.whole_tables(*group).iter().map(|table| outage.alarm(table, table)));
         }
         for (table, partitioned) in self.catalog.everything_partitioned() {
             alarms.extend(partitioned.names().iter().find_map(|part| match self.catalog.group_of(part) {
@@ -102,14 +129,18 @@ impl GroupController {
                 None => Some(Outage::Lost.alarm(&table, part)),
             }));
         }
-        if main.leader().is_none() {
-            let outage = Outage::on(self.copies.members().into_iter().map(|member| member.name).collect());
+        alarms
+    }
+
+    /// The unpartitioned tables of a group.
+    fn whole_tables(&self, group: u32) -> Vec<String> {
+        if group == MAIN {
             let is_in_main =
                 |name: &String| self.catalog.table(name).is_ok_and(|table| table.id().group() == Some(MAIN));
-            let tables = self.catalog.shared_names().into_iter().filter(is_in_main);
-            alarms.extend(tables.map(|table| outage.alarm(&table, &table)));
+            return self.catalog.shared_names().into_iter().filter(is_in_main).collect();
         }
-        alarms
+        let tables = self.catalog.tables_of_group(group).into_iter();
+        tables.filter(|name| !self.catalog.is_partition(name)).collect()
     }
 
     /// The strong data groups that have tables and no leader.

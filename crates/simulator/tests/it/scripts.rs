@@ -36,6 +36,11 @@ fn a_detached_leave_can_be_cancelled_and_resumes_after_a_crash() {
 }
 
 #[test]
+fn a_table_whose_leader_has_a_stalled_disk_has_an_alarm_that_names_it() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::StalledDisk);
+}
+
+#[test]
 fn a_frozen_backup_coordinator_delays_no_write_by_more_than_100_ms() {
     let table = |name: &str, nodes: &[usize], storage| TableSpec {
         name: name.to_owned(),
