@@ -117,16 +117,28 @@ impl TableClient {
                 let did_exist = self.is_table_certain();
                 let result = self.call(workload).await;
                 if let Err(failure) = &result
-                    && failure.code == "NOTABLE"
                     && did_exist
                     && self.is_table_certain()
                 {
-                    let message = format!("{} denied that the table exists: {failure}", machine::name(node));
-                    Invariant::Availability.violated(Some(self.table()), message);
+                    self.check_refusal(workload, failure);
                 }
                 timeline::with_report(|report| report.count(&format!("{workload:?}"), result.is_ok()));
             }
         }
+    }
+
+    /// Checks that a node which must know the table has not refused a valid call for good.
+    fn check_refusal(&self, workload: Workload, failure: &Failure) {
+        let spans_groups = matches!(workload, Workload::Bank | Workload::SpreadLists)
+            && !self.cluster.scenario.settings.start_on_old_version
+            && self.cluster.tables.iter().all(|table| table.drops.get() == 0);
+        let what = match failure.code.as_str() {
+            "NOTABLE" => "denied that the table exists",
+            "CROSSGROUP" | "CROSSSLOT" if spans_groups => "refused a transaction on strong tables",
+            _ => return,
+        };
+        let message = format!("{} {what}: {failure}", machine::name(self.client.node));
+        Invariant::Availability.violated(Some(self.table()), message);
     }
 
     /// Whether the client's node must know the table: it has never been dropped, and the node is a member that is

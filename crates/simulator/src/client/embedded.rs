@@ -74,6 +74,8 @@ fn failure(error: TableError) -> Failure {
     match error {
         TableError::OutcomeUnknown(_) => Failure::unanswered(error),
         TableError::NoCopy { .. } => Failure::new("NOCOPY", error),
+        TableError::CrossGroup(_) => Failure::new("CROSSGROUP", error),
+        TableError::CrossPartition(_) => Failure::new("CROSSSLOT", error),
         _ => Failure::new("ERR", error),
     }
 }

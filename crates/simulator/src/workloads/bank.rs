@@ -71,7 +71,7 @@ impl TableClient {
             self.cluster.history.transfers.borrow_mut().push(transfer);
         }
         // The error may concern the other table.
-        result.map_err(|cause| Failure::new("ERR", cause))
+        result.map_err(|cause| if cause.code == "NOTABLE" { Failure::new("ERR", cause) } else { cause })
     }
 
     /// Audits this table's bank, after the transfers have stopped.
