@@ -26,7 +26,9 @@ pub enum Load<T> {
 
 impl<T: Serialize + DeserializeOwned> Load<T> {
     fn encode(self, table: &Table<T>) -> Result<mnemon_table::Load, Error> {
-        let encode = |value| table.encode(&value).map(|of| Prepared::new(of.schema_epoch, of.record));
+        let encode = |value| {
+            table.reencoding_now(|| table.encode(&value).map(|of| Prepared::new(of.schema_epoch, of.record)))
+        };
         Ok(match self {
             Self::Commit(value) => mnemon_table::Load::Commit(encode(value)?),
             Self::CommitFor(value, ttl) => mnemon_table::Load::CommitFor(encode(value)?, to_ms(ttl)),

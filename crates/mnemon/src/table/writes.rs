@@ -81,8 +81,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                 let cause = "a key of a bag has no single record to compare; use a transaction";
                 return Err(Error::Unsupported { table: self.name(), cause });
             }
-            let key = &self.encode(current)?.key()?;
-            if *key != self.encode(new)?.key()? {
+            let key_of = |record| self.reencoding_now(|| self.encode(record)?.key());
+            let key = &key_of(current)?;
+            if *key != key_of(new)? {
                 let cause = "`compare_and_swap` needs two records with the same key".to_owned();
                 return Err(Error::BadRecord { table: self.name(), cause });
             }
@@ -132,7 +133,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
         budget::consume().await;
         let delete = || async { delete_matching(self.version(), &self.encode(record)?).await };
-        let work = pin!(self.table.with_current_schema(delete));
+        let work = pin!(self.table.with_current_schema(|| self.reencoding(&delete)));
         self.traced("delete_object", work).await
     }
 
@@ -189,7 +190,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             }
             merge_and_write(&self.catalog, &self.table, &encoded, ttl_ms).await.map(|()| true)
         };
-        let work = pin!(self.table.with_current_schema(put));
+        let work = pin!(self.table.with_current_schema(|| self.reencoding(&put)));
         self.traced("write", work).await
     }
 }

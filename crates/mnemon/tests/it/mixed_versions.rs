@@ -166,10 +166,19 @@ async fn a_write_succeeds_if_a_field_is_added_while_its_record_is_encoded() {
         cents: i64,
     }
     let node = Node::builder().start().await.unwrap();
-    let old = define::<Interrupted>(&node, "local").await.unwrap();
-    let adding = define::<New>(&node, "local").into_future();
-    *ADD_FIELD.lock().unwrap() = Some(Box::pin(async { drop(adding.await.unwrap()) }));
-    old.dirty_write(&Interrupted { id: 1, cents: 5 }).unwrap();
-    let new = node.table::<New>("local").unwrap();
-    assert_eq!(new.read(&1).await.unwrap(), Some(New { id: 1, tier: basic(), cents: 5 }));
+    for method in ["dirty_write", "write", "insert_new"] {
+        let old = define::<Interrupted>(&node, "local").await.unwrap();
+        let adding = define::<New>(&node, "local").into_future();
+        *ADD_FIELD.lock().unwrap() = Some(Box::pin(async { drop(adding.await.unwrap()) }));
+        let record = &Interrupted { id: 1, cents: 5 };
+        let written = match method {
+            "dirty_write" => old.dirty_write(record),
+            "write" => old.write(record).await,
+            _ => old.insert_new(record).await.map(drop),
+        };
+        assert_eq!(written, Ok(()), "{method}");
+        let new = node.table::<New>("local").unwrap();
+        assert_eq!(new.read(&1).await.unwrap(), Some(New { id: 1, tier: basic(), cents: 5 }));
+        node.drop_table("local").await.unwrap();
+    }
 }
