@@ -58,7 +58,7 @@ impl Reason {
             TableError::DiscFull(_) => Self::DiscFull,
             TableError::OutcomeUnknown(_) => Self::OutcomeUnknown,
             TableError::NoQuorum(_) => Self::NoQuorum,
-            TableError::CrossGroup(_) => Self::CrossGroup,
+            TableError::CrossGroup(_) | TableError::CrossPartition(_) => Self::CrossGroup,
             TableError::Loading { .. } | TableError::NotLoaded { .. } => Self::Loading,
             TableError::Damaged { .. } => Self::Damaged,
             TableError::Transforming(_) => Self::Transforming,

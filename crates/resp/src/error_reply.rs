@@ -84,10 +84,15 @@ pub(crate) fn from_table_error(error: &TableError) -> Answer {
     let text = match error {
         // The error code already names the kind of error.
         TableError::BadSchema(cause) | TableError::BadQuery(cause) => format!("{word} {cause}"),
-        // The library's message suggests a Rust call.
+        // The library's messages suggest a Rust call.
         TableError::CrossGroup(table) => format!(
             "{word} table {table:?} cannot share a transaction with the other tables, because one of them is local or \
              eventual; replicate local tables with T.PLACE, or use separate transactions"
+        ),
+        TableError::CrossPartition(table) => format!(
+            "{word} this part of table {table:?} cannot share a transaction with the other rows, because a table is \
+             local or eventual; replicate local tables with T.PLACE, and put the same hash tag, such as {{user1}}, in \
+             the keys of an eventual table"
         ),
         // Every command works on any node, so the rows have moved while it was running.
         TableError::NoCopy { .. } => format!("{word} {}", error.clone().after_routing()),
