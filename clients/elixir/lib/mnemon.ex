@@ -22,6 +22,8 @@ defmodule Mnemon do
   @probe_ms 1_000
   # For how long a transaction that meets conflicts is run again.
   @retry_ms 10_000
+  # The conflicts after which a node runs the retry loop, and locks the rows if needed.
+  @conflicts_before_loop 2
   # The refusals of one node that another one may not share. Nothing was done.
   @elsewhere [:no_copy, :loading, :no_quorum, :overloaded]
 
@@ -29,6 +31,7 @@ defmodule Mnemon do
   @type where :: node() | [node()] | transaction()
   @type failure :: {:error, {reason :: atom(), text :: binary()}}
   @type table :: atom() | binary()
+  @typep retry_loop :: nil | {node(), binary()}
   @typep read_reply :: {:ok, list(), token :: binary()} | failure()
 
   @doc "The names of all tables that may be used."
@@ -123,63 +126,113 @@ defmodule Mnemon do
         coins - 10
       end)
 
-  Answers `{:ok, result of the function}`. After a conflict the function runs again, so it must be safe to repeat.
+  Answers `{:ok, result of the function}`. After a conflict the function runs again, so it must be safe to repeat. If it
+  keeps conflicting, other writers of its rows wait for it.
 
   Any node can run the transaction. A node without a replica of the tables adds a round trip to each step.
   """
   @spec transaction(node() | [node()], (transaction() -> result)) :: {:ok, result} | failure()
         when result: term()
   def transaction(where, function) when is_function(function, 1) do
-    run(nodes_of(where), function, now_ms() + @retry_ms, 1)
+    run(nodes_of(where), function, now_ms() + @retry_ms, 1, nil)
   end
 
   @doc "Ends a transaction without any effect; it answers `{:error, {:aborted, reason}}`."
   @spec abort(transaction(), term()) :: no_return()
   def abort({__MODULE__, _nodes, id}, reason), do: throw({id, {:aborted, reason}})
 
-  defp run(nodes, function, deadline_ms, pause_ms) do
+  defp run(nodes, function, deadline_ms, number, loop) do
     id = make_ref()
     # The steps so far, newest first, and the attempt that a node keeps open for them: `nil`, or
     # `{node, attempt ID, writes not yet sent}`.
-    :erlang.put(id, {[], nil})
+    :erlang.put(id, {[], with({node, attempt_id} <- loop, do: {node, attempt_id, []})})
 
-    outcome =
+    {outcome, next_loop} =
       try do
-        result = function.({__MODULE__, nodes, id})
-        {steps, _attempt} = :erlang.get(id)
-        commit(nodes, steps, result)
-      catch
-        :throw, {^id, reason} -> {:error, reason}
+        outcome = attempt(nodes, function, id, loop)
+        {outcome, keep_loop(id, loop, outcome, deadline_ms)}
       after
         close(id)
         :erlang.erase(id)
       end
 
-    case outcome do
-      {:error, {:conflict, _text}} = conflict ->
-        if now_ms() < deadline_ms do
-          # Not at the same moment as the others that have met the conflict.
-          :timer.sleep(:rand.uniform(pause_ms))
-          run(nodes, function, deadline_ms, :erlang.min(pause_ms * 2, 128))
-        else
-          conflict
-        end
-
-      _ ->
-        outcome
+    if next_loop != nil or may_retry?(outcome, deadline_ms) do
+      run(nodes, function, deadline_ms, number + 1, await_turn(nodes, number, next_loop))
+    else
+      outcome
     end
   end
 
-  # All reads saw one state, so a transaction without writes needs no validation.
-  defp commit(nodes, steps, result) do
+  @spec attempt([node()], (transaction() -> term()), reference(), retry_loop()) ::
+          {:ok, term()} | {:error, term()}
+  defp attempt(nodes, function, id, loop) do
+    result = function.({__MODULE__, nodes, id})
+    {steps, _attempt} = :erlang.get(id)
+
+    # All reads saw one state, so a transaction without writes needs no validation.
     with true <- :lists.any(&(tuple_size(&1) == 2), steps),
-         {:ok, _results} <- ask(nodes, {:transaction_commit, :lists.reverse(steps)}, :write) do
+         {:ok, _results} <- commit(nodes, id, loop) do
       {:ok, result}
     else
       false -> {:ok, result}
       failure -> failure
     end
+  catch
+    :throw, {^id, reason} -> {:error, reason}
   end
+
+  @spec may_retry?(term(), integer()) :: boolean()
+  defp may_retry?({:error, {:conflict, _text}}, deadline_ms), do: now_ms() < deadline_ms
+  defp may_retry?(_outcome, _deadline_ms), do: false
+
+  # Returns the retry loop if the next run continues it, and keeps it from being closed.
+  @spec keep_loop(reference(), retry_loop(), term(), integer()) :: retry_loop()
+  defp keep_loop(id, loop, outcome, deadline_ms) do
+    with {steps, {node, attempt_id, _unsent}} when loop == {node, attempt_id} <- :erlang.get(id),
+         true <- may_retry?(outcome, deadline_ms) do
+      :erlang.put(id, {steps, nil})
+      loop
+    else
+      _ -> nil
+    end
+  end
+
+  # Waits until the next run should start. A retry loop has already waited on its node.
+  @spec await_turn([node()], pos_integer(), retry_loop()) :: retry_loop()
+  defp await_turn(_nodes, _conflicts, {node, attempt_id}), do: begin(node, attempt_id)
+
+  defp await_turn(nodes, conflicts, nil) do
+    # Not at the same moment as the others that have met the conflict.
+    :timer.sleep(:rand.uniform(:erlang.bsl(1, :erlang.min(conflicts - 1, 7))))
+
+    if conflicts >= @conflicts_before_loop,
+      do: begin(hd(nodes_of(nodes)), :erlang.term_to_binary(make_ref()))
+  end
+
+  @spec begin(node(), binary()) :: retry_loop()
+  defp begin(node, attempt_id) do
+    if ask_node(node, {:transaction_begin, attempt_id}, :read) == :ok, do: {node, attempt_id}
+  end
+
+  # Only the attempt of a retry loop has locks, and can commit itself.
+  @spec commit([node()], reference(), retry_loop()) :: term()
+  defp commit(nodes, id, loop) do
+    case :erlang.get(id) do
+      {_steps, {node, attempt_id, unsent}} when loop == {node, attempt_id} ->
+        case ask_node(node, {:transaction_finish, attempt_id, :lists.reverse(unsent)}, :write) do
+          {:error, {:not_open, _text}} -> commit_steps(nodes, close(id))
+          {:elsewhere, _failure} -> commit_steps(nodes, close(id))
+          answer -> answer
+        end
+
+      {steps, _attempt} ->
+        commit_steps(nodes, steps)
+    end
+  end
+
+  @spec commit_steps([node()], [tuple()]) :: term()
+  defp commit_steps(nodes, steps),
+    do: ask(nodes, {:transaction_commit, :lists.reverse(steps)}, :write)
 
   # Sends only the new writes if a node has an open attempt, and otherwise all steps.
   @spec read_next([node()], reference(), {table(), term()}) :: read_reply()

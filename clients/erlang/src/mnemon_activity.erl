@@ -6,6 +6,8 @@
 
 -type mode() :: transaction | dirty.
 
+%% The conflicts after which a node runs the retry loop.
+-define(CONFLICTS_BEFORE_LOOP, 2).
 -define(MAX_PAUSE_MS, 128).
 %% The attempts of a transaction that may conflict with its own dirty writes every time.
 -define(MAX_DIRTY_ATTEMPTS, 10).
@@ -55,7 +57,7 @@ transaction(Fun, Args, Retries) when
 ->
     case is_transaction() of
         true -> nested(Fun, Args);
-        false -> retry(Fun, Args, Retries, 1)
+        false -> retry(Fun, Args, Retries, 1, none)
     end;
 transaction(Fun, Args, Retries) ->
     {aborted, {badarg, Fun, Args, Retries, mnemon}}.
@@ -64,23 +66,33 @@ transaction(Fun, Args, Retries) ->
 -spec separately(fun(() -> Result)) -> Result.
 separately(Fun) -> within(undefined, fun() -> run(transaction, Fun, []) end).
 
-retry(Fun, Args, Retries, PauseMs) ->
-    case within(transaction, fun() -> attempt(Fun, Args) end) of
-        {conflict, _} when Retries =< 1 ->
+retry(Fun, Args, Retries, Number, Open) ->
+    case within(transaction, fun() -> attempt(Fun, Args, Open) end) of
+        {conflict, _, Loop} when Retries =< 1 ->
+            mnemon_attempt:close(Loop),
             {aborted, nomore};
-        {conflict, Limit} ->
-            %% The jitter must not change the caller's state of rand.
-            timer:sleep(erlang:phash2(make_ref(), PauseMs)),
-            retry(Fun, Args, decrement(min(Retries, Limit)), min(2 * PauseMs, ?MAX_PAUSE_MS));
+        {conflict, Limit, Loop} ->
+            retry(Fun, Args, decrement(min(Retries, Limit)), Number + 1, await_turn(Number, Loop));
         Outcome ->
             Outcome
+    end.
+
+%% Waits until the next attempt should start. A retry loop has already waited on its node.
+await_turn(_Conflicts, {_, _} = Loop) ->
+    mnemon_attempt:begin_retry(Loop);
+await_turn(Conflicts, Loop) ->
+    %% The jitter must not change the caller's state of rand.
+    timer:sleep(erlang:phash2(make_ref(), min(1 bsl min(Conflicts - 1, 16), ?MAX_PAUSE_MS))),
+    case Loop =:= none andalso Conflicts >= ?CONFLICTS_BEFORE_LOOP of
+        true -> mnemon_attempt:begin_retry(none);
+        false -> none
     end.
 
 decrement(infinity) -> infinity;
 decrement(Count) -> Count - 1.
 
-attempt(Fun, Args) ->
-    mnemon_attempt:start(),
+attempt(Fun, Args, Open) ->
+    mnemon_attempt:start(Open),
     mnemon_writes:start(),
     Outcome = outcome(fun() ->
         mnemon_app:check_running(),
@@ -91,9 +103,9 @@ attempt(Fun, Args) ->
     end),
     HasConflict = mnemon_attempt:has_conflict(),
     Limit = case mnemon_attempt:has_changed_own_reads() of true -> ?MAX_DIRTY_ATTEMPTS; false -> infinity end,
-    mnemon_attempt:finish(),
+    Loop = mnemon_attempt:finish(),
     mnemon_writes:finish(),
-    case HasConflict of true -> {conflict, Limit}; false -> Outcome end.
+    case HasConflict of true -> {conflict, Limit, Loop}; false -> Outcome end.
 
 nested(Fun, Args) ->
     Savepoint = mnemon_writes:savepoint(),

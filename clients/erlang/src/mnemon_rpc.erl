@@ -5,6 +5,7 @@
 -module(mnemon_rpc).
 
 -export([configured/0, call/2, call/3, cast/2, value/2, new_id/0, suspect/1, is_suspected/1]).
+-export([may_succeed_elsewhere/1]).
 -export_type([reply/0]).
 
 -type kind() :: read | write | schema.
@@ -61,6 +62,8 @@ call_first([Node | Others], Kind, Request) ->
 more_specific(Earlier, {_, {error, {node_not_running, _}}}) -> Earlier;
 more_specific(_Earlier, Later) -> Later.
 
+%% Whether the request had no effect, and another node may be able to serve it.
+-spec may_succeed_elsewhere(reply()) -> boolean().
 may_succeed_elsewhere({error, {Reason, _}}) ->
     lists:member(Reason, [node_not_running, no_copy, loading, no_quorum, overloaded]);
 may_succeed_elsewhere(_) ->

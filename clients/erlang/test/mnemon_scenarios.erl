@@ -11,7 +11,39 @@ tests(Peers, Nodes) ->
                 {transformations, fun transformations/2}, {replicas, fun replicas/2}, {events, fun events/2},
                 {pages, fun pages/2}, {contention, fun contention/2}],
     [{Name, fun() -> mnemon_suite:same(Name, Run(mnesia, Peers), Run(mnemon, Nodes)) end} || {Name, Run} <- Compared]
-    ++ [{linear_cost, fun linear_cost/0}, {conflict_with_own_dirty_write, fun own_conflict/0}].
+    ++ [{linear_cost, fun linear_cost/0}, {conflict_with_own_dirty_write, fun own_conflict/0},
+        {long_transactions, fun() -> long_transactions(Nodes) end}].
+
+%% Each run of a transaction lasts until another node has changed both of its tables, or is blocked by its locks.
+long_transactions([First, Second, Third] = Nodes) ->
+    {atomic, ok} = mnemon:create_table(hot_ram, [{ram_copies, [First, Second]}]),
+    {atomic, ok} = mnemon:create_table(hot_disc, [{disc_copies, Nodes}]),
+    Tabs = [hot_ram, hot_disc],
+    Elixir = 'Elixir.Mnemon',
+    Add = fun() -> [{ok, _} = Elixir:update_counter(Third, Tab, k, 1) || Tab <- Tabs] end,
+    Add(),
+    Outlast = fun() ->
+        {_, Writer} = spawn_monitor(Add),
+        receive {'DOWN', Writer, _, _, normal} -> none after 500 -> Writer end
+    end,
+    InErlang = fun() ->
+        Rows = [Row || Tab <- Tabs, Row <- mnemon:read(Tab, k)],
+        Writer = Outlast(),
+        [ok = mnemon:write({Tab, k, Count + 1000}) || {Tab, k, Count} <- Rows],
+        Writer
+    end,
+    InElixir = fun(Tx) ->
+        Rows = [Row || Tab <- Tabs, {ok, [Row]} <- [Elixir:read(Tx, Tab, k)]],
+        Writer = Outlast(),
+        [ok = Elixir:write(Tx, {Tab, k, Count + 1000}) || {Tab, k, Count} <- Rows],
+        Writer
+    end,
+    Await = fun(Writer) -> receive {'DOWN', Writer, _, _, Reason} -> normal = Reason end end,
+    {atomic, AfterErlang} = mnemon:transaction(InErlang, [], 20),
+    Await(AfterErlang),
+    {ok, AfterElixir} = Elixir:transaction(Nodes, InElixir),
+    Await(AfterElixir),
+    [2, 2] = [Count div 1000 || Tab <- Tabs, {_, k, Count} <- mnemon:dirty_read(Tab, k)].
 
 own_conflict() ->
     {atomic, ok} = mnemon:create_table(own, []),

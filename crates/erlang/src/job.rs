@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use mnemon_etf::Reader;
+use mnemon_term::Term;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -85,6 +86,15 @@ impl Job {
             })
     }
 
+    /// Whether the request continues a retry loop, which may hold locks.
+    fn may_hold_locks(&self, service: &Service) -> bool {
+        let mut reader = Reader::new(self.request(), service.limits);
+        reader.tuple().and_then(|_| reader.atom()).is_ok_and(|verb| {
+            matches!(verb.as_str(), "transaction_next" | "transaction_finish")
+                && matches!(reader.term(), Ok(Term::Binary(id)) if service.tables.attempts.is_retried(&id))
+        })
+    }
+
     /// Executes the request and sends the reply. `own_long` limits how many long requests from the calling
     /// Erlang node run concurrently.
     pub(crate) async fn run(self, service: Arc<Service>, outbox: Outbox, own_long: Arc<Semaphore>) {
@@ -94,8 +104,14 @@ impl Job {
             }
             return;
         }
-        let Ok(_own) = own_long.acquire().await else { return };
-        let Ok(thread) = service.long_requests.clone().acquire_owned().await else { return };
+        // Requests that wait for locks may occupy all threads, so the holders of locks have their own limit.
+        let (_own, thread) = if self.may_hold_locks(&service) {
+            (None, None)
+        } else {
+            let Ok(own) = own_long.acquire().await else { return };
+            let Ok(thread) = service.long_requests.clone().acquire_owned().await else { return };
+            (Some(own), Some(thread))
+        };
         let (runtime, capacity) = (Handle::current(), outbox.clone());
         let performed = tokio::task::spawn_blocking(move || {
             (runtime.block_on(service.permits.run(self.perform(&service, &capacity))), thread)

@@ -13,8 +13,8 @@ use crate::reason::Reason;
 use crate::reply::{Found, Reply};
 use crate::rights::Rights;
 use crate::subscriptions::{self, Subscriptions};
-use crate::transaction::incremental;
 use crate::transaction::open::OpenAttempts;
+use crate::transaction::{incremental, retried};
 use crate::write::Write;
 use crate::{schema, transaction};
 
@@ -23,7 +23,8 @@ const TABLE_REQUESTS: &str = "read, write, insert_new, delete, delete_object, ma
                           all_keys, clear_table, table_info, page, subscribe, events";
 /// The names of the requests that are not sent to a table, for error messages.
 const GLOBAL_REQUESTS: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read, \
-                               transaction_open, transaction_next, transaction_close, transaction_commit, system_info, add_table_copy, \
+                               transaction_open, transaction_next, transaction_close, transaction_commit, transaction_begin, \
+                               transaction_finish, system_info, add_table_copy, \
                                del_table_copy, move_table_copy, change_table_copy_type, change_table_access_mode, \
                                change_table_load_order, change_table_annotation, transform_table";
 
@@ -207,6 +208,8 @@ impl Tables {
             }
             ("transaction_open", [id, steps, wanted]) => incremental::open(self, id, steps, wanted).await,
             ("transaction_next", [id, steps, wanted]) => incremental::next(self, id, steps, wanted).await,
+            ("transaction_begin", [id]) => retried::begin(self, id).await,
+            ("transaction_finish", [id, steps]) => retried::finish(self, id, steps).await,
             ("transaction_close", [id]) => incremental::close(self, id),
             ("transaction_commit", [steps]) => incremental::commit(self, steps).await,
             _ => {

@@ -11,6 +11,10 @@
 
 pub(crate) mod incremental;
 pub(crate) mod open;
+pub(crate) mod retried;
+mod retry_loop;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 

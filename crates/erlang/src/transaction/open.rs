@@ -1,7 +1,7 @@
 //! The transaction attempts that stay open between a client's reads.
 //!
-//! An open attempt is only a cache of the steps that the client has sent. It holds no locks or snapshot and
-//! never commits, so it can be dropped at any time: the client then sends its steps again.
+//! An open attempt can be dropped at any time: the client then sends its steps again. Most are only a cache of those
+//! steps. Only an attempt of a retry loop (`retried.rs`) can hold locks and commit.
 //!
 //! Invariants: all open attempts share one memory budget, and an idle attempt is dropped after about five
 //! seconds. This also frees the attempts of clients that have exited or disconnected.
@@ -15,6 +15,10 @@ use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use super::incremental::Logged;
+use super::retried::Retried;
+use super::retry_loop::RetryLoop;
+
 /// The memory budget of all open attempts.
 const MAX_BYTES: usize = 256 << 20;
 /// The initial charge for an attempt. It limits the number of open attempts to 4,096.
@@ -24,6 +28,8 @@ const STEP_BYTES: usize = 256;
 /// The charge for the rows that an attempt's searches add to its read set. The table crate limits their
 /// number per attempt, so it is charged once.
 const SEARCHES_BYTES: usize = 1 << 20;
+/// The maximum number of retry loops. Each may occupy a blocking thread.
+const MAX_RETRY_LOOPS: usize = 64;
 /// The number of sweeps that an idle attempt survives.
 pub(super) const IDLE_SWEEPS: u32 = 5;
 
@@ -60,11 +66,22 @@ pub(super) struct OpenAttempt {
     tables: HashMap<String, Weak<Table>>,
     memory: OwnedSemaphorePermit,
     idle_sweeps: u32,
-    /// The suspended call of `transaction_with`, which keeps `transaction` valid.
-    _running: Pin<Box<dyn Future<Output = ()> + Send>>,
+    pub(super) retried: Option<Retried>,
+    /// Without a retry loop, the suspended call of `transaction_with` that keeps `transaction` valid.
+    _running: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl OpenAttempt {
+    fn new(transaction: Transaction, memory: OwnedSemaphorePermit) -> Self {
+        let (size, tables, idle_sweeps, retried) = Default::default();
+        Self { transaction, size, tables, memory, idle_sweeps, retried, _running: None }
+    }
+
+    /// Calls `record_table` for each step.
+    pub(super) fn record_tables(&mut self, log: &[Logged<'_>]) -> bool {
+        log.iter().all(|logged| self.record_table(&logged.step().table))
+    }
+
     /// Records the use of a table. Returns `false` if its name referred to another table in an earlier step.
     /// The attempt would not detect this itself, because it identifies tables by ID.
     pub(super) fn record_table(&mut self, table: &Arc<Table>) -> bool {
@@ -77,6 +94,7 @@ impl OpenAttempt {
 pub(crate) struct OpenAttempts {
     idle: Mutex<HashMap<Vec<u8>, OpenAttempt>>,
     memory: Arc<Semaphore>,
+    retry_loops: Arc<Semaphore>,
 }
 
 impl Default for OpenAttempts {
@@ -87,7 +105,8 @@ impl Default for OpenAttempts {
 
 impl OpenAttempts {
     pub(super) fn with_budget(bytes: usize) -> Self {
-        Self { idle: Mutex::default(), memory: Arc::new(Semaphore::new(bytes)) }
+        let [memory, retry_loops] = [bytes, MAX_RETRY_LOOPS].map(|permits| Arc::new(Semaphore::new(permits)));
+        Self { idle: Mutex::default(), memory, retry_loops }
     }
 
     /// Starts an attempt. Returns `None` if the budget is exhausted.
@@ -107,8 +126,20 @@ impl OpenAttempts {
             transaction = receiver.recv() => transaction?,
             () = &mut running => return None,
         };
-        let (size, tables) = (Size::default(), HashMap::new());
-        Some(OpenAttempt { transaction, size, tables, memory, idle_sweeps: 0, _running: running })
+        Some(OpenAttempt { _running: Some(running), ..OpenAttempt::new(transaction, memory) })
+    }
+
+    /// Starts a retry loop. Returns its first attempt, or `None` if a limit is reached.
+    pub(super) async fn begin_retried(&self, catalog: Arc<Catalog>) -> Option<OpenAttempt> {
+        let memory = self.memory.clone().try_acquire_many_owned(ATTEMPT_BYTES).ok()?;
+        let (retries, first) =
+            RetryLoop::start(catalog, self.retry_loops.clone().try_acquire_owned().ok()?).await?;
+        Some(OpenAttempt { retried: Some(Retried::new(retries)), ..OpenAttempt::new(first, memory) })
+    }
+
+    /// Whether an idle attempt belongs to a retry loop.
+    pub(crate) fn is_retried(&self, id: &[u8]) -> bool {
+        self.idle.lock().get(id).is_some_and(|attempt| attempt.retried.is_some())
     }
 
     /// Removes an attempt. It counts against the budget until it is dropped.
