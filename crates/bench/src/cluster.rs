@@ -1,7 +1,9 @@
 //! A three-node Mnemon cluster, compared with three nodes of Redis (with replicas), etcd and Mnesia.
 
+pub(crate) mod changes;
 mod etcd;
 mod failover;
+mod nodes;
 pub(crate) mod partitioned;
 mod redis_cluster;
 mod slots;

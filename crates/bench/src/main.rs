@@ -81,9 +81,16 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
     };
     let over_resp = Bench::OVER_RESP.iter().any(|(bench, _)| options.wants(*bench));
     let needs_server = over_resp
-        || [Bench::Backup, Bench::Cluster, Bench::ClusterRam, Bench::Transfers, Bench::Partitioned]
-            .into_iter()
-            .any(|bench| options.wants(bench));
+        || [
+            Bench::Backup,
+            Bench::Cluster,
+            Bench::ClusterRam,
+            Bench::Transfers,
+            Bench::Partitioned,
+            Bench::Changes,
+        ]
+        .into_iter()
+        .any(|bench| options.wants(bench));
     let mnemon = needs_server.then(|| mnemon_server::launch(options.server.as_deref()));
     report.header(&header(options, &peers, mnemon.as_ref().and_then(|launch| launch.as_ref().ok())))?;
     match mnemon {
@@ -113,6 +120,11 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
                 && let Err(error) = cluster::partitioned::run(options, &mut report, &mnemon, &peers.redis)
             {
                 report.failed("partitioned", "all", &error)?;
+            }
+            if options.wants(Bench::Changes)
+                && let Err(error) = cluster::changes::run(options, &mut report, &mnemon)
+            {
+                report.failed("changes", "all", &error)?;
             }
         }
         Some(Err(error)) => report.failed("server", "start", &error)?,

@@ -74,6 +74,8 @@ pub(crate) enum Bench {
     Transfers,
     /// SET and GET on a database partitioned over three nodes, compared with Redis Cluster
     Partitioned,
+    /// Creating a partitioned table on 3 and 12 nodes, and the longest write while a node joins
+    Changes,
     /// Cached fetches from a slow HTTP service, compared with moka
     Fetch,
     /// Joins of 100,000 with 10,000 records, compared with QLC over Mnesia

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process;
 
@@ -36,6 +37,19 @@ impl Scratch {
     /// The path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The disk space that the files below the directory occupy. Files that are deleted meanwhile are skipped.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        let (mut directories, mut blocks) = (vec![self.path.clone()], 0);
+        while let Some(directory) = directories.pop() {
+            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+                let Ok(metadata) = entry.metadata() else { continue };
+                blocks += metadata.blocks();
+                directories.extend(metadata.is_dir().then(|| entry.path()));
+            }
+        }
+        blocks * 512
     }
 
     /// Writes a file in the directory and returns its path.

@@ -45,7 +45,7 @@ pub(crate) struct Server {
     child: Running,
     port: u16,
     // Dropped after the child, so that the server has exited before its directory is removed.
-    _scratch: Scratch,
+    scratch: Scratch,
 }
 
 impl Server {
@@ -86,7 +86,12 @@ impl Server {
             let limit_ms = deadline.limit().as_millis();
             return Err(Error::Timeout { command: command.to_string(), awaited: "ready", limit_ms, output });
         }
-        Ok(Self { child, port, _scratch: scratch })
+        Ok(Self { child, port, scratch })
+    }
+
+    /// The disk space that its files occupy.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.scratch.disk_bytes()
     }
 
     /// The port it listens on.

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::nodes::Nodes;
 use crate::client::Client;
 use crate::clock::Deadline;
-use crate::command::CommandLine;
 use crate::error::Error;
 use crate::server::{Launch, Server, free_port};
 
@@ -72,31 +72,8 @@ impl Trio {
     }
 
     /// Starts three Mnemon nodes as one cluster. `flags` is called once per node for additional arguments.
-    fn form(launch: &Launch, mut flags: impl FnMut() -> Result<Vec<String>, Error>) -> Result<Self, Error> {
-        let founder = format!("127.0.0.1:{}", free_port()?);
-        let mut ports = Vec::new();
-        let mut node = |name: &str, more: &[&str]| {
-            let http = free_port()?;
-            ports.push(http);
-            let http = format!("127.0.0.1:{http}");
-            let common = ["--data", "data", "--http", &http, "--log", "warn", "--name", name];
-            let mut launch = with(launch, &[&common, more].concat());
-            launch.arguments.extend(flags()?);
-            Server::start(&launch)
-        };
-        let mut nodes = vec![node("n1", &["--cluster", &founder])?];
-        for name in ["n2", "n3"] {
-            nodes.push(node(name, &["--cluster", "127.0.0.1:0", "--join", &founder])?);
-        }
-        // Wait until every node is ready, which implies that it has become a voter.
-        for port in ports {
-            let target = format!("http://127.0.0.1:{port}");
-            let check = CommandLine::new(&launch.program, ["check", "ready", "--connect", &target]);
-            let ready = Deadline::after(JOIN_TIMEOUT)
-                .wait_for(|| Ok::<_, Error>(check.run(JOIN_TIMEOUT).ok().map(drop)))?;
-            ready.ok_or_else(|| Error::Embedded(format!("the node at {target} was not ready in time")))?;
-        }
-        Ok(Self { nodes })
+    fn form(launch: &Launch, flags: impl FnMut() -> Result<Vec<String>, Error>) -> Result<Self, Error> {
+        Ok(Self { nodes: Nodes::start(launch, 3, flags)?.servers })
     }
 
     /// A Redis primary with two replicas. All three sync every write to disk.
