@@ -127,7 +127,7 @@ impl TableClient {
         }
     }
 
-    /// Checks that a node which must know the table has not refused a valid call for good.
+    /// Checks that a node which must know the table has not returned a permanent error for a valid call.
     fn check_refusal(&self, workload: Workload, failure: &Failure) {
         let spans_groups = matches!(workload, Workload::Bank | Workload::SpreadLists)
             && !self.cluster.scenario.settings.start_on_old_version

@@ -47,6 +47,8 @@ fn expect_leave(cluster: &Cluster, node: usize) -> Done {
 pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
     expect_leave(cluster, node)?;
     loop {
+        // A retry may reach a new node that has replaced the first.
+        cluster.nodes[node].may_leave.set(true);
         cluster.nodes[node].leave_ended_ms.set(u64::MAX);
         let was_uncertain = cluster.nodes[node].may_be_removed.replace(true);
         let reply = post(cluster, node, "/api/v1/leave", &json!({})).await;
@@ -63,7 +65,8 @@ pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
             _ => break,
         }
     }
-    while cluster.is_member(node) {
+    // A node that replaces this one during its shutdown was not asked to leave.
+    while cluster.is_member(node) && cluster.nodes[node].may_leave.get() {
         sleep(POLL).await;
     }
     Ok(())
