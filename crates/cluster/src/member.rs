@@ -49,6 +49,7 @@ mod refetching;
 mod registration;
 mod rejoining;
 mod relief;
+mod removed_nodes;
 mod replica_files;
 mod secrets;
 #[cfg(feature = "resp")]

@@ -19,6 +19,7 @@ use mnemon_table::schema::{Consistency, Placement};
 use tokio::time::sleep;
 
 use super::groups::GroupController;
+use super::removed_nodes::vacate_removed_node;
 use super::service::{Request, encode};
 use planner::{Assignment, NodeState, Plan, Step};
 
@@ -43,6 +44,9 @@ impl GroupController {
         let mut last_warning = String::new();
         loop {
             sleep(CHECK_INTERVAL).await;
+            if let Err(cause) = vacate_removed_node(&main).await {
+                tracing::debug!(%cause, "cannot reassign the replicas of a removed node; retrying");
+            }
             // A partition that cannot move must not hold up the others.
             let mut failed = BTreeSet::new();
             while main.leader() == Some(own)

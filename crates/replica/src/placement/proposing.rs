@@ -151,6 +151,17 @@ impl RaftReplica {
         })
     }
 
+    /// Reassigns the groups of a node that is no longer a member, as its removal from the cluster did.
+    ///
+    /// # Errors
+    /// As [`make_group`](Self::make_group).
+    pub fn vacate_removed_node(
+        &self,
+        node: u128,
+    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        self.propose_group_change(GroupChange::Vacate(node))
+    }
+
     /// Adds a member to every group that [needs](Placed::needs) it. Has no effect if the node was removed.
     ///
     /// # Errors
