@@ -23,8 +23,15 @@ pub(crate) async fn watch(cluster: Rc<Cluster>) {
     let mut explained_ms = 0;
     // For each table, the last time at which no alarm was due for its loss.
     let mut excused_ms = vec![timeline::now().ms; cluster.tables.len()];
+    // For each table, the last time at which it was being dropped or created. Writes are expected to fail then.
+    let mut replaced_ms = vec![0; cluster.tables.len()];
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
+        for (table, replaced_ms) in cluster.tables.iter().zip(&mut replaced_ms) {
+            if table.is_replaced.get() {
+                *replaced_ms = timeline::now().ms;
+            }
+        }
         for (table, excused_ms) in cluster.tables.iter().zip(&mut excused_ms) {
             let names_it = |alarm: &Alarm| alarm.subject == table.name;
             if !table.is_lost() || !cluster.calm.is_calm() || has_alarm(&cluster, names_it).await {
@@ -38,8 +45,8 @@ pub(crate) async fn watch(cluster: Rc<Cluster>) {
         if cluster.members().into_iter().any(|node| !cluster.nodes[node].machine.is_executing()) {
             explained_ms = timeline::now().ms;
         }
-        let Some((table, failed)) =
-            (0..cluster.tables.len()).find_map(|table| Some((table, outage(&cluster, table, 0)?)))
+        let Some((table, failed)) = (0..cluster.tables.len())
+            .find_map(|table| Some((table, outage(&cluster, table, replaced_ms[table])?)))
         else {
             continue;
         };
