@@ -39,7 +39,7 @@ impl Scratch {
         &self.path
     }
 
-    /// The disk space that the files below the directory occupy. Files that are deleted meanwhile are skipped.
+    /// The disk usage of the directory tree. Skips files that are deleted during the scan.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let (mut directories, mut blocks) = (vec![self.path.clone()], 0);
         while let Some(directory) = directories.pop() {

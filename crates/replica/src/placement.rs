@@ -89,7 +89,7 @@ pub(crate) enum GroupChange {
     Make { nodes: Vec<u128>, copies: Option<u16> },
     /// Records that the group's first node has founded it.
     Founded(u32),
-    /// Removes this node from all groups, even from those that have no other node.
+    /// Removes this node from all groups, including groups that have no other node.
     Vacate(u128),
     /// Excludes one of two voters, so that the other can continue alone.
     Exclude { group: u32, member: u64, by: u64 },
