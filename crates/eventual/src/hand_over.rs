@@ -8,7 +8,7 @@ use crate::change::PartFilter;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::merging::Merged;
-use crate::messages::{Answer, Message, append};
+use crate::messages::{Answer, BatchOutcome, Message, append};
 use crate::repair::PageRequest;
 
 /// The transfer of a replica's last writes to one peer, a message at a time. A clone resumes at the same
@@ -36,12 +36,17 @@ impl HandOver {
         (!items.is_empty()).then(|| [header(), items].concat())
     }
 
-    /// Processes a reply and returns whether the peer accepted the message.
+    /// Processes the peer's reply to a message.
     #[must_use]
-    pub fn take_answer(&mut self, answer: &[u8]) -> bool {
-        let Ok(Answer::Taken(heard)) = postcard::from_bytes(answer) else { return false };
-        (self.confirmed, self.has_begun) = (self.confirmed.max(heard), true);
-        true
+    pub fn take_answer(&mut self, answer: &[u8]) -> BatchOutcome {
+        match postcard::from_bytes(answer) {
+            Ok(Answer::Taken(heard)) => {
+                (self.confirmed, self.has_begun) = (self.confirmed.max(heard), true);
+                BatchOutcome::Taken
+            }
+            Ok(Answer::Ahead { by_ms }) => BatchOutcome::Ahead(by_ms),
+            _ => BatchOutcome::Unknown,
+        }
     }
 
     /// A message that asks another replica whether it has loaded this replica's rows. A restarted replica may

@@ -106,7 +106,7 @@ pub enum BatchOutcome {
     Taken,
     /// The peer rejected the batch, because this node's clock is ahead by this many milliseconds.
     Ahead(u64),
-    /// The reply was invalid.
+    /// The reply was missing or invalid.
     Unknown,
 }
 

@@ -66,15 +66,6 @@ fn not_ready(cause: NotReady) -> Failure {
             ErrorCode::Moving,
             format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
         ),
-        NotReady::Ahead(by_ms) => {
-            let message = format!(
-                "this node cannot leave and is still a member: the other nodes reject its writes to eventual tables, \
-                 which are {} s in the future. Correct its clock and retry after that time, or restart it to discard \
-                 those writes",
-                by_ms / 1_000
-            );
-            refused("ERR", message)
-        }
         NotReady::Unrecorded(cause) => refused(
             "ERR",
             format!(
@@ -154,7 +145,7 @@ impl ClusterStatus {
         let member = self.present()?;
         let own = member.membership().member;
         self.check_may_leave(&member)?;
-        self.move_partitions_away(progress).await?;
+        self.move_partitions_away(progress).await.map_err(|moving| self.clock_refusal().unwrap_or(moving))?;
         // A table is either reserved before this point, and `move_replicas_away` waits for it, or it is refused.
         let _removal = self.peers.own_removal.subscribe();
         progress.enter("moving replicas", 0);
@@ -162,7 +153,9 @@ impl ClusterStatus {
         progress.enter("handing over", 0);
         let until = Instant::now() + LEAVE_WITHIN;
         let replicas = self.peers.eventual.get().ok_or_else(joining)?;
-        let handed_over = self.controller.hand_over_eventual(replicas).await.map_err(not_ready)?;
+        let handed_over = self.controller.hand_over_eventual(replicas).await;
+        let handed_over =
+            handed_over.map_err(|cause| self.clock_refusal().unwrap_or_else(|| not_ready(cause)))?;
         let (mut last, mut decide) = ("no other node can be reached".to_owned(), Some(decide));
         while Instant::now() < until {
             let now = member.status().borrow().clone();
@@ -187,6 +180,18 @@ impl ClusterStatus {
             sleep(POLL_INTERVAL).await;
         }
         Err(unconfirmed_removal("this node", &last))
+    }
+
+    /// The failure of a leave while the other nodes reject this node's timestamps. It is not retried, because the
+    /// node cannot hand over its eventual tables or partitions until that time is reached.
+    fn clock_refusal(&self) -> Option<Failure> {
+        let message = format!(
+            "this node cannot leave and is still a member: the other nodes reject its writes to eventual tables, \
+             which are {} s in the future. Correct its clock and retry after that time, or restart it to discard \
+             those writes",
+            self.peers.eventual.get()?.ahead_ms()? / 1_000
+        );
+        Some(refused("ERR", message))
     }
 
     /// The member IDs of the other voters that do not reply to a request now.

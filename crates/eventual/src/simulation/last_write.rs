@@ -38,7 +38,8 @@ impl Cluster {
         for other in others {
             let mut hand_over = hand_over.clone();
             while let Some(message) = hand_over.next_message(own) {
-                assert!(hand_over.take_answer(&self.nodes[other].engine.answer(number(place), &message)));
+                let answer = self.nodes[other].engine.answer(number(place), &message);
+                assert_eq!(hand_over.take_answer(&answer), BatchOutcome::Taken);
             }
         }
     }

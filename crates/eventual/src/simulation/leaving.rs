@@ -55,7 +55,7 @@ fn a_hand_over_that_reaches_only_one_copy_spreads_to_the_others() {
     removed.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
     let (mut hand_over, reached) = (removed.engine.retire(&[]), &cluster.nodes[0].engine);
     while let Some(message) = hand_over.next_message(&removed.engine) {
-        assert!(hand_over.take_answer(&reached.answer(number(2), &message)));
+        assert_eq!(hand_over.take_answer(&reached.answer(number(2), &message)), BatchOutcome::Taken);
     }
     assert_eq!(reached.lagging(), [number(1)]);
     cluster.settle();

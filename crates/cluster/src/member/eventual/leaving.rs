@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_disc::volume;
-use mnemon_eventual::{EventualReplica, HandOver, WritePause};
+use mnemon_eventual::{BatchOutcome, EventualReplica, HandOver, WritePause};
 use mnemon_links::NodeId;
 use mnemon_replica::Member;
 use tokio::task::JoinSet;
@@ -31,8 +31,6 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(30);
 pub(in crate::member) enum NotReady {
     /// These nodes are still loading this node's rows.
     Loading(Vec<String>),
-    /// The other nodes reject this node's writes, whose timestamps are this many milliseconds in the future.
-    Ahead(u64),
     /// This node has replicas of eventual partitions.
     Partitions(usize),
     /// These nodes have not confirmed this node's writes.
@@ -71,9 +69,7 @@ impl GroupController {
         let loading = self.members_missing_rows(replicas).await;
         if !loading.is_empty() {
             sleep(PAUSE).await;
-            return Err(replicas
-                .ahead_ms()
-                .map_or_else(|| NotReady::Loading(names(loading)), NotReady::Ahead));
+            return Err(NotReady::Loading(names(loading)));
         }
         let pause = replica.pause_writes();
         // A replica that is registered after this check sees the pause, and does not serve.
@@ -172,7 +168,7 @@ pub(in crate::member) async fn hand_over_after_removal(peers: &Peers, members: &
                     _ => None,
                 }
             };
-            is_accepted |= send_all(replica, writes.clone(), ask).await;
+            is_accepted |= send_all(replica, writes.clone(), ask).await == BatchOutcome::Taken;
         }
         if is_accepted {
             return;

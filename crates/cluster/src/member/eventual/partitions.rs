@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_eventual::{EventualReplica, HandOver};
+use mnemon_eventual::{BatchOutcome, EventualReplica, HandOver};
 use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::RaftReplica;
@@ -262,9 +262,13 @@ impl GroupController {
         loop {
             for other in self.own_and_others(group).1.iter().filter(|other| self.peers.can_reach(other.node))
             {
-                let ask = |message| route.ask(other, message);
-                if !done.contains(&other.id) && send_all(replica, writes.clone(), ask).await {
-                    done.insert(other.id);
+                if done.contains(&other.id) {
+                    continue;
+                }
+                match send_all(replica, writes.clone(), |message| route.ask(other, message)).await {
+                    BatchOutcome::Taken => _ = done.insert(other.id),
+                    BatchOutcome::Ahead(by_ms) => route.record_ahead(by_ms),
+                    _ => {}
                 }
             }
             // The partition may have moved again in the meantime.
@@ -279,22 +283,23 @@ impl GroupController {
     }
 }
 
-/// Sends a hand-over and returns whether the peer accepted all of it. `ask` performs one request.
+/// Sends a hand-over, and returns `Taken` if the peer accepted all of it. `ask` performs one request.
 pub(super) async fn send_all<F: Future<Output = Option<Vec<u8>>>>(
     replica: &Arc<EventualReplica>,
     mut writes: HandOver,
     ask: impl Fn(Vec<u8>) -> F,
-) -> bool {
+) -> BatchOutcome {
     loop {
         let replica = replica.clone();
         let Ok((message, rest)) = spawn_blocking(move || (writes.next_message(&replica), writes)).await
         else {
-            return false;
+            return BatchOutcome::Unknown;
         };
-        let Some(message) = message else { return true };
+        let Some(message) = message else { return BatchOutcome::Taken };
         writes = rest;
-        if !ask(message).await.is_some_and(|answer| writes.take_answer(&answer)) {
-            return false;
+        let outcome = ask(message).await.map_or(BatchOutcome::Unknown, |answer| writes.take_answer(&answer));
+        if outcome != BatchOutcome::Taken {
+            return outcome;
         }
     }
 }

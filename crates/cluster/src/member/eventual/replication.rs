@@ -58,6 +58,13 @@ impl Route {
             _ => None,
         }
     }
+
+    /// Records that a peer has rejected writes whose timestamps are this far in the future.
+    pub(super) fn record_ahead(&self, by_ms: u64) {
+        if let Some(replicas) = self.peers.eventual.get() {
+            *replicas.refused.lock() = Some((Instant::now(), by_ms));
+        }
+    }
 }
 
 /// The replication tasks of one replica. Dropping it aborts them.
@@ -163,9 +170,7 @@ async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
             Some(BatchOutcome::Taken) if route.partition.is_some() => next_tick(&route.peers).await,
             Some(BatchOutcome::Taken) => {}
             Some(BatchOutcome::Ahead(by_ms)) => {
-                if let Some(replicas) = route.peers.eventual.get() {
-                    *replicas.refused.lock() = Some((Instant::now(), by_ms));
-                }
+                route.record_ahead(by_ms);
                 sleep(PROGRESS_INTERVAL).await;
             }
             _ => {
