@@ -1,11 +1,13 @@
 //! The machines of a run, and the service manager that keeps their nodes running.
 
 use std::cell::{Cell, RefCell};
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mnemon_control::FormatLevel;
+use mnemon_disc::volume::Volume as _;
 use mnemon_http::api::Nodes;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -17,7 +19,7 @@ use crate::invariants::{Invariant, readiness};
 use crate::machine::disk::Disk;
 use crate::machine::network::{CLUSTER_PORT, Network};
 use crate::machine::{self, Machine};
-use crate::node::{Exit, Launch};
+use crate::node::{CLUSTER_DIRECTORY, Exit, Launch};
 use crate::scenario::Scenario;
 use crate::tables::Table;
 use crate::timeline::{self, note};
@@ -75,6 +77,17 @@ pub(crate) struct NodeState {
     pub(crate) started_ms: Cell<u64>,
     /// The machines that the node joins through, and the `expect` setting.
     seeds: RefCell<(Vec<usize>, Option<usize>)>,
+}
+
+impl NodeState {
+    /// Whether the process has completed a leave. Its last step deletes the cluster directory, so a node that is killed
+    /// after that would join as a new member if it were restarted.
+    fn has_left(&self, exit: &Exit) -> bool {
+        let is_killed_while_leaving =
+            *exit == Exit::Killed && self.is_ready.get() && self.may_be_removed.get();
+        *exit == Exit::Left
+            || is_killed_while_leaving && !self.machine.disk.exists(Path::new(CLUSTER_DIRECTORY))
+    }
 }
 
 /// Keeps a stopped node from being restarted until it is dropped.
@@ -295,7 +308,7 @@ impl Cluster {
         // A node needs space to create its data directory. Once started, it must wait for space.
         let is_disk_full =
             matches!(exit, Exit::NotStarted(_)) && node.machine.disk.state.full.load(Relaxed) > 0;
-        if *exit == Exit::Left || (has_failed && node.may_be_removed.get() && !is_disk_full) {
+        if node.has_left(exit) || (has_failed && node.may_be_removed.get() && !is_disk_full) {
             node.is_member.set(false);
             self.tables.iter().for_each(|table| table.note_departure(index, self.members().len()));
         } else if has_failed && !is_disk_full && node.may_refuse.take() {

@@ -17,6 +17,7 @@ use crate::workloads::ATTRIBUTES;
 
 pub(crate) const RESP_PORT: u16 = 7070;
 pub(crate) const HTTP_PORT: u16 = 7072;
+pub(crate) const CLUSTER_DIRECTORY: &str = "/data/cluster";
 
 /// The command line of a node.
 pub(crate) struct Launch {

@@ -9,6 +9,7 @@ use super::membership::{can_lose_a_node, until_ready};
 use super::{Done, skipped};
 use crate::cluster::Cluster;
 use crate::faults::Fault;
+use crate::node::CLUSTER_DIRECTORY;
 use crate::scenario::{Copies, Placement, PlannedFault, Target};
 
 /// How long a node runs between the copy of its directory and its restart from that copy.
@@ -48,7 +49,7 @@ pub(super) async fn revert(cluster: &Cluster, position: usize) -> Done {
     cluster.coordinator.set(node);
     cluster.terminate(node).await;
     // The node restarts only in the next tick.
-    let older = disk.copy(Path::new("/data/cluster"));
+    let older = disk.copy(Path::new(CLUSTER_DIRECTORY));
     until_ready(cluster, node).await;
     sleep(COPY_AGE).await;
     if !cluster.calm.is_calm() || !cluster.is_member(node) || !can_lose_a_node(cluster) {
