@@ -21,10 +21,23 @@ PROGRAM_DEADLINE_S = 300
 JOBS_PER_BATCH = 5
 BATCHES_PER_PHASE = 3
 
-TASKS = f"""
+CELERY_TASKS = f"""
 from celery import Celery
 app = Celery("tasks", broker="{URL}", backend="{URL}")
 @app.task(name="add")
+def add(a, b):
+    return a + b
+"""
+
+DRAMATIQ_TASKS = f"""
+import dramatiq
+from dramatiq.brokers.redis import RedisBroker
+from dramatiq.results import Results
+from dramatiq.results.backends import RedisBackend
+broker = RedisBroker(url="{URL}")
+broker.add_middleware(Results(backend=RedisBackend(url="{URL}")))
+dramatiq.set_broker(broker)
+@dramatiq.actor(store_results=True)
 def add(a, b):
     return a + b
 """
@@ -35,10 +48,10 @@ killed, recovered = threading.Event(), threading.Event()
 
 
 @contextmanager
-def worker(*arguments):
-    """Runs a worker process. Reports its log if it logs an error or exits early."""
+def worker(*arguments, tasks=""):
+    """Runs a worker process, which can import the source `tasks`. Reports its log if it logs an error or exits early."""
     with tempfile.TemporaryDirectory() as directory:
-        Path(directory, "tasks.py").write_text(TASKS)
+        Path(directory, "tasks.py").write_text(tasks)
         log = Path(directory, "log")
         with log.open("w") as output:
             command = [sys.executable, "-m", *arguments]
@@ -69,7 +82,7 @@ def celery_tasks():
         except exceptions.TimeoutError:
             return None
 
-    with worker("celery", "-A", "tasks", "worker", "--concurrency", "2"):
+    with worker("celery", "-A", "tasks", "worker", "--concurrency", "2", tasks=CELERY_TASKS):
         yield lambda number: app.send_task("add", (number, 1)), result
 
 
@@ -86,6 +99,23 @@ def rq_jobs():
 
     with worker("rq.cli", "worker", "--url", URL, "--quiet"):
         yield lambda number: queue.enqueue("operator.add", number, 1), result
+
+
+@contextmanager
+def dramatiq_actors():
+    from dramatiq.results import ResultTimeout
+
+    tasks = {"__name__": "tasks"}
+    exec(DRAMATIQ_TASKS, tasks)
+
+    def result(message):
+        try:
+            return message.get_result(block=True, timeout=1000)
+        except ResultTimeout:
+            return None
+
+    with worker("dramatiq", "tasks", "--processes", "1", tasks=DRAMATIQ_TASKS):
+        yield lambda number: tasks["add"].send(number, 1), result
 
 
 @contextmanager
@@ -152,10 +182,12 @@ def run_phases(*library):
         run_batch("after the failover", *library)
 
 
+LIBRARIES = {"celery": celery_tasks, "rq": rq_jobs, "dramatiq": dramatiq_actors, "django-redis": django_cache}
+
 signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"the program did not finish within {PROGRAM_DEADLINE_S} s"))
 signal.alarm(PROGRAM_DEADLINE_S)
 try:
-    with {"celery": celery_tasks, "rq": rq_jobs, "django-redis": django_cache}[sys.argv[2]]() as functions:
+    with LIBRARIES[sys.argv[2]]() as functions:
         run_phases(*functions)
 finally:
     for message, times in errors.items():

@@ -18,18 +18,22 @@ use crate::spring::python;
 const ROUNDS: usize = 6;
 
 fn are_installed() -> bool {
-    succeeds(&mut python("import celery, django_redis, rq")) && succeeds(&mut node("require('bullmq')"))
+    succeeds(&mut python("import celery, django_redis, dramatiq, rq"))
+        && succeeds(&mut node("require('bullmq')"))
 }
 
 #[test]
 #[ignore = "waits for failures: `just all` runs it"]
-fn celery_rq_bullmq_and_django_redis_work_on_partitions_while_a_node_is_killed() {
+fn job_queues_and_caches_work_on_partitions_while_a_node_is_killed() {
     if !are_installed() {
         let are_required = std::env::var_os("MNEMON_REQUIRE_CLIENTS").is_some_and(|value| value == "1");
-        assert!(!are_required, "celery, rq, bullmq and django-redis are required, and one is missing");
-        return println!("skipped: celery, rq, bullmq or django-redis is missing");
+        assert!(
+            !are_required,
+            "celery, rq, dramatiq, bullmq and django-redis are required, and one is missing"
+        );
+        return println!("skipped: celery, rq, dramatiq, bullmq or django-redis is missing");
     }
-    let mut libraries = vec!["celery", "rq", "django-redis", "bullmq"];
+    let mut libraries = vec!["celery", "rq", "dramatiq", "django-redis", "bullmq"];
     for _ in 0..ROUNDS {
         let failures = run_during_a_kill(&libraries);
         for (library, report) in &failures {
