@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use crate::error::TableError;
 use crate::object::Object;
 use crate::prepared::Prepared;
+use crate::schema::Schema;
 use crate::table::Table;
 pub(crate) use lease::KeyLease;
 
@@ -139,7 +140,7 @@ impl Table {
         L: Future<Output = Result<Load, E>> + Send + 'static,
         E: std::fmt::Display + Send + 'static,
     {
-        if let Some(found) = self.read(key).await? {
+        if let Some(found) = self.with_current_schema(|| self.read(key)).await? {
             return Ok(Fetched::Found(found));
         }
         let bytes = self.key_bytes(key);
@@ -154,16 +155,16 @@ impl Table {
             }
         };
         // Another load may have finished since the first read.
-        let lease = match KeyLease::take(self, key).await? {
+        let lease = match self.with_current_schema(|| KeyLease::take(self, key)).await? {
             Ok(lease) => Arc::new(lease),
             Err(found) => return Ok(Fetched::Found(found)),
         };
         claim.progress.send_modify(|progress| progress.lease = Some(lease.clone()));
-        let (mut running, shape) = (claim.progress.subscribe(), self.shape());
+        let (mut running, schema) = (claim.progress.subscribe(), Arc::clone(&self.schema()));
         let mut callers = LOADING.try_with(Vec::clone).unwrap_or_default();
         callers.push((self.loads.clone(), bytes));
         let load = tokio::spawn(LOADING.scope(callers, loader(key.clone())));
-        tokio::spawn(finish(self.clone(), (key.clone(), lease, shape), load, claim));
+        tokio::spawn(finish(self.clone(), (key.clone(), lease, schema), load, claim));
         answer_of(&mut running).await.map(Fetched::Loaded)
     }
 
@@ -188,12 +189,12 @@ impl Table {
 /// Awaits a load, caches its record if requested, and notifies the waiting callers.
 async fn finish<E: std::fmt::Display>(
     table: Arc<Table>,
-    (key, lease, shape): (Term, Arc<KeyLease>, u32),
+    (key, lease, schema): (Term, Arc<KeyLease>, Arc<Schema>),
     load: tokio::task::JoinHandle<Result<Load, E>>,
     claim: Claim,
 ) {
     let answer = match load.await {
-        Ok(Ok(loaded)) => keep(&table, &key, loaded, &lease, shape).await,
+        Ok(Ok(loaded)) => keep(&table, &key, loaded, &lease, &schema).await,
         Ok(Err(error)) => Err(TableError::LoadFailed(error.to_string())),
         Err(stopped) if stopped.is_panic() => {
             Err(TableError::LoadFailed(format!("the loader panicked: {}", panic_text(stopped.into_panic()))))
@@ -207,34 +208,31 @@ async fn finish<E: std::fmt::Display>(
     progress.send_modify(|progress| progress.answer = Some(answer));
 }
 
-/// `shape` is the table's shape before the load.
+/// `schema` is the table's schema before the load.
 async fn keep(
     table: &Table,
     key: &Term,
     load: Load,
     lease: &KeyLease,
-    shape: u32,
+    schema: &Schema,
 ) -> Result<Record, TableError> {
     let (record, ttl_ms, is_cached) = match load {
         Load::Commit(record) => (record, None, true),
         Load::CommitFor(record, ttl_ms) => (record, Some(ttl_ms), true),
         Load::Ignore(record) => (record, None, false),
     };
-    match store(table, key, &record, is_cached.then_some((lease, ttl_ms))).await {
-        Ok(newer) => Ok(newer.unwrap_or(record.value)),
-        // Attributes were appended after the record was encoded. Return it without caching it.
-        Err(TableError::Transforming(_) | TableError::BadRecord { .. })
-            if table.schema().had_arity(record.value.as_ref().arity())
-                && let Some(extended) = table.schema().record_shape().extend(record.value.as_bytes()) =>
-        {
-            Ok(Record::from_bytes(extended)?)
-        }
-        // The record is still valid, but the table is about to move or change.
-        Err(TableError::Transforming(_)) if table.shape() == shape && shape.is_multiple_of(2) => {
-            Ok(record.value)
-        }
-        Err(error) => Err(error),
-    }
+    let error = match store(table, key, &record, is_cached.then_some((lease, ttl_ms))).await {
+        Ok(newer) => return Ok(newer.unwrap_or(record.value)),
+        Err(error) => error,
+    };
+    // The loader cannot run again. If the table is only moving or gaining attributes, return the record uncached.
+    let newest = table.schema_of(u64::MAX);
+    let is_valid = match error {
+        TableError::Transforming(_) => newest.extends(schema),
+        TableError::BadRecord { .. } => newest.had_arity(record.value.as_ref().arity()),
+        _ => false,
+    };
+    if is_valid { newest.extend_record(record.value) } else { Err(error) }
 }
 
 /// Validates a loaded record, and caches it if there is a lease. Returns the stored record if that is newer.
@@ -273,7 +271,7 @@ mod tests {
 
     use super::*;
     use crate::catalog::Catalog;
-    use crate::schema::{AttributeType, Schema};
+    use crate::schema::AttributeType;
 
     async fn pages() -> Arc<Table> {
         let catalog = Catalog::local(Box::new(ManualClock::at(1)));
@@ -313,6 +311,27 @@ mod tests {
         }
         assert_eq!(loads.load(Ordering::SeqCst), 1);
         assert!(table.dirty_read(&Term::from("/")).unwrap().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_load_is_returned_if_a_running_schema_change_only_appends_attributes() {
+        for (second, is_returned) in [("body", true), ("title", false)] {
+            let table = pages().await;
+            let add = |schema: crate::schema::SchemaBuilder, name| schema.attribute(name, AttributeType::Any);
+            let next =
+                ["url", second, "hits"].into_iter().fold(Schema::builder("pages"), add).build().unwrap();
+            let record = Prepared::new(table.schema_epoch(), page("home"));
+            table.begin_layout_change(&next.with_defaults(&table.schema(), &[Term::Int(0)]).unwrap());
+            table.store().begin_schema_epoch(table.copy());
+            let fetched =
+                table.fetch(&Term::from("/"), |_| async { Ok::<_, String>(Load::Commit(record)) }).await;
+            let extended =
+                Record::new([TermRef::from("/"), TermRef::from("home"), TermRef::from(0i64)]).unwrap();
+            let expected =
+                if is_returned { Ok(extended) } else { Err(TableError::Transforming(table.name())) };
+            assert_eq!(fetched.and_then(|fetched| fetched.to_record()), expected);
+            assert_eq!(table.size(), 0);
+        }
     }
 
     #[tokio::test]

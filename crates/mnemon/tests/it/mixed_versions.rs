@@ -56,16 +56,18 @@ async fn an_old_type_keeps_new_attributes_on_every_placement() {
 }
 
 /// Runs each kind of operation once. Key 0 counts the rounds.
-async fn use_table(node: &Node, old: &Table<Old>, id: u32) -> Result<(), Error> {
-    old.update_counter(&0, "cents", 1).await?;
-    old.write(&Old { id, cents: 1 }).await?;
-    assert_eq!(old.read(&id).await?, Some(Old { id, cents: 1 }));
-    node.transaction(async |tx| tx.write(old, &Old { id, cents: 2 }).await).await?;
-    assert_eq!(old.select(&old.query(&format!(r#"{{"id": {id}}}"#))?).await?, [Old { id, cents: 2 }]);
-    assert!(old.delete(&id).await?);
+async fn use_table(node: &Node, old: &Table<Old>, id: u32, placement: &str) {
+    old.update_counter(&0, "cents", 1).await.expect(placement);
+    old.write(&Old { id, cents: 1 }).await.expect(placement);
+    assert_eq!(old.read(&id).await.expect(placement), Some(Old { id, cents: 1 }));
+    node.transaction(async |tx| tx.write(old, &Old { id, cents: 2 }).await).await.expect(placement);
+    assert_eq!(
+        old.select(&old.query(&format!(r#"{{"id": {id}}}"#)).expect(placement)).await.expect(placement),
+        [Old { id, cents: 2 }]
+    );
+    assert!(old.delete(&id).await.expect(placement));
     let load = async move { Ok::<_, Error>(Load::Commit(Old { id, cents: 3 })) };
-    assert_eq!(old.fetch(&id, load).await?, Old { id, cents: 3 });
-    Ok(())
+    assert_eq!(old.fetch(&id, load).await.expect(placement), Old { id, cents: 3 });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,7 +80,7 @@ async fn no_operation_fails_while_another_node_adds_a_field() {
         let client = async || {
             let mut is_last = false;
             while !std::mem::replace(&mut is_last, adding.is_finished()) {
-                use_table(&nodes[1], &old, rounds.fetch_add(1, Ordering::SeqCst) + 1).await.expect(placement);
+                use_table(&nodes[1], &old, rounds.fetch_add(1, Ordering::SeqCst) + 1, placement).await;
             }
         };
         futures_util::future::join_all((0..8).map(|_| client())).await;

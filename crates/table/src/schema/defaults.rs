@@ -34,6 +34,24 @@ impl Schema {
         (self.required_arity()..self.arity()).contains(&arity)
     }
 
+    /// Whether the records of `older` lack at most some appended attributes.
+    pub(crate) fn extends(&self, older: &Self) -> bool {
+        self.has_records_of(older)
+            || self.had_arity(older.arity())
+                && self.attributes().starts_with(older.attributes())
+                && self.migrations() == older.migrations()
+    }
+
+    /// Adds the defaults of the appended attributes that a record lacks.
+    ///
+    /// # Errors
+    /// `Term` if the result is not a valid record.
+    pub fn extend_record(&self, record: Record) -> Result<Record, TableError> {
+        let is_older = self.had_arity(record.as_ref().arity());
+        let extended = is_older.then(|| self.record_shape().extend(record.as_bytes())).flatten();
+        Ok(extended.map_or(Ok(record), Record::from_bytes)?)
+    }
+
     pub(crate) fn record_shape(&self) -> RecordShape {
         RecordShape { arity: self.arity(), defaults: self.defaults() }
     }
