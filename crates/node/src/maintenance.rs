@@ -5,27 +5,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_otp::ChildSpec;
+use mnemon_store::RetiredRows;
 use mnemon_table::Catalog;
 use tokio::time::MissedTickBehavior;
 
 use crate::heartbeat::Heartbeat;
 use crate::tree::supervisor;
 
-/// A pass over the tables.
-type Pass = fn(&Catalog);
+/// A pass over the tables. Returns the rows that remain to be freed.
+type Pass = fn(&Catalog) -> RetiredRows;
 
 const WORK: [(&str, &str, Pass); 3] = [
     ("expiry", "tables::Expiry", expire),
-    ("subscriptions", "tables::Subscriptions", Catalog::end_subscriptions),
+    ("subscriptions", "tables::Subscriptions", end_subscriptions),
     ("snapshots", "tables::Snapshots", Catalog::close_snapshots),
 ];
 
-fn expire(catalog: &Catalog) {
+fn expire(catalog: &Catalog) -> RetiredRows {
     let rows = catalog.expire_rows();
     if rows > 0 {
         tracing::trace!(rows, "expired rows were deleted");
     }
     catalog.follow_clock(rows);
+    RetiredRows::default()
+}
+
+fn end_subscriptions(catalog: &Catalog) -> RetiredRows {
+    catalog.end_subscriptions();
+    RetiredRows::default()
 }
 
 /// The maintenance supervisor and the heartbeats of its processes.
@@ -55,7 +62,14 @@ async fn work(
         let catalog = catalog.clone();
         // Large batches take milliseconds, which must not block the embedding program's tasks.
         match mnemon_platform::spawn_blocking(move || pass(&catalog)).await {
-            Ok(()) => heartbeat.beat(),
+            Ok(mut retired) => {
+                heartbeat.beat();
+                // This runtime has allocated the rows. Freeing them on another thread would pause it for longer.
+                while retired.free_some() {
+                    heartbeat.beat();
+                    tokio::task::yield_now().await;
+                }
+            }
             Err(stopped) => {
                 tracing::error!(work = id, cause = %stopped, "a maintenance pass failed; retrying at the next interval");
             }

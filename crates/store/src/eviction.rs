@@ -9,6 +9,7 @@ pub(crate) use bounds::Bounds;
 pub(crate) use s3fifo::{Lengths, Probe, S3Fifo, Search};
 
 use crate::kind::Kind;
+use crate::retired_rows::Drain;
 use crate::row::Row;
 use crate::rows::HashedKey;
 
@@ -43,6 +44,12 @@ impl Policy {
             (Kind::Set | Kind::Bag, Victims::Expiring) => Self::Expiring(S3Fifo::new()),
             (Kind::OrderedSet, Victims::Expiring) | (_, Victims::NextToExpire) => Self::NextToExpire,
         }
+    }
+
+    /// Returns `None` unless the queues hold copies of keys.
+    pub(crate) fn into_drain(self) -> Option<Drain> {
+        let Self::Ordered(queues) = self else { return None };
+        Some(Box::new(queues.into_entries().map(|key| size_of_val(&key) + key.len())))
     }
 
     /// Whether a row belongs in the queues.

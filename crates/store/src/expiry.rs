@@ -7,6 +7,7 @@ use std::ops::Bound;
 use mnemon_disc::DiscError;
 
 use crate::disc_only::DiscOnlyRows;
+use crate::retired_rows::Drain;
 use crate::row::Row;
 use crate::rows::Span;
 
@@ -47,6 +48,12 @@ impl Default for ExpiryQueue {
 }
 
 impl ExpiryQueue {
+    /// Returns `None` for a disk-only queue.
+    pub(crate) fn into_drain(self) -> Option<Drain> {
+        let Self::Here(queue, _) = self else { return None };
+        Some(Box::new(queue.into_iter().map(|due| due.row.memory())))
+    }
+
     pub(crate) fn add(&mut self, row: &Row) {
         let Some(at_ms) = row.due_ms() else { return };
         match self {

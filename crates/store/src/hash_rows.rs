@@ -77,6 +77,10 @@ impl HashRows {
         self.len
     }
 
+    pub(crate) fn into_rows(self) -> impl Iterator<Item = Row> {
+        self.leaves.into_iter().flat_map(|leaf| leaf.segment.into_rows())
+    }
+
     fn slot(&self, hash: u64) -> usize {
         if self.depth == 0 { 0 } else { ((hash << self.shard_bits) >> (64 - u32::from(self.depth))) as usize }
     }

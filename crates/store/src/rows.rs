@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 
 use crate::disc_only::{DiscLayer, DiscOnlyRows, ReadAhead};
 use crate::hash_rows::{HashRows, Hasher};
+use crate::retired_rows::Drain;
 use crate::row::Row;
 use crate::segment::SEGMENT_ROWS;
 
@@ -81,6 +82,16 @@ pub(crate) struct ScanStep {
 }
 
 impl Rows {
+    /// Returns `None` for disk-only rows.
+    pub(crate) fn into_drain(self) -> Option<Drain> {
+        Some(match self {
+            Self::Hashed(rows) => Box::new(rows.into_rows().map(|row| row.memory())),
+            Self::Ordered(rows) => Box::new(rows.into_iter().map(|row| row.0.memory())),
+            Self::Index(entries) => Box::new(entries.into_values().map(|row| row.memory())),
+            Self::DiscOnly(_) => return None,
+        })
+    }
+
     pub(crate) fn hashed(shard: u64, shard_bits: u8, hasher: Hasher) -> Self {
         Self::Hashed(HashRows::new(shard, shard_bits, hasher))
     }

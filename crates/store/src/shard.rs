@@ -9,6 +9,7 @@ use crate::eviction::{Lengths, Policy, Probe, Search};
 use crate::expiry::ExpiryQueue;
 use crate::freeing;
 use crate::lease::Leases;
+use crate::retired_rows::Drain;
 use crate::row::Row;
 use crate::rows::{HashedKey, Rows};
 use crate::snapshot::VersionRetention;
@@ -296,6 +297,12 @@ impl Shard {
 
     pub(crate) fn queue_lengths(&self) -> Lengths {
         self.policy.as_ref().map(Policy::lengths).unwrap_or_default()
+    }
+
+    /// Splits the shard into the parts that have one allocation per row, and frees the rest.
+    pub(crate) fn into_drains(self) -> impl Iterator<Item = Drain> {
+        let keys = self.policy.and_then(Policy::into_drain);
+        [self.rows.rows.into_drain(), self.expiry.into_drain(), keys].into_iter().flatten()
     }
 
     /// Replaces the eviction policy, and returns the old one.

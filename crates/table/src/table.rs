@@ -131,11 +131,6 @@ impl Table {
         table.clone()
     }
 
-    /// Frees the rows of the table version that this handle was created with.
-    pub(crate) fn retire(&self) {
-        self.current.shared_copy().retire();
-    }
-
     #[cold]
     fn newest(&self) -> &TableVersion {
         let mut table = self;

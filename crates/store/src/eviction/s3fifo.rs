@@ -62,6 +62,10 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         *self = Self::new();
     }
 
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = T> {
+        self.small.into_iter().chain(self.main)
+    }
+
     pub(crate) fn lengths(&self) -> Lengths {
         Lengths { small: self.small.len(), main: self.main.len() }
     }

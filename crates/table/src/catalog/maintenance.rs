@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mnemon_store::{ClockEvent, Store};
+use mnemon_store::{ClockEvent, RetiredRows, Store};
 
 use super::Catalog;
 use crate::table::Table;
@@ -127,10 +127,11 @@ impl Catalog {
         open
     }
 
-    /// Closes snapshots that are past their deadline, and frees the rows that only they referenced.
-    pub fn close_snapshots(&self) {
+    /// Closes snapshots that are past their deadline, and frees the rows that only they referenced. Returns the
+    /// rows of moved tables, which the caller may free gradually.
+    pub fn close_snapshots(&self) -> RetiredRows {
         self.each_store(Store::maintain_snapshots);
-        self.retire_moved();
+        self.retire_moved()
     }
 
     /// Steps the node's time to the system clock if the two have differed for long enough. Call it right

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Row, Scan, SchemaJob, TableId};
+use mnemon_store::{RetiredRows, Row, Scan, SchemaJob, TableId};
 use tokio::sync::MutexGuard;
 
 use super::changes::ChangeGuard;
@@ -129,8 +129,8 @@ impl Catalog {
         }
     }
 
-    /// Frees the old rows of moved tables once no snapshot references them.
-    pub(super) fn retire_moved(&self) {
+    /// Takes the old rows of moved tables once no snapshot references them.
+    pub(super) fn retire_moved(&self) -> RetiredRows {
         let retired: Vec<Arc<Table>> = {
             let mut moved = self.moved.lock();
             let is_unseen = |moved: &mut Moved| {
@@ -141,13 +141,15 @@ impl Catalog {
             };
             moved.extract_if(.., is_unseen).map(|moved| moved.table).collect()
         };
+        let mut rows = RetiredRows::default();
         for table in &retired {
             if table.first_version().is_numbered() && !table.first_version().id().is_shared() {
                 self.clear_own(table.first_version())
             } else {
-                table.retire()
+                table.first_version().shared_copy().retire(&mut rows)
             }
         }
+        rows
     }
 
     /// Returns the name of a recently moved table, given its previous ID.
