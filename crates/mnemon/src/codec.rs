@@ -166,6 +166,10 @@ impl Codec {
         record: RecordRef<'_>,
     ) -> Result<T, TableError> {
         let schema = table.schema_of(version);
+        // The version of a loaded record, or of one from an eventual partition, does not identify its schema.
+        let is_older = record.arity() < schema.arity();
+        let extended = is_older.then(|| schema.extend_record(record.to_record()?)).and_then(Result::ok);
+        let record = extended.as_ref().map_or(record, |extended| extended.as_ref());
         let read = match self.order_in::<T>(&schema, &self.recent[0]) {
             Ok(order) => decode(record, &schema, order.as_deref()),
             Err(misfit) => Err(mnemon_term::Error::Shape(misfit.to_string())),

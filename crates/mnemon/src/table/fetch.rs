@@ -88,19 +88,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
         let fetched = self.traced("fetch", pin!(self.table.fetch(&key, move |_| encoded))).await?;
         match fetched {
             mnemon_table::Fetched::Found(object) => self.value(object.version(), object.record()),
-            mnemon_table::Fetched::Loaded(record) => self.loaded_value(record),
-        }
-    }
-
-    /// Decodes a loaded record. Attributes may have been appended since the load finished.
-    fn loaded_value(&self, mut record: mnemon_term::Record) -> Result<T, Error> {
-        loop {
-            let schema = self.table.schema_of(u64::MAX);
-            record = schema.extend_record(record)?;
-            let value = self.value(u64::MAX, record.as_ref());
-            if value.is_ok() || self.table.schema_of(u64::MAX).arity() == schema.arity() {
-                return value;
-            }
+            mnemon_table::Fetched::Loaded(record) => self.value(u64::MAX, record.as_ref()),
         }
     }
 

@@ -19,7 +19,14 @@ impl TableVersion {
             Ok(rows) if rows.has_prepared_writes() && rows.is_locked_by_writer(Some(&self.key(key))) => {
                 return None;
             }
-            Ok(rows) => rows.dirty_lookup(key),
+            Ok(rows) => {
+                let found = rows.dirty_lookup(key);
+                // An eventual partition gains attributes before this handle, which could not decode its records yet.
+                if rows.shape() % 2 == 1 || rows.schema().arity() > self.schema().arity() {
+                    return None;
+                }
+                found
+            }
             // This call has already waited for a quorum, so do not fall back to a request that would wait
             // again.
             Err(refused @ TableError::NoQuorum(_)) => return Some(Err(refused)),
