@@ -27,6 +27,7 @@ use mnemon_control::FormatLevel;
 use mnemon_store::group::EVENTUAL_GROUP;
 
 use crate::catalog::Catalog;
+use crate::error::TableError;
 use crate::router::{Destination, Location};
 use crate::schema::Consistency;
 
@@ -34,10 +35,28 @@ impl Catalog {
     /// Whether a table or database is strong and replicated, so that it can share a transaction with other groups.
     #[must_use]
     pub fn is_transactional(&self, name: &str) -> bool {
-        match self.partitions_of(name) {
+        self.check_transactional(name).is_ok()
+    }
+
+    /// Like [`is_transactional`](Self::is_transactional), but with the reason for a refusal.
+    ///
+    /// # Errors
+    /// `CrossGroup` for a local or eventual table. `NoTable`, `Loading`, `Damaged` or `Transforming` if this node
+    /// cannot determine the placement.
+    pub fn check_transactional(&self, name: &str) -> Result<(), TableError> {
+        let is_strong = match self.partitions_of(name) {
             Some(of) => of.partition_layout.consistency != Consistency::Eventual,
-            None => self.raft_group(&Destination::whole(name)).is_some(),
-        }
+            None => match self.locate(&Destination::whole(name)) {
+                Location::Here { group: Some(group), .. } | Location::Remote { group } => {
+                    self.is_raft_group(group)
+                }
+                // On a starting node, a closed local database stands in for the replicated one.
+                Location::Here { table, group: None } => table.check_open().map(|()| false)?,
+                Location::Missing(cause) => return Err(cause),
+                Location::Outdated => return Err(TableError::Transforming(name.to_owned())),
+            },
+        };
+        if is_strong { Ok(()) } else { Err(TableError::CrossGroup(name.to_owned())) }
     }
 
     /// Whether this node is in a cluster whose nodes all support transactions over several groups.
@@ -49,12 +68,15 @@ impl Catalog {
     /// The Raft group that has a destination's rows. `None` if they are local or eventual, or cannot be found.
     #[must_use]
     pub fn raft_group(&self, to: &Destination) -> Option<u32> {
-        self.router.placer()?;
         let group = match self.locate(to) {
             Location::Here { group, .. } => group?,
             Location::Remote { group } => group,
             Location::Missing(_) | Location::Outdated => return None,
         };
-        (group != EVENTUAL_GROUP && self.eventual_partition(group).is_none()).then_some(group)
+        self.is_raft_group(group).then_some(group)
+    }
+
+    fn is_raft_group(&self, group: u32) -> bool {
+        self.router.placer().is_some() && group != EVENTUAL_GROUP && self.eventual_partition(group).is_none()
     }
 }

@@ -30,7 +30,7 @@ type Replies = Result<Vec<Answer>, Answer>;
 /// Whether no single call can use all these destinations.
 ///
 /// # Errors
-/// `CrossGroup` if that is so, and one of them is local or eventual.
+/// If that is so, same as [`Catalog::check_transactional`].
 pub(crate) fn needs_two_phase_commit(
     catalog: &Catalog,
     used: &BTreeSet<Destination>,
@@ -40,10 +40,7 @@ pub(crate) fn needs_two_phase_commit(
     if used.iter().all(|to| !to.is_partition() && place(to) == first) {
         return Ok(false);
     }
-    match used.iter().find(|to| !catalog.is_transactional(to.table())) {
-        Some(other) => Err(TableError::CrossGroup(other.table().to_owned())),
-        None => Ok(true),
-    }
+    used.iter().try_for_each(|to| catalog.check_transactional(to.table())).map(|()| true)
 }
 
 /// Runs one command or script as a transaction over several groups.

@@ -55,8 +55,13 @@ pub(super) fn split(caller: &Caller, command: &'static Command, args: Args<'_>) 
     let tables = tables_to_reach(command, args, caller.database);
     if command.splitting == Splitting::Transfer && !caller.speaks_cluster {
         let used = destinations(catalog, command, args, caller.database).into_iter().flatten().collect();
-        if needs_two_phase_commit(catalog, &used).unwrap_or(false) {
-            return Err(run_across_groups(caller.clone(), command, args));
+        match needs_two_phase_commit(catalog, &used) {
+            Ok(true) => return Err(run_across_groups(caller.clone(), command, args)),
+            Err(cause @ (TableError::Loading { .. } | TableError::Transforming(_))) => {
+                return Err(refused(&cause));
+            }
+            // A local or eventual database, or an invalid number, gets its error below.
+            Ok(false) | Err(_) => {}
         }
     }
     if let Some((name, of)) = tables.iter().find_map(|name| Some((name, catalog.partitions_of(name)?))) {

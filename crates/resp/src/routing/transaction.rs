@@ -55,9 +55,12 @@ impl Site {
     /// `CROSSSLOT` if the transaction would use a partition and anything else, and cannot use two-phase commit.
     pub(crate) fn add(&mut self, catalog: &Catalog, to: &Destination) -> Result<(), Answer> {
         let first = self.first.get_or_insert_with(|| to.clone());
-        let can_span =
-            || !self.speaks_cluster && [&*first, to].iter().all(|to| catalog.is_transactional(to.table()));
-        if first != to && (first.is_partition() || to.is_partition()) && !can_span() {
+        // `EXEC` decides about a table that this node does not know yet.
+        let is_refused = |to: &Destination| {
+            matches!(catalog.check_transactional(to.table()), Err(TableError::CrossGroup(_)))
+        };
+        let can_span = || !self.speaks_cluster && !is_refused(first) && !is_refused(to);
+        if *first != *to && (first.is_partition() || to.is_partition()) && !can_span() {
             Err(CROSS_SLOT)
         } else {
             Ok(())

@@ -191,8 +191,15 @@ impl<'h> Workspace<'h> {
             && let Err((refusal, table)) =
                 reach::check(&self.host.catalog, self.base, (command, args), self.selected())
         {
-            let reachable = table.filter(|table| self.host.catalog.is_transactional(table));
-            self.commit.out_of_reach = self.commit.out_of_reach.take().or(reachable);
+            match table.as_deref().map(|table| self.host.catalog.check_transactional(table)) {
+                Some(Ok(())) => self.commit.out_of_reach = self.commit.out_of_reach.take().or(table),
+                None | Some(Err(TableError::CrossGroup(_))) => {}
+                Some(Err(cause)) => {
+                    let refusal = Answer::refused(&cause);
+                    self.commit.unavailable = Some(Box::new(cause));
+                    return refusal;
+                }
+            }
             return refusal;
         }
         if command.has(flag::WRITE) {

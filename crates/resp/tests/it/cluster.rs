@@ -78,6 +78,31 @@ fn a_transaction_that_queries_another_group_applies_nothing() {
 }
 
 #[test]
+fn a_missing_or_loading_table_is_not_refused_as_a_local_one() {
+    on_three_nodes("unknown-placement-cluster", false, |nodes| {
+        let check = |reply: Reply, code: &str| {
+            assert!(matches!(&reply, Reply::Error(text) if text.contains(code)), "{code}: {reply:?}");
+        };
+        let client = &mut Client::connect(nodes[2].resp_addr().unwrap());
+        assert_eq!(client.say("T.PLACE db0 PARTITIONS 2 COPIES 3"), Reply::OK);
+        assert_eq!(client.say("SET k old"), Reply::OK);
+        check(exec(client, &["SET k new", "T.DELETE missing 1"]), "NOTABLE");
+        check(exec(client, &["T.DELETE missing 1", "SET k new"]), "NOTABLE");
+
+        // A starting node does this until it knows which databases are replicated.
+        nodes.iter().for_each(|node| node.catalog().hold_empty_databases());
+        check(exec(client, &["SET k new", "MOVE k 1"]), "LOADING");
+        check(client.say("MOVE k 1"), "LOADING");
+        let script = "redis.call(ARGV[1],KEYS[1])redis.pcall(ARGV[2],KEYS[1],1)";
+        check(client.say(&format!("EVAL {script} 1 k DEL MOVE")), "LOADING");
+
+        nodes.iter().for_each(|node| node.catalog().release_held_databases());
+        check(client.say("MOVE k 1"), "CROSSSLOT");
+        assert_eq!(client.say("GET k"), Reply::bulk("old"));
+    });
+}
+
+#[test]
 fn clearing_tables_of_several_groups_does_not_ignore_a_watch() {
     on_a_follower("watched-clear-cluster", |follower| {
         let client = &mut Client::connect(follower);

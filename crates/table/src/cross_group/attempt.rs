@@ -99,7 +99,7 @@ impl CrossGroupAttempt {
     /// Adds a table. A table of records must be added before its schema is used.
     ///
     /// # Errors
-    /// `CrossGroup` for a local or eventual table; `Transforming` if it has moved during the attempt.
+    /// Same as [`Catalog::check_transactional`]; `Transforming` if the table has moved during the attempt.
     pub fn add_table(&mut self, handle: &Arc<Table>) -> Result<TableId, TableError> {
         let handle = handle.newest_handle();
         let (version, id) = (handle.first_version(), handle.first_version().id());
@@ -111,9 +111,7 @@ impl CrossGroupAttempt {
             if !is_current || self.tables.values().any(|used| used.handle.name() == name) {
                 return Err(TableError::Transforming(name));
             }
-            if !self.catalog.is_transactional(&name) {
-                return Err(TableError::CrossGroup(name));
-            }
+            self.catalog.check_transactional(&name)?;
             let schema_version = version.schema().version();
             self.tables.insert(
                 id,
