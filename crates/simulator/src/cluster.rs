@@ -307,7 +307,7 @@ impl Cluster {
         let has_failed = matches!(exit, Exit::NotStarted(_) | Exit::Failed(_));
         // A node needs space to create its data directory. Once started, it must wait for space.
         let is_disk_full =
-            matches!(exit, Exit::NotStarted(_)) && node.machine.disk.state.full.load(Relaxed) > 0;
+            node.machine.disk.state.take_lack_of_space() && matches!(exit, Exit::NotStarted(_));
         if node.has_left(exit) || (has_failed && node.may_be_removed.get() && !is_disk_full) {
             node.is_member.set(false);
             self.tables.iter().for_each(|table| table.note_departure(index, self.members().len()));
@@ -316,10 +316,12 @@ impl Cluster {
         } else if has_failed && !is_disk_full {
             Invariant::NoCrashes.violated(None, format!("{name} exited: {exit:?}"));
         } else {
-            let members = self.members().len();
+            let is_leaving = |other: &usize| *other != index && self.nodes[*other].may_be_removed.get();
+            let (leaving, staying): (Vec<_>, Vec<_>) = self.members().into_iter().partition(is_leaving);
             // A node accepts writes to eventual tables before the monitor has seen that it joined.
             let affected = self.tables.iter().filter(|table| node.has_joined.get() || table.is_eventual());
-            affected.for_each(|table| table.note_lost_memory(index, exit, &self.calm, members));
+            affected
+                .for_each(|table| table.note_lost_memory(index, exit, &self.calm, staying.len(), &leaving));
         }
         if has_failed {
             node.restart_at_ms.set(timeline::now().ms + RESTART_AFTER_MS);

@@ -61,6 +61,11 @@ pub(crate) struct Era {
     pub(crate) is_eventual: bool,
 }
 
+/// How many of these machines a placement names as voters.
+fn named_among(placement: &Placement, machines: &[usize]) -> usize {
+    placement.copies.named_voters().iter().filter(|node| machines.contains(node)).count()
+}
+
 impl Table {
     pub(crate) fn new(spec: &TableSpec, members: &[usize]) -> Self {
         let placement = spec.placement.resolve(members);
@@ -163,15 +168,27 @@ impl Table {
     }
 
     /// The fewest replicas that the table may have in RAM, if one of them may be on `machine`.
-    fn replicas_in_ram(&self, machine: usize, members: usize) -> Option<usize> {
+    fn replicas_in_ram(&self, machine: usize, members: usize, leaving: &[usize]) -> Option<usize> {
         let placements = self.placements.borrow();
         let in_ram = placements.iter().filter(|of| of.storage == Storage::Ram);
-        in_ram.filter_map(|of| self.replicas_including(machine, of, members)).min()
+        let remaining = |of: &Placement| {
+            let replicas = self.replicas_including(machine, of, members + leaving.len())?;
+            Some(replicas.saturating_sub(named_among(of, leaving)).min(members))
+        };
+        in_ram.filter_map(remaining).min()
     }
 
-    /// Records what a RAM table may lose when a process ends. See `docs/guarantees.md`.
-    pub(crate) fn note_lost_memory(&self, machine: usize, exit: &Exit, calm: &Calm, members: usize) {
-        let Some(replicas) = self.replicas_in_ram(machine, members) else { return };
+    /// Records what a RAM table may lose when a process ends. See `docs/guarantees.md`. `members` excludes the
+    /// nodes in `leaving`, which may still run after their removal.
+    pub(crate) fn note_lost_memory(
+        &self,
+        machine: usize,
+        exit: &Exit,
+        calm: &Calm,
+        members: usize,
+        leaving: &[usize],
+    ) {
+        let Some(replicas) = self.replicas_in_ram(machine, members, leaving) else { return };
         let (now, is_graceful) = (timeline::now(), *exit == Exit::Stopped);
         let is_partitioned = self.placements.borrow().iter().all(|of| of.partitions.is_some());
         let since = match (self.is_eventual(), replicas) {
@@ -217,7 +234,7 @@ impl Table {
     pub(crate) fn note_lost_disk(&self, machine: usize, members: usize, leaving: &[usize]) {
         // A node that is leaving may have given up its replica already.
         let is_last = |of: &Placement| {
-            let given_up = of.copies.named_voters().iter().filter(|node| leaving.contains(node)).count();
+            let given_up = named_among(of, leaving);
             self.replicas_including(machine, of, members + 1).is_some_and(|count| count <= 1 + given_up)
         };
         let is_only_there = |of: &Placement| {

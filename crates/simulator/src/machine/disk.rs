@@ -33,13 +33,24 @@ pub(crate) struct State {
     pub(crate) latency_ms: AtomicU64,
     /// The number of faults that keep the disk full.
     pub(crate) full: Arc<AtomicU64>,
+    /// Whether a write of the current process has failed for lack of space.
+    has_refused_write: AtomicBool,
     /// The number of completed syncs.
     pub(crate) syncs: AtomicU64,
 }
 
 impl State {
     fn allocate(&self) -> io::Result<()> {
-        if self.full.load(Relaxed) > 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        if self.full.load(Relaxed) == 0 {
+            return Ok(());
+        }
+        self.has_refused_write.store(true, Relaxed);
+        Err(io::ErrorKind::StorageFull.into())
+    }
+
+    /// Whether the process that has just ended lacked space. The fault may end between a failed write and the exit.
+    pub(crate) fn take_lack_of_space(&self) -> bool {
+        self.has_refused_write.swap(false, Relaxed) || self.full.load(Relaxed) > 0
     }
 
     fn latency(&self) -> Duration {
