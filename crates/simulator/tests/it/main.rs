@@ -4,6 +4,7 @@
 #![cfg(target_os = "linux")]
 
 mod conformance;
+mod departures;
 mod handles;
 mod replica_storage;
 mod scripts;

@@ -162,6 +162,7 @@ impl Catalog {
     ) -> Verdict {
         let (table, what) = (&spec.table, &spec.description);
         tracing::info!(%job, table, what, "table change started");
+        let members = self.member_names();
         // The verdict follows the attempt's steps in the log, so it counts only if the switch has not taken effect.
         let cause = match work.await.map_err(|cause| cause.before_switch().after_routing()) {
             Ok(verdict) => return verdict,
@@ -172,6 +173,10 @@ impl Catalog {
             Err(TableError::NoTable(_)) if self.routed_table(table).is_ok() => {
                 TableError::Transforming(table.clone())
             }
+            // The attempt may have chosen that node. The next one plans with the remaining nodes.
+            Err(TableError::BadSchema(_)) if self.has_removed_any(table, &members).await => {
+                TableError::Transforming(table.clone())
+            }
             Err(cause) => cause,
         };
         tracing::warn!(%job, table, what, %cause, "table change failed");
@@ -179,6 +184,15 @@ impl Catalog {
         let is_transient =
             cause.is_retryable() && !matches!(cause, TableError::DiscFull(_)) && !self.has_lost_rows(table);
         if is_transient { Verdict::Interrupted(cause.into()) } else { Verdict::Failed(cause.into()) }
+    }
+
+    /// Whether one of these nodes is no longer a member. Another node may have seen the removal before this one.
+    async fn has_removed_any(&self, table: &str, nodes: &[String]) -> bool {
+        if let Ok(log) = self.job_log(table) {
+            drop(log.read().await);
+        }
+        let members = self.member_names();
+        nodes.iter().any(|node| !members.contains(node))
     }
 
     /// Waits until a job has ended, and the reachable nodes have applied its result.

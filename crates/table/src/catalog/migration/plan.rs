@@ -50,16 +50,21 @@ impl std::fmt::Display for LayoutChange {
 }
 
 impl LayoutChange {
-    /// The schema after the change, or `None` if nothing has to change.
-    fn apply(&self, before: &Schema, version: u64) -> Result<Option<Schema>, TableError> {
+    /// The schema after the change, or `None` if nothing has to change. `members` are the cluster's nodes.
+    fn apply(&self, before: &Schema, version: u64, members: &[String]) -> Result<Option<Schema>, TableError> {
         let name = before.name().to_owned();
         let refused = |cause| Err(TableError::Unsupported { table: before.name().to_owned(), cause });
         let (is_local, is_database) =
             (*before.placement() == Placement::Local, database_number(&name).is_some());
         let (placement, partitions) = match (&self.placement, before.placement().named_nodes()) {
             (Some(placement), _) => (placement.clone(), self.partitions),
-            // A new storage applies to all replicas.
-            (None, Some(names)) if self.storage.is_some() => (Placement::Nodes(names), None),
+            // A new storage applies to all replicas. The schema still names any nodes that have been removed.
+            (None, Some(mut names)) if self.storage.is_some() => {
+                if names.iter().any(|name| members.contains(name)) {
+                    names.retain(|name| members.contains(name));
+                }
+                (Placement::Nodes(names), None)
+            }
             (None, _) => (before.placement().clone(), before.partitions()),
         };
         let storage = self.storage.unwrap_or(match is_local && is_database {
@@ -127,7 +132,7 @@ impl Catalog {
             true if self.is_lost(name) => (Schema::clone(&source.schema()), source.next_schema_version()),
             true => return Ok(None),
         };
-        let Some(after) = change.apply(&before, version)? else { return Ok(None) };
+        let Some(after) = change.apply(&before, version, &self.member_names())? else { return Ok(None) };
         if after.partitions().is_some() {
             self.placements_of_partitions(&after)?;
             self.next_layout(&after)?;

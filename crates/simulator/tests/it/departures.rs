@@ -1,0 +1,48 @@
+//! Changes of a table during and after a leave. The invariants allow any operation to fail, so these tests also
+//! check the results.
+
+use mnemon_simulator::scenario::{Copies, Placement, PlannedOperation, Storage, TableSpec};
+use mnemon_simulator::{NodeOperation, Operation, Report, Scenario, TableOperation, Workload};
+
+use crate::runner;
+
+const LEAVE_AT_MS: u64 = 200;
+
+/// Changes a table that is placed on `holders`, in a cluster whose third node leaves.
+fn run(holders: &[usize], at_ms: u64, change: TableOperation) -> Report {
+    let copies = Copies::Named(holders.to_vec());
+    let placement = Placement { copies, storage: Storage::Disc, partitions: None, is_eventual: false };
+    let mut scenario = Scenario {
+        tables: vec![TableSpec { name: "t1".to_owned(), placement }],
+        workloads: vec![Workload::Rows],
+        operations: vec![
+            PlannedOperation {
+                at_ms: LEAVE_AT_MS,
+                via: 2,
+                operation: Operation::Nodes(NodeOperation::Leave),
+            },
+            PlannedOperation { at_ms, via: 0, operation: Operation::Table("t1".to_owned(), change) },
+        ],
+        ..Scenario::for_conformance()
+    };
+    scenario.settings.think_ms = 1_000;
+    (scenario.settings.initial_rows, scenario.settings.row_bytes) = (10, 10);
+    let report = runner().run(&scenario);
+    assert!(report.violation.is_none(), "{:?}", report.violation);
+    assert_eq!(report.successes["leave"], (1, 1));
+    report
+}
+
+#[test]
+fn the_storage_of_a_table_changes_after_one_of_its_named_nodes_has_left() {
+    let report = run(&[0, 1, 2], 3_000, TableOperation::ChangeStorage(Storage::Ram));
+    assert_eq!(report.successes["storage"], (1, 1), "{}", report.timeline.join("\n"));
+}
+
+#[test]
+fn a_job_plans_again_if_a_node_of_its_new_partitions_leaves() {
+    let report = run(&[0, 1], LEAVE_AT_MS, TableOperation::Partition { partitions: 40, copies: 2 });
+    let timeline = report.timeline.join("\n");
+    assert!(timeline.contains("table change failed"), "the leave has missed the first attempt:\n{timeline}");
+    assert_eq!(report.successes["partition"], (1, 1), "{timeline}");
+}
