@@ -52,16 +52,14 @@ impl Watches {
     /// The tokens of all watched keys, including the routed ones.
     ///
     /// # Errors
-    /// The reply to `EXEC` if a key is watched in a database that only this node has.
+    /// The reply to `EXEC` if a key is watched in a database that is local, eventual or still loading.
     pub(super) fn tokens(&self, catalog: &Catalog) -> Result<Tokens, Answer> {
         let mut tokens = self.routed.as_ref().map(|routed| routed.tokens.lock().clone()).unwrap_or_default();
         for ((table, key), watch) in &self.keys {
             let name = watch.table.name();
             let number = database_number(&name).or_else(|| Some(partition_number(&name)?.0));
-            let Some(number) = number.filter(|number| catalog.is_transactional(&format!("db{number}")))
-            else {
-                return Err(Answer::refused(&TableError::CrossGroup(name)));
-            };
+            let number = number.ok_or_else(|| Answer::refused(&TableError::CrossGroup(name)))?;
+            catalog.check_transactional(&format!("db{number}")).map_err(|cause| Answer::refused(&cause))?;
             tokens.insert((number, key.to_vec()), watch.token(*table));
         }
         Ok(tokens)

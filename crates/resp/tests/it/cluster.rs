@@ -103,6 +103,25 @@ fn a_missing_or_loading_table_is_not_refused_as_a_local_one() {
 }
 
 #[test]
+fn a_watched_database_that_is_loading_is_not_refused_as_a_local_one() {
+    on_three_nodes("loading-watch-cluster", false, |nodes| {
+        let client = &mut Client::connect(nodes[2].resp_addr().unwrap());
+        assert_eq!(client.say("T.PLACE db0 PARTITIONS 2 COPIES 3"), Reply::OK);
+        for (is_loading, code) in [(false, "CROSSGROUP"), (true, "LOADING")] {
+            for command in ["SELECT 1", "WATCH w", "SELECT 0"] {
+                assert_eq!(client.say(command), Reply::OK, "{command}");
+            }
+            if is_loading {
+                nodes[2].catalog().hold_empty_databases();
+            }
+            let reply = exec(client, &["SET k v"]);
+            assert!(matches!(&reply, Reply::Error(text) if text.contains(code)), "{code}: {reply:?}");
+        }
+        assert_eq!(client.say("EXISTS k"), Reply::Int(0));
+    });
+}
+
+#[test]
 fn clearing_tables_of_several_groups_does_not_ignore_a_watch() {
     on_a_follower("watched-clear-cluster", |follower| {
         let client = &mut Client::connect(follower);
