@@ -20,7 +20,7 @@ use crate::backups;
 use crate::journal::to_json_line;
 use crate::monitored_node::MonitoredNode;
 use crate::peers;
-use crate::route::{Shared, json, no_table, run_blocking};
+use crate::route::{Shared, json, missing_table, run_blocking};
 use crate::show::{self, Page};
 
 /// A node's report on its copy of a table or partition.
@@ -246,7 +246,7 @@ pub(crate) async fn one(
     }
     let reports = Reports::gather(&shared.node, &name).await;
     run_blocking(shared.node, move |node| {
-        let Some(mut found) = reports.table(node, &name) else { return no_table(&name) };
+        let Some(mut found) = reports.table(node, &name) else { return missing_table(node.catalog(), &name) };
         found.table.writable = show::is_writable(node, &caller, &name);
         json(StatusCode::OK, &found)
     })

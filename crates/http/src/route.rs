@@ -9,6 +9,7 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AU
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use mnemon_table::{Catalog, TableError};
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -103,14 +104,18 @@ pub(crate) async fn table(
             Some(reports) => reports.table(node, &name).map(|found| found.table),
             None => show::table(node.catalog(), &name),
         };
-        let Some(mut table) = found else { return no_table(&name) };
+        let Some(mut table) = found else { return missing_table(node.catalog(), &name) };
         table.writable = show::is_writable(node, &caller, &name);
         json(StatusCode::OK, &table)
     })
     .await
 }
 
-pub(crate) fn no_table(name: &str) -> Response {
+/// The response for a table that this node cannot describe. A starting node may not have received it yet.
+pub(crate) fn missing_table(catalog: &Catalog, name: &str) -> Response {
+    if catalog.awaits_groups() || catalog.group_of(name).is_some() {
+        return backups::refusal(&TableError::Loading { table: name.to_owned(), percent: 0 }.into());
+    }
     let message = format!(
         "there is no table {name:?}; `mnemon ctl tables` and GET /api/v1/cluster/tables list the tables"
     );

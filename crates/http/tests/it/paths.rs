@@ -168,6 +168,21 @@ fn pagination_returns_each_table_once() {
 }
 
 #[test]
+fn a_starting_node_does_not_report_an_unknown_table_as_missing() {
+    let (site, node) = site();
+    let get = |path| {
+        let answer = site.get(path);
+        (answer.status, read::<Failure>(&answer).error)
+    };
+    for path in ["/api/v1/tables/orders", "/api/v1/cluster/tables/orders"] {
+        node.catalog.expect_groups();
+        assert_eq!(get(path), (503, "LOADING".to_owned()), "{path}");
+        node.catalog.groups_are_here();
+        assert_eq!(get(path), (404, "NOTABLE".to_owned()), "{path}");
+    }
+}
+
+#[test]
 fn not_found_errors_are_json() {
     let (site, _) = site();
     for (path, status, error) in [
