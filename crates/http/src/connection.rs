@@ -4,8 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::{Extension, Router};
+use axum::Router;
+use axum::extract::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use mnemon_platform::net::TcpStream;
@@ -49,10 +52,9 @@ impl ConnectionServer {
     /// Serves a connection until it closes.
     pub(crate) async fn serve(mut self, mut stream: TcpStream, peer: SocketAddr, secure: bool) {
         let is_secure = secure && self.tls_acceptor.is_some();
-        self.router =
-            self.router.layer(Extension(ConnectionOrigin { is_secure, from: peer.ip().to_canonical() }));
+        let origin = ConnectionOrigin { is_secure, from: peer.ip().to_canonical() };
         let Some(tls_acceptor) = self.tls_acceptor.clone().filter(|_| secure) else {
-            if !self.answer(&mut stream).await {
+            if !self.answer(&mut stream, origin).await {
                 reset(&stream);
             }
             return;
@@ -62,20 +64,30 @@ impl ConnectionServer {
             () = self.stopped() => None,
         };
         if let Some(mut stream) = opened
-            && !self.answer(&mut stream).await
+            && !self.answer(&mut stream, origin).await
         {
             reset(stream.get_ref().0);
         }
     }
 
     /// Serves requests until the connection closes or times out. Returns `false` if a response was truncated.
-    async fn answer(&mut self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
+    async fn answer(
+        &mut self,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        origin: ConnectionOrigin,
+    ) -> bool {
+        // Adding the origin as a layer of the router would copy every route.
+        let router = TowerToHyperService::new(self.router.clone());
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(origin);
+            router.call(request)
+        });
         let (stream, last_activity) = ActiveStream::new(stream);
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.head_within)
             .max_buf_size(self.max_head_bytes)
-            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(self.router.clone()));
+            .serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
         let (answer_within, connection_within) = (self.answer_within, self.connection_within);
         let mut look_at = last_activity.at() + connection_within;
@@ -183,7 +195,8 @@ mod tests {
         };
         let (mut client, mut stream) = tokio::io::duplex(ROOM);
         tokio::spawn(async move {
-            connection_server.answer(&mut stream).await;
+            let origin = ConnectionOrigin { is_secure: false, from: [127, 0, 0, 1].into() };
+            connection_server.answer(&mut stream, origin).await;
             drop(stop);
         });
         client.write_all(b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
