@@ -96,6 +96,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    mnemon_allocator::keep_freed_memory();
     match execute(Arguments::parse()) {
         Ok(has_passed) => ExitCode::from(u8::from(!has_passed)),
         Err(cause) => {
