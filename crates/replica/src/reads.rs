@@ -28,6 +28,13 @@ fn context(proposer: Proposer, number: u64, asked_ms: u64) -> Vec<u8> {
     [proposer.member, proposer.start, number, asked_ms].map(u64::to_le_bytes).concat()
 }
 
+pub(crate) fn fail_readers(readers: Vec<Reader>, cause: &str) {
+    for reader in readers {
+        // The reader may have been dropped.
+        let _ = reader.send(Err(StoreError::NoQuorum(cause.to_owned())));
+    }
+}
+
 /// The pending reads of one replica.
 pub(crate) struct Reads {
     proposer: Proposer,
@@ -107,10 +114,13 @@ impl Reads {
     /// Fails the reads that have been waiting since before `time_ms`, with `missing` as the cause.
     pub(crate) fn fail_before(&mut self, time_ms: u64, missing: &str) {
         for question in self.asked.extract_if(.., |question| question.since_ms < time_ms) {
-            for reader in question.readers {
-                let _ = reader.send(Err(StoreError::NoQuorum(missing.to_owned())));
-            }
+            fail_readers(question.readers, missing);
         }
+    }
+
+    /// Fails the reads that wait for entries. After a recovery, their indexes refer to other entries.
+    pub(crate) fn fail_answered(&mut self, cause: &str) {
+        self.answered.drain(..).for_each(|(_, readers)| fail_readers(readers, cause));
     }
 }
 
@@ -142,6 +152,17 @@ mod tests {
         assert_eq!(replies, [None, Some(100), None]);
         reads.applied(7);
         assert_eq!(reader.try_recv(), Ok(Ok(())));
+    }
+
+    #[test]
+    fn a_read_index_of_a_lost_leader_releases_no_reader() {
+        let mut reads = Reads::new(Proposer { member: 1, start: 4 });
+        let (sender, mut reader) = oneshot::channel();
+        let question = reads.ask(vec![sender], 100);
+        reads.answered(&question, 12);
+        reads.fail_answered("recovered");
+        reads.applied(12);
+        assert_eq!(reader.try_recv(), Ok(Err(StoreError::NoQuorum("recovered".to_owned()))));
     }
 
     #[test]

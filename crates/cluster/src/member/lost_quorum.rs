@@ -47,6 +47,7 @@ impl GroupController {
         let others = logs_of(&holdings).iter().map(|log| log.member).filter(|other| *other != own).collect();
         let started = main.start_disc_generation(group, placed.registry.generation, &voter, others).await;
         if started.map_err(|cause| cause.to_string())? {
+            self.catalog.prepare_recovery(group, &*copy.member).await.map_err(|cause| cause.to_string())?;
             let last_member = holdings.iter().map(Holding::last_member).max().unwrap_or(own);
             copy.member.recover(Survivors { voter, learners: [].into(), last_member });
             // After a pause of the process, the replica may refuse for another election timeout. Each attempt changes

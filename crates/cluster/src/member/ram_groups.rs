@@ -101,7 +101,7 @@ impl GroupController {
         let is_fenced = copy.member.status().borrow().is_fenced;
         if phase == ReplicaPhase::Active && is_fenced {
             let own = self.as_member(member, self.peers.own().0).ok_or("this node is not in the cluster")?;
-            self.catalog.abort_moves_in_group(group).await.map_err(|cause| cause.to_string())?;
+            self.catalog.prepare_recovery(group, &*copy.member).await.map_err(|cause| cause.to_string())?;
             tracing::warn!(
                 group,
                 "replicated RAM tables lost their quorum; recovering them from this node's replica"

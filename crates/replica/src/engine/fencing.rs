@@ -41,8 +41,7 @@ impl Engine {
         if !self.fence.is_closed {
             return Ok(());
         }
-        // A request may be for a table that has since moved, and this log may lack the entry that would reject it.
-        self.fail_pending("the table's group had lost its quorum, and is being recovered");
+        self.fail_pending_before_recovery();
         self.fence = Fence { is_closed: false, last_member, last_index: self.member.last_index() };
         self.machine.last_member = self.machine.last_member.max(last_member);
         // Add this member back in case it has applied its own removal. The other members are removed by log

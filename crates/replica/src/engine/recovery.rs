@@ -56,6 +56,7 @@ impl Engine {
                 group = self.group(),
                 "recovering from this node's replica; writes that only the lost nodes had are gone"
             );
+            self.fail_pending_before_recovery();
         }
         self.configure(&survivors)?;
         self.unlogged_recovery = Some(survivors);

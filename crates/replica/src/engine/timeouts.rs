@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Engine;
+use crate::reads::fail_readers;
 
 impl Engine {
     /// Fails the requests that have waited too long.
@@ -18,10 +19,14 @@ impl Engine {
         }
     }
 
-    /// Fails all pending requests.
-    pub(super) fn fail_pending(&mut self, cause: &str) {
+    /// Fails all pending requests before the group continues from this replica alone. A request may be for a table
+    /// that has since moved, and this log may lack the fence that would reject it.
+    pub(super) fn fail_pending_before_recovery(&mut self) {
+        let cause = "the table's group had lost its quorum, and is being recovered";
         self.context.shared.proposals.lock().start_timeouts(self.now_ms());
         self.fail_before(u64::MAX, cause);
+        self.reads.fail_answered(cause);
+        fail_readers(self.context.shared.take_readers(), cause);
     }
 
     fn fail_before(&mut self, time_ms: u64, cause: &str) {

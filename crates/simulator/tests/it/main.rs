@@ -6,6 +6,7 @@
 mod conformance;
 mod departures;
 mod handles;
+mod outdated_survivor;
 mod replica_storage;
 mod scripts;
 mod seeds;

@@ -81,6 +81,13 @@ impl Catalog {
         Ok(claims(self.main_group("")?.store(), None)?.into_iter().collect())
     }
 
+    /// The tables in this node's replica of a group that it has seen dropped or moved away, and that are not returning.
+    pub(super) fn departed_tables(&self, group: u32) -> Result<Vec<TableId>, TableError> {
+        let (claims, places) = (self.group_claims()?, self.places.lock());
+        let departed = places.dropped.iter().filter(|place| place.0 == group && !claims.contains(place));
+        Ok(departed.filter_map(|place| Some(places.opened.get(place)?.id)).collect())
+    }
+
     /// The tables in this node's data groups whose placeholder is missing here or names another group.
     fn unreferenced_tables(&self) -> Vec<(u32, String, TableId)> {
         let Places { placeholders, opened, dropped, .. } = &mut *self.places.lock();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use mnemon_control::{JobChange, Verdict};
-use mnemon_store::{Fence, GuardedChange, Replica, StoreError, TableId};
+use mnemon_store::{Fence, Group, GuardedChange, Replica, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::Catalog;
@@ -65,14 +65,23 @@ impl Catalog {
         Ok(deciding)
     }
 
-    /// Aborts the migrations and drops of a group's tables. Call this before the group continues from a replica that
-    /// may lack their fences or copied rows.
+    /// Call this just before a group continues from `replica`, which may lack fences or copied rows. Aborts the
+    /// migrations and drops of the group's tables, and queues the deletion of the tables that have left the group, so
+    /// that no later write can reach their rows.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`.
-    pub async fn abort_moves_in_group(&self, group: u32) -> Result<(), TableError> {
+    pub async fn prepare_recovery(&self, group: u32, replica: &dyn Group) -> Result<(), TableError> {
+        let as_of = replica.position();
+        self.main_group("")?.read().await?;
         for name in self.tables_of_group(group) {
             self.abort_moves(&name).await?;
+        }
+        // The partitions of an earlier layout keep their placeholders after the switch.
+        self.drop_leftovers().await?;
+        for table in self.departed_tables(group)? {
+            // A change without a caller stays queued until the group has a leader.
+            drop(replica.change_guarded(GuardedChange::Drop { table, as_of }));
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mnemon_store::{Store, TableId, TableReplica};
 
 use super::Catalog;
-use super::placeholders::{MAIN, Places};
+use super::placeholders::{MAIN, Placeholder, Places};
 use crate::table::Table;
 
 /// An open table in a data group.
@@ -27,6 +27,21 @@ impl Places {
         let placeholder = self.placeholders.get(name).filter(|placeholder| placeholder.group == group)?;
         let opened = self.opened.get(&(group, name.to_owned()))?;
         opened.placeholder.is_none_or(|id| id == placeholder.id).then_some(opened.id)
+    }
+
+    /// Sets or removes the placeholder of a name. If the table has moved, marks its old rows as dropped.
+    pub(super) fn set_placeholder(&mut self, name: &str, new: Option<Placeholder>) {
+        // When an old move is replayed, the group may already hold newer rows under this name.
+        if let Some(old) = self.placeholders.get(name).map(|old| old.group)
+            && new.is_none_or(|new| new.group != old)
+            && self.referenced_table(old, name).is_some()
+        {
+            self.dropped.insert((old, name.to_owned()));
+        }
+        match new {
+            Some(new) => self.placeholders.insert(name.to_owned(), new),
+            None => self.placeholders.remove(name),
+        };
     }
 
     /// Marks tables of this name as dropped if the main group no longer has the placeholder they were created for.
@@ -77,5 +92,25 @@ impl Catalog {
 
     pub(super) fn forget_opened(&self, id: TableId) {
         self.places.lock().opened.retain(|_, opened| opened.id != id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Moves a table out of group 1, whose rows were created for the placeholder `owner`.
+    fn are_rows_dropped_by_move(owner: TableId) -> bool {
+        let (mut places, place) = (Places::default(), (1, "t".to_owned()));
+        places.opened.insert(place.clone(), OpenedTable { id: TableId(7), placeholder: Some(owner) });
+        places.set_placeholder("t", Some(Placeholder { group: 1, id: TableId(10) }));
+        places.set_placeholder("t", Some(Placeholder { group: 2, id: TableId(11) }));
+        places.dropped.contains(&place)
+    }
+
+    #[test]
+    fn a_move_drops_its_old_rows_but_not_those_of_a_later_return() {
+        assert!(are_rows_dropped_by_move(TableId(10)));
+        assert!(!are_rows_dropped_by_move(TableId(12)));
     }
 }

@@ -321,7 +321,7 @@ impl Catalog {
         let mut places = self.places.lock();
         if group == MAIN {
             let had_place = places.placeholders.get(schema.name()).is_some_and(|of| of.id == old);
-            had_place.then(|| places.placeholders.remove(schema.name()))?;
+            had_place.then(|| places.set_placeholder(schema.name(), None))?;
             return Some((schema, None));
         }
         if !replicas.is_empty() {
@@ -334,7 +334,7 @@ impl Catalog {
             };
             places.eventual.insert(group, Arc::new(partition));
         }
-        places.placeholders.insert(schema.name().to_owned(), Placeholder { group, id: new });
+        places.set_placeholder(schema.name(), Some(Placeholder { group, id: new }));
         self.has_placeholders.store(true, Ordering::SeqCst);
         let known = places.remote.get(schema.name()).cloned();
         if let Some(remote) = known.as_ref().and_then(|table| table.remote.as_ref()) {
@@ -387,7 +387,7 @@ pub(super) struct Places {
     pub(super) eventual: BTreeMap<u32, Arc<EventualPartition>>,
     /// The open tables in this node's data groups, by group and name, whether or not a placeholder refers to them.
     pub(super) opened: HashMap<(u32, String), OpenedTable>,
-    /// Groups and names whose placeholder was dropped and whose rows may still exist.
+    /// Groups and names whose table was dropped or has moved away, and whose rows may still exist.
     pub(super) dropped: BTreeSet<(u32, String)>,
     /// Groups whose local replica is about to be removed, with their tables.
     pub(super) leaving: BTreeMap<u32, Vec<Arc<Table>>>,
