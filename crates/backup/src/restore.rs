@@ -112,6 +112,7 @@ pub(crate) async fn restore_noting<R: Read + Send>(
     for name in names {
         // Records are verified against the current schema, which other nodes may have changed.
         if plan.mode_of(&name) != Mode::Skip
+            && !catalog.is_lost(&name)
             && catalog.table_anywhere(&name).is_ok_and(|table| table.is_remote())
         {
             catalog.open_anywhere(&name).await?;
@@ -173,7 +174,7 @@ enum Filling {
     Separately,
     /// In place. The table stays write-locked if the restore fails after its first change.
     UnderLock,
-    /// In place, by ordinary commits.
+    /// In place, by ordinary commits, or after the lost table was dropped.
     ByCommits,
 }
 
@@ -198,7 +199,9 @@ impl<R: Read> Run<'_, R> {
             Err(cause) => return Err(stop("", cause, false)),
         };
         let name = self.reader.label().to_owned();
-        let (table, mode, action) = self.prepare(*table).await.map_err(|cause| stop(&name, cause, false))?;
+        let prepared = self.prepare(*table).await;
+        let (table, mode, action) =
+            prepared.map_err(|cause| stop(&name, cause, self.is_half_filled(&name)))?;
         let (filled, made) = match &action {
             Action::Skip => {
                 self.restored.skipped.extend(self.homes.other_node(&name).is_none().then_some(name));
@@ -213,9 +216,13 @@ impl<R: Read> Run<'_, R> {
         Ok(true)
     }
 
-    /// Decides how the current table is restored. An unused database first gets the layout that it had.
+    /// Decides how the current table is restored. A lost table is dropped first, and an unused database gets the
+    /// layout that it had.
     async fn prepare(&mut self, table: BackedTable) -> Result<(BackedTable, Mode, Action), BackupError> {
         let (table, mode) = self.homes.adapt(self.catalog, self.reader.label(), table, self.plan)?;
+        if mode != Mode::Skip && self.catalog.drop_if_lost(table.name()).await? {
+            self.filling = Filling::ByCommits;
+        }
         if mode != Mode::Skip && table.database && self.catalog.should_place_database(&table.schema).await {
             self.catalog.place_database(&table.schema).await?;
         }

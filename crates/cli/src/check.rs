@@ -126,6 +126,11 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
 fn describe_group_at_risk(group: &Group) -> String {
     let (tables, up) = (group.tables.join(", "), group.up.join(", "));
     match group.nodes.len() {
+        0 if group.learners.is_empty() => {
+            format!(
+                "all replicas of {tables} are lost; restore them from a backup, or drop them with T.DROP\n"
+            )
+        }
         _ if !group.learners.is_empty() && up.is_empty() => {
             format!("{tables} cannot be used without a disk replica: start {}\n", group.nodes.join(", "))
         }
@@ -139,7 +144,7 @@ fn describe_group_at_risk(group: &Group) -> String {
             format!("no node that stores {tables} is reachable: start {}\n", group.nodes.join(", "))
         }
         1 if group.tables.iter().all(|table| group.partitions.contains(table)) => format!(
-            "{up} has the only copy of {tables}; on a graceful shutdown, other nodes take over the partitions in RAM\n"
+            "{up} has the only copy of {tables}; a graceful shutdown hands over RAM partitions, but not disk partitions\n"
         ),
         1 => format!("{up} has the only copy of {tables}; add a second copy with T.COPY ADD\n"),
         count if group.spare().is_none() => {
@@ -258,6 +263,7 @@ mod tests {
                 partitions: [].into(),
             })
         };
+        assert!(advice_for(&[], &[]).starts_with("all replicas of carts are lost"));
         assert!(advice_for(&["n3"], &["n3"]).starts_with("n3 has the only copy of carts"));
         assert!(advice_for(&["n2", "n3"], &["n3"]).starts_with("n3 must not fail"));
         assert!(advice_for(&["n2", "n3"], &[]).ends_with("start n2, n3\n"));

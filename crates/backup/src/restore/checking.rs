@@ -34,7 +34,9 @@ pub(super) fn decide(catalog: &Catalog, table: &BackedTable, mode: Mode) -> Resu
     }
     let misfit =
         |cause: &str| Err(BackupError::Misfit { table: table.name().to_owned(), cause: cause.to_owned() });
+    // A lost table counts as missing, because its latest schema was lost with its rows.
     let present = catalog.table_as_whole(table.name()).ok();
+    let present = present.filter(|present| present.is_database() || !catalog.is_lost(table.name()));
     match present {
         Some(present) if present.is_database() != table.database => {
             misfit("a numbered database (db0…db15) and a user table cannot replace each other")

@@ -66,8 +66,9 @@ fn shown(group: &Group) -> String {
 /// Lists the nodes of the tables that are placed on a subset of the nodes.
 pub(super) fn list_locations(groups: &[Group]) -> String {
     let line = |group: &Group| {
-        let names = shown(group);
-        (!names.is_empty()).then(|| format!("on {}: {names}\n", group.holders().join(", ")))
+        let (names, nodes) = (shown(group), group.holders().join(", "));
+        let place = if nodes.is_empty() { "lost".to_owned() } else { format!("on {nodes}") };
+        (!names.is_empty()).then(|| format!("{place}: {names}\n"))
     };
     groups.iter().filter_map(line).collect()
 }

@@ -1,4 +1,4 @@
-//! Changes of a database's layout, the jobs that run them, and the replacement of lost partitions.
+//! Changes of a database's layout, the jobs that run them, and the replacement of lost tables and partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
@@ -166,6 +166,41 @@ fn only_on(cluster: &Cluster, node: &str) -> Vec<String> {
     tables.map(|name| name.as_str().expect("a name").to_owned()).collect()
 }
 
+fn forget_third_node(cluster: &Cluster) {
+    let forget = ["ctl", "forget", "n3", "--connect", &cluster.node(0).http()];
+    wait_until(|| finished(binary().args(forget)).status.success());
+    wait_until(|| only_on(cluster, "n3").is_empty());
+}
+
+#[test]
+fn lost_tables_and_databases_are_restored_with_their_latest_schema() {
+    let mut cluster = three_nodes("lost_tables");
+    let mut client = cluster.client(0);
+    for command in ["T.PLACE db0 COPIES all", "T.PLACE db0 COPIES n3", "SET k v"] {
+        run::<()>(&mut client, command);
+    }
+    let tables = ["clear", "keep", "recreate"];
+    for table in tables {
+        run::<()>(&mut client, &format!("T.CREATE {table} ATTRS id:int COPIES n3"));
+        run::<()>(&mut client, &format!("T.TRANSFORM {table} ATTRS id:int,name INDEX name"));
+        run::<()>(&mut client, &format!(r#"T.WRITE {table} {{"id":1,"name":"ann"}}"#));
+    }
+    ctl(&cluster, 0, &["backup", "create", "nightly", "--cluster"]);
+    cluster.kill(2);
+    forget_third_node(&cluster);
+    assert!(ctl(&cluster, 0, &["tables"]).contains("lost: "));
+
+    ctl(&cluster, 0, &["restore", "nightly", "--tables", "keep", "--mode", "keep"]);
+    ctl(&cluster, 0, &["restore", "nightly", "--tables", "recreate", "--mode", "recreate"]);
+    ctl(&cluster, 0, &["restore", "nightly", "--tables", "clear,db0"]);
+    let mut other = cluster.client(1);
+    assert_eq!(run::<String>(&mut other, "GET k"), "v");
+    for table in tables {
+        let found: Vec<String> = run(&mut other, &format!("T.INDEXREAD {table} name ann"));
+        assert_eq!(found, [r#"{"id":1,"name":"ann"}"#], "{table}");
+    }
+}
+
 #[test]
 fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
     let mut cluster = three_nodes("lost_partitions");
@@ -180,9 +215,7 @@ fn lost_partitions_are_restored_or_reset_and_the_others_keep_their_keys() {
     run::<()>(&mut client, "T.PLACE db1 COPIES n3");
     cluster.kill(2);
     assert!(ctl(&cluster, 0, &["forget", "n3", "--dry-run"]).contains(&reset));
-    let forget = ["ctl", "forget", "n3", "--connect", &cluster.node(0).http()];
-    wait_until(|| finished(binary().args(forget)).status.success());
-    wait_until(|| only_on(&cluster, "n3").is_empty());
+    forget_third_node(&cluster);
 
     ctl(&cluster, 0, &["restore", "nightly", "--tables", &restored]);
     run::<()>(&mut client, &format!("T.DROP {reset}"));

@@ -43,7 +43,8 @@ impl Outage {
                     "Restore the table from a backup, or drop it with T.DROP (in Rust, `Node::drop_table`)."
                 } else {
                     "Restore the partition with `mnemon ctl restore BACKUP --tables PARTITION`, or empty it with \
-                 `Node::drop_table` (command: T.DROP PARTITION). The other partitions keep their rows."
+                 `Node::drop_table` (command: T.DROP PARTITION). The other partitions keep their rows. \
+                 `mnemon check quorum` lists all lost partitions."
                 },
             ),
             Self::Unusable(nodes) => (

@@ -1,11 +1,12 @@
-//! Recreates partitions and databases that have lost all their replicas. The balancer does so for RAM partitions. A
-//! disk partition is reset only on request, so that its loss does not go unnoticed.
+//! Replaces partitions, databases and tables that have lost all their replicas. The balancer does so for RAM
+//! partitions. A disk partition is reset only on request, so that its loss does not go unnoticed.
 
 use mnemon_store::{GuardedChange, TableId};
 
 use super::partitions::{parent_of, spread};
 use super::placeholders::table_named;
-use super::{Catalog, LayoutChange};
+use super::{Catalog, LayoutChange, database_number};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::Placement;
 
@@ -30,6 +31,29 @@ impl Catalog {
         let placement = spread(of.partition_layout.count, copies, &up).swap_remove(index);
         tracing::warn!(partition = name, "recreating a lost partition, empty");
         Box::pin(self.recreate(name, placeholder, placement)).await.map(|()| true)
+    }
+
+    /// Like [`drop_table`](Self::drop_table), but only if the table or database [is lost](Self::is_lost). Returns
+    /// whether it was. Never drops a newer table of that name.
+    ///
+    /// # Errors
+    /// `NoQuorum`, `OutcomeUnknown`.
+    pub fn drop_if_lost<'f>(&'f self, name: &'f str) -> Boxed<'f, bool> {
+        Box::pin(async move {
+            if !self.is_lost(name) {
+                return Ok(false);
+            }
+            self.main_group(name)?.read().await?;
+            let Some(lost) = self.placeholder_named(name).filter(|_| self.is_lost(name)) else {
+                return Ok(false);
+            };
+            if database_number(name).is_some() {
+                self.reset_database(name).await?;
+            } else if self.abort_moves(name).await? {
+                self.drop_placeholders(vec![(name.to_owned(), lost)]).await?;
+            }
+            Ok(true)
+        })
     }
 
     /// Recreates an unpartitioned database that has no replica, empty, with the same number of copies if possible.
