@@ -15,7 +15,7 @@ use std::io::Read;
 
 use mnemon_store::Row;
 use mnemon_table::schema::Schema;
-use mnemon_table::{BulkLoad, Catalog, RestoreInto, RowReplacement};
+use mnemon_table::{BulkLoad, Catalog, RestoreInto, RowReplacement, TableError};
 use serde::{Deserialize, Serialize};
 
 use crate::create::Progress;
@@ -220,8 +220,12 @@ impl<R: Read> Run<'_, R> {
     /// layout that it had.
     async fn prepare(&mut self, table: BackedTable) -> Result<(BackedTable, Mode, Action), BackupError> {
         let (table, mode) = self.homes.adapt(self.catalog, self.reader.label(), table, self.plan)?;
-        if mode != Mode::Skip && self.catalog.drop_if_lost(table.name()).await? {
-            self.filling = Filling::ByCommits;
+        if mode != Mode::Skip {
+            let dropped = self.catalog.drop_if_lost(table.name()).await;
+            if matches!(dropped, Ok(true) | Err(TableError::OutcomeUnknown(_))) {
+                self.filling = Filling::ByCommits;
+            }
+            dropped?;
         }
         if mode != Mode::Skip && table.database && self.catalog.should_place_database(&table.schema).await {
             self.catalog.place_database(&table.schema).await?;
