@@ -67,7 +67,8 @@ fn tables_on_a_subset_of_nodes_are_usable_from_every_node() {
         ask::<()>(&mut third, &["SET", key, &large]).unwrap();
     }
     assert_eq!(ask::<Vec<String>>(&mut third, &["MGET", "a", "b"]).unwrap().len(), 2);
-    assert!(refusal(&mut third, &["MGET", "a", "b", "c"]).contains("TOOLARGE"));
+    let refused = refusal(&mut third, &["MGET", "a", "b", "c"]);
+    assert!(refused.contains("TOOLARGE"), "{refused}");
     // The first node also forwards reads while its replica is catching up.
     wait_until(|| match ask::<Vec<String>>(&mut first, &["MGET", "a", "b", "c"]) {
         Err(error) if error.code() == Some("TOOLARGE") => false,

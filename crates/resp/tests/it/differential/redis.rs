@@ -12,6 +12,18 @@ pub(super) struct Redis {
 impl Redis {
     /// Starts a server without persistence. Returns `None` if Redis is not installed and not required.
     pub(super) fn start() -> Option<Self> {
+        // Redis cannot choose a port itself, and another test may take the free one first.
+        for _ in 0..10 {
+            let mut redis = Self::spawn()?;
+            let mut lines = BufReader::new(redis.child.stdout.take().unwrap()).lines();
+            if lines.any(|line| line.is_ok_and(|line| line.contains("Ready to accept connections"))) {
+                return Some(redis);
+            }
+        }
+        panic!("redis-server exited at startup on ten different ports");
+    }
+
+    fn spawn() -> Option<Self> {
         let free = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let addr = free.local_addr().unwrap();
         drop(free);
@@ -25,19 +37,15 @@ impl Redis {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn();
-        let mut child = match started {
-            Ok(child) => child,
+        match started {
+            Ok(child) => Some(Self { child, addr }),
             Err(error) => {
                 let required = std::env::var_os("MNEMON_REQUIRE_PEERS").is_some_and(|value| value == "1");
                 assert!(!required, "redis-server cannot be started: {error}");
                 println!("skipped: redis-server cannot be started: {error}");
-                return None;
+                None
             }
-        };
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let ready = lines.any(|line| line.is_ok_and(|line| line.contains("Ready to accept connections")));
-        assert!(ready, "redis-server ended instead of serving on {addr}");
-        Some(Self { child, addr })
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::client::{Client, is_closed, serve};
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until `holds` returns true.
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(super) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     #[expect(clippy::disallowed_methods, reason = "a deadline of the test, not a time of the server")]
     let now = Instant::now;
     let end = now() + TEST_TIMEOUT;
@@ -263,7 +263,9 @@ fn ten_thousand_idle_connections_are_held() {
     // The child exits when its standard input closes.
     drop(other_end.stdin.take());
     assert!(other_end.wait().unwrap().success());
-    until("all have gone", || server.host().stats().totals().connected <= 1);
+    for count in (1..IDLE).step_by(500).rev() {
+        until(&format!("at most {count} remain"), || server.host().stats().totals().connected <= count);
+    }
 }
 
 #[test]

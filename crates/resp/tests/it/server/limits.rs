@@ -8,6 +8,7 @@ use mnemon_resp::{RespError, Server, ServerConfig};
 use mnemon_store::SystemClock;
 use mnemon_table::Catalog;
 
+use super::hostile::until;
 use crate::client::{Client, serve};
 
 #[test]
@@ -64,12 +65,11 @@ fn a_subscriber_that_does_not_read_is_cut_off() {
     assert!(matches!(subscriber.say("T.SUBSCRIBE db0"), Reply::Array(_)));
     let mut writer = Client::connect(server.local_addr());
     let value = vec![b'v'; 1 << 20];
-    for _ in 0..1_000 {
-        if server.host().stats().totals().overflowed > 0 {
-            break;
-        }
+    // The subscriber's thread skips the events that it is too slow to encode, so no number of writes is enough.
+    until("the output overflows", || {
         assert_eq!(writer.call(&[b"SET", &b"k"[..], &value]), Reply::OK);
-    }
+        server.host().stats().totals().overflowed > 0
+    });
     assert_eq!(server.host().stats().totals().overflowed, 1);
     subscriber.stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     let rest = subscriber.rest();
