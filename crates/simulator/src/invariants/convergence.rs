@@ -38,6 +38,7 @@ pub(crate) async fn check(cluster: &Rc<Cluster>, index: usize) -> Option<BTreeSe
         };
         let may_differ = table.is_eventual() && invariant != Invariant::Availability;
         if may_differ && alarms::has_alarm(cluster, |alarm| alarm.name == "clock_ahead").await {
+            timeline::note("model", format_args!("{}: not checked because of `clock_ahead`", table.name));
             return None;
         }
         if is_last {
