@@ -22,7 +22,7 @@ impl Catalog {
         checks: Vec<Check<'a>>,
         ops: Vec<TableOp<'a>>,
     ) -> CommitResult<Result<Applied, TableError>> {
-        let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
+        let mut commit = Commit { checks, ops, ..Commit::default() };
         if self.retry_queues.has_blocked_rows()
             && let Ok(group) = self.replica_for(&commit)
             && let Some(later) =
@@ -30,7 +30,7 @@ impl Catalog {
         {
             return self.with_table_errors(&commit, CommitResult::Later(later));
         }
-        self.with_table_errors(&commit, self.submit_commit(&commit))
+        self.submit_explained(&mut commit)
     }
 
     /// Like [`Catalog::submit`], for pipelined commits, which are applied in call order. Returns `None`
@@ -44,11 +44,11 @@ impl Catalog {
         if self.retry_queues.has_blocked_rows() {
             return None;
         }
-        let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
+        let mut commit = Commit { checks, ops, ..Commit::default() };
         let group = self.replica_for(&commit).ok().flatten();
         let is_transaction =
             group.is_some_and(|group| self.unique_partition(group.store(), &commit).is_some());
-        (!is_transaction).then(|| self.with_table_errors(&commit, self.submit_commit(&commit)))
+        (!is_transaction).then(|| self.submit_explained(&mut commit))
     }
 
     /// Returns the current schema epoch, a counter used to reject writes that were prepared for an outdated

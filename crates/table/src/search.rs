@@ -94,8 +94,7 @@ impl Catalog {
         checks: Vec<Check<'a>>,
         ops: Vec<TableOp<'a>>,
     ) -> CommitResult<Result<Applied, TableError>> {
-        let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
-        self.with_table_errors(&commit, self.submit_commit(&commit))
+        self.submit_explained(&mut Commit { checks, ops, ..Commit::default() })
     }
 
     /// Like [`Catalog::submit_at_once`], but the result also holds the state around the commit, for
@@ -109,8 +108,7 @@ impl Catalog {
         checks: Vec<Check<'a>>,
         ops: Vec<TableOp<'a>>,
     ) -> CommitResult<Result<Applied, TableError>> {
-        let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: true };
-        self.with_table_errors(&commit, self.submit_commit(&commit))
+        self.submit_explained(&mut Commit { checks, ops, with_before: true, ..Commit::default() })
     }
 }
 

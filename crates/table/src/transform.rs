@@ -268,14 +268,8 @@ impl Catalog {
                 ops.extend(rewrite_ops(table, key, bodies, *expires_at));
             }
             undo.extend(batch.iter().filter_map(|of| table.store().get(table.copy(), &of.key)));
-            let time_ms = self.store().now_ms();
-            let commit = Commit {
-                time_ms,
-                checks: vec![Check::Schema { table: table.id(), version: *sealed }],
-                ops,
-                with_before: false,
-            };
-            self.submit_commit(&commit).await?;
+            let checks = vec![Check::Schema { table: table.id(), version: *sealed }];
+            self.submit_commit(&mut Commit { checks, ops, ..Commit::default() }).await?;
             job.advance(batch.len() as u64);
             tokio::task::yield_now().await;
         }

@@ -5,8 +5,6 @@ use std::collections::HashMap;
 use redis::{Connection, FromRedisValue, Value};
 
 use crate::cluster::{Cluster, ask, refusal};
-use crate::data::place;
-use crate::nemesis::faults::{self, Machine};
 use crate::partitioned_tables::size;
 use crate::partitions::ctl;
 use crate::process::wait_until;
@@ -25,7 +23,7 @@ fn conflicts(client: &mut Connection) -> HashMap<String, Value> {
     ask(client, &["T.CONFLICTS", "db3"]).expect("it is there")
 }
 
-fn time_us(client: &mut Connection) -> u64 {
+pub(crate) fn time_us(client: &mut Connection) -> u64 {
     let (seconds, us): (u64, u64) = ask(client, &["TIME"]).expect("it tells the time");
     seconds * 1_000_000 + us
 }
@@ -163,24 +161,4 @@ fn an_eventual_table_is_created_dropped_and_restored_on_all_nodes() {
     ctl(&cluster, 0, &["restore", "both"]);
     wait_until(|| size(&mut clients[1], "seen") == Some(2));
     ask::<Value>(&mut clients[1], &["T.CONFLICTS", "seen"]).expect("it is eventual again");
-}
-
-#[test]
-#[cfg(target_os = "linux")]
-fn a_node_with_a_skewed_clock_timestamps_writes_with_cluster_time() {
-    let place = place("eventual-clock");
-    std::fs::create_dir_all(&place).unwrap();
-    faults::build(&place);
-    let machines = ["n1", "n2"].map(|name| Machine::new(&place.join(name)));
-    machines[1].set_clock_ahead(3_600);
-    let mut cluster = Cluster::found_in(place, &[], faults::environment);
-    cluster.join();
-    ask::<()>(&mut cluster.client(0), &["T.PLACE", "db3", "CONSISTENCY", "eventual"]).unwrap();
-    let (mut right, mut ahead) = (client(&cluster, 0), client(&cluster, 1));
-    assert!(time_us(&mut ahead) > time_us(&mut right) + 3_000_000_000);
-    ask::<()>(&mut ahead, &["SET", "k", "first", "EX", "600"]).unwrap();
-    wait_for(&mut right, &["GET", "k"], "first");
-    assert!((500..=601).contains(&ask::<u64>(&mut right, &["TTL", "k"]).unwrap()));
-    ask::<()>(&mut right, &["SET", "k", "second", "EX", "600"]).unwrap();
-    wait_for(&mut ahead, &["GET", "k"], "second");
 }

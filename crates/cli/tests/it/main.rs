@@ -8,6 +8,8 @@ mod backup;
 mod beam;
 mod bench;
 #[cfg(unix)]
+#[cfg(target_os = "linux")]
+mod clock_skew;
 mod cluster;
 mod cluster_backups;
 #[cfg(unix)]

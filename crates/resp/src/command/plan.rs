@@ -35,7 +35,7 @@ impl<'s> Context<'s> {
         Self { catalog: &host.catalog, database, rng: &host.rng, schema_epoch, is_cross_group: false }
     }
 
-    /// The time to which relative expiries are added.
+    /// The time of the selected database. Other tables may be in groups with another time.
     pub(crate) fn now_ms(&self) -> u64 {
         self.database.now_ms()
     }

@@ -70,7 +70,7 @@ fn plan_write<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, Ans
     let ttl_ms = options.ttl_ms.or(table.schema().ttl_ms());
     let expiry = match ttl_ms {
         _ if options.keeps_ttl => Expiry::Keep,
-        Some(ttl_ms) => Expiry::At(context.now_ms().saturating_add(ttl_ms)),
+        Some(ttl_ms) => Expiry::At(table.now_ms().saturating_add(ttl_ms)),
         None => Expiry::Never,
     };
     let op =

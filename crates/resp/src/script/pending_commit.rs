@@ -29,7 +29,8 @@ pub(super) struct PendingCommit {
     ops: Vec<TableOp<'static>>,
     /// The commit clock of each database's last `SWAPDB`, recorded before any of its rows were read.
     swapped: SmallVec<[(TableId, u64); 1]>,
-    now_ms: u64,
+    /// The group of the database in use, and its time when the script began to use it.
+    time: (Option<u32>, u64),
     /// Whether rows may come from a replica that has not caught up.
     may_be_stale: bool,
     /// A table whose rows a command needed, but that are outside the script's partition or node.
@@ -41,17 +42,26 @@ pub(super) struct PendingCommit {
 }
 
 impl PendingCommit {
-    pub(super) fn new(now_ms: u64) -> Self {
+    pub(super) fn new(database: &Table, now_ms: u64) -> Self {
         Self {
             overlay: Overlay::default(),
             ops: Vec::new(),
             swapped: SmallVec::new(),
-            now_ms,
+            time: (database.id().group(), now_ms),
             may_be_stale: false,
             out_of_reach: None,
             unavailable: None,
             cross_group: None,
         }
+    }
+
+    /// The time by which a database's keys expire. After `SELECT`, it may be that of another group.
+    fn now_ms(&mut self, database: &Table) -> u64 {
+        let group = database.id().group();
+        if group != self.time.0 {
+            self.time = (group, database.now_ms());
+        }
+        self.time.1
     }
 
     /// Makes the commit validate even a single read. Needed for rows from a replica that may be stale.
@@ -253,7 +263,8 @@ impl Executor<'_> {
                 if !replaces(&op) {
                     self.commit.load(origin, key)?;
                 }
-                self.commit.overlay.apply(id, Kind::Set, &op, self.commit.now_ms)
+                let now_ms = self.commit.now_ms(table);
+                self.commit.overlay.apply(id, Kind::Set, &op, now_ms)
             }
         };
         if outcome.is_ok() && !op.is_read() {

@@ -63,7 +63,7 @@ pub(crate) struct Workspace<'h> {
 impl<'h> Workspace<'h> {
     pub(crate) fn new(host: &'h Arc<Host>, base: &'h ScriptContext<'h>, now_ms: u64) -> Self {
         Self {
-            commit: PendingCommit::new(now_ms),
+            commit: PendingCommit::new(&base.database, now_ms),
             host,
             base,
             database: Cow::Borrowed(&base.database),

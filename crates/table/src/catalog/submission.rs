@@ -54,8 +54,18 @@ fn clears_tables(commit: &Commit<'_>) -> bool {
 }
 
 impl Catalog {
-    /// Submits the commit to the group that holds its tables.
-    pub(crate) fn submit_commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
+    /// Like [`submit_commit`](Self::submit_commit), with table names in its errors.
+    pub(crate) fn submit_explained(
+        &self,
+        commit: &mut Commit<'_>,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        let result = self.submit_commit(commit);
+        self.with_table_errors(commit, result)
+    }
+
+    /// Submits the commit to the group that holds its tables, and sets its time to that group's. The node's own
+    /// time may be wrong by any amount.
+    pub(crate) fn submit_commit(&self, commit: &mut Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         match self.replica_for(commit) {
             Ok(None) => self.submit_to(&*self.replica, commit),
             Ok(Some(group)) => self.submit_to(&*group, commit),
@@ -81,8 +91,9 @@ impl Catalog {
         for op in &commit.ops {
             parts.entry(op.table.group()).or_default().push(op.clone());
         }
-        let submit =
-            |(group, ops)| (group, self.submit_commit(&Commit { ops, checks: Vec::new(), ..commit.clone() }));
+        let submit = |(group, ops)| {
+            (group, self.submit_commit(&mut Commit { ops, checks: Vec::new(), ..commit.clone() }))
+        };
         let submitted: Vec<_> = parts.into_iter().map(submit).collect();
         let order: Vec<Option<u32>> = commit.ops.iter().map(|op| op.table.group()).collect();
         CommitResult::Later(Box::pin(async move {
@@ -114,8 +125,9 @@ impl Catalog {
     fn submit_to(
         &self,
         replica: &dyn Replica,
-        commit: &Commit<'_>,
+        commit: &mut Commit<'_>,
     ) -> CommitResult<Result<Applied, StoreError>> {
+        commit.time_ms = replica.store().now_ms();
         let result = replica.commit(commit);
         if !replica.store().has_bounded_tables() {
             return result;

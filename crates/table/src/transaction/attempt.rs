@@ -271,8 +271,8 @@ impl Attempt {
     }
 
     /// Builds the commit that validates the attempt's reads and applies its writes.
-    pub(crate) fn commit(&self, time_ms: u64) -> Commit<'_> {
-        Commit { time_ms, checks: self.checks(), ops: self.ops(), with_before: false }
+    pub(crate) fn commit(&self) -> Commit<'_> {
+        Commit { checks: self.checks(), ops: self.ops(), ..Commit::default() }
     }
 
     /// The conditions that must still hold when the writes are applied.

@@ -76,7 +76,7 @@ impl Contender {
             _ => None,
         };
         self.reads = checks.iter().filter_map(read).collect();
-        let commit = Commit { time_ms: self.catalog.store().now_ms(), checks, ops, with_before: false };
+        let mut commit = Commit { checks, ops, ..Commit::default() };
         if let Some(committed) = self.contention.take_locks().and_then(|locks| locks.commit_local(&commit)) {
             return CommitResult::Later(Box::pin(
                 async move { committed.await.map(|()| Applied::default()) },
@@ -86,7 +86,7 @@ impl Contender {
             self.turn = None;
             return self.catalog.submit(commit.checks, commit.ops);
         }
-        self.catalog.with_table_errors(&commit, self.catalog.submit_commit(&commit))
+        self.catalog.submit_explained(&mut commit)
     }
 
     /// Records that the last commit conflicted, and waits until the next attempt should start.

@@ -157,7 +157,7 @@ impl Catalog {
         if !has_succeeded || !attempt.has_writes() {
             return AttemptEnd::Done;
         }
-        let commit = attempt.commit(self.store().now_ms());
+        let mut commit = attempt.commit();
         if attempt.writes_to_locked_table() {
             return open(Submitted::WriteLocked);
         }
@@ -172,7 +172,7 @@ impl Catalog {
                 return open(Submitted::Closed(closed));
             }
         }
-        match self.submit_commit(&commit) {
+        match self.submit_commit(&mut commit) {
             CommitResult::Ready(Ok(_)) => AttemptEnd::Done,
             result => open(Submitted::Committed(result)),
         }
@@ -203,7 +203,7 @@ impl Catalog {
                 retry.queue_for(rows).await;
                 // If the read set changed during the wait, this commit conflicts. The transaction keeps its
                 // place at the head of the queues for its next attempt.
-                self.submit_commit(&handle.0.attempt.lock().commit(self.store().now_ms()))
+                self.submit_commit(&mut handle.0.attempt.lock().commit())
             }
         };
         match result.await {

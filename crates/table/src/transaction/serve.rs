@@ -103,7 +103,7 @@ impl TableVersion {
             Action::Validate => served.reading(&table, |view, _| view.validate()).map(|()| Reply::Flag(true)),
             Action::Export => {
                 return served.reading(&table, |view, _| {
-                    Ok(Reply::Commit(with_definitions(view.attempt.commit(0), view.store)?.encode()?))
+                    Ok(Reply::Commit(with_definitions(view.attempt.commit(), view.store)?.encode()?))
                 });
             }
             Action::Open => served.reading(&table, |_, _| Ok(Reply::Flag(true))),
