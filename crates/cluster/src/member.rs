@@ -65,6 +65,7 @@ mod subscribers;
 mod supervision;
 mod survey;
 mod tasks;
+mod timeouts;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -243,6 +244,7 @@ impl Cluster {
             started: tokio::time::Instant::now(),
             missing: watch::Sender::default(),
             outages: Arc::default(),
+            timeouts: Arc::default(),
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
         let placer: Weak<dyn Placer> = Arc::downgrade(&tables) as Weak<dyn Placer>;

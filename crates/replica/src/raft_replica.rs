@@ -304,6 +304,13 @@ impl RaftReplica {
         self.leader().is_none().then(|| self.shared.store.monotonic_ms().saturating_sub(since_ms))
     }
 
+    /// The time since a read or a write last timed out on this replica, or `None` if none has.
+    #[must_use]
+    pub fn since_timeout(&self) -> Option<Duration> {
+        let timed_out_ms = (*self.shared.timed_out_ms.lock())?;
+        Some(Duration::from_millis(self.shared.store.monotonic_ms().saturating_sub(timed_out_ms)))
+    }
+
     /// Stops the member. Everything that it acknowledged is on disk. Pending requests fail with an unknown
     /// outcome. Blocks.
     pub fn close(&self) {

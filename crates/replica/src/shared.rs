@@ -50,6 +50,8 @@ pub(crate) struct Shared {
     pub(crate) lease: Lease,
     /// The number of proposals that this replica rejected because the group had no quorum.
     pub(crate) refused: AtomicU64,
+    /// The monotonic time at which a read or a proposal last timed out.
+    pub(crate) timed_out_ms: Mutex<Option<u64>>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) reserved: watch::Sender<BTreeMap<TableId, Reservation>>,
     /// Held while this replica requests a reservation, so that a withdrawal cannot affect another request.
@@ -87,6 +89,7 @@ impl Shared {
             leader: AtomicU64::new(0),
             lease: Lease::default(),
             refused: AtomicU64::new(0),
+            timed_out_ms: Mutex::default(),
             status: watch::Sender::default(),
             reserved: watch::Sender::default(),
             reserving: tokio::sync::Mutex::default(),

@@ -28,6 +28,7 @@ impl ClusterStatus {
             ..self.down(member)
         }));
         alarms.extend(self.controller.outages.lock().iter().cloned());
+        alarms.extend(self.controller.timeouts.lock().clone());
         if members.len() == 2 {
             alarms.push(Alarm {
                 name: "two_nodes".to_owned(),

@@ -53,6 +53,8 @@ pub(super) struct GroupController {
     pub(super) missing: MissingReplicas,
     /// The alarms for tables that have no usable replica.
     pub(super) outages: Arc<Mutex<Vec<Alarm>>>,
+    /// The alarm for requests that keep timing out.
+    pub(super) timeouts: Arc<Mutex<Option<Alarm>>>,
 }
 
 impl GroupController {

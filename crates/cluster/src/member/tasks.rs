@@ -50,6 +50,7 @@ impl Tasks {
         tasks.add_for_member("read-hints", status, |controller, _| controller.send_read_hints());
         tasks.add_for_member("readiness", status, GroupController::track_missing_replicas);
         tasks.add_for_member("outages", status, GroupController::watch_outages);
+        tasks.add_for_member("timeouts", status, |controller, _| controller.watch_timeouts());
         tasks.add_for_member("reinstatement", status, GroupController::reinstate_after_leave);
         tasks.add_for_member("balancing", status, GroupController::balance);
         tasks.add_for_member("reconciler", status, reconcile_jobs);

@@ -11,7 +11,7 @@ use mnemon_otp::ExitReason;
 use crate::killing::{ask, find, wait_until};
 
 /// The processes that run for as long as the node does.
-const PROCESSES: [&str; 13] = [
+const PROCESSES: [&str; 14] = [
     "eventual",
     "groups",
     "identity",
@@ -20,6 +20,7 @@ const PROCESSES: [&str; 13] = [
     "cleanup",
     "read-hints",
     "outages",
+    "timeouts",
     "reinstatement",
     "balancing",
     "names",

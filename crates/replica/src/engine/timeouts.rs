@@ -15,6 +15,7 @@ impl Engine {
         };
         if self.reads.are_older_than(time_ms) || self.context.shared.proposals.lock().are_older_than(time_ms)
         {
+            *self.context.shared.timed_out_ms.lock() = Some(now_ms);
             self.fail_before(time_ms, &self.missing());
         }
     }
