@@ -35,7 +35,7 @@ pub(super) fn leaving_node(job: &Job) -> Option<NodeId> {
     Some(NodeId(u128::from_be_bytes(goal.try_into().ok()?)))
 }
 
-pub(super) fn has_leave_job(jobs: &Jobs, node: NodeId) -> bool {
+fn has_leave_job(jobs: &Jobs, node: NodeId) -> bool {
     jobs.unfinished().any(|job| leaving_node(job) == Some(node))
 }
 

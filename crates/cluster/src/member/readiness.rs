@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_control::JobLog as _;
 use mnemon_links::NodeId;
 use mnemon_replica::{Placed, RaftReplica};
 use mnemon_store::Replica as _;
@@ -18,7 +17,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
-use super::leave_job::has_leave_job;
 
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -31,12 +29,18 @@ pub(super) type MissingReplicas = watch::Sender<BTreeMap<u32, bool>>;
 impl GroupController {
     /// Waits until this node has every replica that has a source.
     pub(super) async fn caught_up(&self, main: &RaftReplica) {
-        let (own, mut groups, mut jobs) = (self.peers.own().0, main.groups(), main.jobs());
-        // After an abandoned leave, `reinstate_after_leave` first assigns this node to its groups again.
+        let (own, mut groups) = (self.peers.own().0, main.groups());
+        let until_leaving = async {
+            while !self.is_leaving(NodeId(own)) {
+                sleep(CHECK_EVERY).await;
+            }
+        };
+        // After an abandoned leave, `reinstate_after_leave` first assigns this node to its groups again. It
+        // does not while the node is leaving, which may have begun during this startup.
         tokio::select! {
             biased;
             _ = groups.wait_for(|groups| !groups.values().any(|placed| placed.needs(own))) => {}
-            _ = jobs.wait_for(|jobs| has_leave_job(jobs, NodeId(own))) => {}
+            () = until_leaving => {}
             _ = main.ended() => {}
         }
         let mut wanted = main.groups().borrow().clone();
