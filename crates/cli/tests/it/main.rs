@@ -7,9 +7,9 @@ mod backup;
 #[cfg(unix)]
 mod beam;
 mod bench;
-#[cfg(unix)]
 #[cfg(target_os = "linux")]
 mod clock_skew;
+#[cfg(unix)]
 mod cluster;
 mod cluster_backups;
 #[cfg(unix)]
