@@ -347,7 +347,7 @@ pub struct Placement {
 }
 
 /// Tables that are placed on the same subset of the nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Group {
     /// Their names.
     pub tables: Vec<String>,
@@ -359,6 +359,9 @@ pub struct Group {
     /// The nodes with a RAM replica, if other replicas are on disk. They cannot keep the tables available.
     #[serde(default)]
     pub learners: Vec<String>,
+    /// The nodes that the tables are moving away from, and that have not deleted their replicas yet.
+    #[serde(default)]
+    pub sources: Vec<String>,
     /// The nodes in `nodes` that are reachable.
     pub up: Vec<String>,
     /// The reachable nodes that have not confirmed a current replica, for example because they are still
@@ -388,7 +391,8 @@ impl Group {
     /// Whether removing a node may lose acknowledged writes, because too few other replicas are current.
     pub fn depends_on(&self, name: &str) -> bool {
         let current = self.up.iter().filter(|node| *node != name && !self.catching_up.contains(node));
-        self.nodes.iter().any(|node| node == name) && current.count() < self.needed.max(1)
+        self.nodes.iter().chain(&self.sources).any(|node| node == name)
+            && current.count() < self.needed.max(1)
     }
 }
 

@@ -258,9 +258,7 @@ mod tests {
                 up: names(up),
                 catching_up: Vec::new(),
                 needed: nodes.len().div_ceil(2),
-                learners: Vec::new(),
-                moving: [].into(),
-                partitions: [].into(),
+                ..Group::default()
             })
         };
         assert!(advice_for(&[], &[]).starts_with("all replicas of carts are lost"));
@@ -289,9 +287,7 @@ mod tests {
             nodes,
             catching_up: vec!["n3".to_owned()],
             needed: 1,
-            learners: Vec::new(),
-            moving: [].into(),
-            partitions: [].into(),
+            ..Group::default()
         };
         assert_eq!(group.spare(), Some(0));
         assert!(describe_group_at_risk(&group).starts_with("the replicas of carts on n3 are not current"));

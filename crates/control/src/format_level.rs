@@ -44,8 +44,10 @@ impl FormatLevel {
     pub const REMOTE_ANNOTATIONS: Self = Self(14);
     /// Adds jobs that resume a transformation, the creation of a partitioned table, or a leave.
     pub const RESUMED_JOBS: Self = Self(15);
+    /// Adds the return of a moving group to its old nodes if its new ones are removed from the cluster.
+    pub const GROUP_SOURCES: Self = Self(16);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(15);
+    pub const NEWEST: Self = Self(16);
 }
 
 impl Default for FormatLevel {

@@ -210,9 +210,7 @@ mod tests {
             up: names(&["n2"]),
             catching_up: Vec::new(),
             needed: 1,
-            learners: Vec::new(),
-            moving: [].into(),
-            partitions: [].into(),
+            ..Group::default()
         };
         let risks_of = |name| risks(&nodes(&[None; 3]), std::slice::from_ref(&group), 0, name);
         assert!(risks_of("n3").is_empty());

@@ -75,6 +75,9 @@ impl SnapshotMeta {
         let withdrawn: BTreeMap<u32, &BTreeSet<u128>> =
             groups().map(|(group, of)| (*group, &of.withdrawn)).collect();
         bytes.extend(encode(&withdrawn)?);
+        let sources: BTreeMap<u32, &BTreeSet<u128>> =
+            groups().map(|(group, of)| (*group, &of.sources)).collect();
+        bytes.extend(encode(&sources)?);
         Ok(bytes)
     }
 
@@ -109,7 +112,9 @@ fn read_appended(machine: &mut StateMachine, mut rest: &[u8]) -> postcard::Resul
     machine.transactions.rebuild_locks();
     let mut storages: BTreeMap<u32, GroupStorage> = take_or_default(&mut rest)?;
     let mut withdrawn: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
+    let mut sources: BTreeMap<u32, BTreeSet<u128>> = take_or_default(&mut rest)?;
     for (group, placed) in &mut machine.groups.placed {
+        placed.sources = sources.remove(group).unwrap_or_default();
         placed.withdrawn = withdrawn.remove(group).unwrap_or_default();
         let uniform = if in_ram.contains(group) { GroupStorage::RAM } else { GroupStorage::DISC };
         placed.storage = storages.remove(group).unwrap_or(uniform);
@@ -314,6 +319,7 @@ mod tests {
         let register = GroupChange::Registry { group: 1, change: RegistryChange::Register(10) };
         machine.groups.change(register, &BTreeMap::new()).unwrap();
         machine.groups.placed.get_mut(&1).unwrap().withdrawn.insert(20);
+        machine.groups.placed.get_mut(&1).unwrap().sources.insert(30);
         machine.guards.origins.insert(mnemon_store::TableId::of_group(0, 300), 7);
         let snapshot = SnapshotMeta {
             format: FORMAT,

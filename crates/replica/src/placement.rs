@@ -4,6 +4,7 @@
 //! recorded that. A node that returns without its disk has a new ID and joins like any other node.
 
 mod proposing;
+mod sources;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -38,6 +39,10 @@ pub struct Placed {
     /// Snapshots append this field too.
     #[serde(skip)]
     pub withdrawn: BTreeSet<u128>,
+    /// The members that are no longer assigned, but may still have a replica. The group returns to them if its last
+    /// assigned voter is removed from the cluster. Snapshots append this field too.
+    #[serde(skip)]
+    pub sources: BTreeSet<u128>,
 }
 
 impl Placed {
@@ -114,6 +119,8 @@ pub(crate) enum GroupChange {
     SavedToDisc { group: u32, node: u128 },
     /// Like `Drain`, but the groups that are placed by name record the node, so that `Reinstate` returns it.
     Withdraw(u128),
+    /// Records that one of the group's sources has no replica.
+    ReleaseSource { group: u32, node: u128 },
 }
 
 /// All groups except the main group, by number.
@@ -156,6 +163,10 @@ impl Groups {
             GroupChange::SavedToDisc { group, node } => {
                 let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
                 placed.storage.set(node, ReplicaStorage::Disc);
+                Ok(group)
+            }
+            GroupChange::ReleaseSource { group, node } => {
+                self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?.sources.remove(&node);
                 Ok(group)
             }
             GroupChange::FoundAnew(group) => Ok(group),
@@ -317,7 +328,7 @@ impl Groups {
             }
             let Some(place) = placed.nodes.iter().position(|node| *node == gone) else { continue };
             match by {
-                // No other node has the rows, so the group is lost.
+                // The replacement has no assigned node from which to copy the rows.
                 Some(_) if placed.nodes.len() == 1 && placed.is_founded => placed.nodes.clear(),
                 Some(by) => {
                     placed.nodes[place] = by;

@@ -302,7 +302,9 @@ impl StateMachine {
                 Answer::Failed(StoreError::NoQuorum("a node has just joined; retry".to_owned()))
             }
             Body::Nothing => Answer::Schema(Ok(())),
-            Body::Group(change) => Answer::Group(self.groups.change(change, &self.members)),
+            Body::Group(change) => {
+                Answer::Group(self.update_groups(|groups, members| groups.change(change, members)))
+            }
             Body::GroupAsOf { change, as_of } => Answer::Group(self.change_groups(change, as_of)),
             Body::Job(change) => {
                 let now_ms = self.time_ms;
@@ -321,7 +323,15 @@ impl StateMachine {
         if self.guards.has_table_newer_than(as_of) {
             return Err(StoreError::Cancelled);
         }
-        self.groups.change(change, &self.members)
+        self.update_groups(|groups, members| groups.change(change, members))
+    }
+
+    /// Runs a change of the groups' placement, and tracks their sources if the format level allows it.
+    fn update_groups<T>(&mut self, change: impl FnOnce(&mut Groups, &BTreeMap<u64, Member>) -> T) -> T {
+        if self.level < FormatLevel::GROUP_SOURCES {
+            return change(&mut self.groups, &self.members);
+        }
+        self.groups.tracking_sources(&self.members, |groups| change(groups, &self.members))
     }
 
     fn change_schema(

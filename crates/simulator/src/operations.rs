@@ -101,7 +101,7 @@ pub enum NodeOperation {
 }
 
 /// Whether an operation took effect. An error does not violate an invariant by itself.
-type Done = Result<(), Failure>;
+pub(crate) type Done = Result<(), Failure>;
 
 /// The result of an operation whose preconditions do not hold.
 fn skipped(reason: &str) -> Done {

@@ -16,7 +16,10 @@ use crate::machine::network::Network;
 use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
-use crate::scripts::{backup_pause, forget_during_split, resumed_jobs, scale, stalled_disk, stalled_switch};
+use crate::scripts::{
+    backup_pause, forget_during_split, lost_target, missed_tables, resumed_jobs, scale, stalled_disk,
+    stalled_switch,
+};
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
 
@@ -46,6 +49,12 @@ pub enum Mode {
     CancelledJobs,
     /// Detached leaves that are cancelled, or interrupted by a crash. Needs four nodes.
     ResumedLeaves,
+    /// Moves of tables whose target is removed before it has the rows. Needs five nodes and no tables.
+    LostTableTarget,
+    /// The move of a RAM partition whose target stops before it has the rows. Needs three nodes and no tables.
+    LostPartitionTarget,
+    /// The recovery of a group from a replica that lacks some of its tables. Needs five nodes and no tables.
+    MissedTables,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -93,6 +102,9 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::ResumedTableJobs => resumed_jobs::check_tables(cluster).await,
         Mode::CancelledJobs => resumed_jobs::check_cancellations(cluster).await,
         Mode::ResumedLeaves => resumed_jobs::check_leaves(cluster).await,
+        Mode::LostTableTarget => lost_target::check_tables(cluster).await,
+        Mode::LostPartitionTarget => lost_target::check_partition(cluster).await,
+        Mode::MissedTables => missed_tables::check(cluster).await,
         Mode::BackupPause => {
             create_tables(cluster).await;
             backup_pause::check(cluster).await;

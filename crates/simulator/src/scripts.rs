@@ -3,7 +3,10 @@
 pub(crate) mod backup_pause;
 pub(crate) mod forget_during_split;
 mod latency;
+pub(crate) mod lost_target;
+pub(crate) mod missed_tables;
 pub(crate) mod resumed_jobs;
 pub(crate) mod scale;
 pub(crate) mod stalled_disk;
 pub(crate) mod stalled_switch;
+mod steps;

@@ -46,9 +46,10 @@ pub use batch::epoch_checks;
 pub use catalog::TableChange;
 pub use catalog::{
     BulkLoad, Catalog, CatalogSnapshot, CopyChange, Cut, CutRows, CutTable, DATABASES, DefaultStorage,
-    EventualPartition, GroupPlace, LayoutChange, PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica,
-    Partitioned, Placer, Placing, Redundancy, RestoreInto, RowReplacement, SLOTS, StorageController,
-    TableSnapshot, check_whole, database_number, partition_number, slot, table_of_partition,
+    EventualPartition, GroupPlace, LayoutChange, MissingTable, PARTITIONS_MAX, Pages, PartitionLayout,
+    PartitionReplica, Partitioned, Placer, Placing, Redundancy, RestoreInto, RowReplacement, SLOTS,
+    StorageController, TableSnapshot, check_whole, database_number, partition_number, slot,
+    table_of_partition,
 };
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};

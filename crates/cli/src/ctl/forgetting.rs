@@ -17,6 +17,9 @@ struct AtRisk {
     /// The other replicas are in RAM, and are empty if their nodes have restarted.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     only_in_ram: Vec<String>,
+    /// A move is unfinished, so the rows may be on the old nodes, the new ones or both.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    moving: Vec<String>,
 }
 
 pub(super) fn run(name: &str, dry_run: bool, Options { output, target }: &Options) -> Result<(), CliError> {
@@ -41,7 +44,9 @@ impl AtRisk {
     fn without(name: &str, groups: &[Group]) -> Self {
         let mut at_risk = Self::default();
         for group in groups.iter().filter(|group| group.depends_on(name)) {
-            if group.holders().len() == 1 {
+            if !group.sources.is_empty() {
+                at_risk.moving.extend_from_slice(&group.tables);
+            } else if group.holders().len() == 1 {
                 at_risk.lost.extend_from_slice(&group.tables);
             } else if group.nodes.len() == 1 {
                 at_risk.only_in_ram.extend_from_slice(&group.tables);
@@ -67,6 +72,12 @@ impl AtRisk {
                  all nodes with such a replica have restarted",
                 &self.only_in_ram,
             ),
+            line(
+                &format!(
+                    "these tables are moving to or from {name}, and lose any rows that their other nodes lack"
+                ),
+                &self.moving,
+            ),
             Some(format!("writes to eventual tables that {name} has not sent to another node will be lost")),
         ];
         lines.into_iter().flatten().collect()
@@ -86,9 +97,7 @@ mod tests {
             up: names(up),
             catching_up: names(catching_up),
             needed,
-            learners: Vec::new(),
-            moving: [].into(),
-            partitions: [].into(),
+            ..Group::default()
         };
         let groups = [
             group("only", "n1", "", "", 1),
@@ -98,13 +107,17 @@ mod tests {
             group("majority", "n1 n2 n3", "n2 n3", "", 2),
             group("minority", "n1 n2 n3", "n3", "", 2),
             Group { learners: names("n2"), ..group("mixed", "n1", "", "", 1) },
+            Group { sources: names("n2"), ..group("arriving", "n1", "", "", 1) },
+            Group { sources: names("n1"), ..group("departing", "n2", "n2", "n2", 1) },
+            Group { sources: names("n1"), ..group("departed", "n2", "n2", "", 1) },
         ];
         assert_eq!(
             AtRisk::without("n1", &groups),
             AtRisk {
                 lost: names("only"),
                 incomplete: names("excluded minority"),
-                only_in_ram: names("mixed")
+                only_in_ram: names("mixed"),
+                moving: names("arriving departing"),
             }
         );
     }

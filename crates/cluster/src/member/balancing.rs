@@ -130,13 +130,13 @@ impl GroupController {
     async fn take_step(&self, main: &RaftReplica, partition: &str, step: &Step) -> Result<(), String> {
         let placement = || (self.catalog.group_of(partition), self.holders(partition));
         let planned = placement();
+        let mut sources = Vec::new();
         if step.is_empty {
-            let ask =
-                |node: &u128| self.peers.links().call(NodeId(*node), encode(&Request::Meet), PROBE_WITHIN);
+            sources = self.surviving_sources(main, planned.0, step.nodes.len()).await;
             let members = self.copies.members();
             let holders =
                 planned.1.iter().flatten().filter(|node| members.iter().any(|of| of.node == **node));
-            if join_all(holders.map(ask)).await.iter().any(Result::is_ok) {
+            if join_all(holders.map(|node| self.responds(NodeId(*node)))).await.contains(&true) {
                 return Err("one of its nodes has returned".to_owned());
             }
         }
@@ -144,11 +144,40 @@ impl GroupController {
         if main.leader() != Some(main.membership().member) || placement() != planned {
             return Err("another node has taken over the move".to_owned());
         }
-        if step.is_empty {
+        if !sources.is_empty() {
+            self.hand_on(partition, &sources).await
+        } else if step.is_empty {
             self.renew(partition, &step.nodes).await
         } else {
             self.hand_on(partition, &step.nodes).await
         }
+    }
+
+    async fn responds(&self, node: NodeId) -> bool {
+        self.peers.links().call(node, encode(&Request::Meet), PROBE_WITHIN).await.is_ok()
+    }
+
+    /// The nodes that a RAM group is moving away from, and that may still have its rows. An absent one is judged by
+    /// the same rules as an assigned node.
+    async fn surviving_sources(&self, main: &RaftReplica, group: Option<u32>, copies: usize) -> Vec<u128> {
+        let Some(group) = group else { return Vec::new() };
+        let placed = main.groups().borrow().get(&group).cloned().unwrap_or_default();
+        let mut surviving = Vec::new();
+        for source in placed.sources {
+            let node = NodeId(source);
+            let is_awaited = || match self.state_of(node) {
+                Some(state) => state != NodeState::Ended,
+                None => copies > 1 && self.peers.absence(node).is_none_or(|absence| !absence.is_stopped()),
+            };
+            let may_have_rows = match self.replica_state(node, group).await {
+                Some(replica) => !replica.voters.is_empty(),
+                None => is_awaited() || self.responds(node).await,
+            };
+            if may_have_rows && placed.registry.member_on(source).is_some() {
+                surviving.push(source);
+            }
+        }
+        surviving
     }
 
     /// Recreates a partition, empty, after all of its nodes have stopped.

@@ -18,8 +18,8 @@ pub(super) const REPLACE_AFTER: Duration = Duration::from_secs(15);
 const LEAVE_WITHIN: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whether removing a node may lose rows of a group. A moving group names only its new nodes, so its rows may be on
-/// any other node until one of them is current.
+/// Whether removing a node may lose rows of a group. Below format level 16, a moving group names only its new nodes, so
+/// its rows may be on any other node until one of them is current.
 fn may_need(group: &Group, node: &str) -> bool {
     group.depends_on(node) || !group.up.is_empty() && group.up == group.catching_up
 }
@@ -93,5 +93,8 @@ mod tests {
         };
         assert!(may_need(&moved_to_n2(&["n2"]), "n1"));
         assert!(!may_need(&moved_to_n2(&[]), "n1"));
+        let from_n1 = Group { sources: vec!["n1".to_owned()], ..moved_to_n2(&[]) };
+        assert!(!may_need(&from_n1, "n1"));
+        assert!(may_need(&Group { up: Vec::new(), ..from_n1 }, "n1"), "n2 may have failed without the rows");
     }
 }

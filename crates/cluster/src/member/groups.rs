@@ -86,6 +86,7 @@ impl GroupController {
     }
 
     async fn reconcile_group(self, main: Arc<RaftReplica>, group: u32) {
+        let own = self.peers.own().0;
         let (mut groups, mut last_warning, mut failing_since) = (main.groups(), String::new(), None);
         loop {
             let placed = groups.borrow_and_update().get(&group).cloned();
@@ -93,10 +94,17 @@ impl GroupController {
             // Subscribe first, so that no later change is missed.
             let status = copy.as_ref().map(|copy| copy.status());
             let failure = match &placed {
+                Some(placed)
+                    if placed.sources.contains(&own)
+                        && copy.is_none()
+                        && !self.copies.has_directory(group) =>
+                {
+                    main.release_source(group, own).await.err().map(|cause| cause.to_string())
+                }
                 Some(placed) if placed.is_in_ram() => {
                     self.reconcile_ram_group(&main, group, placed).await.err()
                 }
-                Some(placed) if !placed.storage.may_vote(self.peers.own().0) => {
+                Some(placed) if !placed.storage.may_vote(own) => {
                     self.reconcile_ram_learner(&main, group, placed).await.err()
                 }
                 Some(placed) => self.reconcile_disc_group(&main, group, placed).await.err(),
@@ -144,7 +152,8 @@ impl GroupController {
         let is_wanted = placed.nodes.contains(&self.peers.own().0);
         let is_registered = placed.registry.member_on(self.peers.own().0).is_some();
         let Some(copy) = copy else {
-            return !is_wanted && !is_registered && !self.copies.has_directory(group);
+            let is_source = placed.sources.contains(&self.peers.own().0);
+            return !is_wanted && !is_registered && !is_source && !self.copies.has_directory(group);
         };
         let status = copy.status();
         let now = status.borrow();
@@ -186,7 +195,11 @@ impl GroupController {
                 let number = copy.member.membership().member;
                 if now.leader == Some(number) {
                     self.record_founded(main, group, placed).await?;
-                    return self.remove_others(&copy, &now, placed).await;
+                    self.remove_others(&copy, &now, placed).await?;
+                    return self
+                        .mark_missing_tables(main, &copy, placed)
+                        .await
+                        .map_err(|cause| cause.to_string());
                 }
                 if !copy.member.awaits_first_snapshot() {
                     self.continue_without_other_voter(main, &copy, &now, placed).await?;

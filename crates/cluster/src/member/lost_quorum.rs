@@ -12,8 +12,11 @@
 //!   applied late.
 
 use mnemon_links::NodeId;
-use mnemon_replica::{LogSummary, Member, Placed, RaftReplica, RegistryChange, Status, Survivors};
+use mnemon_replica::{
+    GroupStorage, LogSummary, Member, Placed, RaftReplica, RegistryChange, Status, Survivors,
+};
 use mnemon_store::Replica as _;
+use mnemon_table::TableError;
 
 use super::group_links::GroupCopy;
 use super::groups::{CHECK_INTERVAL, GroupController};
@@ -47,12 +50,15 @@ impl GroupController {
         let others = logs_of(&holdings).iter().map(|log| log.member).filter(|other| *other != own).collect();
         let started = main.start_disc_generation(group, placed.registry.generation, &voter, others).await;
         if started.map_err(|cause| cause.to_string())? {
-            self.catalog.prepare_recovery(group, &*copy.member).await.map_err(|cause| cause.to_string())?;
-            let last_member = holdings.iter().map(Holding::last_member).max().unwrap_or(own);
-            copy.member.recover(Survivors { voter, learners: [].into(), last_member });
+            let prepared = self.catalog.prepare_recovery(group, &*copy.member).await;
+            if prepared.is_ok() {
+                let last_member = holdings.iter().map(Holding::last_member).max().unwrap_or(own);
+                copy.member.recover(Survivors { voter, learners: [].into(), last_member });
+            }
             // After a pause of the process, the replica may refuse for another election timeout. Each attempt changes
             // the placement, which would start the next one at once and flood the main group's log.
             tokio::time::sleep(CHECK_INTERVAL).await;
+            prepared.map_err(|cause| cause.to_string())?;
         }
         Ok(())
     }
@@ -87,6 +93,23 @@ impl GroupController {
         let Some(member) = placed.registry.member_on(self.peers.own().0) else { return Ok(()) };
         let release = RegistryChange::Release { generation: placed.registry.generation, member };
         main.change_registry(group, release).await.map(drop).map_err(|cause| cause.to_string())
+    }
+
+    /// Marks the tables as lost that a recovered group lacks, because they entered it while its survivor was lagging.
+    pub(super) async fn mark_missing_tables(
+        &self,
+        main: &RaftReplica,
+        copy: &GroupCopy,
+        placed: &Placed,
+    ) -> Result<(), TableError> {
+        if placed.registry.generation == 0 {
+            return Ok(());
+        }
+        for table in self.catalog.missing_tables(copy.links.group(), &*copy.member).await? {
+            let lost_group = main.make_group(Vec::new(), None, GroupStorage::DISC).await?;
+            self.catalog.mark_lost(table, &*copy.member, lost_group).await?;
+        }
+        Ok(())
     }
 
     /// Whether no node can send the first snapshot that `copy` is waiting for. If so, the placement is cleared.

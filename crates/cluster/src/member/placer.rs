@@ -66,6 +66,14 @@ impl ClusterTables {
         Err(StoreError::NoQuorum(format!("none of the table's new nodes can be reached: {names}")))
     }
 
+    /// Fails if a group has none of its `new_nodes` any more, as after its return to its sources.
+    fn check_still_moving(&self, group: u32, new_nodes: &[u128]) -> Result<(), StoreError> {
+        if self.controller.nodes_of(group).unwrap_or_default().iter().any(|node| new_nodes.contains(node)) {
+            return Ok(());
+        }
+        Err(StoreError::NoQuorum("the table's new nodes have left the cluster, or are leaving it".to_owned()))
+    }
+
     /// Sends a change of a table to each node in turn, until one runs it. Returns `None` if none has.
     async fn delegate(
         &self,
@@ -214,7 +222,8 @@ impl Placer for ClusterTables {
                 }
                 match main.member.place_group_as_of(attempt, group, kept.clone(), copies, as_of).await {
                     Ok(_) => {
-                        wait_for_replicas(controller, group, &Placed { nodes: kept, ..now }).await;
+                        wait_for_replicas(controller, group, &Placed { nodes: kept.clone(), ..now }).await;
+                        this.check_still_moving(group, &kept)?;
                         return Ok(true);
                     }
                     Err(StoreError::Cancelled) => {}
@@ -240,8 +249,10 @@ impl Placer for ClusterTables {
     fn await_rows(&self, group: u32) -> Placing<()> {
         let this = Self { controller: self.controller.clone() };
         Box::pin(async move {
+            let new_nodes = this.controller.nodes_of(group).unwrap_or_default();
             loop {
                 let nodes = this.controller.nodes_of(group).unwrap_or_default();
+                this.check_still_moving(group, &new_nodes)?;
                 this.check_any_reachable(&nodes)?;
                 for node in nodes {
                     let state = this.controller.replica_state(NodeId(node), group).await;

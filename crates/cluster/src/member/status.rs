@@ -135,8 +135,10 @@ impl ClusterStatus {
         let strong = placed.into_iter().map(|(group, placed)| {
             let (voting, learners): (Vec<u128>, Vec<u128>) =
                 placed.nodes.iter().partition(|node| placed.storage.may_vote(**node));
-            let [nodes, learners] = [voting, learners].map(|nodes| self.copies.names_of(&nodes));
-            (Consistency::Strong, nodes, learners, self.catalog.tables_of_group(group))
+            let [nodes, learners, sources] =
+                [voting, learners, Vec::from_iter(placed.sources)].map(|nodes| self.copies.names_of(&nodes));
+            let tables = self.catalog.tables_of_group(group);
+            (Consistency::Strong, api::Group { tables, nodes, learners, sources, ..api::Group::default() })
         });
         // Each eventual partition is a group; those on the same nodes are shown together.
         let mut eventual = BTreeMap::<Vec<String>, Vec<String>>::new();
@@ -149,30 +151,18 @@ impl ClusterStatus {
         }
         let is_up =
             |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.can_reach(node));
-        let show =
-            |(consistency, nodes, learners, tables): (Consistency, Vec<String>, Vec<String>, Vec<String>)| {
-                let up: Vec<String> = nodes.iter().filter(is_up).cloned().collect();
-                let needed = if consistency == Consistency::Strong {
-                    required_nodes(nodes.len(), up.len())
-                } else {
-                    1
-                };
-                let moving = tables.iter().filter_map(moving).collect();
-                let partitions =
-                    tables.iter().filter(|name| self.catalog.is_partition(name)).cloned().collect();
-                api::Group {
-                    moving,
-                    partitions,
-                    tables,
-                    up,
-                    catching_up: Vec::new(),
-                    needed,
-                    nodes,
-                    learners,
-                }
-            };
-        let eventual =
-            eventual.into_iter().map(|(nodes, tables)| (Consistency::Eventual, nodes, Vec::new(), tables));
+        let show = |(consistency, group): (Consistency, api::Group)| {
+            let api::Group { nodes, tables, .. } = &group;
+            let up: Vec<String> = nodes.iter().filter(is_up).cloned().collect();
+            let needed =
+                if consistency == Consistency::Strong { required_nodes(nodes.len(), up.len()) } else { 1 };
+            let moving = tables.iter().filter_map(moving).collect();
+            let partitions = tables.iter().filter(|name| self.catalog.is_partition(name)).cloned().collect();
+            api::Group { moving, partitions, up, needed, ..group }
+        };
+        let eventual = eventual.into_iter().map(|(nodes, tables)| {
+            (Consistency::Eventual, api::Group { tables, nodes, ..api::Group::default() })
+        });
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
     }
 

@@ -170,6 +170,18 @@ impl RaftReplica {
         self.propose_group_change(GroupChange::Reinstate(node))
     }
 
+    /// Removes a node that has no replica of a group from the group's [sources](Placed::sources).
+    ///
+    /// # Errors
+    /// As [`make_group`](Self::make_group); `NoGroup`.
+    pub fn release_source(
+        &self,
+        group: u32,
+        node: u128,
+    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        self.propose_group_change(GroupChange::ReleaseSource { group, node })
+    }
+
     /// Moves a group to other nodes. Its tables stay available during the move.
     ///
     /// # Errors

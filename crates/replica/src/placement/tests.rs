@@ -205,3 +205,47 @@ fn an_excluded_member_is_kept_while_it_is_the_only_voter() {
     assert!(placed.must_replace(1, &[2]));
     assert!(!placed.must_replace(2, &[1, 2]));
 }
+
+fn change_tracked(groups: &mut Groups, change: GroupChange) {
+    let all = members(&[1, 2, 3]);
+    groups.tracking_sources(&all, |groups| groups.change(change, &all)).unwrap();
+}
+
+/// A founded group on `nodes` after `changes` and the removal of node 30, which `by` may replace.
+fn after_loss(nodes: &[u128], changes: &[GroupChange], by: Option<u128>) -> Placed {
+    let (mut groups, remaining) = (Groups::default(), members(&[1, 2, 4]));
+    let founding = [GroupChange::Make { nodes: nodes.to_vec(), copies: None }, GroupChange::Founded(1)];
+    for change in founding.iter().chain(changes) {
+        change_tracked(&mut groups, change.clone());
+    }
+    groups.tracking_sources(&remaining, |groups| groups.replace(30, by, &remaining));
+    groups.placed.remove(&1).unwrap()
+}
+
+fn place(nodes: &[u128], copies: Option<u16>) -> GroupChange {
+    GroupChange::Place { group: 1, nodes: nodes.to_vec(), copies }
+}
+
+#[test]
+fn a_group_returns_to_its_sources_if_its_last_node_is_removed() {
+    for by in [None, Some(40)] {
+        let named = after_loss(&[10, 20], &[place(&[30], None)], by);
+        assert_eq!((named.nodes, named.sources), (vec![10, 20], [].into()));
+        let counted = after_loss(&[10, 20], &[place(&[30], Some(1))], by);
+        assert_eq!((counted.nodes, counted.sources), (vec![10], [20].into()));
+    }
+}
+
+#[test]
+fn a_leaving_node_gets_its_group_back_if_the_other_node_is_removed() {
+    let placed = after_loss(&[10, 30], &[GroupChange::Withdraw(10)], None);
+    assert!(placed.relies_on(10) && placed.withdrawn.is_empty());
+}
+
+#[test]
+fn a_group_does_not_return_to_a_node_that_has_reported_no_replica() {
+    for report in [GroupChange::ReleaseSource { group: 1, node: 10 }, place(&[], None)] {
+        let placed = after_loss(&[10], &[place(&[30], None), report], None);
+        assert!(placed.nodes.is_empty() && placed.sources.is_empty());
+    }
+}

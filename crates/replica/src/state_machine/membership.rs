@@ -5,6 +5,7 @@ use mnemon_store::{SchemaChange, StoreError, TableId};
 use super::{Effects, StateMachine, WriteLock};
 use crate::entry::Proposer;
 use crate::members::MemberChange;
+use crate::placement::Groups;
 
 impl StateMachine {
     /// Releases the reservations, write locks, global names and jobs of a member that has restarted or was removed.
@@ -48,11 +49,8 @@ impl StateMachine {
                 self.last_member = self.last_member.max(member.number);
                 self.members.insert(member.number, member.clone());
                 match replaced {
-                    Some(replaced) => {
-                        self.groups.replace(replaced.node, Some(member.node), &self.members);
-                        self.groups.forget_node(replaced.node);
-                    }
-                    None => self.groups.fill(&self.members),
+                    Some(replaced) => self.reassign_groups(replaced.node, Some(member.node)),
+                    None => self.update_groups(Groups::fill),
                 }
             }
             MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
@@ -67,11 +65,16 @@ impl StateMachine {
             }
             MemberChange::Remove(number) => {
                 if let Some(gone) = self.members.remove(number) {
-                    self.groups.replace(gone.node, None, &self.members);
-                    self.groups.forget_node(gone.node);
+                    self.reassign_groups(gone.node, None);
                 }
             }
         }
         Ok(())
+    }
+
+    /// Reassigns the groups of a removed node to its replacement `by`, or otherwise to other nodes.
+    fn reassign_groups(&mut self, gone: u128, by: Option<u128>) {
+        self.update_groups(|groups, members| groups.replace(gone, by, members));
+        self.groups.forget_node(gone);
     }
 }

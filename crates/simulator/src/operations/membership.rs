@@ -44,7 +44,7 @@ fn expect_leave(cluster: &Cluster, node: usize) -> Done {
     Ok(())
 }
 
-pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
+pub(crate) async fn leave(cluster: &Cluster, node: usize) -> Done {
     expect_leave(cluster, node)?;
     loop {
         // A retry may reach a new node that has replaced the first.
@@ -115,7 +115,7 @@ pub(crate) fn can_lose_a_node(cluster: &Cluster) -> bool {
     cluster.members().into_iter().filter(|node| !cluster.nodes[*node].may_leave.get()).count() >= 3
 }
 
-pub(super) async fn forget(cluster: &Cluster, position: usize, via: usize) -> Done {
+pub(crate) async fn forget(cluster: &Cluster, position: usize, via: usize) -> Done {
     if !can_lose_a_node(cluster) {
         return skipped("the cluster is too small");
     }
@@ -138,7 +138,7 @@ pub(super) async fn forget(cluster: &Cluster, position: usize, via: usize) -> Do
     }
 }
 
-pub(super) async fn replace(cluster: &Cluster, position: usize) -> Done {
+pub(crate) async fn replace(cluster: &Cluster, position: usize) -> Done {
     if !can_lose_a_node(cluster) {
         return skipped("the cluster is too small");
     }

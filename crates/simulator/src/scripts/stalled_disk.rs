@@ -4,10 +4,9 @@ use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use mnemon_http::api::Alarms;
 use tokio::time::sleep;
 
-use crate::client::http;
+use super::steps::unavailable_tables;
 use crate::cluster::Cluster;
 use crate::operations::command;
 use crate::timeline;
@@ -32,9 +31,4 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     assert_eq!(unavailable_tables(cluster).await, ["stalled"]);
     sleep(Duration::from_secs(7)).await;
     assert_eq!(unavailable_tables(cluster).await, [""; 0]);
-}
-
-async fn unavailable_tables(cluster: &Cluster) -> Vec<String> {
-    let Alarms { alarms } = http::get(cluster, 0, "/api/v1/alarms").await.expect("the first node replies");
-    alarms.into_iter().filter(|alarm| alarm.name == "table_unavailable").map(|alarm| alarm.subject).collect()
 }

@@ -36,6 +36,21 @@ fn a_detached_leave_can_be_cancelled_and_resumes_after_a_crash() {
 }
 
 #[test]
+fn a_table_returns_to_its_old_node_if_its_new_one_is_removed_during_the_move() {
+    assert_passes(&Scenario { nodes: 5, ..Scenario::for_conformance() }, Mode::LostTableTarget);
+}
+
+#[test]
+fn a_ram_partition_keeps_its_rows_if_its_new_node_stops_during_the_move() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::LostPartitionTarget);
+}
+
+#[test]
+fn tables_that_a_recovered_group_lacks_are_reported_as_lost_and_can_be_dropped() {
+    assert_passes(&Scenario { nodes: 5, ..Scenario::for_conformance() }, Mode::MissedTables);
+}
+
+#[test]
 fn a_table_whose_leader_has_a_stalled_disk_has_an_alarm_that_names_it() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::StalledDisk);
 }

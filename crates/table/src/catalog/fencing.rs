@@ -120,7 +120,13 @@ impl MoveFence {
         Self::set(table.local_replica()?.clone(), table.id(), table.name(), random_number()).await
     }
 
-    async fn set(group: Arc<dyn Replica>, table: TableId, name: String, id: u64) -> Result<Self, TableError> {
+    /// Fences one table or placeholder, but not the rows that a placeholder refers to.
+    pub(super) async fn set(
+        group: Arc<dyn Replica>,
+        table: TableId,
+        name: String,
+        id: u64,
+    ) -> Result<Self, TableError> {
         let fence = Self { id, group, table, name, has_switched: false };
         let change = GuardedChange::Fence { table, fence: Fence { id, placeholder: None } };
         let fenced = fence.group.change_guarded(change).await;

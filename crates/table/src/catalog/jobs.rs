@@ -145,7 +145,12 @@ impl Catalog {
                         Box::pin(self.attempt_reshape((&job, *goal), attempt, &progress)).await
                     }
                     JobGoal::Layout(change) => {
-                        self.attempt_layout_change((&spec.table, &change), attempt, &progress).await
+                        let result =
+                            self.attempt_layout_change((&spec.table, &change), attempt, &progress).await;
+                        if result.is_err() {
+                            self.undecide_if_move_is_undone((&spec.table, &change), attempt).await?;
+                        }
+                        result
                     }
                 }
             };

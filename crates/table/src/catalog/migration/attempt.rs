@@ -1,7 +1,7 @@
 //! One attempt of a job that changes a table's layout. It moves the table's whole group if possible, and otherwise
 //! prepares a target and runs the migration.
 
-use mnemon_control::{AttemptId, Verdict};
+use mnemon_control::{AttemptId, FormatLevel, JobChange, Verdict};
 use mnemon_store::{SchemaJob, StoreError};
 
 use super::plan::Plan;
@@ -64,6 +64,25 @@ impl Catalog {
             placer.await_rows(group).await?;
         }
         Ok(is_placed)
+    }
+
+    /// The move of a group decides its job, which can then only succeed. Reverses that decision if the group has none of
+    /// the named nodes any more, because they were removed from the cluster.
+    pub(in crate::catalog) async fn undecide_if_move_is_undone(
+        &self,
+        (name, change): (&str, &LayoutChange),
+        attempt: AttemptId,
+    ) -> Result<(), TableError> {
+        let log = self.job_log(name)?;
+        let is_decided = log.jobs().borrow().of_table(name).is_some_and(|job| job.is_decided);
+        let (Some(Placement::Nodes(wanted)), Some(group)) = (&change.placement, self.group_of(name)) else {
+            return Ok(());
+        };
+        let is_undone = !self.placer(name)?.nodes(group).iter().any(|node| wanted.contains(node));
+        if is_decided && is_undone && self.router.has_level(FormatLevel::RESUMED_JOBS) {
+            log.record(JobChange::Undecide(attempt)).await?;
+        }
+        Ok(())
     }
 
     async fn migrate(

@@ -1,0 +1,107 @@
+//! Marks a table as lost if its disk group was recovered from a replica that had not received it.
+//!
+//! The placeholder is moved to a group without nodes. The table then has an alarm, and can be dropped or restored
+//! like any other lost table.
+//!
+//! Invariant: rows are opened before their placeholder and deleted after it. If the group lacks them after a read
+//! barrier, and the placeholder has existed throughout, they are therefore gone.
+
+use mnemon_store::{Group, Store, TableId};
+
+use super::Catalog;
+use super::fencing::MoveFence;
+use super::placeholders::Located;
+use super::reservation::{Claim, Replaces};
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::row_transfer::random_number;
+use crate::schema::Schema;
+
+/// A table whose placeholder names a group that lacks it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct MissingTable {
+    name: String,
+    group: u32,
+    placeholder: TableId,
+}
+
+impl MissingTable {
+    /// The catalog also lacks a table whose definition this version cannot read, so the store decides.
+    fn may_be_in(&self, store: &Store) -> bool {
+        let may_match = |definition: &[u8]| match serde_json::from_slice::<Located<Schema>>(definition) {
+            Ok(rows) => {
+                rows.schema.name() == self.name && rows.placeholder.is_none_or(|id| id == self.placeholder)
+            }
+            Err(_) => true,
+        };
+        store.copies().iter().any(|copy| may_match(&copy.definition()))
+    }
+}
+
+impl Catalog {
+    /// The tables that a group lacks. Contacts other nodes only if `replica`, the local one, lacks any.
+    ///
+    /// # Errors
+    /// `NoQuorum`.
+    pub async fn missing_tables(
+        &self,
+        group: u32,
+        replica: &dyn Group,
+    ) -> Result<Vec<MissingTable>, TableError> {
+        let mut missing = self.missing_here(group);
+        if !missing.is_empty() {
+            replica.read().await?;
+            let after_barrier = self.missing_here(group);
+            missing.retain(|table| after_barrier.contains(table) && !table.may_be_in(replica.store()));
+            if self.group_of_store(replica.store()).is_none() {
+                // The replica is closing, and may have released its tables.
+                missing.clear();
+            }
+        }
+        Ok(missing)
+    }
+
+    fn missing_here(&self, group: u32) -> Vec<MissingTable> {
+        let places = self.places.lock();
+        let of_group = places.placeholders.iter().filter(|(_, placeholder)| placeholder.group == group);
+        of_group
+            .filter(|(name, _)| places.referenced_table(group, name).is_none())
+            .map(|(name, placeholder)| MissingTable {
+                name: name.clone(),
+                group,
+                placeholder: placeholder.id,
+            })
+            .collect()
+    }
+
+    /// Moves the placeholder of a table that `replica` lacks to `lost_group`, which must have no nodes.
+    ///
+    /// # Errors
+    /// `NoQuorum`, `OutcomeUnknown`; `Transforming` if the table is being changed, or has been replaced.
+    pub fn mark_lost<'f>(
+        &'f self,
+        table: MissingTable,
+        replica: &'f dyn Group,
+        lost_group: u32,
+    ) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            let main = self.main_group(&table.name)?;
+            let definition = main.store().copy(table.placeholder)?.definition();
+            let Located::<Schema> { schema, .. } = serde_json::from_slice(&definition)
+                .map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+            let claim = Claim { replaces: Replaces::ReplicatedTable, attempt: None };
+            let mut lost = self.reserve_place(&Located::new(&schema, lost_group), claim).await?;
+            let mut fence =
+                MoveFence::set(main, table.placeholder, table.name.clone(), random_number()).await?;
+            // The fence proves that the placeholder still exists.
+            if self.missing_tables(table.group, replica).await?.contains(&table) {
+                lost.open(Some(&mut fence)).await?;
+                tracing::warn!(
+                    table = table.name,
+                    "only removed nodes had received this table, so it is lost; drop it or restore it from a backup"
+                );
+            }
+            Ok(())
+        })
+    }
+}
