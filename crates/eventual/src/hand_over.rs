@@ -16,6 +16,9 @@ use crate::repair::PageRequest;
 #[derive(Clone)]
 pub struct HandOver {
     confirmed: HybridTimestamp,
+    /// The time in every message. A retired replica's clock is no longer corrected, so if it is ahead, peers
+    /// would never accept its current time.
+    retired_at: HybridTimestamp,
     /// Whether the peer has reported which writes it already has.
     has_begun: bool,
     /// The keys that remain to be sent.
@@ -25,7 +28,7 @@ pub struct HandOver {
 impl HandOver {
     /// The next message, or `None` when finished. Blocks while it reads rows.
     pub fn next_message(&mut self, own: &EventualReplica) -> Option<Vec<u8>> {
-        let header = || append(&Message::HandOver(own.clock.limit(own.store.now_ms())), Vec::new());
+        let header = || append(&Message::HandOver(self.retired_at), Vec::new());
         if !self.has_begun {
             return Some(header());
         }
@@ -85,9 +88,18 @@ impl EventualReplica {
         self.refuse_writes();
         HandOver {
             confirmed: self.peers.confirmed_by_any(remaining),
+            retired_at: self.clock.limit(self.store.now_ms()),
             has_begun: false,
             next: Some(PageRequest::all()),
         }
+    }
+
+    /// Whether a hand-over could contain anything: a write that this node made in any run, or a clear. Blocks while it
+    /// reads rows.
+    #[must_use]
+    pub fn has_writes_to_hand_over(&self) -> bool {
+        let own = PartFilter::WrittenBy(self.node, HybridTimestamp::ZERO);
+        !self.items(&PageRequest::all(), own).0.is_empty()
     }
 
     pub(crate) fn apply_hand_over(&self, from: u64, now: HybridTimestamp, items: &[u8]) -> Answer {

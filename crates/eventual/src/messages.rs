@@ -33,7 +33,7 @@ pub(crate) enum Message {
     News(Header),
     Digests,
     Page(PageRequest),
-    /// A removed replica's current time, followed by its last writes.
+    /// The time at which a removed replica retired, followed by its last writes.
     HandOver(HybridTimestamp),
     /// Asks whether the receiver has loaded the sender's rows.
     HasRows,

@@ -17,8 +17,8 @@ use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
-    backup_pause, forget_during_split, lost_target, missed_tables, resumed_jobs, scale, stalled_disk,
-    stalled_switch,
+    backup_pause, forget_during_split, lost_target, missed_tables, outdated_partitions, resumed_jobs, scale,
+    stalled_disk, stalled_switch,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -55,6 +55,9 @@ pub enum Mode {
     LostPartitionTarget,
     /// The recovery of a group from a replica that lacks some of its tables. Needs five nodes and no tables.
     MissedTables,
+    /// The start of an isolated node whose eventual partitions have moved. Needs three nodes, no tables and a short
+    /// `replace_after_s`.
+    OutdatedPartitions,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -105,6 +108,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::LostTableTarget => lost_target::check_tables(cluster).await,
         Mode::LostPartitionTarget => lost_target::check_partition(cluster).await,
         Mode::MissedTables => missed_tables::check(cluster).await,
+        Mode::OutdatedPartitions => outdated_partitions::check(cluster).await,
         Mode::BackupPause => {
             create_tables(cluster).await;
             backup_pause::check(cluster).await;

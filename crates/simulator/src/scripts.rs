@@ -5,6 +5,7 @@ pub(crate) mod forget_during_split;
 mod latency;
 pub(crate) mod lost_target;
 pub(crate) mod missed_tables;
+pub(crate) mod outdated_partitions;
 pub(crate) mod resumed_jobs;
 pub(crate) mod scale;
 pub(crate) mod stalled_disk;

@@ -62,3 +62,38 @@ fn a_hand_over_that_reaches_only_one_copy_spreads_to_the_others() {
     assert_eq!(cluster.nodes[1].rows().len(), 1);
     assert!(reached.lagging().is_empty());
 }
+
+#[test]
+fn a_hand_over_from_a_clock_that_stays_ahead_is_accepted_once_its_writes_are_no_longer_ahead() {
+    const AHEAD_MS: u64 = 100_000;
+    let cluster = Cluster::new(2, Seed::of("a_hand_over_from_a_clock_that_stays_ahead").random(0));
+    let [removed, other] = &cluster.nodes[..] else { unreachable!("there are two") };
+    cluster.settle();
+    removed.clock.advance(AHEAD_MS);
+    removed.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    let mut hand_over = removed.engine.retire(&[number(1)]);
+    let mut send = || {
+        let message = hand_over.next_message(&removed.engine)?;
+        Some(hand_over.take_answer(&other.engine.answer(number(0), &message)))
+    };
+    assert!(matches!(send(), Some(BatchOutcome::Ahead(_))));
+    cluster.nodes.iter().for_each(|node| node.clock.advance(AHEAD_MS));
+    while let Some(outcome) = send() {
+        assert_eq!(outcome, BatchOutcome::Taken);
+    }
+    assert_eq!(other.rows().len(), 1);
+}
+
+#[test]
+fn only_the_writer_has_a_write_to_hand_over_even_after_its_restart() {
+    let mut cluster = Cluster::new(2, Seed::of("only_the_writer_has_a_write_to_hand_over").random(0));
+    let have_writes =
+        |cluster: &Cluster| [0, 1].map(|place| cluster.nodes[place].engine.has_writes_to_hand_over());
+    cluster.nodes[0].run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    cluster.settle();
+    assert_eq!(have_writes(&cluster), [true, false]);
+    cluster.restart(0);
+    assert_eq!(have_writes(&cluster), [false, false]);
+    cluster.settle();
+    assert_eq!(have_writes(&cluster), [true, false]);
+}

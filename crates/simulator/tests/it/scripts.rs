@@ -51,6 +51,13 @@ fn tables_that_a_recovered_group_lacks_are_reported_as_lost_and_can_be_dropped()
 }
 
 #[test]
+fn eventual_partitions_return_to_a_node_that_started_in_isolation_with_its_clock_ahead() {
+    let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };
+    scenario.settings.replace_after_s = 5;
+    assert_passes(&scenario, Mode::OutdatedPartitions);
+}
+
+#[test]
 fn a_table_whose_leader_has_a_stalled_disk_has_an_alarm_that_names_it() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::StalledDisk);
 }

@@ -258,6 +258,12 @@ impl GroupController {
     async fn hand_writes_over(&self, route: &Route, group: u32, replica: &Arc<EventualReplica>) {
         let remaining: Vec<u64> = self.own_and_others(group).1.iter().map(|other| other.id).collect();
         let (writes, mut done) = (replica.retire(&remaining), BTreeSet::new());
+        // A starting node may create a replica for an outdated placement. Waiting for peers would then block its
+        // successor, and forever if the peers have such replicas too.
+        let retired = replica.clone();
+        if matches!(spawn_blocking(move || retired.has_writes_to_hand_over()).await, Ok(false)) {
+            return;
+        }
         let began = Instant::now();
         loop {
             for other in self.own_and_others(group).1.iter().filter(|other| self.peers.can_reach(other.node))
