@@ -9,7 +9,7 @@ verify *STEPS:
 
 # What CI runs, but with a fresh seed, and what takes too long for it.
 all:
-    MNEMON_COMMANDS=20000 MNEMON_CRASH_ROUNDS=200 MNEMON_NEMESIS_ROUNDS=260 MNEMON_SEED="$(date +%s)" \
+    MNEMON_COMMANDS=20000 MNEMON_CRASH_ROUNDS=200 MNEMON_NEMESIS_ROUNDS=320 MNEMON_SEED="$(date +%s)" \
         bash .ci/run tools format clients scripts lint dist soak
 
 # Format, and apply the lints' own suggestions.
