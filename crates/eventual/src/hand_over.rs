@@ -52,6 +52,12 @@ impl HandOver {
         }
     }
 
+    /// A hand-over that only makes the peer fetch the rows of its own peers.
+    #[must_use]
+    pub fn without_rows(&self) -> Self {
+        Self { next: None, ..*self }
+    }
+
     /// A message that asks another replica whether it has loaded this replica's rows. A restarted replica may
     /// need rows that only this one has.
     #[must_use]

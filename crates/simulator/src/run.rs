@@ -58,6 +58,9 @@ pub enum Mode {
     /// The start of an isolated node whose eventual partitions have moved. Needs three nodes, no tables and a short
     /// `replace_after_s`.
     OutdatedPartitions,
+    /// Two nodes that regain an eventual partition during their hand-overs. Needs five nodes, no tables and a short
+    /// `replace_after_s`.
+    MutualHandOver,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -109,6 +112,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::LostPartitionTarget => lost_target::check_partition(cluster).await,
         Mode::MissedTables => missed_tables::check(cluster).await,
         Mode::OutdatedPartitions => outdated_partitions::check(cluster).await,
+        Mode::MutualHandOver => outdated_partitions::check_mutual_hand_over(cluster).await,
         Mode::BackupPause => {
             create_tables(cluster).await;
             backup_pause::check(cluster).await;

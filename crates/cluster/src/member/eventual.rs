@@ -3,6 +3,7 @@
 //! Invariant: writes are timestamped with the cluster time, which the main group distributes. The replicas
 //! therefore accept no write and contact no other node until that time is known or the wait for it has timed out.
 
+mod hand_over;
 mod leaving;
 mod moving;
 mod partitions;
@@ -58,8 +59,8 @@ pub(super) struct EventualReplicas {
     /// even if the leave command has failed.
     has_requested_removal: AtomicBool,
     everywhere: Arc<EventualReplica>,
-    /// The replicas of eventual partitions, by group number.
-    partitions: Mutex<BTreeMap<u32, LocalPartition>>,
+    /// The replicas of eventual partitions, by group number and replica ID.
+    partitions: Mutex<BTreeMap<(u32, u64), LocalPartition>>,
     /// When a peer last rejected writes for future timestamps, and how many milliseconds ahead they were.
     refused: Mutex<Option<(Instant, u64)>>,
     /// The origin of the ticks at which all partitions send their batches.
@@ -173,7 +174,7 @@ impl GroupController {
         }
         let everywhere = &replicas.everywhere;
         let is_awaited = |node: NodeId| self.can_confirm(node);
-        let lags_in = |(group, own): (&u32, &LocalPartition)| {
+        let lags_in = |((group, _), own): (&(u32, u64), &LocalPartition)| {
             let lagging = own.replica.lagging();
             self.own_and_others(*group).1.iter().any(|of| lagging.contains(&of.id) && is_awaited(of.node))
         };

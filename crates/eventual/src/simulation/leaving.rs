@@ -97,3 +97,28 @@ fn only_the_writer_has_a_write_to_hand_over_even_after_its_restart() {
     cluster.settle();
     assert_eq!(have_writes(&cluster), [true, false]);
 }
+
+#[test]
+fn a_counter_keeps_the_increments_of_a_replica_and_of_its_successor_on_the_same_node() {
+    let mut cluster = Cluster::new(2, Seed::of("a_counter_keeps_the_increments_of_a_replica").random(0));
+    let add = |node: &Node, by| node.run(STRINGS, &Op::Increment { key: b"k"[..].into(), by }).unwrap();
+    add(&cluster.nodes[0], 10);
+    cluster.settle();
+    add(&cluster.nodes[0], 5);
+    let removed = cluster.nodes[0].engine.clone();
+    let writes = removed.retire(&[number(1)]);
+    cluster.restart(0);
+    cluster.settle();
+    for (mut hand_over, to) in [(writes.clone(), 1), (writes.without_rows(), 0)] {
+        while let Some(message) = hand_over.next_message(&removed) {
+            // The successor has taken over the removed replica's ID in this test, so use one that no peer has.
+            let answer = cluster.nodes[to].engine.answer(0, &message);
+            assert_eq!(hand_over.take_answer(&answer), BatchOutcome::Taken);
+        }
+    }
+    add(&cluster.nodes[0], 1);
+    cluster.settle();
+    for node in &cluster.nodes {
+        assert_eq!(Vec::from_iter(node.rows().into_values()), ["16 until None"]);
+    }
+}

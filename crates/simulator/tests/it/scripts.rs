@@ -58,6 +58,13 @@ fn eventual_partitions_return_to_a_node_that_started_in_isolation_with_its_clock
 }
 
 #[test]
+fn two_nodes_that_regain_an_eventual_partition_accept_each_others_hand_over() {
+    let mut scenario = Scenario { nodes: 5, ..Scenario::for_conformance() };
+    scenario.settings.replace_after_s = 5;
+    assert_passes(&scenario, Mode::MutualHandOver);
+}
+
+#[test]
 fn a_table_whose_leader_has_a_stalled_disk_has_an_alarm_that_names_it() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::StalledDisk);
 }

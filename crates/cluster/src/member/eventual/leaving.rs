@@ -15,7 +15,7 @@ use mnemon_replica::Member;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::partitions::send_all;
+use super::hand_over::send_all;
 use super::{CONFIRM_TIMEOUT, EventualReplicas, PAUSE};
 use crate::member::groups::GroupController;
 use crate::member::joining::blocking;

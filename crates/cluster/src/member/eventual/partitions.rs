@@ -6,12 +6,15 @@
 //!   ahead. Until then this node forwards requests to them.
 //! - Two replicas exchange rows only when each knows the other's ID, so a replica never reads from one that
 //!   does not retain tombstones for it.
+//! - If a partition returns to a node, the new replica loads and accepts hand-overs at once, so that two such nodes
+//!   never wait for each other. It serves only after the old replica has ended, because both would otherwise have
+//!   their own sum for the node's share of a counter.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_eventual::{BatchOutcome, EventualReplica, HandOver};
+use mnemon_eventual::{EventualReplica, HandOver};
 use mnemon_links::NodeId;
 use mnemon_platform::spawn_blocking;
 use mnemon_replica::RaftReplica;
@@ -30,9 +33,6 @@ use crate::member::supervision::propagate_panic;
 
 /// How long a new replica waits for unreachable replicas. Its node may not have connected to them yet.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
-/// How long a removed replica waits for unreachable replicas. After that, they receive its writes through
-/// anti-entropy with another replica.
-const REACH_ALL_WITHIN: Duration = Duration::from_secs(10);
 /// A partition's store has this many times fewer shards than the default. A node has many partitions, and with
 /// the default their shards would not fit in the CPU cache.
 const SHARD_DIVISOR: usize = 16;
@@ -42,7 +42,6 @@ const MIN_SHARDS: usize = 4;
 #[derive(Clone)]
 pub(super) struct LocalPartition {
     pub(super) replica: Arc<EventualReplica>,
-    id: u64,
     /// The ids of the other replicas.
     others: Vec<u64>,
     phase: Phase,
@@ -75,8 +74,8 @@ impl PartitionRequest {
         let (Self::Message { group, to: id, .. } | Self::HasRows { group, id, .. }) = self;
         let message = if let Self::Message { message, .. } = &self { &message[..] } else { &[] };
         let replicas = peers.eventual.get().filter(|replicas| replicas.answers(message));
-        let found = replicas.and_then(|replicas| replicas.partitions.lock().get(&group).cloned());
-        let Some(own) = found.filter(|own| own.id == id && own.phase != Phase::HandingOver) else {
+        let found = replicas.and_then(|replicas| replicas.partitions.lock().get(&(group, id)).cloned());
+        let Some(own) = found.filter(|own| own.phase != Phase::HandingOver) else {
             return Reply::NoCopy;
         };
         let has_all = |id: &u64| own.others.contains(id) && !own.replica.incomplete().contains(id);
@@ -102,6 +101,10 @@ impl EventualReplicas {
         let mut config = catalog.group_store(Box::new(self.clock.clone()));
         config.shards = (config.shards / SHARD_DIVISOR).max(MIN_SHARDS);
         Arc::new(new_replica(config, self.member, &self.name).for_partition())
+    }
+
+    fn has_several_replicas_of(&self, group: u32) -> bool {
+        self.partitions.lock().range((group, 0)..=(group, u64::MAX)).count() > 1
     }
 
     /// The number of partitions for which this node may hold the only copy of some writes.
@@ -140,11 +143,16 @@ impl GroupController {
         (own.map(|place| all.remove(place).id), all)
     }
 
+    /// The group and ID of each replica assigned to this node.
+    fn assigned_replicas(&self) -> impl Iterator<Item = (u32, u64)> {
+        let groups = self.catalog.eventual_partitions().into_iter();
+        groups.filter_map(|group| Some((group, self.own_and_others(group).0?)))
+    }
+
     pub(super) fn is_loading_partitions(&self, replicas: &EventualReplicas) -> bool {
         let serves =
-            |group| replicas.partitions.lock().get(&group).is_some_and(|own| own.phase == Phase::Serving);
-        let mut groups = self.catalog.eventual_partitions().into_iter();
-        groups.any(|group| !serves(group) && self.own_and_others(group).0.is_some())
+            |key| replicas.partitions.lock().get(&key).is_some_and(|own| own.phase == Phase::Serving);
+        !self.assigned_replicas().all(serves)
     }
 
     /// Runs a replica for each partition assigned to this node, until the node stops.
@@ -153,30 +161,22 @@ impl GroupController {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
         // The replicas that existed before this task restarted. They may no longer be assigned to this node.
-        let mut to_start: Vec<(u32, u64)> =
-            replicas.partitions.lock().iter().map(|(group, own)| (*group, own.id)).collect();
+        let mut resumed: Vec<(u32, u64)> = replicas.partitions.lock().keys().copied().collect();
         loop {
-            for group in self.catalog.eventual_partitions() {
-                if !running.contains(&group)
-                    && let Some(id) = self.own_and_others(group).0
-                {
-                    to_start.push((group, id));
-                }
-            }
-            for (group, id) in std::mem::take(&mut to_start) {
-                if running.insert(group) {
+            for (group, id) in std::mem::take(&mut resumed).into_iter().chain(self.assigned_replicas()) {
+                if running.insert((group, id)) {
                     let (this, main) = (self.clone(), main.clone());
                     let route = Route { partition: Some((group, id)), ..route.clone() };
-                    tasks.spawn(
-                        async move { this.run_replica(&main, route, group, id).await.map(|()| group) },
-                    );
+                    tasks.spawn(async move {
+                        this.run_replica(&main, route, group, id).await.map(|()| (group, id))
+                    });
                 }
             }
             tokio::select! {
                 _ = tables.changed() => {}
                 _ = members.changed() => {}
                 Some(ended) = tasks.join_next() => match propagate_panic(ended) {
-                    Some(Ok(group)) => drop(running.remove(&group)),
+                    Some(Ok(key)) => drop(running.remove(&key)),
                     Some(Err(cause)) => tracing::error!(%cause, "the replica of an eventual partition failed; restart this node"),
                     None => {}
                 },
@@ -196,7 +196,7 @@ impl GroupController {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let Some(replicas) = self.peers.eventual.get() else { return Ok(()) };
         let partition = self.catalog.eventual_partition(group);
-        let existing = replicas.partitions.lock().get(&group).cloned();
+        let existing = replicas.partitions.lock().get(&(group, id)).cloned();
         let (replica, mut phase) = match (existing, &partition) {
             (Some(own), _) => (own.replica, own.phase),
             (None, Some(partition)) => {
@@ -210,8 +210,8 @@ impl GroupController {
         let mut replication = Replication::new(route.clone(), replica.clone());
         let publish = |others: &[Remote], phase| {
             let others = others.iter().map(|other| other.id).collect();
-            let own = LocalPartition { replica: replica.clone(), id, others, phase };
-            replicas.partitions.lock().insert(group, own);
+            let own = LocalPartition { replica: replica.clone(), others, phase };
+            replicas.partitions.lock().insert((group, id), own);
         };
         let began = Instant::now();
         // Register the replica first: a concurrent leave then either sees it, or has already paused writes
@@ -231,7 +231,10 @@ impl GroupController {
             let is_settled = |other: &Remote| {
                 replica.has_loaded_from(other.id) || replica.rejects_rows_of(other.id) || is_away(other)
             };
-            if phase == Phase::Loading && replicas.everywhere.takes_writes() && others.iter().all(is_settled)
+            if phase == Phase::Loading
+                && replicas.everywhere.takes_writes()
+                && others.iter().all(is_settled)
+                && !replicas.has_several_replicas_of(group)
             {
                 self.catalog.serve_eventual_partition(partition, &served);
                 phase = Phase::Serving;
@@ -244,68 +247,15 @@ impl GroupController {
                 () = sleep(PAUSE / 4), if phase == Phase::Loading => {}
             }
         }
+        if phase == Phase::Serving {
+            self.catalog.remove_group(&served);
+        }
         publish(&[], Phase::HandingOver);
-        self.catalog.remove_group(&served);
         drop(replication);
-        self.hand_writes_over(&route, group, &replica).await;
-        replicas.partitions.lock().remove(&group);
+        self.hand_writes_over(&route, group, id, &replica).await;
+        replicas.partitions.lock().remove(&(group, id));
         // Freeing the rows can be slow.
         drop(spawn_blocking(move || drop((served, replica))).await);
         Ok(())
-    }
-
-    /// Sends a removed replica's last writes to all reachable remaining replicas. Waits for at least one.
-    async fn hand_writes_over(&self, route: &Route, group: u32, replica: &Arc<EventualReplica>) {
-        let remaining: Vec<u64> = self.own_and_others(group).1.iter().map(|other| other.id).collect();
-        let (writes, mut done) = (replica.retire(&remaining), BTreeSet::new());
-        // A starting node may create a replica for an outdated placement. Waiting for peers would then block its
-        // successor, and forever if the peers have such replicas too.
-        let retired = replica.clone();
-        if matches!(spawn_blocking(move || retired.has_writes_to_hand_over()).await, Ok(false)) {
-            return;
-        }
-        let began = Instant::now();
-        loop {
-            for other in self.own_and_others(group).1.iter().filter(|other| self.peers.can_reach(other.node))
-            {
-                if done.contains(&other.id) {
-                    continue;
-                }
-                match send_all(replica, writes.clone(), |message| route.ask(other, message)).await {
-                    BatchOutcome::Taken => _ = done.insert(other.id),
-                    BatchOutcome::Ahead(by_ms) => route.record_ahead(by_ms),
-                    _ => {}
-                }
-            }
-            // The partition may have moved again in the meantime.
-            let (have, lack): (Vec<Remote>, Vec<Remote>) =
-                self.own_and_others(group).1.into_iter().partition(|other| done.contains(&other.id));
-            let are_away = lack.iter().all(|other| !self.peers.can_reach(other.node));
-            if lack.is_empty() || !have.is_empty() && are_away && began.elapsed() >= REACH_ALL_WITHIN {
-                return;
-            }
-            sleep(PAUSE).await;
-        }
-    }
-}
-
-/// Sends a hand-over, and returns `Taken` if the peer accepted all of it. `ask` performs one request.
-pub(super) async fn send_all<F: Future<Output = Option<Vec<u8>>>>(
-    replica: &Arc<EventualReplica>,
-    mut writes: HandOver,
-    ask: impl Fn(Vec<u8>) -> F,
-) -> BatchOutcome {
-    loop {
-        let replica = replica.clone();
-        let Ok((message, rest)) = spawn_blocking(move || (writes.next_message(&replica), writes)).await
-        else {
-            return BatchOutcome::Unknown;
-        };
-        let Some(message) = message else { return BatchOutcome::Taken };
-        writes = rest;
-        let outcome = ask(message).await.map_or(BatchOutcome::Unknown, |answer| writes.take_answer(&answer));
-        if outcome != BatchOutcome::Taken {
-            return outcome;
-        }
     }
 }
