@@ -7,6 +7,7 @@ mod hand_over;
 mod leaving;
 mod moving;
 mod partitions;
+mod probing;
 mod replication;
 
 use std::collections::BTreeMap;

@@ -101,9 +101,10 @@ impl ClusterStatus {
         status.members.iter().map(show).collect()
     }
 
-    /// Like [`Self::placement`], but also asks the nodes of each strong group whether their replicas are
+    /// Like [`Self::placement`], but also asks the nodes of each group whether their replicas are
     /// current. A reachable node may have an excluded replica, or may still be receiving the rows.
     pub async fn probed_placement(&self) -> Vec<api::Group> {
+        let loaded = self.controller.loaded_eventual_replicas().await;
         let main = self.member.borrow().clone();
         let placed = main.map(|main| main.groups().borrow().clone()).unwrap_or_default();
         let mut probes = JoinSet::new();
@@ -114,7 +115,7 @@ impl ClusterStatus {
             }
         }
         // List the groups before waiting, so that they have the same tables as the probes.
-        let mut groups = self.placement();
+        let mut groups = self.groups(&|id| loaded.contains(&id));
         for (tables, current) in probes.join_all().await {
             let current = self.copies.names_of(&current);
             let is_probed = |group: &&mut api::Group| group.tables.iter().any(|table| tables.contains(table));
@@ -128,6 +129,11 @@ impl ClusterStatus {
 
     /// The replica groups with their tables and nodes. Leaves `catching_up` empty.
     pub fn placement(&self) -> Vec<api::Group> {
+        self.groups(&|_| true)
+    }
+
+    /// `is_loaded` receives the ID of an eventual replica.
+    fn groups(&self, is_loaded: &dyn Fn(u64) -> bool) -> Vec<api::Group> {
         let member = self.member.borrow().clone();
         let moves = member.as_ref().map(|main| self.controller.next_moves(main)).unwrap_or_default();
         let moving = |table: &String| Some((table.clone(), moves.get(table)?.clone()));
@@ -140,17 +146,20 @@ impl ClusterStatus {
             let tables = self.catalog.tables_of_group(group);
             (Consistency::Strong, api::Group { tables, nodes, learners, sources, ..api::Group::default() })
         });
-        // Each eventual partition is a group; those on the same nodes are shown together.
-        let mut eventual = BTreeMap::<Vec<String>, Vec<String>>::new();
-        for group in self.catalog.eventual_partitions() {
-            let Some(partition) = self.catalog.eventual_partition(group) else { continue };
-            let mut nodes: Vec<String> =
-                partition.replicas.iter().map(|replica| replica.node.clone()).collect();
-            nodes.sort_unstable();
-            eventual.entry(nodes).or_default().push(partition.name().to_owned());
-        }
         let is_up =
             |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.can_reach(node));
+        // Each eventual partition is a group; those on the same nodes and in the same state are shown together.
+        let mut eventual = BTreeMap::<(Vec<String>, Vec<String>), Vec<String>>::new();
+        for group in self.catalog.eventual_partitions() {
+            let Some(partition) = self.catalog.eventual_partition(group) else { continue };
+            let ids: BTreeMap<&String, u64> = partition.replicas.iter().map(|of| (&of.node, of.id)).collect();
+            let nodes = || ids.keys().copied();
+            let catching_up = nodes().filter(|node| !is_loaded(ids[node]) && is_up(node)).cloned().collect();
+            eventual
+                .entry((nodes().cloned().collect(), catching_up))
+                .or_default()
+                .push(partition.name().to_owned());
+        }
         let show = |(consistency, group): (Consistency, api::Group)| {
             let api::Group { nodes, tables, .. } = &group;
             let up: Vec<String> = nodes.iter().filter(is_up).cloned().collect();
@@ -160,8 +169,8 @@ impl ClusterStatus {
             let partitions = tables.iter().filter(|name| self.catalog.is_partition(name)).cloned().collect();
             api::Group { moving, partitions, up, needed, ..group }
         };
-        let eventual = eventual.into_iter().map(|(nodes, tables)| {
-            (Consistency::Eventual, api::Group { tables, nodes, ..api::Group::default() })
+        let eventual = eventual.into_iter().map(|((nodes, catching_up), tables)| {
+            (Consistency::Eventual, api::Group { tables, nodes, catching_up, ..api::Group::default() })
         });
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
     }

@@ -13,7 +13,7 @@ use super::replication::Remote;
 use super::{PAUSE, PartitionRequest};
 use crate::member::group_links::MAIN;
 use crate::member::groups::GroupController;
-use crate::member::service::{Reply, Request, decode, encode};
+use crate::member::service::Reply;
 
 /// How long one attempt waits for new replicas. They continue loading after the timeout.
 const LOAD_WITHIN: Duration = Duration::from_secs(60);
@@ -68,11 +68,6 @@ impl GroupController {
     async fn has_rows(&self, group: u32, replica: &Remote, of: &[Remote]) -> bool {
         let of = of.iter().map(|other| other.id).collect();
         let request = PartitionRequest::HasRows { group, id: replica.id, of };
-        if replica.node == self.peers.own() {
-            return matches!(request.answer(&self.peers).await, Reply::Taken);
-        }
-        let reply =
-            self.peers.links().call(replica.node, encode(&Request::Partition(request)), LOAD_WITHIN).await;
-        matches!(reply.ok().as_deref().and_then(decode), Some(Reply::Taken))
+        matches!(request.send(&self.peers, replica.node, LOAD_WITHIN).await, Some(Reply::Taken))
     }
 }

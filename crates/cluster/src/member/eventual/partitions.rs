@@ -10,7 +10,7 @@
 //!   never wait for each other. It serves only after the old replica has ended, because both would otherwise have
 //!   their own sum for the node's share of a counter.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use super::replication::{Remote, Replication, Route};
 use super::{EventualReplicas, PAUSE, new_replica, reply_blocking};
 use crate::member::groups::GroupController;
 use crate::member::peers::Peers;
-use crate::member::service::Reply;
+use crate::member::service::{Reply, Request, decode, encode};
 use crate::member::supervision::propagate_panic;
 
 /// How long a new replica waits for unreachable replicas. Its node may not have connected to them yet.
@@ -54,6 +54,9 @@ enum Phase {
     HandingOver,
 }
 
+/// The IDs of serving replicas, each with the IDs of the peers whose rows it has yet to load.
+pub(super) type ServingReplicas = BTreeMap<u64, Vec<u64>>;
+
 /// A request about an eventual partition.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::member) enum PartitionRequest {
@@ -67,11 +70,27 @@ pub(in crate::member) enum PartitionRequest {
     },
     /// Asks whether replica `id` is serving and has all rows of the replicas `of`.
     HasRows { group: u32, id: u64, of: Vec<u64> },
+    /// Asks for the node's [`ServingReplicas`].
+    Serving,
 }
 
 impl PartitionRequest {
+    /// Sends the request to a node, which may be this one.
+    pub(super) async fn send(self, peers: &Peers, to: NodeId, within: Duration) -> Option<Reply> {
+        if to == peers.own() {
+            return Some(self.answer(peers).await);
+        }
+        decode(&peers.links().call(to, encode(&Request::Partition(self)), within).await.ok()?)
+    }
+
     pub(in crate::member) async fn answer(self, peers: &Peers) -> Reply {
-        let (Self::Message { group, to: id, .. } | Self::HasRows { group, id, .. }) = self;
+        let (group, id) = match self {
+            Self::Message { group, to: id, .. } | Self::HasRows { group, id, .. } => (group, id),
+            Self::Serving => {
+                let serving = peers.eventual.get().map(EventualReplicas::serving);
+                return Reply::Ran(encode(&serving.unwrap_or_default()));
+            }
+        };
         let message = if let Self::Message { message, .. } = &self { &message[..] } else { &[] };
         let replicas = peers.eventual.get().filter(|replicas| replicas.answers(message));
         let found = replicas.and_then(|replicas| replicas.partitions.lock().get(&(group, id)).cloned());
@@ -101,6 +120,16 @@ impl EventualReplicas {
         let mut config = catalog.group_store(Box::new(self.clock.clone()));
         config.shards = (config.shards / SHARD_DIVISOR).max(MIN_SHARDS);
         Arc::new(new_replica(config, self.member, &self.name).for_partition())
+    }
+
+    fn serving(&self) -> ServingReplicas {
+        let unloaded = |LocalPartition { replica, others, .. }: &LocalPartition| {
+            let others = others.iter().copied();
+            others.filter(|id| !replica.has_loaded_from(*id) && !replica.rejects_rows_of(*id)).collect()
+        };
+        let partitions = self.partitions.lock();
+        let serving = partitions.iter().filter(|(_, own)| own.phase == Phase::Serving);
+        serving.map(|((_, id), own)| (*id, unloaded(own))).collect()
     }
 
     fn has_several_replicas_of(&self, group: u32) -> bool {
