@@ -99,6 +99,29 @@ fn two_copies_outlive_a_restart_of_one_node_after_another() {
 }
 
 #[test]
+fn check_quorum_fails_until_a_restarted_replica_has_the_rows() {
+    let mut cluster = three("eventual-quorum", &["--lab"]);
+    create(&cluster, "2");
+    let target = cluster.node(0).http();
+    let check = || finished(binary().args(["check", "quorum", "--connect", &target]));
+    wait_until(|| check().status.success());
+    cluster.stop(2);
+    cluster.cut(1, &[2], false);
+    // The node becomes ready, but the partitions that it shares with the second node are empty.
+    cluster.restart(2);
+    wait_until(|| {
+        let output = check();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(!output.status.success(), "{text}");
+        text.contains("on n3 are not current")
+    });
+    cluster.cut(1, &[], false);
+    wait_until(|| check().status.success());
+    cluster.kill(1);
+    wait_until(|| size(&mut cluster.client(0), "pages") == Some(ROWS));
+}
+
+#[test]
 fn a_node_that_is_replaced_during_a_split_brings_its_writes_back_and_no_deleted_key() {
     let cluster = three("eventual-split", &["--lab", "--replace-after", "2"]);
     let place = ["T.PLACE", "db1", "PARTITIONS", "2", "COPIES", "2", "CONSISTENCY", "eventual"];
