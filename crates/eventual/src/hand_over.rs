@@ -52,7 +52,7 @@ impl HandOver {
         }
     }
 
-    /// A hand-over that only makes the peer fetch the rows of its own peers.
+    /// Returns an empty hand-over. The receiver still schedules anti-entropy with all peers.
     #[must_use]
     pub fn without_rows(&self) -> Self {
         Self { next: None, ..*self }
