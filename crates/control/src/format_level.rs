@@ -46,8 +46,10 @@ impl FormatLevel {
     pub const RESUMED_JOBS: Self = Self(15);
     /// Adds the return of a moving group to its old nodes if its new ones are removed from the cluster.
     pub const GROUP_SOURCES: Self = Self(16);
+    /// Adds receipts, from which the reply to a forwarded write can be recovered.
+    pub const RECEIPTS: Self = Self(17);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(16);
+    pub const NEWEST: Self = Self(17);
 }
 
 impl Default for FormatLevel {

@@ -5,7 +5,8 @@
 
 use std::ops::Deref;
 
-use mnemon_store::{Op, StoreError, TableId, TableOp};
+use mnemon_store::receipts::{ReplySource, RequestId};
+use mnemon_store::{Check, Op, StoreError, TableId, TableOp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
 
@@ -18,8 +19,10 @@ const INLINE_BYTES: usize = 104;
 const COMMIT: u8 = 0;
 /// The first byte of `Body::Fill`.
 const FILL: u8 = 12;
-/// The encoded lengths of a commit's lists if it has no checks and one operation.
-const ONE_OP: (u8, u8) = (0, 1);
+/// The encoded length of a commit's operations if it has one.
+const ONE_OP: u8 = 1;
+/// The first byte of `Check::Request`.
+const REQUEST: u8 = 8;
 
 /// An encoded `Body`.
 #[derive(Debug)]
@@ -36,15 +39,17 @@ impl EncodedBody {
         }
     }
 
-    /// Encodes a commit or fill with one operation and no checks.
+    /// Encodes a commit or fill with one operation.
     pub(crate) fn of_op(
         is_fill: bool,
+        request: Option<RequestId>,
         time_ms: u64,
         table: TableId,
         op: &Op<'_>,
     ) -> Result<Self, StoreError> {
         let (variant, with_before) = (if is_fill { FILL } else { COMMIT }, false);
-        Self::of(&(variant, time_ms, ONE_OP, table, op, with_before))
+        let check = request.map(|id| Check::of_request(table, id));
+        Self::of(&(variant, time_ms, check.as_slice(), ONE_OP, table, op, with_before))
     }
 
     /// Whether this is `Body::Commit` or `Body::Fill`.
@@ -53,16 +58,22 @@ impl EncodedBody {
     }
 }
 
-/// Decodes a `Body::Commit` that consists of one write, without checks or `with_before`. Returns `None` for
-/// any other bytes.
+/// Decodes a `Body::Commit` that consists of one write, without `with_before` or any check but
+/// [`Check::of_request`]. Returns `None` for any other bytes.
 #[inline]
-pub(crate) fn decode_write(body: &[u8]) -> Option<TableOp<'_>> {
-    let (head, rest) = postcard::take_from_bytes::<(u8, u64, (u8, u8))>(body).ok()?;
-    if head.0 != COMMIT || head.2 != ONE_OP {
-        return None;
-    }
-    let (write, with_before) = postcard::from_bytes::<(TableOp<'_>, bool)>(rest).ok()?;
-    (!with_before && !write.op.is_read()).then_some(write)
+pub(crate) fn decode_write(body: &[u8]) -> Option<(TableOp<'_>, Option<RequestId>)> {
+    let (_time_ms, checks) = postcard::take_from_bytes::<u64>(body.strip_prefix(&[COMMIT])?).ok()?;
+    let (request, ops) = match checks {
+        [0, ops @ ..] => (None, ops),
+        [1, REQUEST, check @ ..] => match postcard::take_from_bytes(check).ok()? {
+            ((TableId(_), id, ReplySource::Outcomes), ops) => (Some(id), ops),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    let (write, with_before) =
+        postcard::from_bytes::<(TableOp<'_>, bool)>(ops.strip_prefix(&[ONE_OP])?).ok()?;
+    (!with_before && !write.op.is_read()).then_some((write, request))
 }
 
 impl From<Vec<u8>> for EncodedBody {
@@ -101,7 +112,8 @@ impl<'de> Deserialize<'de> for EncodedBody {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_store::{Check, Commit};
+    use mnemon_store::Commit;
+    use mnemon_store::two_phase::TransactionId;
 
     use super::*;
     use crate::entry::Body;
@@ -120,13 +132,23 @@ mod tests {
     fn a_single_write_has_the_bytes_of_its_commit() {
         for write in (0..2 * INLINE_BYTES).map(append) {
             let whole = commit(vec![write.clone()]);
-            let short = |is_fill| EncodedBody::of_op(is_fill, 1 << 40, TABLE, &write.op).unwrap();
+            let short = |is_fill| EncodedBody::of_op(is_fill, None, 1 << 40, TABLE, &write.op).unwrap();
             assert_eq!(short(false).to_vec(), encode(&Body::Commit(whole.clone())).unwrap());
             assert_eq!(short(true).to_vec(), encode(&Body::Fill(whole)).unwrap());
             let body = short(false);
             assert_eq!(encode(&body).unwrap(), encode(&body.to_vec()).unwrap());
-            assert_eq!(encode(&decode_write(&body).unwrap()).unwrap(), encode(&write).unwrap());
+            assert_eq!(decode_write(&body), Some((write, None)));
         }
+    }
+
+    #[test]
+    fn a_single_write_keeps_its_request() {
+        let id =
+            RequestId { message: TransactionId { coordinator: u64::MAX, number: 300 }, slot: 2, call: 9 };
+        let whole = Commit { checks: vec![Check::of_request(TABLE, id)], ..commit(vec![append(1)]) };
+        let body = EncodedBody::of_op(false, Some(id), 1 << 40, TABLE, &append(1).op).unwrap();
+        assert_eq!(body.to_vec(), encode(&Body::Commit(whole)).unwrap());
+        assert_eq!(decode_write(&body), Some((append(1), Some(id))));
     }
 
     #[test]

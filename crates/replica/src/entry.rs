@@ -2,6 +2,7 @@
 
 use mnemon_control::{AttemptId, FormatLevel, JobChange};
 use mnemon_disc::log::Purpose;
+use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::Step;
 use mnemon_store::{
     Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId, TableOp,
@@ -167,8 +168,8 @@ pub(crate) struct DecodedEntry<'a> {
 
 /// The decoded content of a proposal.
 pub(crate) enum DecodedBody<'a> {
-    /// A [`Body::Commit`] of one write and no checks.
-    Write(TableOp<'a>),
+    /// A [`Body::Commit`] of one write, and at most the check of a request.
+    Write(TableOp<'a>, Option<RequestId>),
     Other(Body<'a>),
 }
 
@@ -187,7 +188,7 @@ impl<'a> DecodedEntry<'a> {
         let mut proposals = Vec::with_capacity(encoded.len());
         for (head, body) in encoded {
             match decode_write(body) {
-                Some(write) => proposals.push((head, DecodedBody::Write(write))),
+                Some((write, request)) => proposals.push((head, DecodedBody::Write(write, request))),
                 None => proposals.push((head, DecodedBody::Other(decode(body)?))),
             }
         }
@@ -216,7 +217,7 @@ impl<'a> DecodedEntry<'a> {
                 && !commit.checks.iter().any(|check| matches!(check, Check::Scan { .. }))
         };
         self.proposals.iter().all(|(_, body)| match body {
-            DecodedBody::Write(write) => is_simple(&write.op),
+            DecodedBody::Write(write, _) => is_simple(&write.op),
             DecodedBody::Other(Body::Commit(commit) | Body::Fill(commit)) => is_quick(commit),
             DecodedBody::Other(Body::Transaction(
                 Step::Prepare { commit, .. } | Step::Decide { commit, .. },

@@ -380,7 +380,7 @@ impl RaftReplica {
         // The lease covers the entries up to `made_at`, and the state machine checks the later ones.
         given.lease.map_or(Ok(()), Lease::check)?;
         self.shared.check_disc_space(|| purpose_of([op]))?;
-        let body = EncodedBody::of_op(given.lease.is_some(), time_ms, table, op)?;
+        let body = EncodedBody::of_op(given.lease.is_some(), given.request.copied(), time_ms, table, op)?;
         // A slow disk can delay the next tick, so only a RAM group defers the timeout.
         let now_ms = if self.task.get().is_some() { AT_NEXT_TICK } else { self.shared.store.monotonic_ms() };
         let answer = self.shared.queue_encoded(made_at, body, now_ms)?;

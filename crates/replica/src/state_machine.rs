@@ -190,8 +190,8 @@ impl StateMachine {
                     _ if queued.is_some() => {
                         results.extend(queued.filter(|_| is_own).map(|answer| (proposal.number, answer)));
                     }
-                    DecodedBody::Write(write) => {
-                        let result = self.commit_write(to, index, proposal, write);
+                    DecodedBody::Write(write, request) => {
+                        let result = self.commit_write(to, index, proposal, write, request.as_ref());
                         if is_own {
                             let applied = result.map(|(clock, outcome)| Applied {
                                 clock,

@@ -22,6 +22,8 @@ pub enum Failure {
     DiscFull,
     /// The command may have been applied in whole or in part, or may still be.
     Unknown,
+    /// Nothing was applied, because the command needs several groups. Sent only in reply to a tracked call.
+    CrossGroup,
 }
 
 impl Failure {
@@ -30,9 +32,15 @@ impl Failure {
         match Outcome::of(error) {
             Outcome::Rejected(rejected) => Some(Self::Rejected(rejected)),
             Outcome::Unknown => Some(Self::Unknown),
+            Outcome::Done if matches!(error, TableError::CrossGroup(_)) => Some(Self::CrossGroup),
             Outcome::Done => matches!(error, TableError::DiscFull(_)).then_some(Self::DiscFull),
         }
     }
+}
+
+/// Whether a command was rejected because it needs several groups.
+pub(crate) fn is_cross_group(answer: &Answer) -> bool {
+    matches!(answer, Answer::Failed(Failure::CrossGroup, _))
 }
 
 /// The error for a whole transaction or script, if one of its commands could not reach its rows. Only an error that

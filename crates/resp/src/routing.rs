@@ -8,6 +8,7 @@ mod call;
 mod cross_group;
 mod delegation;
 mod keys;
+mod lost_replies;
 mod merge;
 mod outbox;
 mod queries;
@@ -26,10 +27,12 @@ use tokio::time::Instant;
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{self, Command, Family, Run, Splitting, flag};
+use crate::failure::is_cross_group;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::session::{PendingReply, tables_of};
 use crate::users::User;
+use call::CommandCall;
 pub(crate) use cross_group::{needs_two_phase_commit, run_across_groups};
 pub(crate) use delegation::Delegation;
 pub(crate) use keys::{Slots, only_partition, partitioning, slots, syntax_error, with_partition_name};
@@ -90,9 +93,20 @@ impl Routed {
         let renamed = (self.command.family == Family::Table)
             .then(|| with_partition_name(args, address.to.name(), args.skip(2)));
         let args = renamed.as_ref().map_or(args, ArgsBuf::as_args);
-        let attempt = host.outbox.send(&self.caller, &address, only_reads, args);
+        let attempt = host.outbox.send(&self.caller, &address, self.command, args);
         Box::pin(async move {
-            match attempt.await {
+            let mut attempt = attempt.await;
+            if let Some(first) = &mut attempt
+                && let Some((message, position)) = first.lost.take()
+            {
+                let call =
+                    CommandCall::new(self.caller.clone(), address.to.clone(), vec![self.args.clone()], false);
+                let recovering = Box::pin(async move { call.recover_reply(&message, position).await });
+                first.reply = recovering.await.or(first.reply.take());
+            }
+            match attempt {
+                // The partition has moved to another group during the attempt.
+                Some(FirstAttempt { reply: Some(answer), .. }) if is_cross_group(&answer) => self.run().await,
                 Some(FirstAttempt { reply: Some(answer), .. }) if answer.outcome().is_final(only_reads) => {
                     answer
                 }
@@ -117,6 +131,9 @@ impl Routed {
                 Ok::<_, PendingReply>((calls, merge))
             };
             match caller.host.catalog.router().route_since(began, split).await {
+                Ok((replies, _)) if matches!(&replies[..], [(call, answer)] if call.needs_coordinator(answer)) => {
+                    run_across_groups(caller.clone(), command, args.as_args()).await
+                }
                 Ok((replies, merge)) => merge.apply(replies),
                 Err(answering) => answering.await,
             }

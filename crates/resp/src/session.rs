@@ -16,6 +16,8 @@ mod listening;
 mod lookahead;
 mod lookups;
 mod partition_pipeline;
+mod plans;
+mod receipts;
 mod rejected_commands;
 mod replicated_tables;
 mod reply_mode;
@@ -37,12 +39,11 @@ use std::sync::atomic::AtomicBool;
 use std::task::Waker;
 
 use futures_util::future::Either;
-use mnemon_store::{CommitResult, Op, Outcome};
-use mnemon_table::{SubscriptionStart, Table, epoch_checks};
+use mnemon_table::{SubscriptionStart, Table};
 
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
-use crate::command::{self, Command, Context, Found, Plan, Run, Target, flag};
+use crate::command::{self, Command, Context, Found, Run, flag};
 use crate::error_reply;
 use crate::failure::Failure;
 use crate::host::Host;
@@ -55,15 +56,16 @@ use aside::{LARGE_WRITE_BYTES, RequestSender};
 pub(crate) use authorization::tables_of;
 use cached_clock::CachedClock;
 use exec::Queue;
+pub(crate) use exec::rebuild_reply;
 use following::TableSubscription;
 pub(crate) use following::{NewSubscription, table_of_channel};
 pub use freshness::CatchUpFuture;
 use freshness::Freshness;
-use guard::Decider;
 pub(crate) use guard::{TOO_MANY_CONFLICTS, origin};
 use listening::Listening;
 use lookups::Lookups;
 use partition_pipeline::InFlight;
+pub(crate) use receipts::TrackedCall;
 use rejected_commands::check_subcommand;
 pub(crate) use reply_mode::ReplyMode;
 pub(crate) use scripts::ScriptContext;
@@ -140,6 +142,8 @@ pub struct Session {
     serves_node: bool,
     /// The user whose permissions apply to scripts, if it is not `user`. A router has checked all other commands.
     script_user: Option<Arc<User>>,
+    /// Set while a forwarded call runs whose commit must leave a receipt.
+    tracked: Option<TrackedCall>,
     /// Whether the client is using the Redis Cluster protocol.
     speaks_cluster: bool,
     version: Version,
@@ -211,6 +215,7 @@ impl Session {
             in_flight: InFlight::default(),
             serves_node: false,
             script_user: None,
+            tracked: None,
             speaks_cluster: false,
             queue: None,
             return_to: None,
@@ -415,81 +420,6 @@ impl Session {
     /// Records that a reply contains rows that must be durable before it is sent.
     pub(crate) fn touch_rows(&mut self) {
         self.touched = true;
-    }
-
-    /// Records whether a plan accesses tables that must be synced to disk before the reply is sent.
-    #[inline]
-    fn touch(&mut self, plan: &Plan<'_>) {
-        self.touched |= match plan {
-            Plan::Answered(_) => false,
-            Plan::One(Target::Database, ..) | Plan::Many(Target::Database, ..) => self.database.is_synced(),
-            Plan::Read(..) | Plan::Guarded(..) => self.database.is_synced(),
-            Plan::One(Target::Table(table), ..) | Plan::Many(Target::Table(table), ..) => table.is_synced(),
-            // Assume that these plans need a sync. Their tables are not checked, because an unnecessary wait is cheap.
-            Plan::Across(..) | Plan::Query(_) => true,
-        };
-    }
-
-    /// Runs a plan outside a transaction. `epoch` is the schema epoch in which it was built.
-    #[inline]
-    fn run(&mut self, plan: Plan<'_>, args: Args<'_>, epoch: u64) -> Execution {
-        self.touch(&plan);
-        let plan = if self.host.catalog.has_groups() || self.commits_asynchronously {
-            match self.run_strongly_consistent(plan, args, epoch) {
-                Ok(execution) => return execution,
-                Err(plan) => plan,
-            }
-        } else {
-            plan
-        };
-        match plan {
-            // A read is a direct lookup in the local rows, and needs neither a commit nor the current time.
-            Plan::One(Target::Database, Op::Get { key }, finish) => {
-                self.read_row(&key, |database, row| finish(database, args, Ok(Outcome::Row(row))))
-            }
-            Plan::One(Target::Database, op, finish) => {
-                match self.database.submit_at(self.cached_clock.now_ms(&self.database), &op).applied() {
-                    CommitResult::Ready(Ok(outcome)) => {
-                        Execution::Done(finish(&self.database, args, outcome))
-                    }
-                    other => settle_one(self.database.clone(), args, other, finish),
-                }
-            }
-            Plan::Answered(answer) => Execution::Done(answer),
-            Plan::One(Target::Table(table), op, finish) => {
-                let result = table.submit_prepared(epoch, self.cached_clock.now_ms(&table), &op);
-                settle_one(table, args, result, finish)
-            }
-            Plan::Many(target, ops, finish) => {
-                let result = self.host.catalog.submit(epoch_checks(epoch, &ops), ops).applied();
-                if let CommitResult::Ready(Ok(applied)) = &result {
-                    self.lookups.note_all(&applied.outcomes);
-                }
-                settle_many(self.table_of(target), args, result, finish)
-            }
-            Plan::Read(key, finish) => self.read_row(key, |_, row| finish(row)),
-            Plan::Guarded(keys, decide) => {
-                let places = guard::places(&self.database, keys);
-                self.run_guarded(&places, Decider::Here(decide), args)
-            }
-            Plan::Across(places, decide) => self.run_guarded(&places, Decider::Across(decide), args),
-            Plan::Query(request) if let Some(answer) = request.at_once() => Execution::Done(answer),
-            Plan::Query(request) => {
-                let request = request.within(&self.host.bounds());
-                if request.is_quick() {
-                    Execution::Later(Box::pin(request.answer()))
-                } else {
-                    Execution::Later(Box::pin(request.answer_on_blocking_thread()))
-                }
-            }
-        }
-    }
-
-    fn table_of(&self, target: Target) -> Arc<Table> {
-        match target {
-            Target::Database => self.database.clone(),
-            Target::Table(table) => table,
-        }
     }
 }
 

@@ -17,8 +17,8 @@ use crate::operations::tables;
 use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
-    backup_pause, forget_during_split, lost_target, missed_tables, outdated_partitions, resumed_jobs, scale,
-    stalled_disk, stalled_switch,
+    backup_pause, forget_during_split, lost_replies, lost_target, missed_tables, outdated_partitions,
+    resumed_jobs, scale, stalled_disk, stalled_switch,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -61,6 +61,8 @@ pub enum Mode {
     /// Two nodes that regain an eventual partition during their hand-overs. Needs five nodes, no tables and a short
     /// `replace_after_s`.
     MutualHandOver,
+    /// Commands that the first node forwards to a node that fails. Needs three nodes and no tables.
+    LostReplies,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -110,6 +112,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::ResumedLeaves => resumed_jobs::check_leaves(cluster).await,
         Mode::LostTableTarget => lost_target::check_tables(cluster).await,
         Mode::LostPartitionTarget => lost_target::check_partition(cluster).await,
+        Mode::LostReplies => lost_replies::check(cluster).await,
         Mode::MissedTables => missed_tables::check(cluster).await,
         Mode::OutdatedPartitions => outdated_partitions::check(cluster).await,
         Mode::MutualHandOver => outdated_partitions::check_mutual_hand_over(cluster).await,

@@ -3,6 +3,7 @@
 pub(crate) mod backup_pause;
 pub(crate) mod forget_during_split;
 mod latency;
+pub(crate) mod lost_replies;
 pub(crate) mod lost_target;
 pub(crate) mod missed_tables;
 pub(crate) mod outdated_partitions;

@@ -12,6 +12,7 @@ use crate::error::StoreError;
 use crate::event::{Change, TableId};
 use crate::index_id::IndexId;
 use crate::op::{Bytes, Op, OpError, Outcome};
+use crate::receipts::{ReplySource, RequestId};
 use crate::snapshot::Snapshot;
 
 /// A key that was read, and its version at that time.
@@ -89,9 +90,25 @@ pub enum Check<'a> {
         /// Results of [`IndexId::occupied_values`].
         values: Vec<Vec<u8>>,
     },
+    /// The node that has requested the commit has not withdrawn it. The group checks this before the commit reaches
+    /// the store, and keeps a [receipt](crate::receipts).
+    Request {
+        /// A table of the group to which the request was sent.
+        table: TableId,
+        /// The request.
+        id: RequestId,
+        /// What the receipt must hold.
+        reply: ReplySource,
+    },
 }
 
 impl Check<'_> {
+    /// The check for a request whose reply follows from the commit's outcomes.
+    #[must_use]
+    pub fn of_request(table: TableId, id: RequestId) -> Self {
+        Self::Request { table, id, reply: ReplySource::Outcomes }
+    }
+
     /// The table that was read.
     #[must_use]
     pub fn table(&self) -> TableId {
@@ -102,6 +119,7 @@ impl Check<'_> {
             | Self::Swapped { table, .. }
             | Self::Locked { table }
             | Self::Unused { table, .. }
+            | Self::Request { table, .. }
             | Self::Definition { table, .. }
             | Self::SchemaEpoch { table, .. } => *table,
         }
@@ -156,6 +174,15 @@ impl<'a> Commit<'a> {
     #[must_use]
     pub fn tables(&self) -> BTreeSet<TableId> {
         self.checks.iter().map(Check::table).chain(self.ops.iter().map(|op| op.table)).collect()
+    }
+
+    /// The contents of the commit's [`Check::Request`], if it has one.
+    #[must_use]
+    pub fn request(&self) -> Option<(RequestId, &ReplySource)> {
+        self.checks.iter().find_map(|check| match check {
+            Check::Request { id, reply, .. } => Some((*id, reply)),
+            _ => None,
+        })
     }
 
     /// Encodes the commit for a log or another replica.

@@ -289,6 +289,7 @@ impl<'c> RowLocations<'c> {
                 | Check::Swapped { .. }
                 | Check::Definition { .. }
                 | Check::Locked { .. }
+                | Check::Request { .. }
                 | Check::Unused { .. }
                 | Check::SchemaEpoch { .. } => {}
             }

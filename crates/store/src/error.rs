@@ -149,6 +149,12 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// The error for a forwarded write that its sender has withdrawn.
+    #[must_use]
+    pub fn withdrawn() -> Self {
+        Self::NoQuorum("the connection to a node that has the table was lost".to_owned())
+    }
+
     /// The error for a request that has waited too long for the locks of a transaction.
     #[must_use]
     pub fn lock_timeout() -> Self {

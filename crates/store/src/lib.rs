@@ -80,6 +80,7 @@ mod overlay;
 mod precondition;
 mod prefetch;
 mod read_hints;
+pub mod receipts;
 mod record_shape;
 mod recovery;
 mod removals;

@@ -12,6 +12,7 @@ use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::lease::Lease;
+use crate::receipts::RequestId;
 use crate::shard::Shard;
 use crate::store::Store;
 
@@ -23,16 +24,19 @@ pub struct Precondition<'l> {
     pub schema_epoch: u64,
     /// The lease, if the operation fills an absent row.
     pub lease: Option<&'l Lease>,
+    /// Stands for [`Check::of_request`]. Only a Raft replica evaluates it.
+    pub request: Option<&'l RequestId>,
 }
 
 impl Precondition<'_> {
     /// No preconditions.
-    pub const NONE: Precondition<'static> = Precondition { schema_epoch: u64::MAX, lease: None };
+    pub const NONE: Precondition<'static> =
+        Precondition { schema_epoch: u64::MAX, lease: None, request: None };
 
     /// The precondition for an operation prepared under the schema of this epoch.
     #[must_use]
     pub fn of_epoch(schema_epoch: u64) -> Self {
-        Self { schema_epoch, lease: None }
+        Self { schema_epoch, lease: None, request: None }
     }
 
     /// Checks the precondition. Call this under the row's shard lock, after checking that the table is

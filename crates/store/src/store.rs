@@ -16,6 +16,7 @@ use crate::hash_rows::Hasher;
 use crate::journal::{Appended, Journal};
 use crate::op::{Op, Outcome};
 use crate::precondition::Precondition;
+use crate::receipts::Receipts;
 use crate::replica::OpResult;
 use crate::row::Row;
 use crate::row_guard::CommitContext;
@@ -63,6 +64,8 @@ pub struct Store {
     pub(crate) limits_keys: bool,
     /// The writes of transactions over several groups that are prepared but not resolved.
     pub pending: PendingWrites,
+    /// The results of recent commits that other nodes have requested.
+    pub receipts: Receipts,
 }
 
 impl Store {
@@ -88,6 +91,7 @@ impl Store {
             space: OnceLock::new(),
             limits_keys: false,
             pending: PendingWrites::default(),
+            receipts: Receipts::default(),
         }
     }
 

@@ -48,7 +48,8 @@ pub enum Step {
         /// This group's part, as an encoded [`Commit`](crate::Commit).
         commit: ByteBuf,
     },
-    /// Returns whether the primary has a decision to commit. If not, it rejects any later `Decide`.
+    /// Returns whether the primary has a decision to commit. If not, it rejects any later `Decide`, and any
+    /// later commit with a [`Check::Request`](crate::Check::Request) for this ID.
     Inquire(TransactionId),
     /// Applies or discards a prepared commit, and releases its locks.
     Resolve {

@@ -11,6 +11,7 @@ mod read_states;
 mod readers;
 mod recovery;
 mod rows;
+mod tracking;
 mod unique_partition;
 mod validation;
 
@@ -20,6 +21,7 @@ pub(crate) use contention::RowLock;
 pub(crate) use coordinator::{Coordinator, Coordinators, with_definitions};
 pub(crate) use read_states::ReadState;
 pub use rows::Extent;
+pub use tracking::TrackedMessage;
 pub(crate) use unique_partition::UniquePartition;
 pub use validation::WatchedKey;
 

@@ -9,7 +9,7 @@
 //! its original deadline.
 //!
 //! Invariants: a write is repeated only after a rejection, which means that it had no effect. No attempt
-//! starts after the request's deadline. A running attempt is interrupted only by [`Router::limit_wait`].
+//! starts after the request's deadline. A running write is interrupted only by [`Router::limit_wait`].
 
 mod call;
 mod deadline;
@@ -27,7 +27,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
 use mnemon_store::StoreError;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 pub use call::{Attempting, Call, Outcome, Rejected};
 pub use destination::{Address, Destination, Location};
@@ -146,6 +146,12 @@ impl Router {
         let quorum_wait = self.quorum_wait();
         let limit = quorum_wait + quorum_wait.max(MOVE_WAIT);
         timeout(limit, work).map(move |result| result.map_err(|_| stalled(limit)))
+    }
+
+    /// Runs reads on behalf of a request that started at `began`. Returns `None` if its deadline passes first.
+    pub async fn until_deadline<F: Future>(&self, began: Instant, reads: F) -> Option<F::Output> {
+        let deadline = self.deadline(began);
+        timeout_at(deadline.last, deadline.cover(reads)).await.ok()
     }
 
     /// The node on which a call for a group is tried first, unless that is this node or none is reachable.

@@ -13,9 +13,9 @@ use crate::process::wait_until;
 use crate::redis_cluster::{node, succeeds};
 use crate::spring::python;
 
-/// A write that is on its way to the killed node fails with `OUTCOMEUNKNOWN`, which these libraries do not retry. A
-/// library that receives this error runs again on a new cluster, at most this many times in all.
-const ROUNDS: usize = 6;
+/// Not every kill interrupts a write of each library.
+const ROUNDS: usize = 3;
+const LIBRARIES: [&str; 5] = ["celery", "rq", "dramatiq", "django-redis", "bullmq"];
 
 fn are_installed() -> bool {
     succeeds(&mut python("import celery, django_redis, dramatiq, rq"))
@@ -33,35 +33,26 @@ fn job_queues_and_caches_work_on_partitions_while_a_node_is_killed() {
         );
         return println!("skipped: celery, rq, dramatiq, bullmq or django-redis is missing");
     }
-    let mut libraries = vec!["celery", "rq", "dramatiq", "django-redis", "bullmq"];
     for _ in 0..ROUNDS {
-        let failures = run_during_a_kill(&libraries);
-        for (library, report) in &failures {
-            assert!(report.contains("OUTCOMEUNKNOWN"), "{library} failed: {report}");
-            println!("{library} runs again: {report}");
-        }
-        libraries = failures.into_iter().map(|(library, _)| library).collect();
-        if libraries.is_empty() {
-            return;
-        }
+        let failures = run_during_a_kill();
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
-    panic!("{libraries:?} received OUTCOMEUNKNOWN in every round");
 }
 
-/// Returns the libraries that have failed, with their reports.
-fn run_during_a_kill<'l>(libraries: &[&'l str]) -> Vec<(&'l str, String)> {
+/// Returns the reports of the libraries that have failed.
+fn run_during_a_kill() -> Vec<String> {
     let mut cluster = three("libraries", &[]);
     let mut client = cluster.client(0);
     ask::<()>(&mut client, &["T.PLACE", "db0", "PARTITIONS", "16", "COPIES", "2"]).expect("db0 is placed");
     let port = cluster.node(0).address().port().to_string();
-    let mut programs = Vec::from_iter(libraries.iter().map(|&library| {
+    let mut programs = LIBRARIES.map(|library| {
         let mut program = match library {
             "bullmq" => node(include_str!("libraries.js")),
             _ => python(include_str!("libraries.py")),
         };
         program.arg(&port).arg(library).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         (library, program.spawn().expect("the interpreter is installed"))
-    }));
+    });
     // Reading and writing fail only if a program has exited, which is reported below.
     for (_, program) in &mut programs {
         drop(program.stdout.as_mut().expect("it is piped").read_exact(&mut [0]));
@@ -80,7 +71,7 @@ fn run_during_a_kill<'l>(libraries: &[&'l str]) -> Vec<(&'l str, String)> {
         let output = program.wait_with_output().expect("the program exits");
         if !output.status.success() || !output.stdout.ends_with(b"ok\n") {
             let report = String::from_utf8_lossy(&output.stderr);
-            failures.push((library, format!("{}\n{report}", output.status)));
+            failures.push(format!("{library} failed with {}:\n{report}", output.status));
         }
     }
     failures

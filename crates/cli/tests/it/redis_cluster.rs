@@ -99,6 +99,14 @@ fn only_the_ordinary_port_spans_partitions(cluster_port: &mut Connection, ordina
     }
 }
 
+/// A script without keys runs on one fixed partition, to which one of the nodes must forward it.
+fn a_keyless_script_cannot_span_partitions(cluster_port: &mut Connection) {
+    for command in ["EVAL", "EVAL_RO"] {
+        let error = refusal(cluster_port, &[command, "for key = 1, 20 do redis.call('GET', key) end", "0"]);
+        assert!(error.contains("keys in different partitions"), "{command}: {error}");
+    }
+}
+
 #[test]
 fn redis_cluster_clients_survive_a_kill_and_a_join() {
     let ports: Vec<u16> = (0..4).map(|_| free_port()).collect();
@@ -134,6 +142,7 @@ fn redis_cluster_clients_survive_a_kill_and_a_join() {
     };
     assert!((0..100).any(&mut is_moved), "a third of the keys are on the other two nodes");
     only_the_ordinary_port_spans_partitions(&mut own, &mut client);
+    ports[..3].iter().for_each(|port| a_keyless_script_cannot_span_partitions(&mut cluster_client(*port)));
 
     let running: Vec<Child> = clients().into_iter().map(|client| start(client, ports[0])).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

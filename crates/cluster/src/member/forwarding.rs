@@ -91,13 +91,15 @@ pub(super) async fn serve(peers: &Peers, catalog: &Catalog, protocol: Protocol, 
     let reply = match protocol {
         Protocol::Operation => catalog.serve(request, MAX_REPLY_BYTES).await,
         #[cfg(feature = "resp")]
-        Protocol::Commands if let Some(host) = peers.clients.get().and_then(std::sync::Weak::upgrade) => {
-            host.serve_commands(request, MAX_REPLY_BYTES).await
+        Protocol::Commands | Protocol::CommandsWithHeader
+            if let Some(host) = peers.clients.get().and_then(std::sync::Weak::upgrade) =>
+        {
+            host.serve_commands(protocol, request, MAX_REPLY_BYTES).await
         }
         Protocol::Group => catalog.serve_group(request, MAX_REPLY_BYTES).await,
         Protocol::Cut => catalog.serve_cut(request).await,
         Protocol::Backup if let Some(handler) = catalog.backup_handler() => handler.serve(request).await,
-        Protocol::Commands | Protocol::Backup => None,
+        Protocol::Commands | Protocol::CommandsWithHeader | Protocol::Backup => None,
     };
     reply.map_or(Reply::NoCopy, Reply::Ran)
 }

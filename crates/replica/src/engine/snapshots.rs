@@ -207,6 +207,7 @@ impl Engine {
         self.remove_unused_trees();
         let previous = shared.store.copies();
         self.base.machine.transactions.announce_writes(&shared.store);
+        shared.store.receipts.note_gap();
         let loading =
             shared.store.install_snapshot(&self.base.tables, &directory.manifest().checkpoints, directory)?;
         let before = std::mem::replace(&mut self.machine, self.base.machine.clone());

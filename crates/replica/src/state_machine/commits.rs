@@ -1,5 +1,6 @@
 //! Applies the proposals that read and write rows.
 
+use mnemon_store::receipts::{Receipt, ReplySource, RequestId};
 use mnemon_store::{Applied, Check, Commit, OpResult, Store, StoreError, TableId, TableOp};
 
 use super::{Effects, StateMachine};
@@ -14,7 +15,7 @@ pub(super) fn prefetch(store: &Store, proposals: &[(ProposalHead, DecodedBody<'_
         return;
     }
     let ops = proposals.iter().filter_map(|(_, body)| match body {
-        DecodedBody::Write(write) => Some(write),
+        DecodedBody::Write(write, _) => Some(write),
         DecodedBody::Other(Body::Commit(commit)) => commit.ops.first(),
         DecodedBody::Other(_) => None,
     });
@@ -22,19 +23,24 @@ pub(super) fn prefetch(store: &Store, proposals: &[(ProposalHead, DecodedBody<'_
 }
 
 impl StateMachine {
-    /// Like `commit`, for one write and no checks.
+    /// Like `commit`, for a [`DecodedBody::Write`].
     pub(super) fn commit_write(
         &mut self,
         to: &Effects<'_>,
         index: u64,
         proposal: &ProposalHead,
         write: &TableOp<'_>,
+        request: Option<&RequestId>,
     ) -> Result<OpResult, StoreError> {
         if self.was_reshaped_after(write.table, proposal.made_at) {
             return Err(StoreError::WriteLocked(write.table));
         }
         self.recent_writes.record(std::slice::from_ref(write), index);
-        to.store.commit_agreed_write(self.time_ms, write)
+        let Some(&id) = request else { return to.store.commit_agreed_write(self.time_ms, write) };
+        self.check_request(id)?;
+        let (clock, outcome) = to.store.commit_agreed_write(self.time_ms, write)?;
+        to.store.receipts.insert(id, Receipt::of_write(self.time_ms, outcome.clone()));
+        Ok((clock, outcome))
     }
 
     pub(super) fn commit(
@@ -52,7 +58,28 @@ impl StateMachine {
         // Only the proposer's caller needs the previous values.
         commit.with_before &= is_own;
         self.recent_writes.record(&commit.ops, index);
-        to.store.commit_agreed(&commit)
+        self.commit_with_receipt(to.store, &commit)
+    }
+
+    /// Applies a commit, and keeps a receipt if it has a [`Check::Request`].
+    pub(super) fn commit_with_receipt(
+        &self,
+        store: &Store,
+        commit: &Commit<'_>,
+    ) -> Result<Applied, StoreError> {
+        let Some((id, reply)) = commit.request() else { return store.commit_agreed(commit) };
+        self.check_request(id)?;
+        let mut receipt = Receipt::before(store, commit, reply);
+        let applied = store.commit_agreed(commit)?;
+        if *reply == ReplySource::Outcomes {
+            receipt.outcomes.clone_from(&applied.outcomes);
+        }
+        store.receipts.insert(id, receipt);
+        Ok(applied)
+    }
+
+    fn check_request(&self, id: RequestId) -> Result<(), StoreError> {
+        if self.transactions.is_aborted(id.message) { Err(StoreError::withdrawn()) } else { Ok(()) }
     }
 
     /// Rejects a fill whose key may have been written after the entries that its proposer had applied.

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use mnemon_store::two_phase::{Claim, Claims, Stage, Step, TransactionId, Unfinished};
-use mnemon_store::{Commit, GuardedChange, StoreError, TableId};
+use mnemon_store::{Check, Commit, GuardedChange, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::lock_table::LockTable;
@@ -117,11 +117,11 @@ impl Transactions {
             // Without locks, the queue is empty too.
             _ if !self.has_locks() => Ok(None),
             DecodedBody::Other(body) => self.queue_body(index, *head, body),
-            DecodedBody::Write(write) => self.queue_body(
-                index,
-                *head,
-                &Body::Commit(Commit { ops: vec![write.clone()], ..Commit::default() }),
-            ),
+            DecodedBody::Write(write, request) => {
+                let checks = Vec::from_iter(request.map(|id| Check::of_request(write.table, id)));
+                let commit = Commit { checks, ops: vec![write.clone()], ..Commit::default() };
+                self.queue_body(index, *head, &Body::Commit(commit))
+            }
         }
     }
 

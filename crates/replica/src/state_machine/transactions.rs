@@ -135,7 +135,7 @@ impl Transactions {
         !self.is_prepared(id) && self.release(id).is_some()
     }
 
-    fn is_aborted(&self, id: TransactionId) -> bool {
+    pub(super) fn is_aborted(&self, id: TransactionId) -> bool {
         self.aborted.iter().any(|last| last.coordinator == id.coordinator && id <= *last)
     }
 
@@ -244,10 +244,10 @@ impl StateMachine {
         let commit = Commit { time_ms: self.time_ms, ..Commit::decode(encoded)? };
         let claims = Claims::of(&commit);
         let tables = self.admit(id, &commit, &claims)?;
-        if !prepared.is_empty() && self.transactions.is_aborted(id) {
+        if (!prepared.is_empty() || commit.request().is_some()) && self.transactions.is_aborted(id) {
             return Err(StoreError::Cancelled);
         }
-        let applied = store.commit_agreed(&commit)?;
+        let applied = self.commit_with_receipt(store, &commit)?;
         self.recent_writes.record(&commit.ops, index);
         if !prepared.is_empty() {
             self.transactions.decisions.insert(id, Decision { index, prepared, tables });

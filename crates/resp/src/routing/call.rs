@@ -2,12 +2,17 @@
 
 use std::sync::Arc;
 
-use mnemon_table::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer, Protocol};
+use mnemon_store::receipts::RequestId;
+use mnemon_table::cross_group::TrackedMessage;
+use mnemon_table::router::{Address, Attempting, Call, Destination, Location, Outcome, Peer};
 use mnemon_table::{Table, TableError};
 use parking_lot::Mutex;
 
+use super::lost_replies::can_track;
 use super::{Caller, FirstAttempt, serve, wire};
 use crate::answer::Answer;
+use crate::command::find;
+use crate::failure::is_cross_group;
 use crate::protocol::ArgsBuf;
 
 /// Commands that run in order on one partition or table. The reply is that of the last one, or the first error.
@@ -19,11 +24,53 @@ pub(super) struct CommandCall {
     pub(super) needs_first_replica: bool,
     /// The result of an attempt that was made before the router was called.
     pub(super) first_attempt: Mutex<Option<FirstAttempt>>,
+    /// Set on the receiving node if the call must leave a receipt.
+    pub(super) request: Option<RequestId>,
 }
 
 impl CommandCall {
     pub(super) fn new(caller: Caller, to: Destination, commands: Vec<ArgsBuf>, only_reads: bool) -> Self {
-        Self { caller, to, commands, only_reads, needs_first_replica: false, first_attempt: Mutex::default() }
+        Self {
+            caller,
+            to,
+            commands,
+            only_reads,
+            needs_first_replica: false,
+            first_attempt: Mutex::default(),
+            request: None,
+        }
+    }
+
+    /// Whether a reply means that the call's scripts need other partitions, so that this node must run them as a
+    /// transaction across groups.
+    pub(super) fn needs_coordinator(&self, answer: &Answer) -> bool {
+        let has_steps =
+            |args: &ArgsBuf| find(args.as_args().name()).is_some_and(|command| command.run.has_steps());
+        is_cross_group(answer)
+            && self.to.is_partition()
+            && !self.caller.speaks_cluster
+            && self.commands.iter().any(has_steps)
+    }
+
+    fn can_be_tracked(&self) -> bool {
+        !self.only_reads
+            && self.commands.iter().all(|args| find(args.as_args().name()).is_some_and(can_track))
+    }
+
+    async fn send(&self, peer: &Peer, address: &Address, tracked: Option<&TrackedMessage>) -> Option<Answer> {
+        let commands: Vec<_> = self.commands.iter().map(ArgsBuf::as_args).collect();
+        let mut request = Vec::new();
+        // Headers have the same format level as receipts.
+        let speaks_cluster = self.caller.speaks_cluster && self.caller.host.catalog.has_receipts();
+        let protocol = wire::begin(&mut request, tracked, speaks_cluster);
+        wire::append_call(&mut request, &self.caller, address, self.only_reads, &commands);
+        match (peer.send(protocol, request).await, tracked) {
+            (Ok(reply), _) => wire::take_reply(&mut &reply?[..]),
+            (Err(cause @ TableError::OutcomeUnknown(_)), Some(message)) => {
+                Box::pin(self.recover_reply(message, 0)).await.or_else(|| Some(Answer::refused(&cause)))
+            }
+            (Err(cause), _) => Some(Answer::refused(&cause)),
+        }
     }
 }
 
@@ -54,15 +101,18 @@ impl Call for CommandCall {
         if let Some(first) = self.first_attempt.lock().take().filter(|first| first.node == peer.node()) {
             return Box::pin(std::future::ready(first.reply));
         }
-        let commands: Vec<_> = self.commands.iter().map(ArgsBuf::as_args).collect();
-        let mut request = Vec::new();
-        wire::append_call(&mut request, &self.caller, &address, self.only_reads, &commands);
-        let sent = peer.send(Protocol::Commands, request);
         Box::pin(async move {
-            match sent.await {
-                Ok(reply) => wire::take_reply(&mut &reply?[..]),
-                Err(cause) => Some(Answer::refused(&cause)),
+            let catalog = &self.caller.host.catalog;
+            if let Some(message) =
+                self.can_be_tracked().then(|| catalog.track_message(address.group)).flatten()
+            {
+                let answer = self.send(&peer, &address, Some(&message)).await?;
+                // A tracked call cannot commit in another group, as a script may need to after `SELECT`.
+                if !is_cross_group(&answer) || self.needs_coordinator(&answer) {
+                    return Some(answer);
+                }
             }
+            self.send(&peer, &address, None).await
         })
     }
 

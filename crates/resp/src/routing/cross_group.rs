@@ -67,6 +67,7 @@ impl Caller {
             reach: None,
             version,
             speaks_cluster,
+            tracked: None,
         }
     }
 }

@@ -10,14 +10,17 @@ use std::sync::{Arc, Weak};
 use futures_util::future::join_all;
 use mnemon_platform::waits::Wait;
 use mnemon_store::group::GROUPS_MAX;
-use mnemon_table::Catalog;
+use mnemon_table::cross_group::TrackedMessage;
 use mnemon_table::router::{Address, Peer, Protocol};
+use mnemon_table::{Catalog, TableError};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::lost_replies::can_track;
 use super::{Caller, wire};
 use crate::answer::Answer;
+use crate::command::{Command, flag};
 use crate::failure::Failure;
 use crate::protocol::Args;
 
@@ -34,6 +37,8 @@ pub(super) struct FirstAttempt {
     pub(super) sent_at: Instant,
     /// `None` if the node did not run the call.
     pub(super) reply: Option<Answer>,
+    /// If the reply to a tracked message was lost: that message, and the position of the call in it.
+    pub(super) lost: Option<(Arc<TrackedMessage>, u16)>,
 }
 
 /// The batch that is being collected, if any. The task that will send it owns it.
@@ -51,9 +56,26 @@ struct Batch {
 #[derive(Debug)]
 struct QueuedCall {
     group: u32,
-    only_reads: bool,
+    kind: CallKind,
     bytes: Range<usize>,
     caller: Waiter,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum CallKind {
+    Read,
+    Write,
+    TrackedWrite,
+}
+
+impl CallKind {
+    fn of(command: &Command) -> Self {
+        match command.has(flag::READONLY) {
+            true => Self::Read,
+            false if can_track(command) => Self::TrackedWrite,
+            false => Self::Write,
+        }
+    }
 }
 
 /// Receives `None` if the call was not sent, because no replica is reachable.
@@ -62,6 +84,8 @@ type Waiter = oneshot::Sender<Option<FirstAttempt>>;
 /// The calls that travel together.
 struct Message {
     peer: Peer,
+    protocol: Protocol,
+    tracked: Option<TrackedMessage>,
     bytes: Vec<u8>,
     callers: Vec<Waiter>,
 }
@@ -72,10 +96,10 @@ impl Outbox {
         &self,
         caller: &Caller,
         address: &Address,
-        only_reads: bool,
+        command: &Command,
         args: Args<'_>,
     ) -> impl Future<Output = Option<FirstAttempt>> + use<> {
-        let (sender, attempt) = oneshot::channel();
+        let ((sender, attempt), kind) = (oneshot::channel(), CallKind::of(command));
         let mut open = self.0.lock();
         loop {
             let batch = open.upgrade().unwrap_or_else(|| {
@@ -90,9 +114,9 @@ impl Outbox {
                 continue;
             }
             let start = batch.bytes.len();
-            wire::append_call(&mut batch.bytes, caller, address, only_reads, &[args]);
+            wire::append_call(&mut batch.bytes, caller, address, kind == CallKind::Read, &[args]);
             let bytes = start..batch.bytes.len();
-            batch.calls.push(QueuedCall { group: address.group, only_reads, bytes, caller: sender });
+            batch.calls.push(QueuedCall { group: address.group, kind, bytes, caller: sender });
             break;
         }
         async move {
@@ -100,7 +124,7 @@ impl Outbox {
                 let text = "OUTCOMEUNKNOWN the node is shutting down; check whether the command was applied \
                     before retrying";
                 let reply = Some(Answer::failed(Failure::Unknown, text));
-                Some(FirstAttempt { node: 0, sent_at: Instant::now(), reply })
+                Some(FirstAttempt { node: 0, sent_at: Instant::now(), reply, lost: None })
             })
         }
     }
@@ -118,11 +142,14 @@ async fn send_batch(catalog: Arc<Catalog>, batch: Arc<Mutex<Batch>>) {
         };
         // A message is answered as a whole, so reads do not travel with writes, nor one Raft group with
         // another. Eventual partitions never wait, and have the same remainder.
-        let message = messages.entry((peer.node(), call.group % GROUPS_MAX, call.only_reads));
-        let message = message.or_insert_with(|| Message {
-            peer: peer.clone(),
-            bytes: Vec::with_capacity(bytes.len() - call.bytes.start),
-            callers: Vec::new(),
+        let message = messages.entry((peer.node(), call.group % GROUPS_MAX, call.kind));
+        let message = message.or_insert_with(|| {
+            let tracked =
+                (call.kind == CallKind::TrackedWrite).then(|| catalog.track_message(call.group)).flatten();
+            let mut message = Vec::with_capacity(wire::HEADER_BYTES + bytes.len() - call.bytes.start);
+            // The rules of the Redis Cluster port matter only to scripts, which are not batched.
+            let protocol = wire::begin(&mut message, tracked.as_ref(), false);
+            Message { peer: peer.clone(), protocol, tracked, bytes: message, callers: Vec::new() }
         });
         message.bytes.extend_from_slice(&bytes[call.bytes]);
         message.callers.push(call.caller);
@@ -133,15 +160,18 @@ async fn send_batch(catalog: Arc<Catalog>, batch: Arc<Mutex<Batch>>) {
 impl Message {
     async fn send(self) {
         let (node, sent_at) = (self.peer.node(), Instant::now());
-        let replies = self.peer.send(Protocol::Commands, self.bytes).await;
+        let replies = self.peer.send(self.protocol, self.bytes).await;
+        let lost =
+            self.tracked.filter(|_| matches!(replies, Err(TableError::OutcomeUnknown(_)))).map(Arc::new);
         let mut rest = replies.as_ref().map(Option::as_deref);
-        for caller in self.callers {
+        for (position, caller) in (0..).zip(self.callers) {
             let reply = match &mut rest {
                 Ok(replies) => replies.as_mut().and_then(wire::take_reply),
                 Err(cause) => Some(Answer::refused(cause)),
             };
+            let lost = lost.clone().map(|message| (message, position));
             // The client may have disconnected.
-            drop(caller.send(Some(FirstAttempt { node, sent_at, reply })));
+            drop(caller.send(Some(FirstAttempt { node, sent_at, reply, lost })));
         }
     }
 }

@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::{Either, join_all};
+use mnemon_table::router::Protocol;
 use mnemon_table::{Table, TableError, TableVersion};
 
 use super::call::CommandCall;
 use super::outbox::CALLS_MAX;
-use super::{delegation, queries, tables_to_reach, wire};
+use super::{delegation, lost_replies, queries, tables_to_reach, wire};
 use crate::answer::Answer;
 use crate::command::{Command, Run, START_IDS, find, flag};
 use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::Args;
-use crate::session::{Session, Started};
+use crate::session::{Session, Started, TrackedCall};
 
 /// The space in a message that is kept free for the errors that replace replies which do not fit.
 const ERRORS_BYTES: usize = 256 * CALLS_MAX;
@@ -26,11 +27,12 @@ impl Host {
     /// Returns `None`, without running anything, if the request is malformed.
     pub fn serve_commands(
         self: Arc<Self>,
+        protocol: Protocol,
         request: &[u8],
         max_bytes: usize,
     ) -> BoxFuture<'_, Option<Vec<u8>>> {
         Box::pin(async move {
-            let calls = wire::decode_calls(&self, request)?;
+            let calls = wire::decode_calls(&self, protocol, request)?;
             let answers = if calls.iter().all(|(call, _)| is_plain(call)) {
                 let served = self.catalog.router().limit_wait(self.run_calls(&calls)).await;
                 served.unwrap_or_else(|cause| calls.iter().map(|_| Some(Answer::refused(&cause))).collect())
@@ -41,6 +43,13 @@ impl Host {
             let limit = max_bytes.saturating_sub(ERRORS_BYTES);
             for (answer, (call, _)) in answers.into_iter().zip(&calls) {
                 let (start, version) = (message.len(), call.caller.version);
+                // The sender of an untracked call may run a version that lacks this failure.
+                let answer = match answer {
+                    Some(Answer::Failed(Failure::CrossGroup, text)) if call.request.is_none() => {
+                        Some(Answer::failure(text.into()))
+                    }
+                    other => other,
+                };
                 wire::append_reply(&mut message, answer.as_ref(), version, &mut scratch);
                 if message.len() > limit {
                     let error = too_large(call, message.len() - start, limit);
@@ -58,7 +67,7 @@ impl Host {
         let mut session = Session::serving(self);
         let (mut answers, mut pending) = (Vec::with_capacity(calls.len()), Vec::new());
         let mut admitted = Vec::new();
-        for (index, (call, _)) in calls.iter().enumerate() {
+        for (index, (call, group)) in calls.iter().enumerate() {
             if index % PREFETCHED == 0 {
                 admitted = self.admit_and_prefetch(&calls[index..calls.len().min(index + PREFETCHED)]);
             }
@@ -66,7 +75,13 @@ impl Host {
                 answers.push(None);
                 continue;
             };
-            match start(call, &table, &mut session).await {
+            let tracked = call.request.map(|id| TrackedCall { id, table: table.id() });
+            if tracked.is_some_and(|tracked| tracked.table.group() != Some(*group)) {
+                // The rows have just moved, and the sender would look for the receipt in the wrong group.
+                answers.push(Some(moved(call)));
+                continue;
+            }
+            match start(call, &table, &mut session, tracked).await {
                 Either::Left(answer) if !needs_sync(&table) => {
                     answers.push(Some(unless_moved(call, &table, answer.into_inner())));
                 }
@@ -120,7 +135,7 @@ fn too_large(call: &CommandCall, bytes: usize, limit: usize) -> Answer {
 /// Runs a call on `table`, which is this node's replica of its destination.
 pub(super) async fn run(call: &CommandCall, table: Arc<Table>) -> Answer {
     let mut session = Session::serving(&call.caller.host);
-    let started = start(call, &table, &mut session).await;
+    let started = start(call, &table, &mut session, None).await;
     finish(call, &table, started).await
 }
 
@@ -146,13 +161,25 @@ fn unless_moved(call: &CommandCall, table: &Table, answer: Answer) -> Answer {
 }
 
 /// Runs the commands of a call, but only starts the last one.
-async fn start(call: &CommandCall, table: &Arc<Table>, session: &mut Session) -> Started {
-    session.begin_call(&call.caller, (call.to.is_partition() && table.is_database()).then(|| table.clone()));
+async fn start(
+    call: &CommandCall,
+    table: &Arc<Table>,
+    session: &mut Session,
+    tracked: Option<TrackedCall>,
+) -> Started {
+    session.begin_call(
+        &call.caller,
+        (call.to.is_partition() && table.is_database()).then(|| table.clone()),
+        tracked,
+    );
     let done = |answer| Either::Left(std::future::ready(answer));
     for (index, args) in call.commands.iter().enumerate() {
         let args = args.as_args();
         if args.name() == delegation::DELEGATED {
             return Either::Right(Box::pin(delegation::serve(call.caller.clone(), args.to_buf())));
+        }
+        if args.name() == lost_replies::REBUILD {
+            return done(Box::pin(lost_replies::serve(call, table, session.database())).await);
         }
         if args.name() == queries::KEY_QUERY {
             return Either::Right(Box::pin(queries::serve(

@@ -197,7 +197,8 @@ impl RoutedTransaction {
     /// The reply to `EXEC`, if the transaction was not applied or its outcome is unknown.
     pub(crate) async fn run(self) -> Result<Vec<Answer>, Answer> {
         let (mut replies, is_clients) = self.caller.host.catalog.router().route(|| self.call()).await?;
-        let Some((_, answer)) = replies.pop() else { return self.run_across_groups().await };
+        let reply = replies.pop().filter(|(call, answer)| !call.needs_coordinator(answer));
+        let Some((_, answer)) = reply else { return self.run_across_groups().await };
         let Some(answers) = elements(&answer, &self.caller) else { return Err(answer) };
         Ok(answers
             .into_iter()

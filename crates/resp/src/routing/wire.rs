@@ -4,8 +4,10 @@
 
 use std::sync::Arc;
 
+use mnemon_store::receipts::RequestId;
 use mnemon_table::DATABASES;
-use mnemon_table::router::Address;
+use mnemon_table::cross_group::TrackedMessage;
+use mnemon_table::router::{Address, Protocol};
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 
@@ -16,6 +18,17 @@ use crate::failure::Failure;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Version};
 use crate::users::{Grant, User};
+
+/// The maximum size of an encoded [`Header`].
+pub(super) const HEADER_BYTES: usize = 30;
+
+/// Precedes the calls in [`Protocol::CommandsWithHeader`].
+#[derive(Default, Serialize, Deserialize)]
+struct Header {
+    /// The ID of the first call, if the calls must leave receipts.
+    request: Option<RequestId>,
+    speaks_cluster: bool,
+}
 
 #[derive(Serialize, Deserialize)]
 struct CallImage<A, C> {
@@ -44,6 +57,19 @@ fn append(message: &mut Vec<u8>, value: &impl Serialize) {
     drop(postcard::to_io(value, message));
 }
 
+/// Starts a message of calls, and returns its protocol.
+pub(super) fn begin(
+    message: &mut Vec<u8>,
+    tracked: Option<&TrackedMessage>,
+    speaks_cluster: bool,
+) -> Protocol {
+    if tracked.is_none() && !speaks_cluster {
+        return Protocol::Commands;
+    }
+    append(message, &Header { request: tracked.map(|tracked| tracked.request(0)), speaks_cluster });
+    Protocol::CommandsWithHeader
+}
+
 pub(super) fn append_call(
     message: &mut Vec<u8>,
     caller: &Caller,
@@ -65,7 +91,15 @@ pub(super) fn append_call(
 
 /// Decodes the calls of a message, each with the group in which its sender expects the rows. Returns `None` if the
 /// message is malformed.
-pub(super) fn decode_calls(host: &Arc<Host>, mut message: &[u8]) -> Option<Vec<(CommandCall, u32)>> {
+pub(super) fn decode_calls(
+    host: &Arc<Host>,
+    protocol: Protocol,
+    message: &[u8],
+) -> Option<Vec<(CommandCall, u32)>> {
+    let (Header { request, speaks_cluster }, mut message) = match protocol {
+        Protocol::CommandsWithHeader => postcard::take_from_bytes(message).ok()?,
+        _ => (Header::default(), message),
+    };
     let (mut calls, default_user) = (Vec::new(), host.users.default_user());
     while !message.is_empty() {
         let image: CallImage<Address, Vec<ArgsBuf>>;
@@ -78,8 +112,13 @@ pub(super) fn decode_calls(host: &Arc<Host>, mut message: &[u8]) -> Option<Vec<(
         };
         let version = if is_resp3 { Version::Resp3 } else { Version::Resp2 };
         let database = Some(database).filter(|database| *database < DATABASES)?;
-        let caller = Caller { host: host.clone(), user, database, version, speaks_cluster: false };
-        calls.push((CommandCall::new(caller, address.to, commands, only_reads), address.group));
+        let caller = Caller { host: host.clone(), user, database, version, speaks_cluster };
+        let position = u16::try_from(calls.len()).ok()?;
+        let request = request.map(|first| RequestId { call: position, ..first });
+        calls.push((
+            CommandCall { request, ..CommandCall::new(caller, address.to, commands, only_reads) },
+            address.group,
+        ));
     }
     Some(calls)
 }

@@ -130,7 +130,7 @@ impl Run<'_> {
                     // The rows keep changing, so return the values as read, without validation.
                     return Attempt::Answered(answer);
                 }
-                let submitted = workspace.submit(contender, Vec::new());
+                let submitted = workspace.submit(contender, Vec::new(), || answer.clone());
                 return Attempt::Submitted(submitted, answer, workspace.take_messages());
             }
         };
@@ -144,7 +144,7 @@ impl Run<'_> {
             }
             Err(error) => return Attempt::Answered(refused(error)),
         };
-        let submitted = workspace.submit(contender, Vec::new());
+        let submitted = workspace.submit(contender, Vec::new(), || answer.clone());
         Attempt::Submitted(submitted, answer, workspace.take_messages())
     }
 
@@ -197,7 +197,7 @@ impl Run<'static> {
                 Some(answer)
             }
             Err(TableError::Conflict) => None,
-            Err(TableError::CrossGroup(_)) if self.base.may_cross_groups(&self.host) => {
+            Err(TableError::CrossGroup(_)) if self.base.may_coordinate(&self.host) => {
                 let command = find(request.as_args().name())?;
                 Some(run_across_groups(self.base.caller(&self.host), command, request.as_args()).await)
             }

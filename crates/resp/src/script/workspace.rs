@@ -363,11 +363,13 @@ impl<'h> Workspace<'h> {
         if self.base.user.may_do_everything() { None } else { self.session().forbidden(command, args) }
     }
 
-    /// Commits if all rows that were read are unchanged and the checks in `further` pass.
+    /// Commits if all rows that were read are unchanged and the checks in `further` pass. `reply` returns the
+    /// client's reply, for the receipt of a tracked call.
     pub(crate) fn submit(
         &mut self,
         contender: Option<&mut Contender>,
-        further: Vec<Check<'_>>,
+        mut further: Vec<Check<'_>>,
+        reply: impl FnOnce() -> Answer,
     ) -> CommitResult<Result<Applied, TableError>> {
         // The commands may have failed because the partition has left this node. The router can repeat them.
         if self.base.database.is_remote() {
@@ -379,10 +381,11 @@ impl<'h> Workspace<'h> {
         {
             return CommitResult::Ready(Err(TableError::CrossGroup(table)));
         }
-        if let Some(cause) = self.commit.unavailable.take()
-            && (self.has_written() || !self.messages.is_empty())
-        {
-            return CommitResult::Ready(Err(*cause));
+        if self.has_written() || !self.messages.is_empty() {
+            if let Some(cause) = self.commit.unavailable.take() {
+                return CommitResult::Ready(Err(*cause));
+            }
+            further.extend(self.base.tracked.map(|call| call.check_with_reply(&reply(), self.base.version)));
         }
         self.commit.submit(&self.host.catalog, contender, further)
     }

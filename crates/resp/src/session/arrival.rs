@@ -40,6 +40,12 @@ pub(crate) fn is_first_attempt(command: &Command, args: Args<'_>) -> bool {
     timeout_index(command, args).is_some_and(|place| arg(args, place) == FIRST_ATTEMPT)
 }
 
+/// Copies a blocking command with another timeout.
+pub(super) fn with_timeout(command: &Command, args: Args<'_>, timeout: &[u8]) -> ArgsBuf {
+    let index = timeout_index(command, args);
+    args.iter().enumerate().map(|(place, word)| if Some(place) == index { timeout } else { word }).collect()
+}
+
 impl Session {
     /// Runs a blocking command once, unless it must wait for its turn.
     pub(super) fn first_attempt(
@@ -67,10 +73,7 @@ impl Session {
         if let Some(moved) = remote.and_then(|on| self.redirection(&on)) {
             return Execution::Done(moved);
         }
-        let timeout = timeout_index(command, args);
-        let words = args.iter().enumerate();
-        let marked: ArgsBuf =
-            words.map(|(place, word)| if Some(place) == timeout { FIRST_ATTEMPT } else { word }).collect();
+        let marked = with_timeout(command, args, FIRST_ATTEMPT);
         Execution::Later(self.routed(command, marked.as_args()).on_first_replica().run())
     }
 

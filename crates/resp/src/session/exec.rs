@@ -8,6 +8,7 @@
 
 mod guarded_reads;
 mod planner;
+mod replay;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ use crate::session::guard;
 use crate::session::watching::Watches;
 use crate::session::{Execution, Session};
 use planner::{Attempt, PlannedReply, Planner};
+pub(crate) use replay::rebuild_reply;
 
 /// Maximum number of commands in a transaction.
 const MAX_COMMANDS: usize = 1 << 20;
@@ -171,7 +173,7 @@ impl Session {
             return self.exec_on_blocking_thread(queue, watches);
         }
         for left in (0..guard::MAX_ATTEMPTS).rev() {
-            let planner = Planner { host: &self.host, database: &self.database };
+            let planner = Planner { host: &self.host, database: &self.database, tracked: self.tracked };
             let Attempt { pieces, is_guarded, submitted } = planner.attempt(&queue, &watches);
             match submitted {
                 CommitResult::Ready(Ok(applied)) => {
@@ -192,14 +194,14 @@ impl Session {
                 }
                 CommitResult::Ready(Err(error)) => return Execution::Done(refused(&error)),
                 later => {
-                    let (host, database) = (self.host.clone(), self.database.clone());
+                    let (host, database, tracked) = (self.host.clone(), self.database.clone(), self.tracked);
                     // Run the commands that change the session, such as `SELECT`, now, so that the future
                     // need not borrow the session. Later commands wait for `EXEC` anyway.
                     let is_refused = self.save_rollback_state(&queue);
                     let pieces = self.run_session_commands(&queue, pieces);
                     let attempt = Attempt { pieces, is_guarded, submitted: later };
                     return Execution::Later(Box::pin(async move {
-                        let planner = Planner { host: &host, database: &database };
+                        let planner = Planner { host: &host, database: &database, tracked };
                         let answer = exec_later(planner, queue, watches, attempt, left).await;
                         answer.unwrap_or_else(|refusal| {
                             is_refused.store(true, Ordering::SeqCst);
@@ -214,11 +216,11 @@ impl Session {
 
     /// Runs a large transaction on a blocking thread, so that it does not delay other clients.
     fn exec_on_blocking_thread(&self, queue: Box<Queue>, watches: Watches) -> Execution {
-        let (host, database) = (self.host.clone(), self.database.clone());
+        let (host, database, tracked) = (self.host.clone(), self.database.clone(), self.tracked);
         Execution::Later(Box::pin(async move {
             let runtime = tokio::runtime::Handle::current();
             let exec = move || {
-                let planner = Planner { host: &host, database: &database };
+                let planner = Planner { host: &host, database: &database, tracked };
                 let attempt = planner.attempt(&queue, &watches);
                 let answer = exec_later(planner, queue, watches, attempt, guard::MAX_ATTEMPTS);
                 mnemon_platform::block_on(&runtime, answer).unwrap_or_else(|refusal| refusal)

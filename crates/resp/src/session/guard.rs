@@ -12,7 +12,7 @@ use crate::command::{Decide, DecideAcross, Decision, FinishMany, TableKey, find}
 use crate::error_reply;
 use crate::protocol::Args;
 use crate::routing::run_across_groups;
-use crate::session::{Execution, Session};
+use crate::session::{Execution, Session, TrackedCall};
 
 /// Number of attempts before a command starts yielding to other clients between attempts.
 const ATTEMPTS_BEFORE_YIELD: usize = 8;
@@ -116,6 +116,7 @@ fn attempt(
     places: &[TableKey<'_>],
     decider: Decider,
     args: Args<'_>,
+    tracked: Option<TrackedCall>,
 ) -> Attempt {
     let swapped = swapped(places);
     let rows = match rows_of(places) {
@@ -127,7 +128,9 @@ fn attempt(
     match decider.decide(home, &places, args, &rows) {
         Err(answer) => Attempt::Answered(answer),
         Ok((ops, finish)) => {
-            Attempt::Submitted(catalog.submit(checks(&places, swapped, &rows), ops).applied(), finish)
+            let mut checks = checks(&places, swapped, &rows);
+            checks.extend(tracked.map(TrackedCall::check));
+            Attempt::Submitted(catalog.submit(checks, ops).applied(), finish)
         }
     }
 }
@@ -155,7 +158,7 @@ impl Session {
         args: Args<'_>,
     ) -> Execution {
         for left in (MAX_ATTEMPTS - ATTEMPTS_BEFORE_YIELD..MAX_ATTEMPTS).rev() {
-            match attempt(&self.host.catalog, &self.database, places, decider, args) {
+            match attempt(&self.host.catalog, &self.database, places, decider, args, self.tracked) {
                 Attempt::Answered(answer) => return Execution::Done(answer),
                 Attempt::Submitted(CommitResult::Ready(Err(TableError::CrossGroup(_))), _)
                     if self.may_cross_groups()
@@ -194,7 +197,7 @@ impl Session {
         mut finish: FinishMany,
         attempts: usize,
     ) -> Execution {
-        let (catalog, home) = (self.host.catalog.clone(), self.database.clone());
+        let (catalog, home, tracked) = (self.host.catalog.clone(), self.database.clone(), self.tracked);
         let owned = places.iter().map(|(table, key)| (table.clone(), key.to_vec()));
         let (args, owned) = (args.to_buf(), owned.collect::<Vec<_>>());
         Execution::Later(Box::pin(async move {
@@ -205,7 +208,7 @@ impl Session {
                 tokio::task::yield_now().await;
                 let places: Vec<TableKey<'_>> =
                     owned.iter().map(|(table, key)| (table.clone(), key.into())).collect();
-                match attempt(&catalog, &home, &places, decider, args.as_args()) {
+                match attempt(&catalog, &home, &places, decider, args.as_args(), tracked) {
                     Attempt::Answered(answer) => return answer,
                     Attempt::Submitted(again, then) => (result, finish) = (again, then),
                 }

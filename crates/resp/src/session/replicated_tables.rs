@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{CommitResult, Op, Outcome};
+use mnemon_store::{CommitResult, Op, Outcome, Precondition};
 use mnemon_table::{Submitted, Table, epoch_checks};
 
 use super::settling::settle_pending;
@@ -76,6 +76,11 @@ impl Session {
         args: Args<'_>,
         epoch: u64,
     ) -> Result<Execution, Plan<'a>> {
+        if let Some(call) = self.tracked
+            && !reads_rows(&plan)
+        {
+            return self.submit_tracked(call, plan, args);
+        }
         let Some(table) = self.strongly_consistent_table(&plan) else { return Err(plan) };
         if !reads_rows(&plan) {
             return self.submit(plan, args, epoch);
@@ -127,7 +132,7 @@ impl Session {
                     Target::Table(table) => table,
                 };
                 let now_ms = self.cached_clock.now_ms(table);
-                match table.submit_in_order(epoch, now_ms, &op) {
+                match table.submit_in_order(Precondition::of_epoch(epoch), now_ms, &op) {
                     Some(Submitted::Pending(pending)) => {
                         settle_pending(self.table_of(target), args, pending, finish)
                     }

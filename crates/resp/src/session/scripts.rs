@@ -9,7 +9,7 @@ use mnemon_table::{Contender, Table, TableError};
 
 use super::exec::Queue;
 use super::watching::Watches;
-use super::{Execution, Session, guard};
+use super::{Execution, Session, TrackedCall, guard};
 use crate::answer::Answer;
 use crate::command::script::ScriptCall;
 use crate::command::{self, Family};
@@ -30,6 +30,7 @@ pub(crate) struct ScriptContext<'s> {
     pub(crate) reach: Option<String>,
     pub(crate) version: Version,
     pub(crate) speaks_cluster: bool,
+    pub(crate) tracked: Option<TrackedCall>,
 }
 
 impl ScriptContext<'_> {
@@ -43,10 +44,15 @@ impl ScriptContext<'_> {
         !self.speaks_cluster && host.catalog.has_two_phase_commit()
     }
 
+    /// Whether this node runs that transaction. The sender of a tracked call does so itself, to know its outcome.
+    pub(crate) fn may_coordinate(&self, host: &Host) -> bool {
+        self.tracked.is_none() && self.may_cross_groups(host)
+    }
+
     pub(crate) fn into_owned(self) -> ScriptContext<'static> {
-        let Self { user, number, database, reach, version, speaks_cluster } = self;
+        let Self { user, number, database, reach, version, speaks_cluster, tracked } = self;
         let (user, database) = (Cow::Owned(user.into_owned()), Cow::Owned(database.into_owned()));
-        ScriptContext { user, number, database, reach, version, speaks_cluster }
+        ScriptContext { user, number, database, reach, version, speaks_cluster, tracked }
     }
 }
 
@@ -64,6 +70,7 @@ impl Session {
                 .filter(|name| mnemon_table::partition_number(name).is_some()),
             version: self.version,
             speaks_cluster: self.speaks_cluster,
+            tracked: self.tracked,
         }
     }
 
@@ -189,7 +196,7 @@ impl ScriptTransaction {
                     messages.publish(&self.host);
                     return Ok(self.after_commit(answers));
                 }
-                Err(TableError::CrossGroup(_)) if self.base.may_cross_groups(&self.host) => {
+                Err(TableError::CrossGroup(_)) if self.base.may_coordinate(&self.host) => {
                     self.run_across_groups(&mut answers).await?;
                     return Ok(self.after_commit(answers));
                 }
@@ -223,7 +230,8 @@ impl ScriptTransaction {
                 Step::InWorkspace => workspace.run(args),
             });
         }
-        let submitted = workspace.submit(Some(contender), self.watches.checks().collect());
+        let submitted = workspace
+            .submit(Some(contender), self.watches.checks().collect(), || Answer::All(answers.clone()));
         Ok((submitted, answers, workspace.take_messages()))
     }
 

@@ -12,7 +12,7 @@ use crate::command;
 use crate::host::Host;
 use crate::protocol::Version;
 use crate::routing::Caller;
-use crate::session::{ReplyMode, Session, context};
+use crate::session::{ReplyMode, Session, TrackedCall, context};
 use crate::users::User;
 
 impl Session {
@@ -33,7 +33,12 @@ impl Session {
     }
 
     /// Prepares for a call of `caller`. `partition` replaces the selected database.
-    pub(crate) fn begin_call(&mut self, caller: &Caller, partition: Option<Arc<Table>>) {
+    pub(crate) fn begin_call(
+        &mut self,
+        caller: &Caller,
+        partition: Option<Arc<Table>>,
+        tracked: Option<TrackedCall>,
+    ) {
         if self.version != caller.version {
             self.set_version(caller.version);
         }
@@ -43,6 +48,8 @@ impl Session {
             self.commits_asynchronously = !partition.answers_at_once();
             self.database = partition;
         }
+        (self.speaks_cluster, self.tracked) = (caller.speaks_cluster, tracked);
+        self.commits_asynchronously |= tracked.is_some();
     }
 
     /// Enables Redis Cluster behaviour: there is one database, and clients are redirected for remote keys.

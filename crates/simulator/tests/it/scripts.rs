@@ -16,6 +16,11 @@ fn assert_passes(scenario: &Scenario, mode: Mode) -> Report {
 }
 
 #[test]
+fn forwarded_commands_run_once_and_have_their_replies_if_their_node_fails() {
+    assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::LostReplies);
+}
+
+#[test]
 fn eventual_copies_converge_after_a_node_is_forgotten_during_a_split() {
     assert_passes(&Scenario { nodes: 5, ..Scenario::for_conformance() }, Mode::ForgetDuringSplit);
 }

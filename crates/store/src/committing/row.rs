@@ -30,7 +30,8 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
                 | Check::Swapped { .. }
                 | Check::SchemaEpoch { .. }
                 | Check::Definition { .. }
-                | Check::Locked { .. } => true,
+                | Check::Locked { .. }
+                | Check::Request { .. } => true,
                 Check::Scan { .. } | Check::Unused { .. } => false,
             };
             of_row && check.table() == op.table
@@ -44,7 +45,7 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
         Check::Schema { version, .. } => copy.schema_version() == *version,
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
         Check::Definition { digest, .. } => copy.definition_digest() == *digest,
-        Check::Locked { .. } => true,
+        Check::Locked { .. } | Check::Request { .. } => true,
         // These are evaluated separately, because they fail with other errors.
         Check::SchemaEpoch { .. } | Check::Unused { .. } => true,
         Check::Scan { .. } => false,

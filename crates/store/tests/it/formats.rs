@@ -6,6 +6,7 @@ use mnemon_store::collection::{End, LexBound, Span, StreamTrim};
 use mnemon_store::op::{
     FieldExpiryStep, GroupStep, ListStep, NewId, ScoreWhen, SetStep, SortedSetStep, StreamStep,
 };
+use mnemon_store::receipts::ReplySource;
 use mnemon_store::{Cause, Check, Collection, ExpireWhen, Expiry, Op, When, row_image};
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor, value::Error};
 
@@ -52,7 +53,10 @@ fn operations_keep_their_tags() {
         "0:Create 1:SetLast 2:Destroy 3:AddConsumer 4:RemoveConsumer 5:Read 6:Acknowledge 7:Claim \
          8:ClaimAny 9:AutoClaim",
     );
-    assert_tags::<Check<'_>>("0:Key 1:Scan 2:Schema 3:Swapped 4:SchemaEpoch 5:Definition 6:Locked 7:Unused");
+    assert_tags::<Check<'_>>(
+        "0:Key 1:Scan 2:Schema 3:Swapped 4:SchemaEpoch 5:Definition 6:Locked 7:Unused 8:Request",
+    );
+    assert_tags::<ReplySource>("0:Outcomes 1:Stored 2:None");
     assert_tags::<BitAction>("0:Get 1:Set 2:Add");
     assert_tags::<Cause>("0:Write 1:Delete 2:Expired 3:Evicted 4:Clear");
     assert_tags::<End>("0:First 1:Last");

@@ -48,9 +48,11 @@ impl CommitTables {
 }
 
 fn clears_tables(commit: &Commit<'_>) -> bool {
-    let depends_on_rows =
-        commit.checks.iter().any(|check| matches!(check, Check::Key { .. } | Check::Scan { .. }));
-    !depends_on_rows && !commit.ops.is_empty() && commit.ops.iter().all(|op| matches!(op.op, Op::Clear))
+    let is_conditional = commit
+        .checks
+        .iter()
+        .any(|check| matches!(check, Check::Key { .. } | Check::Scan { .. } | Check::Request { .. }));
+    !is_conditional && !commit.ops.is_empty() && commit.ops.iter().all(|op| matches!(op.op, Op::Clear))
 }
 
 impl Catalog {

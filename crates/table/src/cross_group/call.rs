@@ -1,8 +1,10 @@
 //! The router's call for a request to a group as a whole. Locks and decisions stay in their group if a table moves.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, TryFutureExt as _, select_ok};
+use mnemon_store::receipts::RequestId;
 use mnemon_store::two_phase::{Claim, Step, TransactionId};
 use mnemon_store::{Group, StoreError};
 use serde::{Deserialize, Serialize};
@@ -24,12 +26,16 @@ pub(super) enum Request {
     Lock(TransactionId, Vec<RowLock>),
     Read(Vec<WantedRows>),
     Validate(ReadSet),
+    /// Withdraws a request, and returns `true` if it has a receipt.
+    Receipt(RequestId),
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Reply {
     Flag(bool),
     Rows(Vec<FoundRows>),
+    /// The request was not applied, unless it was sent longer ago than this.
+    NoReceiptWithin(Duration),
 }
 
 /// The error comes with the name of its table.
@@ -40,7 +46,7 @@ impl Request {
         match self {
             Self::Lock(_, rows) => rows.iter().map(|row| &row.to).collect(),
             Self::Read(wanted) => wanted.iter().map(|rows| &rows.to).collect(),
-            Self::Step(_) | Self::Validate(_) => Vec::new(),
+            Self::Step(_) | Self::Validate(_) | Self::Receipt(_) => Vec::new(),
         }
     }
 }
@@ -63,7 +69,7 @@ impl Catalog {
     pub(super) async fn step(&self, group: u32, step: Step) -> Result<bool, TableError> {
         match self.ask_group(group, Request::Step(step)).await? {
             Reply::Flag(flag) => Ok(flag),
-            Reply::Rows(_) => Err(undecodable()),
+            _ => Err(undecodable()),
         }
     }
 
@@ -135,6 +141,10 @@ async fn run(group: &dyn Group, tables: Vec<Arc<Table>>, request: &Request) -> R
         }
         Request::Read(wanted) => FoundRows::read(group, &tables, wanted).await.map(Reply::Rows),
         Request::Validate(reads) => reads.validate(group).await.map(|()| Reply::Flag(true)),
+        Request::Receipt(id) => {
+            group.transact(Step::Inquire(id.message)).await?;
+            Ok(group.store().receipts.find(*id).map_or_else(Reply::NoReceiptWithin, |_| Reply::Flag(true)))
+        }
     }
 }
 
@@ -160,7 +170,7 @@ impl<'c> GroupCall<'c> {
         Box::pin(async move {
             match self.send(peer).await? {
                 Some(Reply::Flag(flag)) => Ok(flag),
-                Some(Reply::Rows(_)) => Err(undecodable()),
+                Some(_) => Err(undecodable()),
                 None => Err(StoreError::Closed.into()),
             }
         })

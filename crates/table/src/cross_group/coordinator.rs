@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::RowLock;
 use super::call::Request;
+use super::tracking::{Slots, TrackedMessage};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::error::TableError;
@@ -39,15 +40,25 @@ pub(crate) struct Coordinators {
     attempts: AtomicU64,
     /// Each commit over several groups holds this for reading.
     running: Arc<RwLock<()>>,
+    pub(super) slots: Arc<Mutex<Slots>>,
 }
 
 impl Default for Coordinators {
     fn default() -> Self {
-        Self { id: random_number(), attempts: AtomicU64::default(), running: Arc::default() }
+        Self {
+            id: random_number(),
+            attempts: AtomicU64::default(),
+            running: Arc::default(),
+            slots: Arc::default(),
+        }
     }
 }
 
 impl Coordinators {
+    pub(super) fn next_id(&self) -> TransactionId {
+        TransactionId { coordinator: self.id, number: self.attempts.fetch_add(1, Ordering::Relaxed) }
+    }
+
     /// Waits for this node's commits over several groups, and delays new ones until the result is dropped. Both
     /// waits are limited, so a cut must still check that nothing is prepared.
     pub(crate) async fn pause(&self) -> Option<oneshot::Sender<()>> {
@@ -71,8 +82,7 @@ pub(crate) struct Coordinator {
 
 impl Coordinator {
     pub(crate) fn new(catalog: Arc<Catalog>) -> Self {
-        let all = &catalog.router.coordinators;
-        let id = TransactionId { coordinator: all.id, number: all.attempts.fetch_add(1, Ordering::Relaxed) };
+        let id = catalog.router.coordinators.next_id();
         Self { catalog, id, groups: Arc::default(), renewal: None, own_primary: None }
     }
 
@@ -218,18 +228,24 @@ impl Coordinator {
         (primary, commit): (u32, ByteBuf),
         prepared: Groups,
     ) -> Result<Applied, TableError> {
+        let replica = self.catalog.router.placer().and_then(|placer| placer.replica(primary));
+        let message = if replica.is_none() { self.catalog.track_message(primary) } else { None };
+        let commit = match &message {
+            Some(message) => message.add_check(&commit)?,
+            None => commit,
+        };
         let (is_recorded, step) = (!prepared.is_empty(), Step::Decide { id: self.id, prepared, commit });
         let decided = if self.own_primary.is_some() {
-            let group = self.catalog.router.placer().and_then(|placer| placer.replica(primary));
-            group
-                .ok_or(StoreError::Closed)?
-                .decide(step)
-                .await
-                .map_err(|cause| self.catalog.explain_step(cause))
+            let decided = replica.ok_or(StoreError::Closed)?.decide(step).await;
+            decided.map_err(|cause| self.catalog.explain_step(cause))
         } else {
             match self.catalog.step(primary, step).await {
-                Err(TableError::OutcomeUnknown(_)) if is_recorded && self.has_decided(primary).await => {
-                    Ok(Applied::default())
+                Err(unknown @ TableError::OutcomeUnknown(_)) => {
+                    match Box::pin(self.has_decided(primary, message, is_recorded)).await {
+                        Some(true) => Ok(Applied::default()),
+                        Some(false) => Err(TableError::Conflict),
+                        None => Err(unknown),
+                    }
                 }
                 decided => decided.map(|_| Applied::default()),
             }
@@ -237,12 +253,23 @@ impl Coordinator {
         decided.inspect(|_| _ = self.groups.lock().remove(&primary))
     }
 
-    /// `false` proves nothing: the primary may have finished the transaction and forgotten it.
-    async fn has_decided(&self, primary: u32) -> bool {
-        matches!(
-            timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id))).await,
-            Ok(Ok(true))
-        )
+    /// Whether an unconfirmed decision was made, or `None` if that cannot be determined.
+    async fn has_decided(
+        &self,
+        primary: u32,
+        message: Option<TrackedMessage>,
+        is_recorded: bool,
+    ) -> Option<bool> {
+        // The prepared groups may reach the primary sooner than this node does.
+        self.renewal.iter().for_each(JoinHandle::abort);
+        if let Some(message) = message
+            && let Some(was_applied) = self.catalog.was_applied(&message, 0).await
+        {
+            return Some(was_applied);
+        }
+        // A missing decision proves nothing: the primary may have finished the transaction and forgotten it.
+        let inquiry = timeout(INQUIRE_WITHIN, self.catalog.step(primary, Step::Inquire(self.id)));
+        (is_recorded && matches!(inquiry.await, Ok(Ok(true)))).then_some(true)
     }
 }
 

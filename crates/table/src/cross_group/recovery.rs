@@ -26,7 +26,8 @@ pub(super) const LOCK_WAIT: Duration = Duration::from_secs(4);
 type Observed = (Instant, Option<AbortHandle>);
 
 impl Catalog {
-    /// Finishes abandoned transactions in the groups that this node leads. Runs until it is dropped.
+    /// Finishes abandoned transactions in the groups that this node leads, and deletes old receipts. Runs until it is
+    /// dropped.
     pub fn recover_transactions(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let (mut observed, mut tasks) = (BTreeMap::new(), JoinSet::new());
@@ -52,6 +53,7 @@ impl Catalog {
         let Some(placer) = self.router.placer() else { return observed };
         for number in placer.groups_here() {
             let Some(group) = placer.replica(number) else { continue };
+            group.store().receipts.expire(mnemon_platform::since_boot());
             let mut has_expired_queue = false;
             // One step expires all commits up to the latest that is overdue.
             for work in group.unfinished().into_iter().rev() {

@@ -20,6 +20,8 @@ pub enum Protocol {
     Backup,
     /// A step of a transaction over several groups. See [`Catalog::serve_group`](crate::Catalog::serve_group).
     Group,
+    /// Like `Commands`, after a header that applies to all of them.
+    CommandsWithHeader,
 }
 
 /// Finds the nodes of a replication group and sends requests to them.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mnemon_store::receipts::{Receipt, RequestId};
 use mnemon_store::{
     Commit, CommitResult, Expiry, Lease, Op, OpError, Outcome, Precondition, StoreError, Unsynced, When,
 };
@@ -90,14 +91,13 @@ impl TableVersion {
 
     /// Like `submit_prepared`, for pipelined operations, which are applied in call order. Returns `None`
     /// without submitting if the operation might have to queue behind a transaction, or to become one.
-    pub fn submit_in_order(&self, schema_epoch: u64, time_ms: u64, op: &Op<'_>) -> Option<Submitted> {
+    pub fn submit_in_order(&self, given: Precondition<'_>, time_ms: u64, op: &Op<'_>) -> Option<Submitted> {
         if self.retry_queues.has_blocked_rows() || self.unique.is_some() {
             return None;
         }
         if let Err(error) = self.allows(op) {
             return Some(Submitted::Done(Err(error)));
         }
-        let given = Precondition::of_epoch(schema_epoch);
         Some(match self.replica.commit_prepared(&self.copy, given, time_ms, op) {
             CommitResult::Later(answer) => Submitted::Pending(PendingOp::new(self, op, answer)),
             CommitResult::Ready(answer) | CommitResult::Unsynced(Unsynced { answer, .. }) => {
@@ -105,6 +105,12 @@ impl TableVersion {
                 Submitted::Done(answer.map(|(_, outcome)| outcome).map_err(|error| self.explain(error)))
             }
         })
+    }
+
+    /// The receipt of a request that this table's replica has applied.
+    #[must_use]
+    pub fn receipt(&self, id: RequestId) -> Option<Receipt> {
+        self.store().receipts.find(id).ok()
     }
 
     /// Queues the operation behind the transactions that have exclusive access to its row. Returns `None` if
@@ -177,7 +183,7 @@ impl TableVersion {
             self.evict_if_over_limit(put.key());
             return filled.map(drop).map_err(|error| self.explain(error));
         }
-        let given = Precondition { schema_epoch, lease: Some(lease) };
+        let given = Precondition { schema_epoch, lease: Some(lease), request: None };
         let result = self.submit_with_precondition(given, self.store().now_ms(), &put);
         self.flatten_op_error(result).await.map(drop)
     }

@@ -1,5 +1,6 @@
 //! The steps of two-phase commits in awkward orders, applied to one state machine.
 
+use mnemon_store::receipts::RequestId;
 use mnemon_store::{
     Fence, GuardedChange, Kind, ManualClock, NewTable, Op, StoreConfig, TableOp, TableOptions,
 };
@@ -95,6 +96,23 @@ impl Group {
         let row = self.shared.store.get(&self.shared.store.copy(TABLE).unwrap(), key.as_bytes());
         row.map(|row| String::from_utf8_lossy(row.body()).into_owned()).unwrap_or_default()
     }
+}
+
+#[test]
+fn a_request_that_is_withdrawn_while_it_waits_for_a_lock_is_not_applied() {
+    let mut group = Group::new();
+    let requests = [1, 2].map(|slot| RequestId { message: id(10 + u64::from(slot)), slot, call: 0 });
+    group.step(lock_table(1)).unwrap();
+    for (request, tail) in requests.into_iter().zip(["a", "b"]) {
+        group.propose(Body::Commit(Commit {
+            checks: vec![Check::of_request(TABLE, request)],
+            ..append("k", tail)
+        }));
+    }
+    group.step(Step::Inquire(requests[0].message)).unwrap();
+    group.step(Step::Unlock(id(1))).unwrap();
+    assert_eq!(group.value("k"), "b");
+    assert_eq!(requests.map(|request| group.shared.store.receipts.find(request).is_ok()), [false, true]);
 }
 
 #[test]

@@ -6,6 +6,8 @@
 
 use std::collections::HashMap;
 
+use mnemon_store::op::SetStep;
+use mnemon_store::receipts::Receipt;
 use mnemon_store::{Check, Kind, Op, Overlay, Row, TableId, TableOp};
 use mnemon_table::{Catalog, TableError};
 
@@ -23,9 +25,20 @@ pub(super) struct GuardedReads<'q> {
     checks: Vec<Check<'q>>,
     /// Why a row could not be read.
     failure: Option<TableError>,
+    /// The time of the commit, if it has already been applied.
+    applied_at_ms: Option<u64>,
 }
 
 impl<'q> GuardedReads<'q> {
+    /// Reads the rows as they were before a receipt's commit.
+    pub(super) fn before(receipt: &Receipt) -> Self {
+        let mut reads = Self { applied_at_ms: Some(receipt.time_ms), ..Self::default() };
+        for (table, key, row) in &receipt.rows {
+            reads.overlay.load(*table, key, row.clone());
+        }
+        reads
+    }
+
     /// The rows under these keys after `ops`, which are all operations of the transaction so far.
     pub(super) fn rows(
         &mut self,
@@ -34,6 +47,7 @@ impl<'q> GuardedReads<'q> {
         ops: &[TableOp<'_>],
         now_ms: u64,
     ) -> Vec<Option<Row>> {
+        let now_ms = self.applied_at_ms.unwrap_or(now_ms);
         self.take_new(ops);
         self.load(catalog, keys);
         let row = |(table, key): &TableKey<'q>| {
@@ -41,6 +55,12 @@ impl<'q> GuardedReads<'q> {
             let deferred = self.deferred.get_mut(&origin).and_then(|keys| keys.remove(&**key));
             for TableOp { op, .. } in deferred.into_iter().flatten().filter_map(|position| ops.get(position))
             {
+                if self.applied_at_ms.is_some()
+                    && matches!(op, Op::ChangeSet { step: SetStep::Pop { .. }, .. })
+                {
+                    // The commit has drawn other members.
+                    self.failure = Some(TableError::Conflict);
+                }
                 // Discard this outcome. The reply is built from the outcome of the real commit.
                 drop(self.overlay.apply(origin, Kind::Set, op, now_ms));
             }

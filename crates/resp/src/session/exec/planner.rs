@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use mnemon_store::receipts::Receipt;
 use mnemon_store::{Applied, Check, CommitResult, Op, TableId, TableOp};
 use mnemon_table::{Table, TableError, epoch_checks};
 
@@ -17,7 +18,7 @@ use crate::protocol::Args;
 use crate::session::guard::{self, Decider};
 use crate::session::waiting::blocking_timeout;
 use crate::session::watching::Watches;
-use crate::session::{Session, context};
+use crate::session::{Session, TrackedCall, context};
 
 /// The result of submitting a transaction.
 type Submitted = CommitResult<Result<Applied, TableError>>;
@@ -58,13 +59,14 @@ pub(super) struct Planner<'s> {
     pub(super) host: &'s Arc<Host>,
     /// The selected database.
     pub(super) database: &'s Arc<Table>,
+    pub(super) tracked: Option<TrackedCall>,
 }
 
 impl Planner<'_> {
     /// Plans all commands against the current rows and submits them.
     pub(super) fn attempt(self, queue: &Queue, watches: &Watches) -> Attempt {
         let epoch = self.host.catalog.schema_epoch();
-        let Planned { pieces, mut ops, reads, unavailable } = self.plan_all(queue);
+        let Planned { pieces, mut ops, reads, unavailable } = self.plan_all(queue, GuardedReads::default());
         let read = match unavailable.map_or_else(|| reads.into_checks(), Err) {
             Ok(read) => read,
             Err(error) => {
@@ -72,7 +74,8 @@ impl Planner<'_> {
             }
         };
         let is_guarded = !read.is_empty();
-        let checks = watches.checks().chain(read).chain(epoch_checks(epoch, &ops)).collect();
+        let request = self.tracked.filter(|_| ops.iter().any(|op| !op.op.is_read())).map(TrackedCall::check);
+        let checks = watches.checks().chain(read).chain(epoch_checks(epoch, &ops)).chain(request).collect();
         let queried: BTreeSet<TableId> = pieces.iter().filter_map(PlannedReply::queried_table).collect();
         let has_queries = !queried.is_empty();
         let submitted = if has_queries {
@@ -91,6 +94,14 @@ impl Planner<'_> {
         Attempt { pieces, is_guarded, submitted: submitted.applied() }
     }
 
+    /// Plans the commands as they were planned for a receipt's commit. Returns `None` if they need other rows.
+    pub(super) fn plan_again(self, queue: &Queue, receipt: &Receipt) -> Option<Vec<PlannedReply>> {
+        let Planned { pieces, ops, reads, unavailable } = self.plan_all(queue, GuardedReads::before(receipt));
+        let has_all_rows = reads.into_checks().is_ok_and(|further| further.is_empty())
+            && pieces.iter().all(|piece| piece.queried_table().is_none());
+        (has_all_rows && unavailable.is_none() && ops.len() == receipt.outcomes.len()).then_some(pieces)
+    }
+
     fn submit(self, checks: Vec<Check<'_>>, ops: Vec<TableOp<'_>>) -> Submitted {
         if checks.is_empty() && ops.is_empty() {
             return CommitResult::Ready(Ok(Applied::default()));
@@ -103,9 +114,9 @@ impl Planner<'_> {
         self.submit(watches.checks().collect(), Vec::new())
     }
 
-    fn plan_all<'q>(self, queue: &'q Queue) -> Planned<'q> {
+    fn plan_all<'q>(self, queue: &'q Queue, reads: GuardedReads<'q>) -> Planned<'q> {
         let mut database = self.database.clone();
-        let mut planned = Planned::default();
+        let mut planned = Planned { reads, ..Planned::default() };
         for (command, args) in &queue.commands {
             let args = args.as_args();
             let piece = match command.run {
