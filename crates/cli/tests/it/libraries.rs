@@ -13,8 +13,9 @@ use crate::process::wait_until;
 use crate::redis_cluster::{node, succeeds};
 use crate::spring::python;
 
-/// Not every kill interrupts a write of each library.
-const ROUNDS: usize = 3;
+/// The node to kill in each round. Only one of them receives the first node's forwarded writes, and not every kill
+/// interrupts one.
+const VICTIMS: [usize; 4] = [1, 2, 1, 2];
 const LIBRARIES: [&str; 5] = ["celery", "rq", "dramatiq", "django-redis", "bullmq"];
 
 fn are_installed() -> bool {
@@ -33,14 +34,14 @@ fn job_queues_and_caches_work_on_partitions_while_a_node_is_killed() {
         );
         return println!("skipped: celery, rq, dramatiq, bullmq or django-redis is missing");
     }
-    for _ in 0..ROUNDS {
-        let failures = run_during_a_kill();
+    for victim in VICTIMS {
+        let failures = run_during_a_kill(victim);
         assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
 }
 
 /// Returns the reports of the libraries that have failed.
-fn run_during_a_kill() -> Vec<String> {
+fn run_during_a_kill(victim: usize) -> Vec<String> {
     let mut cluster = three("libraries", &[]);
     let mut client = cluster.client(0);
     ask::<()>(&mut client, &["T.PLACE", "db0", "PARTITIONS", "16", "COPIES", "2"]).expect("db0 is placed");
@@ -57,7 +58,7 @@ fn run_during_a_kill() -> Vec<String> {
     for (_, program) in &mut programs {
         drop(program.stdout.as_mut().expect("it is piped").read_exact(&mut [0]));
     }
-    cluster.kill(2);
+    cluster.kill(victim);
     for (_, program) in &mut programs {
         drop(program.stdin.as_mut().expect("it is piped").write_all(b"killed\n"));
     }
