@@ -35,7 +35,9 @@ const CYCLES: [&[(&str, &str)]; 9] = [
 const CLIENTS: usize = 3;
 /// How long the clients work before a fault.
 const WARM_UP: Duration = Duration::from_millis(150);
-/// How long a replica needs after its start to rejoin its groups, and to vouch for the receipts of a failover.
+/// Long enough to reconnect, but shorter than an election timeout.
+const RECONNECT: Duration = Duration::from_millis(600);
+/// How long a replica needs after its start to rejoin its groups, and for its receipts to cover a failover.
 const REJOIN: Duration = Duration::from_secs(8);
 
 pub(crate) async fn check(cluster: &Rc<Cluster>) {
@@ -44,22 +46,41 @@ pub(crate) async fn check(cluster: &Rc<Cluster>) {
     for (database, placement) in (1..).zip(PLACEMENTS) {
         retry(cluster, &format!("T.PLACE db{database} {placement}")).await;
     }
-    for victim in [1, 2] {
+    let network = &cluster.network;
+    for (victim, survivor) in [(1, 2), (2, 1)] {
+        let cut = |other| {
+            network.cut(victim, other);
+            network.cut(other, victim);
+        };
+        let heal = || {
+            for other in [OBSERVER, survivor] {
+                network.heal(victim, other);
+                network.heal(other, victim);
+            }
+        };
         let down = cluster.hold(victim);
-        run_clients(cluster, &format!("kill{victim}"), || cluster.kill(victim)).await;
+        run_clients(cluster, &format!("kill{victim}"), async { cluster.kill(victim) }).await;
         drop(down);
-        // The victim keeps running, so its commits race with their withdrawal.
-        run_clients(cluster, &format!("reset{victim}"), || cluster.network.reset_connections(OBSERVER)).await;
-        let links = || (0..cluster.nodes.len()).filter(|other| *other != victim);
-        let links = || links().flat_map(|other| [(victim, other), (other, victim)]);
-        let cut = || links().for_each(|(from, to)| cluster.network.cut(from, to));
-        run_clients(cluster, &format!("cut{victim}"), cut).await;
-        links().for_each(|(from, to)| cluster.network.heal(from, to));
+        // The survivor leads now, and receives the victim's commits only after they have been withdrawn.
+        let delay_commits = async {
+            cut(survivor);
+            sleep(WARM_UP).await;
+            cut(OBSERVER);
+            network.reset_connections(OBSERVER);
+            sleep(RECONNECT).await;
+            heal();
+        };
+        run_clients(cluster, &format!("delay{victim}"), delay_commits).await;
+        run_clients(cluster, &format!("cut{victim}"), async {
+            [OBSERVER, survivor].into_iter().for_each(cut)
+        })
+        .await;
+        heal();
     }
 }
 
 /// Runs all cycles until each has completed once after the fault.
-async fn run_clients(cluster: &Rc<Cluster>, name: &str, fault: impl FnOnce()) {
+async fn run_clients(cluster: &Rc<Cluster>, name: &str, fault: impl Future<Output = ()>) {
     availability::check_ready(cluster, timeline::now().ms + WITHIN_MS).await;
     sleep(REJOIN).await;
     let (is_over, mut clients) = (Rc::new(Cell::new(false)), JoinSet::new());
@@ -71,7 +92,7 @@ async fn run_clients(cluster: &Rc<Cluster>, name: &str, fault: impl FnOnce()) {
     }
     sleep(WARM_UP).await;
     note("run", format_args!("fault {name} begins"));
-    fault();
+    fault.await;
     is_over.set(true);
     clients.join_all().await;
 }
