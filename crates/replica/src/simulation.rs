@@ -10,6 +10,7 @@ mod names;
 mod node;
 mod outdated;
 mod quiescence;
+mod receipts;
 mod resending;
 mod two_voters;
 

@@ -133,7 +133,7 @@ impl Receipts {
         }
     }
 
-    /// Records that the replica skips log entries, because it loads a snapshot.
+    /// Records that the replica may skip committed entries, because it loads a snapshot or its group is recovered.
     pub fn note_gap(&self) {
         self.0.lock().complete_since = mnemon_platform::since_boot();
     }

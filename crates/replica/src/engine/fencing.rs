@@ -42,6 +42,8 @@ impl Engine {
             return Ok(());
         }
         self.fail_pending_before_recovery();
+        // This log may lack committed entries.
+        self.context.shared.store.receipts.note_gap();
         self.fence = Fence { is_closed: false, last_member, last_index: self.member.last_index() };
         self.machine.last_member = self.machine.last_member.max(last_member);
         // Add this member back in case it has applied its own removal. The other members are removed by log

@@ -79,6 +79,8 @@ impl Engine {
     }
 
     fn configure(&mut self, survivors: &Survivors) -> Result<(), GroupError> {
+        // This log may lack committed entries.
+        self.context.shared.store.receipts.note_gap();
         self.force_single_voter(survivors.voter.number)?;
         let before = self.member.voters().learners.clone();
         let stays = |number: &&u64| survivors.learners.contains(*number);

@@ -1,7 +1,7 @@
 //! A rolling upgrade, during which nodes of two format levels share the cluster.
 
 use mnemon_simulator::scenario::{Copies, Placement, PlannedOperation, Storage, TableSpec};
-use mnemon_simulator::{NodeOperation, Operation, Scenario, TableOperation, Workload};
+use mnemon_simulator::{Mode, NodeOperation, Operation, Scenario, TableOperation, Workload};
 
 use crate::runner;
 
@@ -46,4 +46,12 @@ fn a_detached_leave_is_refused_until_all_nodes_are_upgraded() {
     assert!(report.violation.is_none(), "{:?}", report.violation);
     assert_eq!(report.successes["detached-leave"], (1, 2));
     assert!(report.timeline.iter().any(|line| line.contains("have not announced: n1, n2, n3")));
+}
+
+#[test]
+fn a_lost_reply_is_not_recovered_before_the_upgrade() {
+    let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };
+    scenario.settings.start_on_old_version = true;
+    let report = runner().run_in(&scenario, Mode::LostReplies);
+    assert!(report.violation.is_none(), "{:?}", report.violation);
 }
