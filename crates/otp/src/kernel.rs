@@ -160,10 +160,12 @@ impl Kernel {
     /// Idempotent.
     pub(crate) fn finish(&self, process: &Process, reason: &ExitReason) -> Vec<Envelope> {
         let mut state = process.lock();
-        if !process.set_exit(&mut state, reason) {
+        if !process.is_alive() {
             return Vec::new();
         }
+        // Update the count first, because `is_alive` is read without the lock.
         self.table.record_exit();
+        process.set_exit(&mut state, reason);
         let links = state.links.take();
         let observers = state.monitored_by.take();
         let monitoring = state.monitoring.take();

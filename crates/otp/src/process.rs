@@ -179,14 +179,10 @@ impl Process {
         !self.ended.load(Ordering::Acquire)
     }
 
-    /// Records the exit. Returns `false` if it was already recorded.
-    pub(crate) fn set_exit(&self, state: &mut State, reason: &ExitReason) -> bool {
-        if state.exit.is_some() {
-            return false;
-        }
+    /// Records the exit.
+    pub(crate) fn set_exit(&self, state: &mut State, reason: &ExitReason) {
         state.exit = Some(reason.clone());
         self.ended.store(true, Ordering::Release);
-        true
     }
 
     fn is_full(&self, state: &State) -> bool {
