@@ -18,7 +18,7 @@ use crate::scenario::{Copies, Placement, Scenario, Storage};
 use crate::schedule;
 use crate::scripts::{
     backup_pause, forget_during_split, lost_replies, lost_target, missed_tables, outdated_partitions,
-    resumed_jobs, scale, stalled_disk, stalled_switch,
+    replaced_partitions, resumed_jobs, scale, stalled_disk, stalled_switch,
 };
 use crate::timeline::{self, NodeLogs, note};
 use crate::workloads::{TableClient, Workload, subscriptions};
@@ -63,6 +63,8 @@ pub enum Mode {
     MutualHandOver,
     /// Commands that the first node forwards to a node that fails. Needs three nodes and no tables.
     LostReplies,
+    /// A cut that outlasts `replace_after_s`, which must be short. Needs three nodes and no tables.
+    ReplacedPartitions,
 }
 
 /// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
@@ -113,6 +115,7 @@ async fn phases(cluster: Rc<Cluster>, mode: Mode) -> turmoil::Result {
         Mode::LostTableTarget => lost_target::check_tables(cluster).await,
         Mode::LostPartitionTarget => lost_target::check_partition(cluster).await,
         Mode::LostReplies => lost_replies::check(cluster).await,
+        Mode::ReplacedPartitions => replaced_partitions::check(cluster).await,
         Mode::MissedTables => missed_tables::check(cluster).await,
         Mode::OutdatedPartitions => outdated_partitions::check(cluster).await,
         Mode::MutualHandOver => outdated_partitions::check_mutual_hand_over(cluster).await,

@@ -7,6 +7,7 @@ pub(crate) mod lost_replies;
 pub(crate) mod lost_target;
 pub(crate) mod missed_tables;
 pub(crate) mod outdated_partitions;
+pub(crate) mod replaced_partitions;
 pub(crate) mod resumed_jobs;
 pub(crate) mod scale;
 pub(crate) mod stalled_disk;

@@ -20,6 +20,7 @@ use crate::cluster::Cluster;
 use crate::history::{Action, Call, Outcome};
 use crate::invariants::Invariant;
 use crate::machine;
+use crate::scenario::Copies;
 use crate::tables::Table;
 use crate::timeline::{self, Moment};
 
@@ -107,8 +108,7 @@ impl TableClient {
             let think_ms = self.random.within(1..=2 * cluster.scenario.settings.think_ms);
             cluster.think(Duration::from_millis(think_ms)).await;
             let (table, node) = (self.table(), self.client.node);
-            // Every node has a local database of each number until the database is replicated.
-            if !cluster.is_running(node) || (table.database().is_some() && !table.is_served_by(node)) {
+            if !cluster.is_running(node) || self.may_reach_other_database() {
                 continue;
             }
             let suitable: Vec<_> = cluster.scenario.workloads.iter().filter(|one| one.suits(table)).collect();
@@ -125,6 +125,16 @@ impl TableClient {
                 timeline::with_report(|report| report.count(&format!("{workload:?}"), result.is_ok()));
             }
         }
+    }
+
+    /// Whether the client's node may have a separate database of this number. Every node has one until the database is
+    /// replicated, and a node that was removed before then keeps it.
+    fn may_reach_other_database(&self) -> bool {
+        let (table, node) = (self.table(), self.client.node);
+        let was_local = matches!(self.cluster.scenario.tables[self.table].placement.copies, Copies::Local(_));
+        let may_have_missed_placement =
+            was_local && table.home().is_none() && self.cluster.nodes[node].may_leave.get();
+        table.database().is_some() && (!table.is_served_by(node) || may_have_missed_placement)
     }
 
     /// Checks that a node which must know the table has not returned a permanent error for a valid call.

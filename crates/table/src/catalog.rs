@@ -29,6 +29,7 @@ mod moving;
 mod name_conflicts;
 mod names;
 mod opened;
+mod partition_lease;
 mod partition_lifecycle;
 mod partition_settings;
 mod partitioned_tables;

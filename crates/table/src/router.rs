@@ -51,6 +51,8 @@ pub struct Router {
     pub(crate) coordinators: Coordinators,
     /// Incremented before and after this node applies a schema change of any group.
     pub(crate) schema_changes: AtomicU64,
+    /// The time since boot from which [`lacks_lease`](Self::lacks_lease) is true.
+    pub(crate) lease_end_ms: AtomicU64,
     /// The highest format level seen so far, which saves asking the placer on each write.
     level: AtomicU16,
     placer: OnceLock<Weak<dyn Placer>>,

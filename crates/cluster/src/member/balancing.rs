@@ -16,7 +16,7 @@ use mnemon_links::NodeId;
 use mnemon_replica::{Member, RaftReplica};
 use mnemon_store::Replica as _;
 use mnemon_table::schema::{Consistency, Placement};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
 use super::removed_nodes::vacate_removed_node;
@@ -33,6 +33,8 @@ const ENDED_AFTER: Duration = Duration::from_secs(3);
 const PROBE_WITHIN: Duration = Duration::from_millis(200);
 /// Default time that a node may be absent before its replicas are placed on other nodes.
 pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(600);
+/// The shortest lease of partitions. A silent node counts as absent only after a longer time.
+const LEASE_MIN: Duration = Duration::from_secs(2);
 
 /// How many of the next steps are shown to operators.
 const SHOWN_STEPS: usize = 128;
@@ -42,8 +44,12 @@ impl GroupController {
     pub(super) async fn balance(self, main: Arc<RaftReplica>) {
         let own = main.membership().member;
         let mut last_warning = String::new();
+        let mut term = (0, Instant::now());
         loop {
             sleep(CHECK_INTERVAL).await;
+            if term.0 != main.last_entry().0 {
+                term = (main.last_entry().0, Instant::now());
+            }
             if let Err(cause) = vacate_removed_node(&main).await {
                 tracing::debug!(%cause, "cannot reassign the replicas of a removed node; retrying");
             }
@@ -54,7 +60,7 @@ impl GroupController {
                     .next_steps(&main, |table, name| failed.contains(name) || self.is_busy(table, name), 1)
                     .and_then(|mut steps| steps.pop())
             {
-                if let Err(cause) = self.take_step(&main, &partition, &step).await {
+                if let Err(cause) = self.take_step(&main, &partition, &step, term).await {
                     if cause != last_warning {
                         tracing::warn!(partition, cause, "cannot move a partition yet; retrying");
                         last_warning = cause;
@@ -126,8 +132,15 @@ impl GroupController {
         })
     }
 
-    /// Runs a step, unless it was planned with an outdated view, as after a pause of this node.
-    async fn take_step(&self, main: &RaftReplica, partition: &str, step: &Step) -> Result<(), String> {
+    /// Runs a step, unless it was planned with an outdated view, as after a pause of this node. `term` is the main
+    /// group's term, with the time at which this node first saw it.
+    async fn take_step(
+        &self,
+        main: &RaftReplica,
+        partition: &str,
+        step: &Step,
+        term: (u64, Instant),
+    ) -> Result<(), String> {
         let placement = || (self.catalog.group_of(partition), self.holders(partition));
         let planned = placement();
         let mut sources = Vec::new();
@@ -147,10 +160,33 @@ impl GroupController {
         if !sources.is_empty() {
             self.hand_on(partition, &sources).await
         } else if step.is_empty {
+            // A node that this leader cannot reach may have reached the previous one. The margin is for clock rates.
+            let is_new_leader =
+                term.0 != main.last_entry().0 || term.1.elapsed() < self.partition_lease() / 4 * 5;
+            if is_new_leader && self.may_have_lease(main, partition) {
+                return Err("its unreachable node may still serve it".to_owned());
+            }
             self.renew(partition, &step.nodes).await
         } else {
             self.hand_on(partition, &step.nodes).await
         }
+    }
+
+    /// How long a node serves its single-copy RAM partitions after it has last reached the main group.
+    pub(super) fn partition_lease(&self) -> Duration {
+        (self.replace_after / 2).max(LEASE_MIN)
+    }
+
+    /// Whether a partition is served under a lease, by a member that is not known to have stopped.
+    fn may_have_lease(&self, main: &RaftReplica, partition: &str) -> bool {
+        let of = self.catalog.whole_of(partition).and_then(|table| self.catalog.partitions_of(table));
+        let (mut holders, members) = (self.holders(partition).unwrap_or_default(), self.copies.members());
+        let placed =
+            self.catalog.group_of(partition).and_then(|group| main.groups().borrow().get(&group).cloned());
+        holders.extend(placed.unwrap_or_default().sources);
+        let may_run = |node| self.peers.absence(NodeId(node)).is_none_or(|absence| !absence.is_stopped());
+        of.is_some_and(|of| of.needs_lease())
+            && members.iter().any(|member| holders.contains(&member.node) && may_run(member.node))
     }
 
     async fn responds(&self, node: NodeId) -> bool {

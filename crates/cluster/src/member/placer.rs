@@ -110,6 +110,11 @@ impl ClusterTables {
                  it from a backup"
                 .to_owned();
         }
+        if self.controller.nodes_of(group) == Some(vec![self.controller.peers.own().0]) {
+            return "this node has the only replica, but cannot serve it now; check that the node can reach a \
+                 majority of the cluster"
+                .to_owned();
+        }
         format!(
             "none of the nodes that have the table can be reached: {}; start one of them or check the \
              network",

@@ -52,6 +52,9 @@ impl Tasks {
         tasks.add_for_member("outages", status, GroupController::watch_outages);
         tasks.add_for_member("timeouts", status, |controller, _| controller.watch_timeouts());
         tasks.add_for_member("reinstatement", status, GroupController::reinstate_after_leave);
+        tasks.add_for_member("partition-lease", status, |controller, _| async move {
+            controller.catalog.keep_partition_lease(controller.partition_lease()).await;
+        });
         tasks.add_for_member("balancing", status, GroupController::balance);
         tasks.add_for_member("reconciler", status, reconcile_jobs);
         let cluster = status.clone();

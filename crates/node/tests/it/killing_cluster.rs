@@ -11,7 +11,7 @@ use mnemon_otp::ExitReason;
 use crate::killing::{ask, find, wait_until};
 
 /// The processes that run for as long as the node does.
-const PROCESSES: [&str; 14] = [
+const PROCESSES: [&str; 15] = [
     "eventual",
     "groups",
     "identity",
@@ -22,6 +22,7 @@ const PROCESSES: [&str; 14] = [
     "outages",
     "timeouts",
     "reinstatement",
+    "partition-lease",
     "balancing",
     "names",
     "process-groups",

@@ -80,7 +80,7 @@ impl Session {
         Routed::new(self.caller(), command, args)
     }
 
-    /// The partition of a command's keys, if they are all in one and its table is not moving.
+    /// The partition of a command's keys, if they are all in one and its location is certain.
     pub(super) fn partition_of<'a>(
         &self,
         command: &'static Command,
@@ -92,7 +92,7 @@ impl Session {
             Family::Table => String::from_utf8_lossy(arg(args, 1)),
             _ => format!("db{}", self.number).into(),
         };
-        if catalog.has_moving_tables() && catalog.is_moving(&name()) {
+        if catalog.has_moving_tables() && catalog.is_moving(&name()) || catalog.router().lacks_lease(&of) {
             return None;
         }
         let slots = routing::slots(catalog, command, args).ok()?;

@@ -16,6 +16,13 @@ fn assert_passes(scenario: &Scenario, mode: Mode) -> Report {
 }
 
 #[test]
+fn an_isolated_node_does_not_serve_a_partition_that_was_recreated_elsewhere() {
+    let mut scenario = Scenario { nodes: 3, ..Scenario::for_conformance() };
+    scenario.settings.replace_after_s = 6;
+    assert_passes(&scenario, Mode::ReplacedPartitions);
+}
+
+#[test]
 fn forwarded_commands_run_once_and_have_their_replies_if_their_node_fails() {
     assert_passes(&Scenario { nodes: 3, ..Scenario::for_conformance() }, Mode::LostReplies);
 }

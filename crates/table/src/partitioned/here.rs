@@ -38,7 +38,7 @@ impl TableVersion {
     }
 
     fn partition_here(&self, key: &Term) -> Option<Arc<Table>> {
-        let of = self.partitions()?;
+        let of = self.partitions().filter(|of| !self.router.lacks_lease(of))?;
         // During a migration, other nodes may already write to the new rows. Use the
         // normal request path then, which detects this.
         if self.is_dropped() || self.router.moves.has(&self.name()) || self.has_gone_on() {

@@ -127,7 +127,7 @@ pub enum Location {
         /// Its replication group, or `None` for a local table.
         group: Option<u32>,
     },
-    /// Only other nodes have replicas.
+    /// Only other nodes have replicas, or the lease of the local one has expired.
     Remote {
         /// Their replication group.
         group: u32,
@@ -160,11 +160,17 @@ impl Catalog {
     #[must_use]
     pub fn locate(&self, to: &Destination) -> Location {
         // Check the layout last, because the name may have been reused just before the lookup.
-        let location = self.locate_name(to);
+        let mut location = self.locate_name(to);
         let is_current = match to.layout {
             Layout::Unpartitioned => self.partitions_of(to.table()).is_none(),
             Layout::Partition { epoch, .. } => {
-                self.partitions_of(to.table()).is_some_and(|of| of.epoch == epoch)
+                let Some(of) = self.partitions_of(to.table()) else { return Location::Outdated };
+                if let Location::Here { group: Some(group), .. } = location
+                    && self.router.lacks_lease(&of)
+                {
+                    location = Location::Remote { group };
+                }
+                of.epoch == epoch
             }
             Layout::Receiving { placeholder } => self.placeholder_named(&to.name) == Some(placeholder),
         };
