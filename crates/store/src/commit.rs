@@ -97,7 +97,7 @@ pub enum Check<'a> {
         table: TableId,
         /// The request.
         id: RequestId,
-        /// What the receipt must hold.
+        /// The source from which the reply can be recovered.
         reply: ReplySource,
     },
 }

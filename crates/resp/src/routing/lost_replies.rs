@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::protocol::ArgsBuf;
 use crate::session::rebuild_reply;
 
-/// The internal command `REBUILD request-id`. The call's other commands are those of that request, and do not run.
+/// The internal command `REBUILD request-id`. It is followed by the original commands, which are not executed.
 pub(super) const REBUILD: &[u8] = b"receipt|rebuild";
 
 const REPLY_IS_LOST: &str = "OUTCOMEUNKNOWN the command has run, but the connection to the node that had its reply \

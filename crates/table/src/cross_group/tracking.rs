@@ -102,7 +102,7 @@ impl Catalog {
     }
 
     /// Whether a call of the message was applied. After `Some(false)`, it never will be. Returns `None` if no replica
-    /// can tell before the message's deadline.
+    /// can determine this before the message's deadline.
     pub async fn was_applied(&self, message: &TrackedMessage, call: u16) -> Option<bool> {
         let inquiry = self.ask_group(message.group, Request::Receipt(message.request(call)));
         match self.router.until_deadline(message.sent_at, inquiry).await?.ok()? {
