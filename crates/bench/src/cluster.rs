@@ -155,8 +155,8 @@ pub(crate) fn commits_in_ram(
     Ok(())
 }
 
-/// Measures transfers between the accounts of a partitioned table in RAM. With two copies, two thirds of them span
-/// two groups. With three, all partitions are in one group.
+/// Measures transfers between the accounts of a table in RAM. With partitions that have two copies, two thirds of them
+/// span two groups. With three copies, all rows are in one group.
 ///
 /// # Errors
 /// Fails if a measurement fails or the results cannot be written.
@@ -168,16 +168,18 @@ pub(crate) fn transfers(
 ) -> Result<(), Error> {
     const PARTITIONS: u32 = 12;
     let ours = Embedded::start(mnemon, THREADS)?;
-    for copies in [2, 3] {
-        let (accounts, fragments) =
-            (ours.accounts(PARTITIONS, copies)?, format!("{{fragments, {PARTITIONS}, {copies}}}"));
+    for (partitions, copies) in [(Some(PARTITIONS), 2), (Some(PARTITIONS), 3), (None, 3)] {
+        let accounts = ours.accounts(partitions, copies)?;
+        let fragments = format!("{{fragments, {}, {copies}}}", partitions.unwrap_or(1));
+        let layout = if partitions.is_some() { "" } else { ", not partitioned" };
         for clients in TASKS {
             let (mut own, mut mnesia, mut name) = (Vec::new(), Vec::new(), String::new());
             for _ in 0..options.runs {
                 own.push(ours.transfer_rate(&accounts, clients, options.phase())?);
                 mnesia.extend(mnesia_rate(options, erlang, (clients, THREADS, &fragments), &mut name)?);
             }
-            add(report, &format!("transfers, {clients} tasks, {copies} copies"), &own, &name, &mnesia)?;
+            let figure = format!("transfers, {clients} tasks, {copies} copies{layout}");
+            add(report, &figure, &own, &name, &mnesia)?;
         }
     }
     Ok(())

@@ -87,12 +87,15 @@ impl Embedded {
         self.measure(tasks, phase, move |[key, _]| commit(table.clone(), key))
     }
 
-    /// Creates a partitioned table of accounts in RAM.
-    pub(super) fn accounts(&self, partitions: u32, copies: u16) -> Result<Arc<Table>, Error> {
-        let name = format!("accounts{copies}");
+    /// Creates a table of accounts in RAM.
+    pub(super) fn accounts(&self, partitions: Option<u32>, copies: u16) -> Result<Arc<Table>, Error> {
+        let name = format!("accounts_{}_{copies}", partitions.unwrap_or(0));
         let schema = Schema::builder(name.as_str()).attribute("key", AttributeType::Int);
-        let schema = schema.attribute("balance", AttributeType::Int).storage(Storage::Ram);
-        let schema = schema.partitioned(partitions).placement(Placement::Count(copies)).build()?;
+        let mut schema = schema.attribute("balance", AttributeType::Int).storage(Storage::Ram);
+        if let Some(partitions) = partitions {
+            schema = schema.partitioned(partitions);
+        }
+        let schema = schema.placement(Placement::Count(copies)).build()?;
         self.runtime.block_on(self.catalog.create_anywhere(schema))?;
         Ok(self.runtime.block_on(self.catalog.open_anywhere(&name))?)
     }
