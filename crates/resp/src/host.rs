@@ -263,15 +263,14 @@ impl Host {
 
     /// Applies `maxmemory`, and checks whether the rows that cannot be evicted exceed it. O(tables) if it is set.
     pub fn check_max_memory(&self) {
-        // Exclude `CONFIG SET`, or this could restore the previous policy.
+        // Exclude `CONFIG SET`, or this could restore the previous limit or policy.
         self.tuning.while_unchanged(|bounds| {
             let (max, victims) = (bounds.max_memory, bounds.eviction_policy.victims);
             self.catalog.set_memory_limit(victims.filter(|_| max > 0).map(|victims| (max, victims)));
+            self.memory.record_row_limit(
+                max > 0 && self.dataset_bytes() > max && self.catalog.unevictable_bytes() > max,
+            );
         });
-        let max = self.bounds().max_memory;
-        self.memory.record_row_limit(
-            max > 0 && self.dataset_bytes() > max && self.catalog.unevictable_bytes() > max,
-        );
     }
 
     /// Rechecks memory after a thread has read enough input to affect it.

@@ -111,6 +111,13 @@ impl TableReplica {
         if self.is_disc_only() { self.memory() } else { self.recent_sums().bytes }
     }
 
+    /// Returns the bytes of an in-memory replica, and whether any of the rows counted in them has an expiry.
+    #[must_use]
+    pub fn recent_memory_and_expiry(&self) -> (usize, bool) {
+        let sums = self.recent_sums();
+        (sums.bytes, sums.expiring > 0)
+    }
+
     fn recent_sums(&self) -> TableTotals {
         if self.is_held() { *self.totals.known.lock() } else { self.sums() }
     }

@@ -3,6 +3,7 @@
 //! Each maintenance pass divides the memory that other rows leave into quotas: first among the databases, then among
 //! the partitions of each. The largest shrink first. A replica with a quota evicts like a table with `MAXBYTES`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_store::Victims;
@@ -37,15 +38,16 @@ impl Catalog {
     #[must_use]
     pub fn unevictable_bytes(&self) -> u64 {
         let Some((_, victims)) = *self.memory_limit.wanted.lock() else { return self.memory_bytes() };
-        let evictable = Vec::from_iter(
-            self.database_replicas()
-                .concat()
-                .iter()
-                .filter(|table| can_evict(table, victims))
-                .map(|table| table.id()),
-        );
+        self.unevictable_with(&self.measure_databases(victims))
+    }
+
+    fn unevictable_with(&self, databases: &[Vec<Usage>]) -> u64 {
+        let measured = BTreeMap::from_iter(databases.iter().flatten().map(|of| (of.table.id(), of.fixed())));
         let mut bytes = 0;
-        self.each_table(|table| bytes += if evictable.contains(&table.id()) { 0 } else { size(table) });
+        self.each_table(|table| {
+            bytes +=
+                measured.get(&table.id()).copied().unwrap_or_else(|| table.copy().recent_memory() as u64);
+        });
         bytes
     }
 
@@ -59,46 +61,56 @@ impl Catalog {
             return false;
         };
         *has_quotas = true;
-        let databases = self.database_replicas();
-        let sizes = |replicas: &[Arc<Table>]| {
-            Vec::from_iter(replicas.iter().filter(|table| can_evict(table, victims)).map(|table| size(table)))
+        let databases = self.measure_databases(victims);
+        let sizes = |replicas: &[Usage]| {
+            Vec::from_iter(replicas.iter().filter(|of| of.has_victims).map(|of| of.bytes))
         };
         let totals = databases.iter().map(|replicas| sizes(replicas).iter().sum()).collect();
-        let per_database = level(totals, limit.saturating_sub(self.unevictable_bytes()));
+        let per_database = level(totals, limit.saturating_sub(self.unevictable_with(&databases)));
         for replicas in &databases {
             let share = level(sizes(replicas), per_database);
-            for table in replicas {
+            for usage @ Usage { table, .. } in replicas {
                 let leads = !table.answers_at_once() && table.replica().deletes_expired();
                 let margin = if leads { share / LEADER_MARGIN_DIVISOR } else { 0 };
                 // The shares exclude the rows of a replica that has no victims yet.
-                let fixed = if can_evict(table, victims) { 0 } else { size(table) };
-                table.store().set_quota(table.copy(), Some((fixed + share - margin, victims)));
+                table.store().set_quota(table.copy(), Some((usage.fixed() + share - margin, victims)));
             }
         }
-        databases.iter().flatten().any(|table| table.copy().is_over_bounds())
+        databases.iter().flatten().any(|of| of.table.copy().is_over_bounds())
     }
 
-    /// This node's loaded, in-memory replicas of each database.
-    fn database_replicas(&self) -> Vec<Vec<Arc<Table>>> {
+    /// Measures this node's loaded, in-memory replicas of each database.
+    fn measure_databases(&self, victims: Victims) -> Vec<Vec<Usage>> {
         let replicas = |number: usize| {
             let mut found: Vec<_> = match self.partitioned(number) {
                 Some(of) => of.names().iter().filter_map(|name| self.partition_here(name)).collect(),
                 None => self.databases[number].get().cloned().into_iter().collect(),
             };
             found.retain(|table| table.copy().is_open() && !table.copy().is_disc_only());
-            found
+            found.into_iter().map(|table| Usage::measure(table, victims)).collect()
         };
         (0..DATABASES).map(replicas).collect()
     }
 }
 
-fn size(table: &Table) -> u64 {
-    table.copy().recent_memory() as u64
+/// One reading of a replica. With separate readings, the first keys with a TTL could arrive in between and count as
+/// unevictable.
+struct Usage {
+    table: Arc<Table>,
+    bytes: u64,
+    has_victims: bool,
 }
 
-fn can_evict(table: &Table, victims: Victims) -> bool {
-    let (_, expiring) = table.copy().recent_rows();
-    victims == Victims::All || expiring > 0
+impl Usage {
+    fn measure(table: Arc<Table>, victims: Victims) -> Self {
+        let (bytes, has_expiring) = table.copy().recent_memory_and_expiry();
+        Self { table, bytes: bytes as u64, has_victims: victims == Victims::All || has_expiring }
+    }
+
+    /// The bytes that cannot be evicted.
+    fn fixed(&self) -> u64 {
+        if self.has_victims { 0 } else { self.bytes }
+    }
 }
 
 /// The size to which the largest parts must shrink, or to which the largest may grow, for all to add up to `budget`.

@@ -1,6 +1,7 @@
 //! `maxmemory-policy` on local databases.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Client, Node};
 
@@ -88,4 +89,37 @@ fn eviction_stops_as_soon_as_it_is_turned_off() {
     client.set_up(&["CONFIG SET maxmemory 0"]);
     fill(&mut client, 0..10_000, "");
     assert_eq!(present(&mut client, 0..10_000), 10_000);
+}
+
+/// Repeats commands that must succeed, while other threads repeat `check`.
+fn race(node: &Node, commands: &[&str], check: impl Fn() + Sync) {
+    let (mut client, is_done) = (node.client(), AtomicBool::new(false));
+    let error = std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| {
+                while !is_done.load(Ordering::Relaxed) {
+                    check();
+                }
+            });
+        }
+        let mut replies = commands.iter().cycle().take(6_000).map(|command| client.say(command));
+        let error = replies.find(|reply| reply != "+OK\r\n");
+        is_done.store(true, Ordering::Relaxed);
+        error
+    });
+    assert_eq!(error, None);
+}
+
+#[test]
+fn the_first_expiring_keys_of_a_database_never_count_as_unevictable() {
+    let (node, _) = cache("volatile-lru");
+    race(&node, &["SET k v EX 100", "FLUSHDB"], || assert_eq!(node.catalog.unevictable_bytes(), 0));
+}
+
+#[test]
+fn a_running_check_does_not_restore_a_removed_memory_limit() {
+    let node = Node::new();
+    race(&node, &["CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0", "SET k v"], || {
+        node.host.check_max_memory()
+    });
 }
