@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use redis::{Connection, RedisResult, Value, cmd};
+use redis::{Connection, ConnectionLike, RedisResult, Value, cmd};
 use tokio::net::TcpSocket;
 
 use crate::crash::connect;
@@ -11,6 +11,7 @@ use crate::data::{kept_place, place};
 use crate::http::{request, try_request};
 use crate::operator::post;
 use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
+use crate::timed_client::TimedClient;
 
 const SECRET: &str = "known to all nodes of this test";
 
@@ -194,7 +195,10 @@ pub(crate) fn is_ready(node: &Running) -> bool {
     try_request(node, "GET /readyz").is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
 }
 
-pub(crate) fn ask<T: redis::FromRedisValue>(client: &mut Connection, words: &[&str]) -> RedisResult<T> {
+pub(crate) fn ask<T: redis::FromRedisValue>(
+    client: &mut dyn ConnectionLike,
+    words: &[&str],
+) -> RedisResult<T> {
     cmd(words[0]).arg(&words[1..]).query(client)
 }
 
@@ -255,15 +259,14 @@ fn replicating_a_database_never_hides_local_rows() {
     // Advance the node's local commit clock beyond the one that the replicated database will have.
     (0..300).for_each(|_| ask::<()>(&mut one, &["INCR", "before"]).unwrap());
     ask::<()>(&mut one, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).unwrap();
-    let mut listener = cluster.client(0);
-    let mut events = listener.as_pubsub();
-    events.subscribe("__keyevent@0__:set").unwrap();
+    let mut events = TimedClient::connect(cluster.node(0).address()).unwrap();
+    ask::<()>(&mut events, &["SUBSCRIBE", "__keyevent@0__:set"]).unwrap();
     ask::<()>(&mut one, &["T.PLACE", "db0", "COPIES", "all"]).unwrap();
     assert_eq!(ask::<String>(&mut other, &["GET", "greeting"]).unwrap(), "hello");
     assert_eq!(ask::<i64>(&mut other, &["INCR", "visits"]).unwrap(), 1);
     assert_eq!(ask::<i64>(&mut one, &["INCR", "visits"]).unwrap(), 2);
-    events.set_read_timeout(Some(DEADLINE)).unwrap();
-    assert_eq!(events.get_message().unwrap().get_payload::<String>().unwrap(), "visits");
+    let event = redis::Msg::from_value(&events.receive(DEADLINE).unwrap()).unwrap();
+    assert_eq!(event.get_payload::<String>().unwrap(), "visits");
 
     // A node that has local rows in a database that the cluster replicates gets an error when it joins, and
     // keeps the rows.

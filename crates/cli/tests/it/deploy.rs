@@ -80,7 +80,7 @@ fn systemd_is_notified_when_the_node_accepts_clients() {
     let node =
         Running::start(command.env("NOTIFY_SOCKET", format!("@{name}")).args(["--resp", "127.0.0.1:0"]));
     let mut message = [0; 64];
-    let length = systemd.recv(&mut message).expect("a message");
+    let length = crate::timed_client::uninterrupted(|| systemd.recv(&mut message)).expect("a message");
     assert_eq!(&message[..length], b"READY=1\n");
     node.connect().ask("PING", "+PONG\r\n");
 }

@@ -96,3 +96,4 @@ mod survivors;
 #[cfg(target_os = "linux")]
 mod suspend;
 mod tidy;
+mod timed_client;

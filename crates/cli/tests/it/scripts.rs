@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::cluster::{Cluster, ask};
-use crate::process::DEADLINE;
+use crate::timed_client::TimedClient;
 
 /// Reads a counter, runs for `ARGV[1]` milliseconds, and adds a million to it.
 const SLOW_INCREMENT: &str =
@@ -14,8 +14,8 @@ const SLOW_INCREMENT: &str =
 
 /// Runs a request that adds a million to a counter while another client increments the counter continuously.
 fn assert_commits_beside_a_writer(cluster: &Cluster, database: &str, request: &redis::Pipeline) {
-    let (mut client, mut writer) = (cluster.client(0), cluster.client(0));
-    client.set_read_timeout(Some(DEADLINE)).expect("a timeout can be set");
+    let mut client = TimedClient::connect(cluster.node(0).address()).expect("the node listens");
+    let mut writer = cluster.client(0);
     ask::<()>(&mut client, &["SELECT", database]).expect("the database exists");
     ask::<()>(&mut writer, &["SELECT", database]).expect("the database exists");
     ask::<()>(&mut client, &["SET", "count", "0"]).expect("the counter is reset");

@@ -40,7 +40,10 @@ fn check_eviction(site: &Site<'_>, limited: &[&Node], policy: &str) {
     PERMANENT_KEYS.split(' ').for_each(|key| drop(say(&mut *client, &format!("SET {key} 1"))));
     configure(MAX_MEMORY);
     (0..100).for_each(|key| client.send(&format!("SET {key} {key:04000} EX 1000")));
-    (0..100).for_each(|_| assert_eq!(client.receive(DEADLINE).ok().as_deref(), Some("OK"), "{}", site.table));
+    for key in 0..100 {
+        let reply = client.receive(DEADLINE).unwrap_or_else(|deviation| deviation.to_string());
+        assert_eq!(reply, "OK", "key {key} in {} with {policy}", site.table);
+    }
     wait_until(|| limited.iter().all(|node| node.catalog().memory_bytes() <= MAX_MEMORY));
     if policy.starts_with("volatile") {
         assert_eq!(say(&mut *client, &format!("EXISTS {PERMANENT_KEYS}")), "4", "{}", site.table);

@@ -13,6 +13,7 @@ use redis::Value;
 use super::nodes::Site;
 use crate::beam::Elixir;
 use crate::process::DEADLINE;
+use crate::timed_client::TimedClient;
 
 /// Connects to a front end of a node.
 pub(super) fn connect<'a>(front_end: FrontEnd, site: &Site<'a>, node: &Node) -> Box<dyn Client + 'a> {
@@ -46,11 +47,11 @@ fn no_reply(cause: impl std::fmt::Display) -> Deviation {
     Deviation::Wrong(format!("no reply: {cause}"))
 }
 
-pub(super) struct Resp(redis::Connection);
+pub(super) struct Resp(TimedClient);
 
 impl Resp {
     pub(super) fn connect(node: &Node) -> Self {
-        Self(crate::crash::connect(node.resp_addr().expect("it listens")).expect("it accepts"))
+        Self(TimedClient::connect(node.resp_addr().expect("it listens")).expect("it accepts"))
     }
 
     /// Sends a command that must succeed.
@@ -66,12 +67,11 @@ impl Client for Resp {
     fn send(&mut self, request: &str) {
         let mut command = redis::Cmd::new();
         command.arg(scripts::words(request));
-        self.0.send_packed_command(&command.get_packed_command()).expect("the node reads");
+        self.0.send(&command.get_packed_command()).expect("the node reads");
     }
 
     fn receive(&mut self, within: Duration) -> Result<String, Deviation> {
-        self.0.set_read_timeout(Some(within)).expect("a timeout can be set");
-        show(self.0.recv_response().map_err(no_reply)?)
+        show(self.0.receive(within).map_err(no_reply)?)
     }
 }
 

@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
-use redis::{Client, Connection, ConnectionInfo, IntoConnectionInfo as _, RedisResult, cmd};
+use redis::{RedisResult, cmd};
 use tokio::time::Instant;
 
 use super::PASSWORD;
 use super::machines::Machines;
-use crate::process::{DEADLINE, wait_until};
+use crate::process::wait_until;
+use crate::timed_client::TimedClient;
 
 const WRITERS: u64 = 3;
 
 /// A connection to a database.
-pub(super) fn connect(address: SocketAddr, database: u8) -> RedisResult<Connection> {
-    let info: ConnectionInfo = format!("redis://:{PASSWORD}@{address}/{database}").into_connection_info()?;
-    let client = Client::open(info)?.get_connection_with_timeout(Duration::from_secs(10))?;
-    client.set_read_timeout(Some(DEADLINE))?;
+pub(super) fn connect(address: SocketAddr, database: u8) -> RedisResult<TimedClient> {
+    let mut client = TimedClient::connect(address)?;
+    redis::pipe().cmd("AUTH").arg(PASSWORD).cmd("SELECT").arg(database).exec(&mut client)?;
     Ok(client)
 }
 
