@@ -70,7 +70,7 @@ pub(crate) enum Bench {
     Cluster,
     /// Commits to a RAM table replicated on three nodes, compared with Mnesia's `ram_copies`
     ClusterRam,
-    /// Transactions on two random partitions of a RAM table, compared with a fragmented Mnesia table
+    /// Transactions on two random rows of a RAM table, compared with a fragmented Mnesia table
     Transfers,
     /// SET and GET on a database partitioned over three nodes, compared with Redis Cluster
     Partitioned,
