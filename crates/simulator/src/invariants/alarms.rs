@@ -14,6 +14,8 @@ use crate::timeline;
 
 /// How long all writes to a table may fail without an alarm.
 const WITHIN_MS: u64 = 15_000;
+/// The longest delay between the end of a condition and the clearing of its alarm in the history.
+const CLEARS_WITHIN: Duration = Duration::from_millis(3_500);
 /// The alarms that describe a risk, and are also active while all tables work.
 const STANDING: [&str; 2] = ["one_copy", "two_nodes"];
 
@@ -56,6 +58,11 @@ pub(crate) async fn watch(cluster: Rc<Cluster>) {
             // Alarms are polled only once an outage is long, so an earlier one may already have cleared.
             explained_ms = explained_ms.max(last_cleared_ms(&cluster).await);
             if outage(&cluster, table, explained_ms).is_none() {
+                continue;
+            }
+            // An alarm whose condition has just ended is no longer listed, but is not cleared yet.
+            tokio::time::sleep(CLEARS_WITHIN).await;
+            if last_cleared_ms(&cluster).await > explained_ms {
                 continue;
             }
             let message = format!("no node has an alarm, but all writes have failed since {failed}");
