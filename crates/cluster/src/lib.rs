@@ -11,19 +11,10 @@
     allow(dead_code, reason = "only health checks and metrics use some state")
 )]
 
-#[cfg(all(feature = "apple-silicon", target_os = "macos", target_arch = "aarch64"))]
-extern crate replica_with_protoc as mnemon_replica;
-
 mod error;
-#[cfg(all(
-    feature = "replication",
-    any(feature = "apple-silicon", not(all(target_os = "macos", target_arch = "aarch64")))
-))]
+#[cfg(feature = "replication")]
 mod member;
-#[cfg(not(all(
-    feature = "replication",
-    any(feature = "apple-silicon", not(all(target_os = "macos", target_arch = "aarch64")))
-)))]
+#[cfg(not(feature = "replication"))]
 #[path = "standalone.rs"]
 mod member;
 mod settings;

@@ -1,5 +1,4 @@
-//! Stub for builds without cluster support: without the feature, or on Apple Silicon, where the Raft library
-//! needs `protoc`.
+//! Stub for builds without the feature `replication`.
 
 #![expect(missing_docs, reason = "`member.rs` documents the same methods")]
 
@@ -25,6 +24,20 @@ use mnemon_resp::Host;
 use crate::error::Error;
 use crate::settings::{ClusterSettings, DIRECTORY, FOREIGN_DIRECTORY, LocalNode};
 
+const NOT_BUILT: &str = if cfg!(all(target_os = "macos", target_arch = "aarch64")) {
+    r#"this program was built without clusters. On Apple Silicon, add this feature and this patch to Cargo.toml:
+
+    [dependencies]
+    mnemon = { path = "../mnemon/crates/mnemon", features = ["cluster-on-apple-silicon"] }
+
+    [patch.crates-io]
+    protobuf-build = { path = "../mnemon/crates/protobuf-build" }
+
+Use the path of your Mnemon checkout, or the same `git` address in both lines. The patch belongs in the workspace's root"#
+} else {
+    "this program was built without clusters. Rebuild it with the feature `cluster`"
+};
+
 /// Uninhabited in this build.
 pub enum Cluster {}
 
@@ -40,10 +53,7 @@ impl Cluster {
         LocalNode { data, catalog, .. }: LocalNode<'_>,
     ) -> Result<Option<Self>, Error> {
         if settings.address.is_some() {
-            let cause = "this program was built without clusters. Rebuild it with the feature `cluster`. On Apple \
-                 Silicon, run `brew install protobuf@21`, set PROTOC to the path of that package's \
-                 `protoc`, and build with `--features cluster-on-apple-silicon`";
-            return Err(Error::Cluster(cause.to_owned()));
+            return Err(Error::Cluster(NOT_BUILT.to_owned()));
         }
         if mnemon_disc::volume::current().exists(&data.join(DIRECTORY)) {
             return Err(Error::Cluster(FOREIGN_DIRECTORY.to_owned()));

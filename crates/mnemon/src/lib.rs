@@ -130,7 +130,7 @@
 //!
 //! # Cargo features
 //!
-//! All features except `s3` and `tower-sessions` are enabled by default. A program
+//! All features except `cluster-on-apple-silicon`, `s3` and `tower-sessions` are enabled by default. A program
 //! that only uses its tables in-process can disable them,
 //! which removes almost half of the dependencies, including TLS and the web server: `mnemon = { version =
 //! "…", default-features = false }`.
@@ -141,6 +141,7 @@
 //! | `http` | health checks, metrics, the admin API and the console: [`NodeBuilder::http`] | `resp` |
 //! | `replication` | clustering without RESP, Lua and the console: [`NodeBuilder::cluster`] | |
 //! | `cluster` | clustering with them | `replication`, `http` |
+//! | `cluster-on-apple-silicon` | clustering on that platform too, with the `[patch]` that the README shows | `cluster` |
 //! | `erlang` | Erlang and Elixir nodes: [`NodeBuilder::erlang`] | `resp` |
 //! | `line` | the line protocol: [`NodeBuilder::line`] | |
 //! | `s3` | copies of scheduled backups in S3: [`NodeBuilder::backup_url`] | |

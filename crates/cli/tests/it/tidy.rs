@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &[&str])] = &[
     ("allocator", &[]),
     ("derive", &[]),
+    ("protobuf-build", &[]),
     ("channels", &[]),
     ("term", &[]),
     ("platform", &[]),

@@ -10,7 +10,6 @@ mod disc_only_backups;
 mod held;
 mod identity;
 mod killing;
-#[cfg(not(all(target_os = "macos", target_arch = "aarch64")))]
 mod killing_cluster;
 mod moving;
 mod refusals;
