@@ -3,27 +3,18 @@
 use std::io;
 use std::thread;
 
-/// Waits for SIGTERM and SIGINT (Ctrl-C). On platforms other than Unix, only Ctrl-C is handled.
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Waits for SIGTERM and SIGINT (Ctrl-C).
 pub(crate) struct Signals {
-    #[cfg(unix)]
-    terminate: tokio::signal::unix::Signal,
-    #[cfg(unix)]
-    interrupt: tokio::signal::unix::Signal,
+    terminate: Signal,
+    interrupt: Signal,
 }
 
 impl Signals {
     /// Installs the handlers, so that these signals no longer terminate the process. Requires a tokio runtime.
     pub(crate) fn new() -> io::Result<Self> {
-        #[cfg(unix)]
-        {
-            use tokio::signal::unix::{SignalKind, signal};
-            Ok(Self {
-                terminate: signal(SignalKind::terminate())?,
-                interrupt: signal(SignalKind::interrupt())?,
-            })
-        }
-        #[cfg(not(unix))]
-        Ok(Self {})
+        Ok(Self { terminate: signal(SignalKind::terminate())?, interrupt: signal(SignalKind::interrupt())? })
     }
 
     /// Installs the handlers for the rest of the process and runs `handle` on a dedicated thread, so that
@@ -43,36 +34,24 @@ impl Signals {
 
     /// Waits for the next signal. Returns its name and its conventional exit status.
     pub(crate) async fn next(&mut self) -> (&'static str, i32) {
-        #[cfg(unix)]
         tokio::select! {
             _ = self.terminate.recv() => ("SIGTERM", 143),
             _ = self.interrupt.recv() => ("SIGINT", 130),
         }
-        #[cfg(not(unix))]
-        {
-            if tokio::signal::ctrl_c().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-            ("Ctrl-C", 130)
-        }
     }
 }
 
-/// Waits for SIGHUP, which exists only on Unix.
-pub(crate) struct Hangups(#[cfg(unix)] tokio::signal::unix::Signal);
+/// Waits for SIGHUP.
+pub(crate) struct Hangups(Signal);
 
 impl Hangups {
     /// Installs the handler, so that SIGHUP no longer terminates the process. Requires a tokio runtime.
     pub(crate) fn new() -> io::Result<Self> {
-        #[cfg(unix)]
-        return tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).map(Self);
-        #[cfg(not(unix))]
-        Ok(Self())
+        signal(SignalKind::hangup()).map(Self)
     }
 
     /// Waits for the next SIGHUP.
     pub(crate) async fn next(&mut self) {
-        #[cfg(unix)]
         if self.0.recv().await.is_some() {
             return;
         }

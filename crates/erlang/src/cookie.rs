@@ -69,15 +69,9 @@ impl Cookie {
     }
 }
 
-#[cfg(unix)]
 fn is_exposed(facts: &std::fs::Metadata) -> bool {
     use std::os::unix::fs::PermissionsExt;
     facts.permissions().mode() & 0o077 != 0
-}
-
-#[cfg(not(unix))]
-fn is_exposed(_: &std::fs::Metadata) -> bool {
-    false
 }
 
 impl fmt::Debug for Cookie {
@@ -108,7 +102,6 @@ mod tests {
         assert!(!format!("{:?}", Cookie::new("secret")).contains("secret"));
     }
 
-    #[cfg(unix)]
     #[test]
     fn a_file_that_others_may_read_is_refused() {
         use std::os::unix::fs::PermissionsExt;

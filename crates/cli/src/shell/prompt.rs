@@ -181,7 +181,6 @@ mod tests {
         }
     }
 
-    #[cfg(unix)]
     #[test]
     fn a_history_in_dev_null_leaves_the_device_alone() {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -256,7 +256,6 @@ fn scheduled_backups_are_taken_and_pruned() {
 
 /// Kills the node at various points of an in-place restore. The table must hold either its old rows or the
 /// whole backup.
-#[cfg(unix)]
 #[test]
 fn a_restore_is_atomic_when_the_node_is_killed() {
     use std::fmt::Write as _;

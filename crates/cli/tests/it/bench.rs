@@ -96,7 +96,6 @@ fn it_removes_the_keys_that_it_wrote_and_no_others() {
     assert_eq!(said(&address, "KEYS bench:key:*"), said(&address, "KEYS nosuch"));
 }
 
-#[cfg(unix)]
 #[test]
 fn bench_removes_its_keys_after_ctrl_c() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));

@@ -63,7 +63,6 @@ fn the_default_data_directory_is_in_the_working_directory() {
 }
 
 /// Pausing a container or machine interrupts the blocking calls of its processes.
-#[cfg(unix)]
 #[test]
 fn a_repeatedly_paused_node_keeps_serving_and_loses_nothing() {
     const CLIENTS: usize = 4;

@@ -35,7 +35,6 @@ fn data_directory(mut command: Command) -> (String, String) {
     (word("value"), word("from"))
 }
 
-#[cfg(unix)]
 #[test]
 fn the_service_starts_reloads_and_stops_as_its_unit_says() {
     let unit = text("mnemon.service");

@@ -33,7 +33,6 @@ pub(crate) fn get_as(node: &Running, host: &str, path: &str) -> String {
 }
 
 /// The whole response to a POST with a JSON body.
-#[cfg(unix)]
 pub(crate) fn post(node: &Running, path: &str, body: &str) -> String {
     let address = node.http().replace("http://", "");
     let mut stream = TcpStream::connect(&address).expect("it listens");

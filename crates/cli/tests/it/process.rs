@@ -151,7 +151,6 @@ impl Running {
     }
 
     /// Waits this long, unless the process exits or prints more. For tests that act at a random time.
-    #[cfg(unix)]
     pub(crate) fn idle_for_ms(&self, wait_ms: u64) {
         drop(self.stdout.recv_timeout(Duration::from_millis(wait_ms)));
     }
@@ -186,7 +185,6 @@ impl Running {
     }
 
     /// Sends a signal, by its name without `SIG`.
-    #[cfg(unix)]
     pub(crate) fn signal(&self, name: &str) {
         assert!(kill(name, self.child.id()), "SIG{name}");
     }
@@ -268,7 +266,6 @@ impl Client {
     }
 
     /// Whether the other side has closed the connection.
-    #[cfg(unix)]
     pub(crate) fn is_closed(&mut self) -> bool {
         // Unlike `read`, `read_to_end` retries if a pause of the process interrupts it. If the connection was
         // reset, the write fails.

@@ -95,7 +95,6 @@ fn a_file_of_redis_is_read_into_the_databases() {
     refused(&node, &["ctl", "import", env!("CARGO_MANIFEST_PATH")], "not a Redis dump");
 }
 
-#[cfg(unix)]
 #[test]
 fn a_running_redis_server_is_copied_and_followed() {
     let Some(redis) = Redis::start() else { return };
@@ -155,14 +154,12 @@ pub(crate) fn run<T: redis::FromRedisValue>(client: &mut redis::Connection, comm
     redis::cmd(words[0]).arg(&words[1..]).query(client).unwrap_or_else(|cause| panic!("{command}: {cause}"))
 }
 
-#[cfg(unix)]
 fn follow(node: &Running, redis: &Redis) -> Running {
     Running::spawn(binary().args(["ctl", "import", "--connect", &node.http(), "--from", &redis.url()]))
 }
 
 /// Runs commands on Redis while an import is paused after the snapshot, then compares all keys and their expiry times.
 /// Commands in `delayed` reach the node at least 300 ms late.
-#[cfg(unix)]
 fn check_delayed_commands(name: &str, before: &[&str], delayed: &[&str]) {
     // Disable active expiry, so that expired keys stay until they are accessed, as they may in a large
     // database.
@@ -200,7 +197,6 @@ fn check_delayed_commands(name: &str, before: &[&str], delayed: &[&str]) {
     }
 }
 
-#[cfg(unix)]
 #[test]
 fn a_key_whose_short_ttl_is_extended_during_an_import_arrives() {
     let delayed = [
@@ -217,7 +213,6 @@ fn a_key_whose_short_ttl_is_extended_during_an_import_arrives() {
     check_delayed_commands("redis-extended", &[], &delayed);
 }
 
-#[cfg(unix)]
 #[test]
 fn a_key_that_is_renamed_copied_or_moved_during_an_import_keeps_its_ttl() {
     let before = ["SET a 1 EX 300", "SET b 2 EX 400", "SET c 3 EX 500", "SET d 4 EX 600"];
@@ -225,7 +220,6 @@ fn a_key_that_is_renamed_copied_or_moved_during_an_import_keeps_its_ttl() {
     check_delayed_commands("redis-renamed", &before, &delayed);
 }
 
-#[cfg(unix)]
 #[test]
 fn an_import_from_redis_fails_if_the_key_counts_differ_without_a_reason() {
     let Some(redis) = Redis::start() else { return };
@@ -302,7 +296,6 @@ fn arrays_are_listed_as_skipped_and_the_other_keys_are_imported() {
     assert_eq!(run::<u64>(&mut client_of(&node), "EXISTS hash hash-long plain produced stream"), 5);
 }
 
-#[cfg(unix)]
 #[test]
 fn hyperloglog_commands_are_replicated_during_an_import() {
     let Some(redis) = Redis::start() else { return };

@@ -31,7 +31,6 @@ pub(crate) fn damage(data: &Path) -> String {
     name
 }
 
-#[cfg(unix)]
 #[test]
 fn a_damaged_table_is_reported_and_repaired_while_others_serve() {
     let data = place("repaired");

@@ -4,9 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
-#[cfg(unix)]
 use crate::operator::get;
-#[cfg(unix)]
 use crate::process::wait_until;
 use crate::process::{DEADLINE, Running, binary, finished};
 
@@ -142,7 +140,6 @@ fn help_and_version_go_to_stdout_with_status_0() {
     }
 }
 
-#[cfg(unix)]
 #[test]
 fn a_signal_ends_it_cleanly() {
     for signal in ["TERM", "INT"] {
@@ -209,7 +206,6 @@ fn invalid_limits_and_users_are_rejected() {
     }
 }
 
-#[cfg(unix)]
 #[test]
 fn a_second_signal_ends_it_at_once() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));
@@ -229,7 +225,6 @@ fn a_second_signal_ends_it_at_once() {
     );
 }
 
-#[cfg(unix)]
 #[test]
 fn a_graceful_stop_replies_to_received_commands() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));
@@ -244,7 +239,6 @@ fn a_graceful_stop_replies_to_received_commands() {
     assert!(client.is_closed());
 }
 
-#[cfg(unix)]
 #[test]
 fn clients_are_served_for_a_while_after_a_stop_was_asked_for() {
     let mut command = binary();
@@ -322,7 +316,6 @@ fn the_version_names_the_commit_of_a_checkout() {
     assert_eq!(kind.stdout, b"commit\n", "{version}");
 }
 
-#[cfg(unix)]
 #[test]
 fn clients_cannot_use_the_reserved_file_descriptors() {
     let serve = crate::process::binary_on(&crate::data::place("few-descriptors"));

@@ -135,7 +135,6 @@ fn an_empty_variable_is_ignored_and_a_switch_may_be_a_number() {
     assert!(node.banner().contains("in RAM only"), "{}", node.banner());
 }
 
-#[cfg(unix)]
 #[test]
 fn sighup_reloads_the_log_level_without_stopping_the_node() {
     let path = file("hangup.toml", "log = \"off\"\n");
@@ -150,7 +149,6 @@ fn sighup_reloads_the_log_level_without_stopping_the_node() {
     assert!(status.success() && log.contains("SIGHUP: reloaded the log level"), "{log}");
 }
 
-#[cfg(unix)]
 #[test]
 fn sighup_reloads_users_and_reports_invalid_ones_without_their_passwords() {
     let write = |user: &str| file("hangup-users.toml", &format!("password = 's3cret'\nuser = ['{user}']\n"));

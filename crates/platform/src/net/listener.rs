@@ -34,9 +34,7 @@ impl BoundListener {
             return Ok(Self { kind: Kind::Simulated(simulation.listen(address)?), address });
         }
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        // A restarted server must not wait for its old connections to leave `TIME_WAIT`. On Windows this
-        // option would also let other processes bind the port.
-        #[cfg(unix)]
+        // A restarted server must not wait for its old connections to leave `TIME_WAIT`.
         socket.set_reuse_address(true)?;
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;

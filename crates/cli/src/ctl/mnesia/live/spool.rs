@@ -155,7 +155,6 @@ impl Overflow {
         let place = std::env::temp_dir();
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true);
-        #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let mut number = 0;
         loop {
@@ -163,7 +162,6 @@ impl Overflow {
             match options.open(&path) {
                 Ok(file) => {
                     // Unlink the open file, so that nothing is left behind however the process exits.
-                    #[cfg(unix)]
                     remove_file(&path)?;
                     return Ok(Self { file, path, pieces: VecDeque::new(), read_to: 0, written_to: 0 });
                 }
