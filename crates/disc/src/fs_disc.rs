@@ -212,7 +212,7 @@ impl DiscFile for FsFile {
         #[cfg(target_os = "linux")]
         match retry_on_intr(|| rustix::fs::fallocate(&self.0, FallocateFlags::ZERO_RANGE, 0, len)) {
             Ok(()) => return self.0.set_len(len),
-            Err(Errno::OPNOTSUPP) => {}
+            Err(cause) if is_unsupported(cause) => {}
             Err(cause) => return Err(cause.into()),
         }
         // Write the zeros explicitly on file systems that cannot zero a range (tmpfs).
@@ -238,10 +238,15 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
     }
     match retry_on_intr(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len)) {
         Ok(()) => return Ok(()),
-        Err(Errno::OPNOTSUPP) => {}
+        Err(cause) if is_unsupported(cause) => {}
         Err(cause) => return Err(cause.into()),
     }
     fill(file, len)
+}
+
+/// Whether the file system lacks an operation. The two codes are equal on Linux, but differ on macOS.
+fn is_unsupported(cause: Errno) -> bool {
+    [Errno::OPNOTSUPP, Errno::NOTSUP].contains(&cause)
 }
 
 /// Writes `len` zero bytes at the start of the file.

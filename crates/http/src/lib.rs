@@ -62,7 +62,6 @@ mod openapi;
 mod paths;
 pub mod peers;
 mod performance;
-mod process;
 mod processes;
 mod records;
 mod rolling_restart;

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use mnemon_backup::Backups;
+use mnemon_platform::system;
 use mnemon_table::{Catalog, Table, TableInfo};
 
 use crate::api::Severity;
 use crate::exposition::{Exposition, Kind};
 use crate::monitored_node::{Check, Counts, Latency, MonitoredNode};
-use crate::process;
 
 /// The maximum number of tables that get their own `table` label. The oldest tables are chosen, so that
 /// labels are stable unless a table is dropped. All other tables are summed under `(other)`, which is not a
@@ -267,16 +267,16 @@ fn write_http_metrics(stats: &HttpStats, text: &mut Exposition) {
 }
 
 fn write_process_metrics(text: &mut Exposition) {
-    if let Some(seconds) = process::cpu_seconds() {
+    if let Some(seconds) = system::cpu_seconds() {
         text.single("process_cpu_seconds_total", Kind::Counter, "CPU time of the process.", seconds);
     }
-    if let Some(bytes) = mnemon_store::memory::held() {
+    if let Some(bytes) = system::resident_bytes() {
         text.single("process_resident_memory_bytes", Kind::Gauge, "Resident memory of the process.", bytes);
     }
-    if let Some(open) = process::open_files() {
+    if let Some(open) = system::open_files() {
         text.single("process_open_fds", Kind::Gauge, "File descriptors in use.", open);
     }
-    if let Some(most) = process::max_files() {
+    if let Some(most) = system::max_files() {
         text.single("process_max_fds", Kind::Gauge, "Maximum number of file descriptors.", most);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use mnemon_backup::Backups;
+use mnemon_platform::system;
 use mnemon_table::schema::{AccessMode, Consistency};
 use mnemon_table::{Catalog, Partitioned, Table, TableInfo, database_number};
 
@@ -53,7 +54,7 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         commits: catalog.commits(),
         conflicts: catalog.conflicts(),
         snapshots_open: catalog.open_snapshots() as u64,
-        resident_bytes: mnemon_store::memory::held(),
+        resident_bytes: system::resident_bytes(),
         backups: node.backups().map(|backups| backup_status(backups)),
         disc: node.disc().map(disc),
         resources: resources(node),
@@ -68,9 +69,9 @@ fn resources(node: &dyn MonitoredNode) -> api::Resources {
     }
     let disc = Machine::read(node.disc().map(|disc| disc.directory).as_deref()).disc;
     api::Resources {
-        cpu_ms: crate::process::cpu_seconds().map(|seconds| (seconds * 1e3) as u64),
+        cpu_ms: system::cpu_seconds().map(|seconds| (seconds * 1e3) as u64),
         cores: mnemon_platform::thread::parallelism() as u64,
-        memory_limit_bytes: mnemon_store::memory::limit(),
+        memory_limit_bytes: system::memory_limit(),
         max_memory_bytes: node.max_memory(),
         disc_used_bytes: disc.map(|(used, _)| used as u64),
         disc_total_bytes: disc.map(|(_, total)| total as u64),

@@ -4,7 +4,8 @@
 //! entered a [`Simulation`]. Code that runs in a cluster node must use these items, so that the simulator
 //! controls every source of waiting and concurrency. `clippy-in-nodes.toml` forbids the direct calls.
 //!
-//! Files are covered by `mnemon_disc::volume`. [`text`] decodes the text files of any operating system.
+//! Files are covered by `mnemon_disc::volume`. [`text`] decodes the text files of any operating system, and
+//! [`system`] reports the resources of the process.
 
 mod blocking;
 mod boot_clock;
@@ -14,6 +15,7 @@ mod lock;
 pub mod net;
 mod runtime;
 pub mod simulation;
+pub mod system;
 pub mod text;
 pub mod thread;
 pub mod waits;

@@ -1,6 +1,6 @@
 //! Limits on the server resources that clients may use, with their defaults. `docs/limits.md` lists them all.
 
-use mnemon_store::memory;
+use mnemon_platform::system;
 
 use crate::eviction_policy::EvictionPolicy;
 use crate::memory::default_reserve;
@@ -114,7 +114,7 @@ impl Bounds {
 
 impl Default for Bounds {
     fn default() -> Self {
-        let limit = memory::limit().unwrap_or(0);
+        let limit = system::memory_limit().unwrap_or(0);
         Self {
             max_clients: 10_000,
             client_descriptors: usize::MAX,

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
 use mnemon_channels::Channels;
-use mnemon_store::memory::ProcessMemory;
+use mnemon_platform::system::{self, ProcessMemory};
 use mnemon_table::Catalog;
 use mnemon_table::schema::Storage;
 use tokio::sync::Notify;
@@ -171,7 +171,7 @@ impl Host {
             created: Instant::now(),
             last_us: AtomicU64::new(0),
             saved_ms: AtomicU64::new(saved_ms),
-            startup_bytes: mnemon_store::memory::held().unwrap_or(0),
+            startup_bytes: system::resident_bytes().unwrap_or(0),
             memory: MemoryWatch::default(),
             rng,
             next_client: AtomicU64::new(1),

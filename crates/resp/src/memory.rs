@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize};
 
-use mnemon_store::memory::ProcessMemory;
+use mnemon_platform::system::ProcessMemory;
 
 use crate::answer::Answer;
 

@@ -72,7 +72,6 @@ mod kind;
 mod large;
 mod lease;
 mod lock;
-pub mod memory;
 mod moved;
 mod old_versions;
 pub mod op;

@@ -5,14 +5,13 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use mnemon_otp::ProcessTree;
-use mnemon_store::memory;
+use mnemon_platform::system;
 
 use super::forecast::{self, Trend};
 use super::limits::{AlarmLimit, AlarmLimits};
 use crate::api::{Alarm, Severity};
 use crate::history::Machine;
 use crate::monitored_node::{Load, MonitoredNode};
-use crate::process;
 
 /// The interval between measurements. A measurement visits every process and file descriptor, so it runs less
 /// often than the other alarm checks.
@@ -88,7 +87,7 @@ impl Measured {
 
     fn forecasts(&mut self, node: &dyn MonitoredNode, clock_ms: u64, machine: &Machine) -> Vec<Reading> {
         let bytes = |(used, total): (u64, u64)| (used as f64, total as f64);
-        let held = machine.memory.and(memory::held().zip(memory::limit())).map(bytes);
+        let held = machine.memory.and(system::resident_bytes().zip(system::memory_limit())).map(bytes);
         let rows = node.max_memory().map(|limit| bytes((node.catalog().unevictable_bytes(), limit)));
         let resources = [
             ("disc_filling", "", "the data directory's disk will be full", machine.disc),
@@ -176,7 +175,7 @@ impl Totals {
         Self {
             clock_ms,
             processors: machine.processors,
-            own_seconds: process::cpu_seconds().unwrap_or_default(),
+            own_seconds: system::cpu_seconds().unwrap_or_default(),
             syncs: disc.syncs,
             sync_seconds: disc.sync_seconds,
             refused: refused_at(["memory", "client_memory"]),
@@ -254,7 +253,7 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
     let mut read = |name, value: f64, text: String, cure| {
         readings.push(Reading { name, subject: String::new(), value, text, cure, limit: None });
     };
-    let held = memory::held().zip(memory::limit());
+    let held = system::resident_bytes().zip(system::memory_limit());
     if let Some(percent) = held.map(|(held, most)| share((held as f64, most as f64))) {
         let text = format!(
             "the process uses {percent:.0} % of its memory limit; the operating system kills it at the limit"
@@ -266,7 +265,7 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
             "Delete unneeded data, set max_memory below the available memory, or add memory.",
         );
     }
-    let files = process::open_files().zip(process::max_files());
+    let files = system::open_files().zip(system::max_files());
     if let Some(percent) = files.map(|(open, most)| share((open as f64, most as f64))) {
         let text = format!(
             "{percent:.0} % of the process's file descriptors are in use; at the limit, clients cannot connect"

@@ -5,7 +5,7 @@ use std::path::Path;
 /// A snapshot of the machine's statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Machine {
-    /// Busy and total CPU time, in the same unit.
+    /// Busy and total CPU time, in the same unit. Only Linux reports them.
     pub(crate) processors: Option<(f64, f64)>,
     /// Used and total memory in bytes.
     pub(crate) memory: Option<(f64, f64)>,
@@ -20,10 +20,9 @@ impl Machine {
         if mnemon_platform::is_simulated() {
             return Self::default();
         }
-        let read = |path: &str| std::fs::read_to_string(path).ok();
         Self {
-            processors: read("/proc/stat").as_deref().and_then(processors),
-            memory: read("/proc/meminfo").as_deref().and_then(memory),
+            processors: std::fs::read_to_string("/proc/stat").ok().as_deref().and_then(processors),
+            memory: mnemon_platform::system::machine_memory().map(|of| (of.used as f64, of.limit as f64)),
             disc: directory.and_then(|path| disc(Path::new(path))),
         }
     }
@@ -39,15 +38,6 @@ fn processors(stat: &str) -> Option<(f64, f64)> {
     Some((all - idle, all))
 }
 
-fn memory(info: &str) -> Option<(f64, f64)> {
-    let kilobytes = |name: &str| -> Option<f64> {
-        let line = info.lines().find_map(|line| line.strip_prefix(name))?;
-        line.trim().strip_suffix("kB")?.trim().parse().ok()
-    };
-    let (all, free) = (kilobytes("MemTotal:")?, kilobytes("MemAvailable:")?);
-    Some(((all - free) * 1024.0, all * 1024.0))
-}
-
 fn disc(path: &Path) -> Option<(f64, f64)> {
     let found = rustix::fs::statvfs(path).ok()?;
     let bytes = |blocks: u64| blocks as f64 * found.f_frsize as f64;
@@ -61,11 +51,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idle_processors_and_free_memory_are_not_in_use() {
+    fn idle_processors_and_free_blocks_are_not_in_use() {
         assert_eq!(processors("cpu  10 1 5 80 4 0 0 0 7 7\ncpu0 1 1"), Some((16.0, 100.0)));
         assert_eq!(processors("intr 5"), None);
-        let info = "MemTotal:  100 kB\nMemFree: 10 kB\nMemAvailable:   40 kB\n";
-        assert_eq!(memory(info), Some((60.0 * 1024.0, 100.0 * 1024.0)));
         let (used, all) = disc(Path::new("/")).expect("a root directory");
         assert!(used >= 0.0 && used <= all);
         assert!(disc(Path::new("/no/such/directory")).is_none());

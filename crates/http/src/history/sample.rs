@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
+use mnemon_platform::system;
 use mnemon_store::TableId;
 
 use super::histogram::Histogram;
 use super::machine::Machine;
 use crate::monitored_node::{Counts, DiscStatistics, Load, MonitoredNode};
-use crate::process;
 
 /// The size of a table on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,9 +103,9 @@ impl Sample {
             bytes: tables.iter().map(|table| table.bytes).sum(),
             expired: removed.expired,
             evicted: removed.evicted,
-            processor_seconds: process::cpu_seconds(),
-            resident_bytes: mnemon_store::memory::held(),
-            descriptors: process::open_files(),
+            processor_seconds: system::cpu_seconds(),
+            resident_bytes: system::resident_bytes(),
+            descriptors: system::open_files(),
         };
         (sample, tables)
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::join_all;
 use mnemon_channels::Kind;
-use mnemon_store::memory::kilobytes_in;
+use mnemon_platform::system;
 use mnemon_table::schema::Storage;
 use mnemon_table::{DATABASES, Table};
 
@@ -147,14 +147,14 @@ fn memory(host: &Host, lines: &mut Lines) {
     lines.put("used_memory_human", human(used));
     lines.put("used_memory_peak", host.peak_bytes());
     lines.put("used_memory_peak_human", human(host.peak_bytes()));
-    if let Some(resident) = kilobytes_in("/proc/self/status", "VmRSS:") {
+    if let Some(resident) = system::resident_bytes() {
         lines.put("used_memory_rss", resident);
         lines.put("used_memory_rss_human", human(resident));
         // Count the startup memory as used, because on a small node most of the memory is the program itself.
         let ratio = resident as f64 / (used + host.startup_bytes).max(1) as f64;
         lines.put("mem_fragmentation_ratio", format_args!("{ratio:.2}"));
     }
-    if let Some(total) = kilobytes_in("/proc/meminfo", "MemTotal:") {
+    if let Some(total) = system::machine_memory().map(|memory| memory.limit) {
         lines.put("total_system_memory", total);
         lines.put("total_system_memory_human", human(total));
     }
@@ -275,9 +275,9 @@ fn replication(host: &Host, lines: &mut Lines) {
 }
 
 fn cpu(_: &Host, lines: &mut Lines) {
-    if let Some((user, system)) = cpu_seconds() {
-        lines.put("used_cpu_sys", format_args!("{system:.6}"));
-        lines.put("used_cpu_user", format_args!("{user:.6}"));
+    if let Some(system::CpuTime { user_seconds, system_seconds }) = system::cpu_time() {
+        lines.put("used_cpu_sys", format_args!("{system_seconds:.6}"));
+        lines.put("used_cpu_user", format_args!("{user_seconds:.6}"));
     }
 }
 
@@ -324,18 +324,6 @@ fn tables(host: &Host, lines: &mut Lines) {
         );
         lines.put(&format!("table{number}"), facts);
     }
-}
-
-/// User and system CPU time in seconds, if the operating system reports it.
-fn cpu_seconds() -> Option<(f64, f64)> {
-    /// Linux counts these in hundredths of a second on every platform it runs on today.
-    const TICKS_PER_SECOND: f64 = 100.0;
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The second field is the program name in parentheses and may contain spaces.
-    let (_, behind_name) = stat.rsplit_once(')')?;
-    let mut fields = behind_name.split_ascii_whitespace().skip(11);
-    let mut seconds = || fields.next()?.parse::<f64>().ok().map(|ticks| ticks / TICKS_PER_SECOND);
-    Some((seconds()?, seconds()?))
 }
 
 /// Formats a byte count in Redis's human-readable form.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use mnemon_store::memory::ProcessMemory;
+use mnemon_platform::system::ProcessMemory;
 
 use super::{Node, check};
 
