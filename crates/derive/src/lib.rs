@@ -1,92 +1,46 @@
-//! The `Record` derive macro. Use it through the `mnemon` crate.
-//!
-//! The generated code identifies a field by its position, so it does not depend on serde's renaming rules.
+//! Mnemon's derive macros. Programs use `Record` through the `mnemon` crate.
 
-use proc_macro2::TokenStream;
-use quote::{format_ident, quote};
-use syn::ext::IdentExt as _;
-use syn::punctuated::Punctuated;
-use syn::{Data, DataStruct, DeriveInput, Error, Field, Fields, Ident, Meta, Result, Token};
+mod record;
+mod thread_safe;
+
+use proc_macro::TokenStream;
+use syn::Error;
 
 /// Implements `TypedRecord` for a struct, and adds a `Field` constant for each of its stored fields.
 #[proc_macro_derive(Record, attributes(key, index, unique))]
-pub fn derive_record(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
-    syn::parse(input).and_then(|input| expand(&input)).unwrap_or_else(Error::into_compile_error).into()
+pub fn derive_record(input: TokenStream) -> TokenStream {
+    syn::parse(input)
+        .and_then(|input| record::expand(&input))
+        .unwrap_or_else(Error::into_compile_error)
+        .into()
 }
 
-fn expand(input: &DeriveInput) -> Result<TokenStream> {
-    let Data::Struct(DataStruct { fields: Fields::Named(fields), .. }) = &input.data else {
-        return Err(Error::new_spanned(&input.ident, "`Record` needs a struct with named fields"));
-    };
-    let mut stored = Vec::new();
-    for field in &fields.named {
-        let position = (!is_skipped(field)).then_some(stored.len());
-        if has_marker(field, "key")? && position != Some(0) {
-            return Err(Error::new_spanned(field, "the key must be the first stored field"));
-        }
-        stored.extend(position.map(|_| field));
-    }
-    let mut indexes = Vec::new();
-    for marker in ["index", "unique"] {
-        for field in &fields.named {
-            if has_marker(field, marker)? {
-                indexes.push(index(field.ident.iter(), &stored, marker)?);
-            }
-        }
-        for attribute in input.attrs.iter().filter(|attribute| attribute.path().is_ident(marker)) {
-            let names =
-                attribute.parse_args_with(Punctuated::<Ident, Token![,]>::parse_separated_nonempty)?;
-            indexes.push(index(names.iter(), &stored, marker)?);
-        }
-    }
-    let key =
-        &stored.first().ok_or_else(|| Error::new_spanned(&input.ident, "a record needs a key field"))?.ty;
-    let constants = stored.iter().enumerate().filter_map(|(position, field)| constant(position, field));
-    let (name, (parameters, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
-    Ok(quote! {
-        #[automatically_derived]
-        impl #parameters ::mnemon::TypedRecord for #name #arguments #bounds {
-            type Key = #key;
-            const INDEXES: &'static [::mnemon::DeclaredIndex] = &[#(#indexes),*];
-        }
-
-        #[allow(dead_code, reason = "a program rarely searches by every field")]
-        impl #parameters #name #arguments #bounds {
-            #(#constants)*
-        }
-    })
-}
-
-fn index<'i>(names: impl Iterator<Item = &'i Ident>, stored: &[&Field], marker: &str) -> Result<TokenStream> {
-    let position = |name| match stored.iter().position(|field| field.ident.as_ref() == Some(name)) {
-        Some(0) | None => Err(Error::new_spanned(name, "an index needs stored fields other than the key")),
-        Some(position) => Ok(position),
-    };
-    let (fields, is_unique) = (names.map(position).collect::<Result<Vec<_>>>()?, marker == "unique");
-    Ok(quote!(::mnemon::DeclaredIndex { fields: &[#(#fields),*], is_unique: #is_unique }))
-}
-
-fn constant(position: usize, Field { vis, ident, ty, .. }: &Field) -> Option<TokenStream> {
-    let field = ident.as_ref()?.unraw().to_string();
-    let (name, doc) =
-        (format_ident!("{}", field.to_uppercase()), format!("Conditions on the field `{field}`."));
-    Some(quote! {
-        #[doc = #doc]
-        #vis const #name: ::mnemon::Field<Self, #ty> = ::mnemon::Field::at(#position);
-    })
-}
-
-fn has_marker(field: &Field, name: &str) -> Result<bool> {
-    let marker = field.attrs.iter().find(|attribute| attribute.path().is_ident(name));
-    marker.map_or(Ok(false), |marker| marker.meta.require_path_only().map(|_| true))
-}
-
-/// Whether serde leaves the field out. Serde itself reports malformed attributes.
-fn is_skipped(field: &Field) -> bool {
-    let of_serde = field.attrs.iter().filter(|attribute| attribute.path().is_ident("serde"));
-    let lists =
-        of_serde.filter_map(|of| of.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated).ok());
-    lists
-        .flatten()
-        .any(|option| option.path().is_ident("skip") || option.path().is_ident("skip_deserializing"))
+/// Checks once that a struct is `Send` and `Sync`, which shortens the build of everything that uses it.
+///
+/// Without an explicit implementation, the compiler visits every type that the struct can reach, and repeats this for
+/// many of the futures that hold it. For the hubs of a node, such as the catalog, that took a quarter of the time to
+/// compile `mnemon-table`. Small types gain nothing.
+///
+/// ```
+/// #[derive(mnemon_derive::ThreadSafe)]
+/// struct Hub(std::sync::Mutex<u8>, std::sync::Weak<Hub>);
+/// ```
+///
+/// A field that is not `Sync`, or not `Send`, is an error:
+///
+/// ```compile_fail,E0277
+/// #[derive(mnemon_derive::ThreadSafe)]
+/// struct Hub(std::cell::Cell<u8>, std::sync::Weak<Hub>);
+/// ```
+///
+/// ```compile_fail,E0277
+/// #[derive(mnemon_derive::ThreadSafe)]
+/// struct Hub(std::sync::MutexGuard<'static, u8>, std::sync::Weak<Hub>);
+/// ```
+#[proc_macro_derive(ThreadSafe)]
+pub fn derive_thread_safe(input: TokenStream) -> TokenStream {
+    syn::parse(input)
+        .and_then(|input| thread_safe::expand(&input))
+        .unwrap_or_else(Error::into_compile_error)
+        .into()
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use mnemon_backup::Backups;
 use mnemon_channels::Channels;
 use mnemon_cluster::{Cluster, LocalNode};
+use mnemon_derive::ThreadSafe;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
 use mnemon_store::{Durability, StoreConfig};
@@ -30,6 +31,7 @@ type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A running node. Dropping it stops its background work immediately; [`Node::shutdown`] also waits for its
 /// clients.
+#[derive(ThreadSafe)]
 pub struct Node {
     pub(crate) base: Base,
     pub(crate) servers: Servers,

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use mnemon_control::FormatLevel;
+use mnemon_derive::ThreadSafe;
 use mnemon_disc::log::Purpose;
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_platform::channel::Sender;
@@ -35,6 +36,7 @@ use crate::wire::decode_frame;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One replica of a Raft group.
+#[derive(ThreadSafe)]
 pub struct RaftReplica {
     pub(crate) membership: Membership,
     pub(crate) shared: Arc<Shared>,

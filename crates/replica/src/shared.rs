@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mnemon_control::Jobs;
+use mnemon_derive::ThreadSafe;
 use mnemon_store::two_phase::{TableIds, Unfinished};
 use mnemon_store::{SchemaWatcher, Store, TableId};
 use parking_lot::Mutex;
@@ -22,6 +23,7 @@ use crate::statistics::Statistics;
 use crate::write_hold::HoldState;
 
 /// State shared between the engine and its callers.
+#[derive(ThreadSafe)]
 pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) proposals: Mutex<Proposals>,

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
 use mnemon_channels::Channels;
+use mnemon_derive::ThreadSafe;
 use mnemon_platform::system::{self, ProcessMemory};
 use mnemon_table::Catalog;
 use mnemon_table::schema::Storage;
@@ -98,6 +99,7 @@ pub struct ClusterNode {
 }
 
 /// State shared by the sessions of one server.
+#[derive(ThreadSafe)]
 pub struct Host {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) addr: SocketAddr,

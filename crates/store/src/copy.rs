@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 
 use arc_swap::{ArcSwap, Guard};
 use crossbeam_utils::CachePadded;
+use mnemon_derive::ThreadSafe;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +73,7 @@ impl TableOptions {
 }
 
 /// One replica of a table's rows, obtained from [`crate::Store::copy`].
+#[derive(ThreadSafe)]
 pub struct TableReplica {
     id: TableId,
     spec: TableOptions,

@@ -8,6 +8,7 @@ mod expiry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 
+use mnemon_derive::ThreadSafe;
 use triomphe::ThinArc;
 
 use crate::collection::Collection;
@@ -80,7 +81,7 @@ fn same_bytes(one: &[u8], other: &[u8]) -> bool {
 ///
 /// The payload is `[expiry: 8 bytes, when flagged] key [body]`. Most rows have no time to live and use no
 /// space for it.
-#[derive(Clone)]
+#[derive(Clone, ThreadSafe)]
 pub struct Row(ThinArc<Header, u8>);
 
 /// The value of a row.

@@ -26,6 +26,7 @@ use arc_swap::{ArcSwap, Guard};
 use crossbeam_utils::CachePadded;
 use imbl::GenericHashMap;
 use imbl::shared_ptr::DefaultSharedPtr;
+use mnemon_derive::ThreadSafe;
 use mnemon_disc::{Log, Synced};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -39,6 +40,7 @@ const RECENT_CLOCK_INTERVAL: u64 = 256;
 pub(crate) type Tables = GenericHashMap<TableId, Arc<TableReplica>, Hasher, DefaultSharedPtr>;
 
 /// Tables of one group with their commit clock.
+#[derive(ThreadSafe)]
 pub struct Store {
     copies: ArcSwap<Tables>,
     /// Whether any table has bounds.

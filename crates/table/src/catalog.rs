@@ -72,6 +72,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use imbl::HashMap;
+use mnemon_derive::ThreadSafe;
 use mnemon_store::{
     Clock, CommitResult, Durability, Group, LocalReplica, Recovered, Replica, SchemaChange, Sink, Store,
     StoreConfig, TableId,
@@ -108,6 +109,7 @@ pub type DefaultStorage = Option<Durability>;
 pub(crate) type Tables = HashMap<String, Arc<Table>>;
 
 /// The tables that this node knows, both local and replicated.
+#[derive(ThreadSafe)]
 pub struct Catalog {
     /// The engine of this node's local tables.
     pub(crate) replica: Arc<dyn Replica>,

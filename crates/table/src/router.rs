@@ -26,6 +26,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use mnemon_control::FormatLevel;
+use mnemon_derive::ThreadSafe;
 use mnemon_store::StoreError;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -42,7 +43,7 @@ use crate::remote::{Causes, Sessions};
 use deadline::{Deadline, MOVE_WAIT};
 
 /// Routes requests to replicas. All tables of a catalog share one router.
-#[derive(Default)]
+#[derive(Default, ThreadSafe)]
 pub struct Router {
     pub(crate) moves: Moves,
     /// The state that this node's replicas keep for requests with several steps.

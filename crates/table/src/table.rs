@@ -6,6 +6,7 @@
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
+use mnemon_derive::ThreadSafe;
 use mnemon_store::{Replica, Row, Scan, Snapshot, StoreError, TableId, TableReplica};
 use tokio::sync::oneshot;
 
@@ -20,6 +21,7 @@ use crate::transaction::RetryQueues;
 /// A table handle, shared through an `Arc`. It stays valid when the rows move to or from disk-only storage,
 /// and when a disk-only table is transformed. Once the table is dropped, every call returns `NoTable`. See
 /// [`TableVersion`] for its operations.
+#[derive(ThreadSafe)]
 pub struct Table {
     current: TableVersion,
     /// The handle that calls are redirected to once the rows have moved.

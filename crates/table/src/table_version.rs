@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
+use mnemon_derive::ThreadSafe;
 use mnemon_store::{Durability, Expiry, Replica, Snapshot, Store, TableId, TableReplica};
 use mnemon_term::key::{self, KeyBytes};
 use mnemon_term::{RecordRef, Term};
@@ -39,6 +40,7 @@ const NO_TTL: u64 = u64::MAX;
 ///
 /// A caller that still holds the old version after a move reads the rows as they were just before the move,
 /// and its writes fail with `Transforming`.
+#[derive(ThreadSafe)]
 pub struct TableVersion {
     copy: Arc<TableReplica>,
     replica: Arc<dyn Replica>,

@@ -20,6 +20,7 @@ mod sites;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use mnemon_derive::ThreadSafe;
 use mnemon_store::Store;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -35,7 +36,7 @@ pub use run::TransactionOptions;
 pub(crate) use serve::TransactionStep;
 
 /// The handle of one attempt of a transaction. After the closure has ended, it returns `NoTransaction`.
-#[derive(Clone)]
+#[derive(Clone, ThreadSafe)]
 pub struct Transaction(Arc<Shared>);
 
 #[derive(Default)]

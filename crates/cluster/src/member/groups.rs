@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_api::Alarm;
+use mnemon_derive::ThreadSafe;
 use mnemon_disc::random_uuid;
 use mnemon_links::NodeId;
 use mnemon_replica::{GroupDirectory, Member, Membership, Placed, RaftReplica, Status, Timing};
@@ -38,7 +39,7 @@ const SILENCE_MS: u64 = 3_000;
 const PEER_STARTUP_GRACE: Duration = Duration::from_secs(5);
 
 /// Keeps this node's replicas in line with the placement committed in the main group.
-#[derive(Clone)]
+#[derive(Clone, ThreadSafe)]
 pub(super) struct GroupController {
     pub(super) peers: Arc<Peers>,
     pub(super) copies: Arc<Copies>,

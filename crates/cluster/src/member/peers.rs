@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use mnemon_channels::{Audience as _, Channels, Kind};
 use mnemon_control::FormatLevel;
+use mnemon_derive::ThreadSafe;
 use mnemon_distribution::{Cluster as Processes, DownReason};
 #[cfg(feature = "http")]
 use mnemon_http::MonitoredNode;
@@ -80,6 +81,7 @@ impl Absence {
 }
 
 /// The other nodes.
+#[derive(ThreadSafe)]
 pub(crate) struct Peers {
     /// The highest format level that this node announces.
     pub(super) highest_level: FormatLevel,
@@ -355,5 +357,21 @@ impl Peers {
             // Subscribers on an unreachable node miss the message, like disconnected Redis subscribers.
             self.links.send(*node, Class::Bulk, message.clone());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Published<'_>>("published");
+        assert_eq!(
+            [CONSENSUS, PUBLISHED, PROCESSES, GOSSIP_MESSAGE, READ_HINTS, INTRODUCTION],
+            [1, 2, 3, 4, 5, 6]
+        );
     }
 }
