@@ -122,3 +122,21 @@ fn decode<T: DeserializeOwned>(message: &[u8]) -> Option<(T, Vec<u8>)> {
     let (line, contents) = message.split_at(memchr::memchr(b'\n', message)? + 1);
     Some((serde_json::from_slice(line).ok()?, contents.to_vec()))
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_json;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_json::<Request>("peer_request");
+        pin_json::<Job>("job");
+        pin_json::<crate::cluster_schedule::ScheduleStatus>("schedule_status");
+        pin_json::<crate::listing::BackupInfo>("backup_info");
+        pin_json::<crate::reader::Summary>("summary");
+        pin_json::<crate::restore::Restored>("restored");
+        pin_json::<crate::PlannedTable>("planned_table");
+    }
+}

@@ -171,6 +171,8 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
 
     #[test]
@@ -208,5 +210,12 @@ mod tests {
         assert_eq!(decode::<New>(&old).unwrap(), New { name: None, id: 7 });
         let new = encode(&New { name: Some("Ada".to_owned()), id: 8 }).unwrap();
         assert_eq!(decode::<Old>(&new).unwrap().id, 8);
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Request<'_>>("request");
+        pin_postcard::<Message<'_>>("message");
+        pin_postcard::<Reply>("reply");
     }
 }

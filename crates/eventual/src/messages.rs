@@ -331,3 +331,17 @@ impl EventualReplica {
         append(&Message::Page(asked), Vec::new())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Message>("message");
+        pin_postcard::<Answer>("answer");
+        pin_postcard::<crate::items::Item<'_>>("item");
+    }
+}

@@ -116,6 +116,8 @@ fn read_head(bytes: &[u8]) -> Result<Head, BadFrame> {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
 
     fn frames() -> Vec<(Kind, Vec<u8>)> {
@@ -167,5 +169,10 @@ mod tests {
         for bytes in [&b"GET / HTTP/1.1\r\n"[..], &[0], &[2, 99, 0], &[1, 1]] {
             assert_eq!(Decoder::default().next(&mut &bytes[..]), Err(BadFrame::Head), "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Head>("frame_head");
     }
 }

@@ -143,6 +143,8 @@ pub(crate) fn check_same_cluster(
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
 
     fn greeting(node: u128) -> Greeting {
@@ -194,5 +196,11 @@ mod tests {
         for (ours, theirs) in [(one, one), (one, None), (None, other), (None, None)] {
             assert_eq!(check_same_cluster(ours, theirs, "x"), Ok(()));
         }
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Claim>("claim");
+        pin_postcard::<Admission>("admission");
     }
 }

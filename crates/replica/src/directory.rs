@@ -306,6 +306,8 @@ impl From<DiscError> for GroupError {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
     use crate::placement::GroupChange;
     use crate::registry::RegistryChange;
@@ -338,5 +340,11 @@ mod tests {
         let added = (&unregistered.claims, BTreeSet::from([1_u32]), &unregistered.zones);
         let earlier_format = [encode(&snapshot).unwrap(), encode(&added).unwrap()].concat();
         assert_eq!(SnapshotMeta::read(&earlier_format).unwrap().machine, unregistered);
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<SnapshotMeta>("snapshot_meta");
+        pin_postcard::<(ReplicaRegistry, GroupStorage)>("snapshot_groups");
     }
 }

@@ -238,3 +238,20 @@ pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
 pub(crate) fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<T, StoreError> {
     postcard::from_bytes(bytes).map_err(|cause| StoreError::Encoding(cause.to_string()))
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Body<'_>>("proposal_body");
+        pin_postcard::<ProposalHead>("proposal_head");
+        let body = encode(&Body::Nothing).unwrap().into();
+        let proposals =
+            &[Proposal { proposer: Proposer { member: 2, start: 3 }, number: 4, made_at: 6, body }];
+        assert_eq!(encode(&Entry { time_ms: 9, proposals }).unwrap(), [9, 1, 2, 3, 4, 6, 1, 5]);
+    }
+}

@@ -341,3 +341,15 @@ fn reserve(log: &Log, bytes: usize) -> Result<Reservation<'_>, DiscError> {
         reserved => reserved,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<LogRecord<'_>>("log_record");
+    }
+}

@@ -150,3 +150,15 @@ impl Status {
         self.enough > 0 && self.voters.len() >= self.enough || self.voters.contains(&number)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<MemberChange>("member_change");
+    }
+}

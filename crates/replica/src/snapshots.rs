@@ -266,6 +266,7 @@ impl IncomingSnapshot {
 #[cfg(test)]
 mod tests {
     use mnemon_disc::testing::FaultyDisc;
+    use mnemon_sim::formats::pin_postcard;
     use raft::eraftpb::MessageType;
 
     use super::*;
@@ -380,5 +381,10 @@ mod tests {
 
         fixture.receiver.discard_up_to(9);
         assert_eq!(fixture.disc.names(), before);
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Part<'_>>("snapshot_part");
     }
 }

@@ -444,3 +444,15 @@ impl StateMachine {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<(Claims, Guards, RecentWrites, Jobs, FormatLevel, Transactions)>("snapshot_appended");
+    }
+}

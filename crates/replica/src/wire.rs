@@ -342,6 +342,8 @@ pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError>
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
 
     fn entry(index: u64, kind: EntryType) -> Entry {
@@ -399,5 +401,10 @@ mod tests {
         let bytes = encode_message(0, &message).unwrap();
         assert!(decode_frame(2, &bytes).is_err());
         assert!(decode_frame(2, b"").is_err() && decode_frame(2, &[0xff; 40]).is_err());
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Sent<'_>>("frame");
     }
 }

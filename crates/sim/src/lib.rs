@@ -10,6 +10,7 @@
 //! - [`History`] records the reads and writes of concurrent transactions; [`serializability::check`] verifies
 //!   that they are equivalent to a serial execution.
 //! - [`conformance`] defines the conformance suite.
+//! - [`formats`] pins the bytes of messages, and [`unpack_fixture`] copies a released version's data directory.
 //! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
 //! - [`Pause`] runs a callback while a writer's thread is paused.
 //! - [`scaled`] selects the repetition count or data size for a short or a long test run.
@@ -20,6 +21,8 @@
 
 pub mod conformance;
 mod difference;
+mod fixture;
+pub mod formats;
 pub mod history;
 mod lagging;
 mod late;
@@ -33,6 +36,7 @@ mod state;
 mod suites;
 mod triple;
 
+pub use fixture::{pack_fixture, unpack_fixture};
 pub use history::History;
 pub use lagging::Lagging;
 pub use late::{Late, block_on};

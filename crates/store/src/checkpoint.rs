@@ -433,6 +433,8 @@ pub(crate) fn failed(cause: DiscError) -> StoreError {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
     use crate::durability::Durability;
     use crate::kind::Kind;
@@ -464,5 +466,10 @@ mod tests {
         assert_eq!(StoreImage::decode(second).unwrap(), image([None, Some(4)]));
         assert_eq!(image([None, Some(4)]).encode().unwrap(), second);
         assert!(StoreImage::decode(b"\x03").unwrap_err().to_string().contains("supports up to 2"));
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<StoreImage>("store_image");
     }
 }

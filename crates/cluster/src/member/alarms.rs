@@ -112,10 +112,17 @@ pub(super) async fn receive_alarms(peers: &Arc<Peers>, from: NodeId, news: Strin
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_json;
+
     use super::*;
 
     #[test]
     fn a_server_without_a_password_sends_no_digest() {
         assert_eq!(serde_json::to_string(&AlarmUpdate::default()).unwrap(), r#"{"alarms":[],"start":""}"#);
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_json::<AlarmUpdate>("alarm_update");
     }
 }

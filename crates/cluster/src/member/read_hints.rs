@@ -44,3 +44,15 @@ pub(super) fn receive_read_hints(catalog: &Catalog, message: &[u8]) {
         catalog.record_remote_reads(&hints);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<ReadHints>("read_hints");
+    }
+}

@@ -128,6 +128,8 @@ pub(super) fn second_cluster_alarm(peers: &[FormerPeer]) -> Option<Alarm> {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
 
     #[test]
@@ -138,5 +140,10 @@ mod tests {
         let alarm = second_cluster_alarm(&[peer("n2"), peer("n3")]).unwrap();
         assert_eq!(alarm.severity, Severity::Critical);
         assert!(alarm.cure.contains("--join n2:7101,n3:7101"), "{}", alarm.cure);
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<FormerCluster>("former_cluster");
     }
 }

@@ -357,3 +357,17 @@ async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
 fn failed_change(error: TableError) -> Reply {
     Reply::Failed(error.after_routing().into())
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Request>("request");
+        pin_postcard::<Reply>("reply");
+        pin_postcard::<Result<String, mnemon_api::Failure>>("operator_reply");
+    }
+}

@@ -137,6 +137,8 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
     use super::*;
 
     const ME: NodeId = NodeId(1);
@@ -168,5 +170,10 @@ mod tests {
     fn a_running_node_refutes_gossip_that_it_is_down() {
         let me = FailureDetector::default();
         assert_eq!(me.take(ME, vec![(ME.0, 4, NodeLiveness::Silent)]), [(ME.0, 5, NodeLiveness::Present)]);
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Vec<GossipEntry>>("gossip");
     }
 }

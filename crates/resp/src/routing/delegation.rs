@@ -126,3 +126,15 @@ async fn run(caller: &Caller, request: Args<'_>) -> Result<Vec<u8>, TableError> 
 fn malformed(cause: impl std::fmt::Display) -> TableError {
     TableError::Aborted(format!("cannot pass one of its commands to another node: {cause}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Delegated>("delegated");
+    }
+}

@@ -161,6 +161,7 @@ pub(super) fn take_reply(message: &mut &[u8]) -> Option<Answer> {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_postcard;
     use mnemon_table::TableError;
     use mnemon_table::router::{Outcome, Rejected};
 
@@ -188,5 +189,12 @@ mod tests {
         for mut message in [&b""[..], b"+OK\r\n"] {
             assert_eq!(take_reply(&mut message).unwrap().outcome(), Outcome::Unknown);
         }
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<Header>("header");
+        pin_postcard::<CallImage<Address, Vec<Vec<&Bytes>>>>("call");
+        pin_postcard::<ReplyImage<'_>>("reply");
     }
 }

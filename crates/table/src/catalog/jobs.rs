@@ -279,6 +279,8 @@ impl Catalog {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::{pin_json, pin_json_text};
+
     use super::*;
     use crate::schema::{Placement, Storage};
 
@@ -292,5 +294,12 @@ mod tests {
             assert!(matches!(serde_json::from_slice(&old), Ok(JobGoal::Layout(read)) if read == change));
             assert_eq!(serde_json::to_vec(&JobGoal::Layout(change)).unwrap(), old);
         }
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_json::<RemoteError>("job_error");
+        pin_json::<LayoutChange>("layout_change");
+        include_str!("../../tests/formats/job_goals.jsonl").lines().for_each(pin_json_text::<JobGoal>);
     }
 }

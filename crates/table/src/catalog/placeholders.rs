@@ -396,3 +396,17 @@ pub(super) struct Places {
     /// Reserved tables in the main group, keyed by the name of the table that each will replace.
     pub(super) beside: HashMap<String, TableId>,
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_json_text;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        include_str!("../../tests/formats/placeholders.jsonl")
+            .lines()
+            .for_each(pin_json_text::<Located<Schema>>);
+    }
+}

@@ -225,3 +225,16 @@ impl Call for GroupCall<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<(u32, Request)>("group_request");
+        pin_postcard::<WireReply>("group_reply");
+    }
+}

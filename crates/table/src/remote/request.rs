@@ -382,3 +382,16 @@ impl Reply {
         if let Self::Keys(keys) = self { Ok(keys.into_iter().next()) } else { Err(self.unexpected()) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_record;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_record::<Envelope<Request>>("request");
+        pin_record::<(Reply,)>("reply");
+    }
+}

@@ -224,6 +224,8 @@ fn check_partitions(definition: &Definition) -> Result<(), TableError> {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_sim::formats::pin_json;
+
     use super::*;
     use crate::schema::{AttributeType, SchemaBuilder};
 
@@ -338,5 +340,10 @@ mod tests {
         assert!(refusal(of(&["id"]).max_entries(0)).contains("max_entries"));
         assert!(refusal(of(&["id"]).max_bytes(0)).contains("max_bytes"));
         assert!(of(&["id"]).kind(Kind::Bag).max_entries(1).max_bytes(1).ttl_ms(1).build().is_ok());
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_json::<Definition>("definition");
     }
 }

@@ -39,3 +39,15 @@ impl GroupController {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_postcard;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_postcard::<ServingReplicas>("serving_replicas");
+    }
+}

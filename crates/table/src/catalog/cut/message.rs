@@ -81,3 +81,16 @@ pub(super) fn encode(message: impl Serialize) -> Option<Vec<u8>> {
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     RecordRef::parse(bytes).and_then(from_record).ok().map(|(message,)| message)
 }
+
+#[cfg(test)]
+mod tests {
+    use mnemon_sim::formats::pin_record;
+
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        pin_record::<(Request,)>("cut_request");
+        pin_record::<(Reply,)>("cut_reply");
+    }
+}
