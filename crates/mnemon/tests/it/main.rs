@@ -31,6 +31,7 @@ mod ram;
 mod readme;
 mod record_options;
 mod records;
+mod released;
 mod remote;
 mod remote_commands;
 mod replica_storage;

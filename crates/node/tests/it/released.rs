@@ -1,33 +1,12 @@
 //! Data directories of released versions open intact: one from a killed node (log only), and one from a
 //! stopped node (checkpoints and disk-only rows).
 
-use std::fs::{self, OpenOptions};
 use std::net::SocketAddr;
 use std::path::Path;
 
 use mnemon_node::Node;
 
 use crate::{assert_replies, place};
-
-/// The fixtures' log segments omit the zeros after the last entry.
-const SEGMENT_BYTES: u64 = 16 << 20;
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("a fixture") {
-        let entry = entry.expect("an entry");
-        let to = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &to);
-            continue;
-        }
-        fs::copy(entry.path(), &to).expect("a copy");
-        if to.extension().is_some_and(|extension| extension == "seg") {
-            let segment = OpenOptions::new().write(true).open(&to).expect("the copy");
-            segment.set_len(SEGMENT_BYTES).expect("room");
-        }
-    }
-}
 
 /// An array of JSON texts.
 fn records(records: &[&str]) -> String {
@@ -38,7 +17,7 @@ fn records(records: &[&str]) -> String {
 async fn assert_fixture_opens(name: &str) {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/0.1").join(name);
     let data = place(&format!("released-{name}"));
-    copy(&fixture, &data);
+    mnemon_sim::unpack_fixture(&fixture, &data);
     let ada = r#"{"id":1,"name":"Ada","age":37}"#;
     // The second start reads what the first has written.
     for start in 1..=2 {
