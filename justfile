@@ -44,6 +44,14 @@ nemesis ROUNDS="20":
     MNEMON_BINARY="${CARGO_TARGET_DIR:-$PWD/target}/release/mnemon" MNEMON_NEMESIS_ROUNDS={{ ROUNDS }} \
         MNEMON_LONG_TESTS=1 cargo test -p mnemon-cli --test it nemesis -- --include-ignored --nocapture
 
+# Upgrades a cluster of the last release under load, rolls it back and upgrades it again (needs Linux).
+upgrade:
+    bash .ci/run upgrade
+
+# Type-checks everything for macOS on Apple Silicon (needs micromamba).
+cross *ARGS:
+    .ci/cross {{ ARGS }}
+
 # Runs fresh seeds of the cluster simulator on all cores: `just sim 600`.
 sim SECONDS="60" *ARGS:
     cargo run --profile sim -p mnemon-simulator -- search {{ SECONDS }} {{ ARGS }}

@@ -19,8 +19,11 @@ mod placements;
 mod register;
 mod requests;
 mod schedule;
+mod transfers;
+mod upgrade;
 
 use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
 use std::thread::scope;
 
 use crate::crash::{RandomSource, setting};
@@ -30,6 +33,7 @@ use crate::nemesis::faults::Machines;
 use crate::nemesis::nodes::Nodes;
 use crate::nemesis::operations::Operator;
 use crate::nemesis::schedule::{Phase, Schedule};
+use crate::process::binary_on;
 
 const READERS: usize = 3;
 
@@ -51,15 +55,8 @@ fn guarded(nodes: &Nodes<'_>, work: impl FnOnce()) {
     work();
 }
 
-#[test]
-#[ignore = "overlaps with the simulator: `just all` runs it"]
-fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
-    let seed = setting("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
-    println!("repeat with MNEMON_SEED={seed}");
-    let schedule = &Schedule::new(setting("MNEMON_NEMESIS_ROUNDS").unwrap_or(10));
-    let place = kept_place("nemesis");
-    let machines = Machines::new(&place, schedule.rounds);
-    let nodes = &Nodes::new(&place, schedule);
+/// Starts the cluster, runs `disturb` while the clients work, and then checks every table.
+fn run_under_load(nodes: &Nodes<'_>, disturb: impl FnOnce(&Clients<'_>)) {
     let clients = &Clients::new(nodes);
     guarded(nodes, || {
         nodes.start_cluster();
@@ -73,20 +70,46 @@ fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
         for reader in 0..READERS {
             threads.spawn(move || guarded(nodes, || clients.read_until_over(reader)));
         }
-        // Each thread has its own generator, so that its choices do not depend on timing.
-        let operator = Operator::new(nodes, RandomSource(seed.rotate_left(32)));
-        let operator = threads.spawn(move || guarded(nodes, || operator.run()));
         guarded(nodes, || {
-            machines.inject_faults(nodes, RandomSource(seed));
-            schedule.advance(Phase::Recovery);
-            operator.join().expect("the operator's checks hold");
+            disturb(clients);
             checks::writers_continue(clients);
-            schedule.advance(Phase::Over);
+            nodes.schedule.advance(Phase::Over);
         });
     });
     guarded(nodes, || checks::after_faults(clients));
     nodes.kill_all();
     checks::no_node_has_panicked(nodes);
+}
+
+/// Runs two tasks at once, and waits for both.
+fn concurrently(nodes: &Nodes<'_>, first: impl FnOnce() + Send, second: impl FnOnce()) {
+    scope(|threads| {
+        threads.spawn(|| guarded(nodes, first));
+        guarded(nodes, second);
+    });
+}
+
+#[test]
+#[ignore = "overlaps with the simulator: `just all` runs it"]
+fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
+    let seed = setting("MNEMON_SEED").unwrap_or_else(|| RandomState::new().hash_one(0) | 1);
+    println!("repeat with MNEMON_SEED={seed}");
+    let schedule = &Schedule::new(setting("MNEMON_NEMESIS_ROUNDS").unwrap_or(10));
+    let place = kept_place("nemesis");
+    let machines = Machines::new(&place, schedule.rounds);
+    let launcher = |data: &Path| {
+        let mut command = binary_on(data);
+        command.envs(faults::environment(data));
+        command
+    };
+    let nodes = &Nodes::new(&place, schedule, &launcher);
+    // Each thread has its own generator, so that its choices do not depend on timing.
+    let operator = Operator::new(nodes, RandomSource(seed.rotate_left(32)));
+    let inject_faults = || {
+        machines.inject_faults(nodes, RandomSource(seed));
+        schedule.advance(Phase::Recovery);
+    };
+    run_under_load(nodes, |_| concurrently(nodes, || operator.run(), inject_faults));
     drop(machines);
     // The logs of the replicas are preallocated, and take a lot of space.
     drop(std::fs::remove_dir_all(place));

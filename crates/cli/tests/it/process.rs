@@ -24,6 +24,11 @@ fn lifetime() -> Duration {
 pub(crate) fn binary() -> Command {
     let path =
         std::env::var_os("MNEMON_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_mnemon").into(), PathBuf::from);
+    program(&path)
+}
+
+/// Like `binary`, for any build of Mnemon.
+pub(crate) fn program(path: &Path) -> Command {
     let mut command = Command::new(path);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("MNEMON_") {
@@ -37,7 +42,11 @@ pub(crate) fn binary() -> Command {
 
 /// Like `binary`, but with a data directory.
 pub(crate) fn binary_on(data: &Path) -> Command {
-    let mut command = binary();
+    serving(binary(), data)
+}
+
+/// Makes a `program` serve from a data directory.
+pub(crate) fn serving(mut command: Command, data: &Path) -> Command {
     command.env_remove("MNEMON_RAM").env("MNEMON_RESP", "127.0.0.1:0").args(["serve", "--data"]).arg(data);
     command
 }
@@ -156,7 +165,6 @@ impl Running {
     }
 
     /// The process ID.
-    #[cfg(target_os = "linux")]
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }

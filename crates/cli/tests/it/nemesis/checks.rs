@@ -37,6 +37,18 @@ pub(super) fn writers_continue(clients: &Clients<'_>) {
     }
 }
 
+/// Checks that every node can write every table and read its fixed rows. The clients may be running.
+pub(super) fn every_node_serves_every_table(nodes: &Nodes<'_>) {
+    for table in TABLES {
+        let key = table.key("probe".to_owned());
+        for node in table.servers(nodes) {
+            let what = format!("write {key} through {}", name(node));
+            nodes.schedule.retry(&what, || key.write(&mut nodes.endpoint(node)?.connect()?, 1));
+        }
+        has_fixed_rows(nodes, table);
+    }
+}
+
 /// Checks every table through every node. The clients must have stopped.
 pub(super) fn after_faults(clients: &Clients<'_>) {
     let nodes = clients.nodes;

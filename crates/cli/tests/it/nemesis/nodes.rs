@@ -6,16 +6,15 @@
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 
 use mnemon_http::api::{self, tolerates_a_failure};
 use parking_lot::{FairMutex, FairMutexGuard, Mutex};
 
-use super::faults;
 use super::requests::{Endpoint, Failure};
 use super::schedule::Schedule;
 use crate::cluster::cluster_address;
-use crate::process::{Running, binary_on};
+use crate::process::Running;
 
 /// The number of nodes that are always members.
 pub(super) const PERMANENT: usize = 3;
@@ -27,9 +26,13 @@ pub(super) fn name(node: usize) -> String {
     format!("n{}", node + 1)
 }
 
+/// Returns the command that serves from a data directory.
+pub(super) type Launcher<'a> = &'a (dyn Fn(&Path) -> Command + Sync);
+
 pub(super) struct Nodes<'a> {
     pub(super) schedule: &'a Schedule,
     place: PathBuf,
+    launcher: Launcher<'a>,
     processes: Mutex<[Option<Running>; NODES]>,
     /// The cluster addresses of the permanent nodes, which stay the same across restarts.
     addresses: Mutex<Vec<String>>,
@@ -38,9 +41,9 @@ pub(super) struct Nodes<'a> {
 }
 
 impl<'a> Nodes<'a> {
-    pub(super) fn new(place: &Path, schedule: &'a Schedule) -> Self {
+    pub(super) fn new(place: &Path, schedule: &'a Schedule, launcher: Launcher<'a>) -> Self {
         let (processes, addresses, fault_lock) = Default::default();
-        Self { schedule, place: place.to_owned(), processes, addresses, fault_lock }
+        Self { schedule, place: place.to_owned(), launcher, processes, addresses, fault_lock }
     }
 
     pub(super) fn start_cluster(&self) {
@@ -64,8 +67,8 @@ impl<'a> Nodes<'a> {
         let (data, mut seeds) = (self.data(node), self.addresses.lock().clone());
         let is_new = node >= seeds.len();
         let address = if is_new { "127.0.0.1:0".to_owned() } else { seeds.remove(node) };
-        let mut command = binary_on(&data);
-        command.envs(faults::environment(&data)).env("MNEMON_SECRET", "the secret of the nemesis test");
+        let mut command = (self.launcher)(&data);
+        command.env("MNEMON_SECRET", "the secret of the nemesis test");
         command.args(["--lab", "--http", "127.0.0.1:0", "--name", &name(node), "--cluster", &address]);
         if is_new && !seeds.is_empty() {
             command.args(["--join", &seeds.join(",")]);
@@ -90,6 +93,16 @@ impl<'a> Nodes<'a> {
         let file = File::options().create(true).append(true).open(self.log_file(node));
         file.and_then(|mut file| writeln!(file, "{log}{status}")).expect("the log can be saved");
         Some(status)
+    }
+
+    /// Stops a node gracefully and starts it again, without waiting until it is ready.
+    pub(super) fn restart(&self, node: usize) {
+        self.schedule.log(format_args!("  {} restarts", name(node)));
+        self.signal(node, "TERM");
+        let status = self.wait_for_exit(node);
+        self.schedule.stop_if_failed();
+        assert!(status.is_some_and(|status| status.success()), "{} stopped with {status:?}", name(node));
+        self.start(node);
     }
 
     pub(super) fn kill(&self, node: usize) {

@@ -6,7 +6,7 @@ mod tables;
 
 use std::collections::BTreeMap;
 
-use super::nodes::{Nodes, name};
+use super::nodes::{Nodes, PERMANENT, name};
 use super::requests::Failure;
 use super::schedule::{Deck, Phase};
 use crate::crash::RandomSource;
@@ -91,6 +91,17 @@ impl Attempt<'_> {
     fn command(&self, command: &str) -> Result<(), Failure> {
         self.nodes.schedule.log(format_args!("  {}> {command}", name(self.via)));
         self.nodes.endpoint(self.via)?.command(command)
+    }
+}
+
+/// Runs each operation on tables until it succeeds. In three consecutive rounds, every node receives each of them.
+pub(super) fn complete_each_on_tables(nodes: &Nodes<'_>, round: usize) {
+    for (choice, operation) in (round..).zip(Operation::ON_TABLES) {
+        let mut attempt = Attempt { nodes, via: choice % PERMANENT, number: 10_000 * round as u64, choice };
+        nodes.schedule.retry(&format!("run {operation:?} through {}", name(attempt.via)), || {
+            attempt.number += 1;
+            attempt.run(*operation).inspect_err(|cause| nodes.schedule.log(format_args!("  {cause}")))
+        });
     }
 }
 

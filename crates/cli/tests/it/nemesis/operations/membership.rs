@@ -86,12 +86,7 @@ fn wait_until_fourth_is_removed(nodes: &Nodes<'_>, via: usize, should_forget: bo
 pub(super) fn restart_all(nodes: &Nodes<'_>) {
     for node in nodes.running() {
         let no_faults = nodes.exclude_faults();
-        nodes.schedule.log(format_args!("  {} restarts", name(node)));
-        nodes.signal(node, "TERM");
-        let status = nodes.wait_for_exit(node);
-        nodes.schedule.stop_if_failed();
-        assert!(status.is_some_and(|status| status.success()), "{} stopped with {status:?}", name(node));
-        nodes.start(node);
+        nodes.restart(node);
         drop(no_faults);
         nodes.wait_until_ready(node);
     }
