@@ -20,7 +20,6 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use mnemon_store::{Expiry, Op, Scan, Store, StoreConfig, SystemClock, TableId, TableReplica, When};
 use mnemon_store::{Kind, TableOptions};
-use nix::sys::resource::{UsageWho, getrusage};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::clock;
@@ -192,11 +191,19 @@ fn cpu_time() -> u64 {
     u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 
-/// The page faults of this thread so far. Always `None` if the system does not count them, so no fault is
-/// detected.
+/// The page faults of this thread so far.
+#[cfg(target_os = "linux")]
 fn page_faults() -> Option<i64> {
+    use nix::sys::resource::{UsageWho, getrusage};
+
     let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
     Some(usage.minor_page_faults() + usage.major_page_faults())
+}
+
+/// Other systems do not count page faults per thread, so none is detected.
+#[cfg(not(target_os = "linux"))]
+fn page_faults() -> Option<i64> {
+    None
 }
 
 fn histogram() -> Result<Histogram<u64>, Error> {

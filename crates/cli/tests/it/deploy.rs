@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::data::place;
 use crate::http::request;
-use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
+use crate::process::{Running, binary, binary_on, finished, wait_until};
 
 fn text(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(name);
@@ -74,7 +74,7 @@ fn systemd_is_notified_when_the_node_accepts_clients() {
     let name = format!("mnemon-service-{}", std::process::id());
     let address = SocketAddr::from_abstract_name(&name).expect("a short name");
     let systemd = UnixDatagram::bind_addr(&address).expect("the name is new");
-    systemd.set_read_timeout(Some(DEADLINE)).expect("it is not zero");
+    systemd.set_read_timeout(Some(crate::process::DEADLINE)).expect("it is not zero");
     let mut command = binary();
     let node =
         Running::start(command.env("NOTIFY_SOCKET", format!("@{name}")).args(["--resp", "127.0.0.1:0"]));
