@@ -229,7 +229,7 @@ fn banner(name: &str, listeners: &Listeners) -> String {
     let http: String = [http, https]
         .into_iter()
         .flatten()
-        .map(|(scheme, at)| format!("  HTTP     {scheme}://{at}/healthz\n"))
+        .map(|(scheme, at)| format!("  HTTP     {scheme}://{at}/healthz\n  console  {scheme}://{at}/\n"))
         .collect();
     let line = listeners.line.map_or_else(String::new, |line| format!("  line     {line}\n"));
     let cluster = listeners.cluster.map_or_else(String::new, |cluster| format!("  cluster  {cluster}\n"));
@@ -251,6 +251,11 @@ fn banner(name: &str, listeners: &Listeners) -> String {
     if !listeners.protected && !address.ip().to_canonical().is_loopback() {
         text.push_str(
             "  warning  no password: anyone who reaches this address can read and change everything\n",
+        );
+    }
+    if cfg!(debug_assertions) {
+        text.push_str(
+            "  build    debug, largely unoptimised; for real use, run `cargo install --path crates/cli --locked`\n",
         );
     }
     text.push_str("  stop     Ctrl-C or SIGTERM\n");
@@ -290,6 +295,8 @@ mod tests {
             assert!(
                 banner.contains(command)
                     && banner.contains("HTTP     http://127.0.0.1:7072/healthz\n")
+                    && banner.contains("console  http://127.0.0.1:7072/\n")
+                    && banner.contains("unoptimised") == cfg!(debug_assertions)
                     && banner.contains("shop1")
                     && banner.contains("RAM"),
                 "{banner}"

@@ -7,9 +7,9 @@
 //! terminals, where each takes a number every second, and stop any of them:
 //!
 //! ```text
-//! cargo run -p mnemon --example counter -- oslo 127.0.0.1:7101
-//! cargo run -p mnemon --example counter -- rome 127.0.0.1:7102 127.0.0.1:7101
-//! cargo run -p mnemon --example counter -- cairo 127.0.0.1:7103 127.0.0.1:7101
+//! cargo run --example counter -- oslo 127.0.0.1:7101
+//! cargo run --example counter -- rome 127.0.0.1:7102 127.0.0.1:7101
+//! cargo run --example counter -- cairo 127.0.0.1:7103 127.0.0.1:7101
 //! ```
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]

@@ -4,9 +4,9 @@
 //! three terminals. Each prints all measurements whenever a node joins or leaves:
 //!
 //! ```text
-//! cargo run -p mnemon --example stations -- oslo 127.0.0.1:7101
-//! cargo run -p mnemon --example stations -- rome 127.0.0.1:7102 127.0.0.1:7101
-//! cargo run -p mnemon --example stations -- cairo 127.0.0.1:7103 127.0.0.1:7101
+//! cargo run --example stations -- oslo 127.0.0.1:7101
+//! cargo run --example stations -- rome 127.0.0.1:7102 127.0.0.1:7101
+//! cargo run --example stations -- cairo 127.0.0.1:7103 127.0.0.1:7101
 //! ```
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
