@@ -13,11 +13,14 @@ use crate::table::to_ms;
 use crate::{Clock, ManualClock, Node, NodeBuilder, StartError, SystemClock};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const OPEN_FILES: u64 = 10_240;
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Real nodes on loopback ports, with their data in a temporary directory that is deleted on drop.
 ///
 /// `cluster[0]` is the node named `n0`, and so on. Methods panic if there is no node with the given index.
+///
+/// Starting a cluster raises the process's limit on open files, because parallel tests exceed the default of macOS.
 ///
 /// ```
 /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -73,6 +76,8 @@ impl TestCluster {
         nodes: usize,
         configure: impl Fn(NodeBuilder) -> NodeBuilder + Send + Sync + 'static,
     ) -> Result<Self, StartError> {
+        // If the limit cannot be raised, it may still suffice.
+        drop(rlimit::increase_nofile_limit(OPEN_FILES));
         let mut cluster = Self {
             nodes: Vec::new(),
             configure: Box::new(configure),

@@ -41,6 +41,7 @@ mod sessions;
 mod spans;
 mod stored_queries;
 mod subscriptions;
+mod test_cluster;
 mod transactions;
 mod transactions_elsewhere;
 mod transforms;
