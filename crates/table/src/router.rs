@@ -300,6 +300,7 @@ impl Router {
         let has_moved = || self.is_moving(to) || !call.locate().is_same(tried);
         match (rejected, tried) {
             (Rejected::StaleSchema, _) => true,
+            (Rejected::Locked, _) if call.outlasts_schema_change() => true,
             _ if has_moved() => true,
             // Only a move or the loss of its replicas locks or removes a partition.
             (Rejected::Locked | Rejected::Loading, _) if to.is_partition() => true,

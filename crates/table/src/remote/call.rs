@@ -172,6 +172,10 @@ impl Call for TableCall {
         self.schema_version().is_err()
     }
 
+    fn outlasts_schema_change(&self) -> bool {
+        matches!(*self.request, Request::Read(_) | Request::RecordsAfter(..))
+    }
+
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply> {
         *self.last_node.lock() = Node::Own;
         Box::pin(async move { self.receive(table.serve(self.schema_version()?, &self.request).await) })

@@ -37,6 +37,11 @@ pub trait Call: Send + Sync {
         false
     }
 
+    /// Whether the call reads records under any schema, so that it can wait for a schema change to end.
+    fn outlasts_schema_change(&self) -> bool {
+        false
+    }
+
     /// Runs the call on this node's replica.
     fn run_here(&self, table: Arc<Table>) -> Attempting<'_, Self::Reply>;
 

@@ -4,6 +4,7 @@ use mnemon_store::StoreError;
 
 use super::*;
 use crate::feed::Detail;
+use crate::query::Query;
 use crate::scripted_group::replicated_table;
 
 fn no_quorum() -> Result<(), StoreError> {
@@ -36,6 +37,20 @@ async fn a_read_follows_a_table_whose_replica_closes_during_the_barrier() {
     assert_eq!(version.has_left().await, Err(TableError::Store(StoreError::Closed)));
     table.redirect_without_locking(replicated_table().0);
     assert_eq!(version.has_left().await, Ok(true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_routed_read_that_overlaps_a_schema_change_runs_again() {
+    for request in [Request::Read(Read::Select(Query::all())), Request::RecordsAfter(Vec::new(), 1)] {
+        let (table, replica) = replicated_table();
+        let changed = table.clone();
+        *replica.meanwhile.lock() = Some(Box::new(move || {
+            changed.begin_layout_change(&changed.schema());
+            changed.end_layout_change();
+        }));
+        assert_eq!(table.ask(request).await.and_then(Reply::records), Ok(Vec::new()));
+        assert_eq!(table.shape(), 2, "the schema has changed during the read");
+    }
 }
 
 #[test]
