@@ -219,7 +219,8 @@ impl DiscFile for FsFile {
         let present = self.0.metadata()?.len().min(len);
         fill(&self.0, present)?;
         self.0.set_len(present)?;
-        reserve(&self.0, len)
+        // On macOS, reserving an allocated range would allocate as much again.
+        if present < len { reserve(&self.0, len) } else { Ok(()) }
     }
 
     fn cut(&self, len: u64) -> io::Result<()> {

@@ -4,7 +4,7 @@
 //! killing, starting and restarting nodes. Invariants: it listens on loopback only, and pages from other
 //! origins cannot control the nodes.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -59,11 +59,11 @@ pub(super) fn serve(port: u16, cluster: &Arc<Mutex<Cluster>>) -> Result<SocketAd
     Ok(address)
 }
 
-/// Opens a page in the user's browser, if a display is available.
+/// Opens a page in the user's browser, if a display is available. On macOS, a terminal implies one.
 pub(super) fn open(url: &str) {
     let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
     let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
-    if has_screen || cfg!(target_os = "macos") {
+    if has_screen || cfg!(target_os = "macos") && io::stdout().is_terminal() {
         use std::process::{Command, Stdio};
         // A failure is harmless, because the URL is also printed.
         drop(Command::new(program).arg(url).stdout(Stdio::null()).stderr(Stdio::null()).spawn());

@@ -333,7 +333,10 @@ fn clients_cannot_use_the_reserved_file_descriptors() {
     let mut first = node.connect();
     first.ask("T.WAIT 30000 db0", "+OK\r\n");
     first.ask("CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$3\r\n100\r\n");
-    let _idle: Vec<_> = (0..210).map(|_| node.connect()).collect();
+    let mut idle: Vec<_> = (0..110).map(|_| node.connect()).collect();
+    // Waiting for a refusal empties the listener's backlog, which holds only 128 connections on macOS.
+    node.connect().expect("-ERR max number of clients reached");
+    idle.extend((0..100).map(|_| node.connect()));
     node.connect().expect("-ERR max number of clients reached");
     crate::backup::done(&node, &["ctl", "backup", "create"]);
     first.ask("CONFIG SET maxclients 100", "+OK\r\n");
