@@ -9,9 +9,11 @@ use std::process::Command;
 use mnemon_control::FormatLevel;
 use mnemon_http::api;
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use super::clients::Clients;
 use super::nodes::{Nodes, PERMANENT, name};
+use super::requests::Failure;
 use super::schedule::{Phase, Schedule};
 use super::transfers::Transfers;
 use super::{checks, concurrently, operations, run_under_load};
@@ -60,6 +62,7 @@ fn a_released_cluster_upgrades_rolls_back_and_upgrades_again() {
                 restart_during_layout_change(nodes, node);
                 operations::complete_each_on_tables(nodes, rollout * (PERMANENT + 1) + node);
                 checks::every_node_serves_every_table(nodes);
+                operator_queries_reach_all_nodes(nodes);
                 checks::writers_continue(clients);
                 transfers.complete_through_every_node();
             }
@@ -83,6 +86,18 @@ fn restart_during_layout_change(nodes: &Nodes<'_>, node: usize) {
     };
     concurrently(nodes, change_layout, || nodes.schedule.as_fault(|| nodes.restart(node)));
     nodes.wait_until_ready(node);
+}
+
+/// The replies to these queries are JSON that may gain fields, so no test pins their bytes.
+fn operator_queries_reach_all_nodes(nodes: &Nodes<'_>) {
+    for (node, path) in (0..PERMANENT).flat_map(|node| ["logs", "performance"].map(|path| (node, path))) {
+        nodes.schedule.retry(&format!("get {path} of all nodes through {}", name(node)), || {
+            match &nodes.endpoint(node)?.get::<Value>(path)?["missing"] {
+                Value::Array(missing) if missing.is_empty() => Ok(()),
+                missing => Err(Failure::unknown(missing)),
+            }
+        });
+    }
 }
 
 fn await_level(nodes: &Nodes<'_>, level: u16) {
