@@ -131,6 +131,7 @@ mod tests {
 
     #[test]
     fn the_encoding_is_pinned() {
+        mnemon_sim::formats::pin_bytes("framing", &encode(&Request::List, b"contents"));
         pin_json::<Request>("peer_request");
         pin_json::<Job>("job");
         pin_json::<crate::cluster_schedule::ScheduleStatus>("schedule_status");

@@ -200,6 +200,7 @@ mod tests {
 
     #[test]
     fn the_encoding_is_pinned() {
+        mnemon_sim::formats::pin_bytes("greeting", &greeting(9).encode());
         pin_postcard::<Claim>("claim");
         pin_postcard::<Admission>("admission");
     }

@@ -82,7 +82,7 @@ impl Multicast {
         let socket = UdpSocket::from_std(socket.into())?;
         let mut nonce = [0; 32];
         SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("cannot generate random bytes"))?;
-        let question = [&MAGIC[..], &nonce, self.prove(QUERY_LABEL, &nonce, b"").as_ref()].concat();
+        let question = self.query(&nonce);
         let (until, mut found, mut bytes) =
             (Instant::now() + within, BTreeSet::new(), [0; MAX_MESSAGE_BYTES]);
         while Instant::now() < until {
@@ -97,6 +97,10 @@ impl Multicast {
             }
         }
         Ok(found)
+    }
+
+    fn query(&self, nonce: &[u8]) -> Vec<u8> {
+        [&MAGIC[..], nonce, self.prove(QUERY_LABEL, nonce, b"").as_ref()].concat()
     }
 
     /// Returns the address in `answer` if it is a valid response to the query with this nonce.
@@ -207,5 +211,13 @@ mod tests {
         assert_eq!(ours.address_in(&question, &nonce), None);
         assert_eq!(ours.answer_to(&answer[..QUERY_BYTES], "n1:1"), None);
         assert!((0..QUERY_BYTES).all(|length| ours.answer_to(&question[..length], "n1:1").is_none()));
+    }
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        let (group, nonce) = (group(1, "cobalt"), [7; 32]);
+        let query = group.query(&nonce);
+        mnemon_sim::formats::pin_bytes("discovery_query", &query);
+        mnemon_sim::formats::pin_bytes("discovery_response", &group.answer_to(&query, "n1:7101").unwrap());
     }
 }

@@ -317,6 +317,7 @@ mod tests {
         let mut machine = StateMachine::default();
         let make = GroupChange::MakeInRam { nodes: vec![10], copies: None };
         machine.groups.change(make, &BTreeMap::new()).unwrap();
+        machine.zones.insert(1, "east".to_owned());
         let unregistered = machine.clone();
         let register = GroupChange::Registry { group: 1, change: RegistryChange::Register(10) };
         machine.groups.change(register, &BTreeMap::new()).unwrap();
@@ -336,6 +337,7 @@ mod tests {
             tables: Vec::new(),
         };
         assert_eq!(SnapshotMeta::read(&snapshot.to_bytes().unwrap()).unwrap().machine, snapshot.machine);
+        mnemon_sim::formats::pin_bytes("snapshot_with_appended", &snapshot.to_bytes().unwrap());
 
         let added = (&unregistered.claims, BTreeSet::from([1_u32]), &unregistered.zones);
         let earlier_format = [encode(&snapshot).unwrap(), encode(&added).unwrap()].concat();

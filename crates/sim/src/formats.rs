@@ -50,6 +50,44 @@ pub fn pin_json_text<'t, T: Serialize + Deserialize<'t>>(text: &'t str) {
     assert_eq!(serde_json::to_string(&value).expect("it was JSON"), text);
 }
 
+/// Pins one message that is encoded without serde.
+pub fn pin_bytes(name: &str, bytes: &[u8]) {
+    let line = escape(bytes) + "\n";
+    check_file(name, |pinned| {
+        if pinned.is_empty() { Ok(line) } else { compare(pinned, &line).map(|()| String::new()) }
+    });
+}
+
+fn check_file(name: &str, missing_lines: impl FnOnce(&str) -> Result<String, Box<dyn Error>>) {
+    // Cargo runs a test in the directory of its crate.
+    let file = format!("tests/formats/{name}.txt");
+    let pinned = fs::read_to_string(&file).unwrap_or_default();
+    let missing = missing_lines(&pinned).unwrap_or_else(|cause| panic!("{file}: {cause}"));
+    if std::env::var_os("MNEMON_BLESS").is_some() {
+        let written = fs::create_dir_all("tests/formats").and_then(|()| fs::write(&file, pinned + &missing));
+        written.expect("the sources are writable");
+    } else {
+        assert!(missing.is_empty(), "{file} lacks these lines; MNEMON_BLESS=1 appends them:\n{missing}");
+    }
+}
+
+fn compare(pinned: &str, now: &str) -> Result<(), Box<dyn Error>> {
+    if pinned == now {
+        Ok(())
+    } else {
+        Err(format!("the format has changed\npinned: {pinned}\n   now: {now}").into())
+    }
+}
+
+/// Percent-encoding leaves names and JSON readable.
+fn escape(bytes: &[u8]) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'%';
+    bytes
+        .iter()
+        .map(|&byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") })
+        .collect()
+}
+
 fn postcard_codec<T: Serialize + Deserialize<'static>>() -> Codec {
     Codec {
         sample: |sampler| Ok(postcard::to_stdvec(&T::deserialize(sampler)?)?),
@@ -65,17 +103,7 @@ struct Codec {
 
 impl Codec {
     fn pin(&self, name: &str) {
-        // Cargo runs a test in the directory of its crate.
-        let file = format!("tests/formats/{name}.txt");
-        let pinned = fs::read_to_string(&file).unwrap_or_default();
-        let missing = self.missing_lines(&pinned).unwrap_or_else(|cause| panic!("{file}: {cause}"));
-        if std::env::var_os("MNEMON_BLESS").is_some() {
-            let written =
-                fs::create_dir_all("tests/formats").and_then(|()| fs::write(&file, pinned + &missing));
-            written.expect("the sources are writable");
-        } else {
-            assert!(missing.is_empty(), "{file} lacks these lines; MNEMON_BLESS=1 appends them:\n{missing}");
-        }
+        check_file(name, |pinned| self.missing_lines(pinned));
     }
 
     /// Verifies the pinned lines, and returns lines for the variants that they do not cover.
@@ -83,9 +111,7 @@ impl Codec {
         let coverage = Coverage::new();
         for line in pinned.lines() {
             let now = self.line(line.split_once(' ').map_or(line, |(path, _)| path), &coverage)?;
-            if now != line {
-                return Err(format!("the format has changed\npinned: {line}\n   now: {now}").into());
-            }
+            compare(line, &now)?;
         }
         let mut missing = String::new();
         while let Some(path) = coverage.take_missing_path() {
@@ -100,16 +126,7 @@ impl Codec {
         if (self.round_trip)(bytes).map_err(at_path)? != bytes {
             return Err(format!("{path}: the bytes decode to a different value").into());
         }
-        // Percent-encoding leaves names and JSON readable.
-        let mut line = format!("{path} ");
-        for byte in bytes {
-            if byte.is_ascii_graphic() && *byte != b'%' {
-                line.push(char::from(*byte));
-            } else {
-                write!(line, "%{byte:02X}")?;
-            }
-        }
-        Ok(line)
+        Ok(format!("{path} {}", escape(bytes)))
     }
 }
 

@@ -112,13 +112,18 @@ impl GroupLinks {
             {
                 self.peers.links().send(node, class, introduction);
             }
-            frame.extend_from_slice(&own.to_le_bytes());
-            frame.extend_from_slice(&self.group.to_le_bytes());
-            frame.push(CONSENSUS);
+            append_trailer(&mut frame, own, self.group);
             // Raft retransmits lost messages.
             self.peers.links().send(node, class, frame);
         }
     }
+}
+
+/// Marks a frame as a Raft message from a member of a group.
+fn append_trailer(frame: &mut Vec<u8>, member: u64, group: u32) {
+    frame.extend_from_slice(&member.to_le_bytes());
+    frame.extend_from_slice(&group.to_le_bytes());
+    frame.push(CONSENSUS);
 }
 
 impl mnemon_replica::Links for GroupLinks {
@@ -183,5 +188,17 @@ impl mnemon_replica::Links for GroupLinks {
                 before.values().filter(|node| !others.values().any(|known| known == *node)),
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        let mut frame = b"frame".to_vec();
+        append_trailer(&mut frame, 2, 3);
+        mnemon_sim::formats::pin_bytes("raft_trailer", &frame);
     }
 }

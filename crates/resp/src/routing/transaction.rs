@@ -295,3 +295,14 @@ fn elements(answer: &Answer, caller: &Caller) -> Option<Vec<Answer>> {
     }
     Some(answers)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        let watched = watched_key(b"key", &[1, 2, 3].map(u64::to_le_bytes).concat()).unwrap();
+        assert_eq!((watched.table, watched.version, watched.clock), (TableId(1), 2, 3));
+    }
+}

@@ -57,3 +57,12 @@ async fn a_scan_outlasts_the_idle_limit_only_while_its_reader_exists() {
     assert!(matches!(table.page_of_stream(abandoned, 0).await, Ok(Reply::NoSession)));
     assert!(slow.next_rows().await.unwrap().is_none());
 }
+
+#[test]
+fn the_encoding_is_pinned() {
+    let put = encode(&RowChange::Put(Row::bytes(1, Some(2), b"key", b"value")), Vec::new()).unwrap();
+    mnemon_sim::formats::pin_bytes(
+        "row_stream",
+        &encode(&RowChange::Delete(b"gone"[..].into()), put).unwrap(),
+    );
+}

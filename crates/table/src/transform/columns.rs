@@ -106,3 +106,14 @@ impl Catalog {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_pinned() {
+        let reshape = Reshape(vec![Column::Old(1), Column::Constant(Term::Int(2))]);
+        mnemon_sim::formats::pin_bytes("reshape", &reshape.encode().unwrap());
+    }
+}
