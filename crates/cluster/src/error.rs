@@ -10,7 +10,7 @@ pub enum Error {
     #[error("{0}")]
     Cluster(String),
     /// The listener for other nodes cannot be opened, or its secret is invalid.
-    #[cfg(feature = "replication")]
+    #[cfg(feature = "links")]
     #[error(transparent)]
     Links(#[from] mnemon_links::ClusterError),
 }
