@@ -403,7 +403,7 @@ impl LockSet<'_, '_> {
         match check {
             Check::Scan { index, from, to, seen, .. } => {
                 let now = match index {
-                    Some(index) => self.index_scan(place, *index, from, to, now_ms)?,
+                    Some(index) => self.index_scan(place, index, from, to, now_ms)?,
                     None => self.row_scan(place, from, to, now_ms, seen.len())?,
                 };
                 if scanned::same(now, seen) { Ok(()) } else { Err(conflict(None)) }

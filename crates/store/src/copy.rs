@@ -282,8 +282,8 @@ impl TableReplica {
         self.has_indexes.store(any, Ordering::SeqCst);
     }
 
-    pub(crate) fn index(&self, id: IndexId) -> Option<Arc<Index>> {
-        self.indexes.load().iter().find(|index| index.id == id).cloned()
+    pub(crate) fn index(&self, id: &IndexId) -> Option<Arc<Index>> {
+        self.indexes.load().iter().find(|index| index.id == *id).cloned()
     }
 
     /// Whether commits report their changes.
@@ -295,7 +295,7 @@ impl TableReplica {
     /// Returns the indexes that are fully built.
     #[must_use]
     pub fn indexed(&self) -> Vec<IndexId> {
-        self.indexes.load().iter().filter(|index| index.is_complete()).map(|index| index.id).collect()
+        self.indexes.load().iter().filter(|index| index.is_complete()).map(|index| index.id.clone()).collect()
     }
 
     /// Waits for running commits to finish. Later commits see any state that was set before this call.

@@ -47,7 +47,7 @@ const CHANGE_OVERHEAD: usize = 80;
 /// leaves room for the prefix that distinguishes them in the tree.
 pub const MAX_KEY_BYTES: usize = MAX_ROW_KEY_BYTES - 16;
 /// The record size up to which key lengths need no check. An encoded key is less than four times as long as its
-/// term, so no key or index entry of such a record can exceed `MAX_KEY_BYTES`.
+/// term, so no key or index entry of such a record can exceed `MAX_KEY_BYTES`. Collations have no such bound.
 pub const SHORT_RECORD_BYTES: usize = MAX_KEY_BYTES / 4;
 
 /// What a map stores. The maps of a table share one tree, and each has its own key prefix.

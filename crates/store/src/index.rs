@@ -58,7 +58,7 @@ impl Index {
 
 /// Returns a row's index keys: one key, or for a bag one per distinct value among its objects.
 #[must_use]
-pub fn entry_keys(row: &Row, id: IndexId) -> SmallVec<[SmallVec<[u8; 40]>; 1]> {
+pub fn entry_keys(row: &Row, id: &IndexId) -> SmallVec<[SmallVec<[u8; 40]>; 1]> {
     let mut keys = SmallVec::new();
     match row.value() {
         Value::Bytes(body) => keys.extend(entry_key(body, id, row.key())),
@@ -72,7 +72,7 @@ pub fn entry_keys(row: &Row, id: IndexId) -> SmallVec<[SmallVec<[u8; 40]>; 1]> {
     keys
 }
 
-fn entry_key(body: &[u8], id: IndexId, primary: &[u8]) -> Option<Position> {
+fn entry_key(body: &[u8], id: &IndexId, primary: &[u8]) -> Option<Position> {
     let mut bytes = Vec::with_capacity(32 + primary.len());
     id.encode_values(RecordRef::trusted(body), &mut bytes)?;
     bytes.extend_from_slice(primary);
@@ -88,8 +88,8 @@ pub(crate) fn replace(
     keeping: Option<VersionRetention>,
     version: u64,
 ) {
-    let old_keys = old.map(|row| entry_keys(row, index.id)).unwrap_or_default();
-    let new_keys = new.map(|row| entry_keys(row, index.id)).unwrap_or_default();
+    let old_keys = old.map(|row| entry_keys(row, &index.id)).unwrap_or_default();
+    let new_keys = new.map(|row| entry_keys(row, &index.id)).unwrap_or_default();
     if let (Rows::DiscOnly(rows), Some(old)) = (&mut entries.rows, old) {
         old_keys.iter().for_each(|key| rows.hold(key, old));
     }

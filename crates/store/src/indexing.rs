@@ -19,7 +19,7 @@ impl Store {
     ///
     /// # Errors
     /// `Exists`, or for a disk-only table `Disc`, `DiscFull` or `KeyTooLong`. The index is not created.
-    pub fn add_index(&self, copy: &TableReplica, id: IndexId) -> Result<(), StoreError> {
+    pub fn add_index(&self, copy: &TableReplica, id: &IndexId) -> Result<(), StoreError> {
         self.build_index(copy, id, &SchemaJob::default(), None)
     }
 
@@ -31,7 +31,7 @@ impl Store {
     pub fn build_index(
         &self,
         copy: &TableReplica,
-        id: IndexId,
+        id: &IndexId,
         job: &SchemaJob,
         check_at_ms: Option<u64>,
     ) -> Result<(), StoreError> {
@@ -63,10 +63,10 @@ impl Store {
     pub fn align_indexes(&self, copy: &TableReplica, wanted: &[IndexId]) -> Result<(), StoreError> {
         let built = copy.indexed();
         for id in built.iter().filter(|id| !wanted.contains(id)) {
-            self.del_index(copy, *id)?;
+            self.del_index(copy, id)?;
         }
         for id in wanted.iter().filter(|id| !built.contains(id)) {
-            self.add_index(copy, *id)?;
+            self.add_index(copy, id)?;
         }
         Ok(())
     }
@@ -75,11 +75,11 @@ impl Store {
     ///
     /// # Errors
     /// `NoIndex`.
-    pub fn del_index(&self, copy: &TableReplica, id: IndexId) -> Result<(), StoreError> {
+    pub fn del_index(&self, copy: &TableReplica, id: &IndexId) -> Result<(), StoreError> {
         let _changing = self.changing_copies.lock();
         let mut all = Vec::clone(&copy.indexes());
-        let place = all.iter().position(|index| index.id == id);
-        let place = place.ok_or(StoreError::NoIndex { table: copy.id(), index: id })?;
+        let place = all.iter().position(|index| index.id == *id);
+        let place = place.ok_or(StoreError::NoIndex { table: copy.id(), index: id.clone() })?;
         let gone = all.remove(place);
         copy.set_indexes(all);
         if let Some(disc_table) = copy.disc_only_part() {
@@ -92,13 +92,15 @@ impl Store {
 
 impl TableReplica {
     /// Adds an empty index, which commits maintain from now on.
-    pub(crate) fn attach_index(&self, id: IndexId) -> Arc<Index> {
+    pub(crate) fn attach_index(&self, id: &IndexId) -> Arc<Index> {
         let shard = self.shards.first().filter(|_| self.disc_table.is_some()).map(|shard| shard.write());
         let index = Arc::new(match (&self.disc_table, shard.as_ref().map(|shard| &shard.rows.rows)) {
             // Do this under the lock, or a concurrent flush could leave the index and the rows on different
             // trees.
-            (Some(disc_table), Some(Rows::DiscOnly(rows))) => Index::disc_table(id, disc_table.entries(rows)),
-            _ => Index::new(id),
+            (Some(disc_table), Some(Rows::DiscOnly(rows))) => {
+                Index::disc_table(id.clone(), disc_table.entries(rows))
+            }
+            _ => Index::new(id.clone()),
         });
         let mut all = Vec::clone(&self.indexes());
         all.push(index.clone());

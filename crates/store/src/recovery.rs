@@ -306,7 +306,7 @@ impl Store {
                 Ok(())
             }
             SchemaChange::AddIndex { table, index } => {
-                replay.indexes.entry(*table).or_default().insert(*index);
+                replay.indexes.entry(*table).or_default().insert(index.clone());
                 Ok(())
             }
             SchemaChange::DelIndex { table, index } => {

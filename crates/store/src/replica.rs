@@ -345,15 +345,15 @@ impl Store {
         job: &SchemaJob,
     ) -> Result<((), Appended), StoreError> {
         let copy = self.copy(table)?;
-        let change = SchemaChange::AddIndex { table, index };
+        let change = SchemaChange::AddIndex { table, index: index.clone() };
         let journal = self.journal().filter(|_| !self.is_unlogged(&change));
         // Reserve log space before the build and hold it until the end.
         let pending_entry = journal.map(|journal| journal.begin_schema(&change)).transpose()?;
-        self.build_index(&copy, index, job, Some(self.now_ms()))?;
+        self.build_index(&copy, &index, job, Some(self.now_ms()))?;
         match pending_entry.map(|pending_entry| pending_entry.note(self.clock())).transpose() {
             Ok(logged) => Ok(((), logged.flatten())),
             Err(refused) => {
-                self.del_index(&copy, index)?;
+                self.del_index(&copy, &index)?;
                 Err(refused)
             }
         }
@@ -397,8 +397,8 @@ impl Store {
                 self.create(*table, TableOptions { disc_only: true, ..spec.clone() }).map(drop)
             }
             SchemaChange::Drop { table } => self.drop_copy(*table),
-            SchemaChange::AddIndex { table, index } => self.add_index(&*self.copy(*table)?, *index),
-            SchemaChange::DelIndex { table, index } => self.del_index(&*self.copy(*table)?, *index),
+            SchemaChange::AddIndex { table, index } => self.add_index(&*self.copy(*table)?, index),
+            SchemaChange::DelIndex { table, index } => self.del_index(&*self.copy(*table)?, index),
             SchemaChange::Version { table, version, sealed } => {
                 self.set_schema_version(&*self.copy(*table)?, *version, *sealed);
                 Ok(())

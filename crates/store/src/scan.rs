@@ -17,7 +17,7 @@ use crate::store::Store;
 use crate::versioned::{Page, Versioned};
 
 /// The source of a scan.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     /// The rows: an `ordered_set` in the order of its keys, others shard by shard in the order of their hashes.
     Rows,
@@ -114,7 +114,7 @@ impl Scan {
         }
         copy.check_open()?;
         let failed = |cause: DiscError| copy.read_failed(&cause);
-        let (page, hashed) = match self.source {
+        let (page, hashed) = match self.source.clone() {
             Source::Rows => {
                 let number = *self.shard.get_or_insert_with(|| copy.first_shard(borrowed(&self.from)));
                 let disc_layer = || copy.shards[number].read().rows.rows.disc_layer();
@@ -130,8 +130,8 @@ impl Scan {
                 (page.map_err(failed)?, hashed)
             }
             Source::Index(id) => {
-                let no_index = || StoreError::NoIndex { table: copy.id(), index: id };
-                let index = copy.index(id).ok_or_else(no_index)?;
+                let no_index = || StoreError::NoIndex { table: copy.id(), index: id.clone() };
+                let index = copy.index(&id).ok_or_else(no_index)?;
                 let clock = at.map_or_else(|| store.clock(), Snapshot::clock);
                 if !index.serves(clock) {
                     return Err(no_index());

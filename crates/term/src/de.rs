@@ -6,6 +6,7 @@ pub(crate) mod exact;
 mod named;
 mod record;
 
+use serde::de::value::MapAccessDeserializer;
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor};
 use serde::forward_to_deserialize_any;
 
@@ -226,6 +227,9 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let variant = match self.0 {
+            TermRef::Map(pairs) if pairs.len() == 1 => {
+                return visitor.visit_enum(MapAccessDeserializer::new(Pairs::new(pairs)));
+            }
             TermRef::Atom(_) => Some(Variant { name: self.0, content: None }),
             TermRef::Binary(_) => Some(Variant { name: self.0, content: None }),
             TermRef::Tuple(elements) => elements.get(0).filter(|name| name.as_atom().is_some()).map(|name| {

@@ -104,6 +104,9 @@ pub enum Error {
     /// A serde type that does not fit the conventions, or a term that does not fit the serde type.
     #[error("{0}")]
     Shape(String),
+    /// The name of a variant that the enum does not have.
+    #[error("{0}")]
+    UnknownVariant(String),
     /// An error in one attribute of a record read into a serde type.
     #[error("attribute at position {index} (counted from 0): {source}")]
     Attribute {
@@ -121,6 +124,10 @@ impl serde::ser::Error for Error {
 }
 
 impl serde::de::Error for Error {
+    fn unknown_variant(name: &str, known: &'static [&'static str]) -> Self {
+        Self::UnknownVariant(serde::de::value::Error::unknown_variant(name, known).to_string())
+    }
+
     fn custom<T: std::fmt::Display>(message: T) -> Self {
         Self::Shape(message.to_string())
     }

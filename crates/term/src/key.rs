@@ -6,6 +6,7 @@
 //!
 //! | tag | term | after the tag |
 //! |---|---|---|
+//! | `02` `03` | used by a [`Collation`](crate::Collation) | |
 //! | `04` `05` | in a map's keys only: an integer, a float | the number as below |
 //! | `06`–`8A` | number (see below) | exponent, mantissa, and for [`Keying::Exact`] `01` integer or `02` float |
 //! | `90` | atom | the name, escaped, ended by `00` |
@@ -48,6 +49,8 @@ use crate::view::{MapRef, SeqRef, TermRef};
 
 pub(crate) const END: u8 = 0x00;
 pub(crate) const ESCAPE: u8 = 0x01;
+pub(crate) const NONE: u8 = 0x02;
+pub(crate) const SOME: u8 = 0x03;
 pub(crate) const MAP_KEY_INT: u8 = 0x04;
 pub(crate) const MAP_KEY_FLOAT: u8 = 0x05;
 pub(crate) const ATOM: u8 = 0x90;

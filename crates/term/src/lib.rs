@@ -29,6 +29,7 @@
 //! ```
 
 mod atom;
+mod collation;
 mod de;
 mod error;
 pub mod fields;
@@ -44,12 +45,13 @@ mod view;
 pub mod wire;
 
 pub use atom::Atom;
+pub use collation::{Collation, Member};
 pub use de::{from_named_record, from_record, from_term};
 pub use error::{Error, Result};
 pub use float::Float;
 pub use key::Keying;
 pub use record::{Record, RecordBuilder, RecordRef};
-pub use ser::{to_int, to_key, to_record, to_term};
+pub use ser::{Notes, to_int, to_key, to_record, to_record_with_notes, to_term};
 pub use term::Term;
 pub use view::{MapIter, MapRef, SeqIter, SeqRef, TermRef};
 pub use wire::{MAX_ARITY, MAX_DEPTH};

@@ -82,7 +82,7 @@ impl fmt::Debug for Record {
 /// Builds a record one attribute at a time.
 #[derive(Debug)]
 pub struct RecordBuilder {
-    encoder: Encoder,
+    pub(crate) encoder: Encoder,
     arity: usize,
 }
 

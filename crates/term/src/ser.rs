@@ -11,11 +11,11 @@
 //! | bytes (`serde_bytes`, [`Record`]) | binary. serde treats a `Vec<u8>` as a sequence of numbers, so it becomes a list |
 //! | `()`, unit struct, `None` | `nil`; `Some(x)` is x |
 //! | a tuple, array or tuple struct | tuple (reading also accepts a list of the same length) |
-//! | a sequence | list (reading also accepts a tuple) |
+//! | a sequence | list (reading also accepts a tuple); a `HashSet` is sorted |
 //! | a map, a nested struct | map; a struct's keys are its field names as binaries. Skipped fields are absent |
 //! | newtype struct | the inner value |
 //! | unit variant | atom of its name (reading also accepts a binary of its name) |
-//! | newtype variant | tuple {name, value} |
+//! | newtype variant | tuple {name, value}. Reading any variant with data also accepts the map that JSON uses |
 //! | tuple variant | tuple {name, value, …} |
 //! | struct variant | tuple {name, map} |
 //! | [`Term`] | itself, exactly |
@@ -29,6 +29,8 @@ mod compound;
 mod key;
 mod record;
 mod scalar;
+
+pub use record::Notes;
 
 use serde::Serialize;
 use serde::ser::Serializer;
@@ -82,7 +84,16 @@ pub(crate) const TERM: &str = "$mnemon::Term";
 /// # Ok::<(), mnemon_term::Error>(())
 /// ```
 pub fn to_record<T: Serialize + ?Sized>(value: &T) -> Result<Record> {
-    value.serialize(record::RecordSerializer)
+    to_record_with_notes(value, &mut Notes::default())
+}
+
+/// Like [`to_record`], and fills in `notes`.
+///
+/// # Errors
+/// Same as `to_record`.
+#[inline]
+pub fn to_record_with_notes<T: Serialize + ?Sized>(value: &T, notes: &mut Notes) -> Result<Record> {
+    value.serialize(record::RecordSerializer(notes))
 }
 
 /// Serialises a value as a term. Follows the conventions of [`to_record`], except that a struct becomes a
@@ -164,6 +175,12 @@ impl<'e> TermSerializer<'e> {
     }
 
     #[inline]
+    fn put_ambiguous(self, term: TermRef<'_>) -> Result<()> {
+        self.encoder.ambiguous += 1;
+        self.put(term)
+    }
+
+    #[inline]
     fn put_text(self, text: &str) -> Result<()> {
         if self.atom { self.encoder.atom(text) } else { self.encoder.binary(text.as_bytes()) }
     }
@@ -187,7 +204,22 @@ impl<'e> Serializer for TermSerializer<'e> {
     type SerializeStruct = Pairs<'e>;
     type SerializeStructVariant = Pairs<'e>;
 
-    scalars!();
+    scalars!(put_ambiguous);
+
+    /// Sorts a `HashSet`, so that equal sets have equal bytes. Serde reveals only the name of the type.
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, values: I) -> Result<()> {
+        let name = std::any::type_name::<I>();
+        let is_set =
+            name.starts_with("&std::collections::hash::set::") || name.starts_with("&hashbrown::set::");
+        let (mut elements, mut starts) = (Elements::open(self.encoder, Container::List)?, Vec::new());
+        for value in values {
+            if is_set {
+                starts.push(elements.position());
+            }
+            elements.push(&value)?;
+        }
+        if is_set { elements.close_sorted(&starts) } else { elements.close() }
+    }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
         value.serialize(self)

@@ -40,7 +40,7 @@ impl LockSet<'_, '_> {
     pub(super) fn index_scan(
         &self,
         place: usize,
-        id: IndexId,
+        id: &IndexId,
         from: &Bound<Box<[u8]>>,
         to: &Bound<Box<[u8]>>,
         now_ms: u64,
@@ -49,8 +49,8 @@ impl LockSet<'_, '_> {
         let (_, entries) = self
             .indexes
             .get(place)
-            .and_then(|indexes| indexes.iter().find(|(index, _)| index.id == id))
-            .ok_or(StoreError::NoIndex { table, index: id })?;
+            .and_then(|indexes| indexes.iter().find(|(index, _)| index.id == *id))
+            .ok_or_else(|| StoreError::NoIndex { table, index: id.clone() })?;
         let mut seen = Vec::new();
         walk(entries, from, to, |row| {
             if !row.is_expired(now_ms) {

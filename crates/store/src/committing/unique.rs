@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 use std::ops::Bound;
 
-use mnemon_term::{RecordRef, TermRef, key};
+use mnemon_term::{Collation, RecordRef, key};
 
 use super::scanned::walk;
 use super::{LockSet, RowLocation};
@@ -28,11 +28,13 @@ pub(super) fn has_unique(indexes: &[LockedIndex<'_>]) -> bool {
 impl IndexId {
     /// The encoded values that a row occupies in a unique index. As in SQL, a row with a `nil` among them occupies none.
     #[must_use]
-    pub fn occupied_values(self, row: &Row) -> Option<Vec<u8>> {
+    pub fn occupied_values(&self, row: &Row) -> Option<Vec<u8>> {
         let Value::Bytes(body) = row.value() else { return None };
         let (record, mut values) = (RecordRef::trusted(body), Vec::new());
-        if self.positions().any(|position| matches!(record.get(position.into()), Some(TermRef::Atom("nil"))))
-        {
+        let is_nil = |(position, collation): (u16, &Collation)| {
+            record.get(position.into()).is_some_and(|value| collation.resolve(value).is_nil())
+        };
+        if self.attributes().any(is_nil) {
             return None;
         }
         self.encode_values(record, &mut values).map(|()| values)
@@ -66,10 +68,10 @@ pub(super) fn check_writes<'w>(
             .filter_map(|row| index.id.occupied_values(row))
             .all(|values| written.insert(values))
         {
-            return Err(StoreError::Duplicate { table, index: index.id });
+            return Err(StoreError::Duplicate { table, index: index.id.clone() });
         }
         let claimed = checks.iter().flat_map(|check| match check {
-            Check::Unused { table: of, index: id, values } if (*of, *id) == (table, index.id) => {
+            Check::Unused { table: of, index: id, values } if (*of, id) == (table, &index.id) => {
                 values.as_slice()
             }
             _ => &[],
@@ -84,7 +86,7 @@ pub(super) fn check_writes<'w>(
             })
             .map_err(|cause| copy.read_failed(&cause))?;
             if !is_free {
-                return Err(StoreError::Duplicate { table, index: index.id });
+                return Err(StoreError::Duplicate { table, index: index.id.clone() });
             }
         }
     }
@@ -116,7 +118,7 @@ impl TableReplica {
     }
 
     /// Checks the rows that existed before a unique index was built. Takes one lock per page.
-    pub(crate) fn check_existing_rows(&self, id: IndexId, now_ms: u64) -> Result<(), StoreError> {
+    pub(crate) fn check_existing_rows(&self, id: &IndexId, now_ms: u64) -> Result<(), StoreError> {
         let Some(index) = self.index(id).filter(|_| id.is_unique()) else { return Ok(()) };
         let (mut from, mut last) = (Bound::Unbounded, None::<(Vec<u8>, Row)>);
         loop {
@@ -129,7 +131,7 @@ impl TableReplica {
                 if let Some((_, previous)) = last.filter(|(last, _)| *last == values)
                     && self.get(previous.key())?.0.is_some_and(|now| now.version() == previous.version())
                 {
-                    return Err(StoreError::Duplicate { table: self.id(), index: id });
+                    return Err(StoreError::Duplicate { table: self.id(), index: id.clone() });
                 }
                 last = Some((values, row));
             }

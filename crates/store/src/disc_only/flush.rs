@@ -309,5 +309,5 @@ impl TableReplica {
 
 fn index_meta(index: &Index, rows: &DiscOnlyRows) -> Option<IndexMeta> {
     let MapKind::Entries(number) = rows.holds() else { return None };
-    Some(IndexMeta { id: index.id, number, is_complete: index.is_complete() })
+    Some(IndexMeta { id: index.id.clone(), number, is_complete: index.is_complete() })
 }

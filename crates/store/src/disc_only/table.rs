@@ -166,7 +166,7 @@ impl TableReplica {
         let indexes = found.into_iter().flat_map(|found| &found.meta.indexes);
         let complete = indexes.filter(|index| index.is_complete).map(|index| {
             let entries = disc_table.rows(MapKind::Entries(index.number), copy.spec().kind, found);
-            let attribute = Arc::new(Index::disc_table(index.id, entries));
+            let attribute = Arc::new(Index::disc_table(index.id.clone(), entries));
             attribute.set_complete(0);
             attribute
         });
@@ -273,7 +273,11 @@ impl TableReplica {
         let Some(key) = op.key().filter(|_| !makes_no_row) else { return Ok(()) };
         self.check_key_len(key.len())?;
         match op {
-            Op::Put { body, .. } if self.has_indexes() && body.len() + key.len() > SHORT_RECORD_BYTES => {
+            Op::Put { body, .. }
+                if self.has_indexes()
+                    && (body.len() + key.len() > SHORT_RECORD_BYTES
+                        || self.indexes().iter().any(|index| index.id.is_collated())) =>
+            {
                 self.check_entries(&Row::bytes(1, None, key, body))
             }
             _ => Ok(()),
@@ -286,7 +290,7 @@ impl TableReplica {
     /// `KeyTooLong`.
     pub(crate) fn check_entries(&self, row: &Row) -> Result<(), StoreError> {
         let indexes = self.indexes();
-        let keys = indexes.iter().flat_map(|index| entry_keys(row, index.id));
+        let keys = indexes.iter().flat_map(|index| entry_keys(row, &index.id));
         keys.map(|key| key.len()).try_for_each(|len| self.check_key_len(len))
     }
 

@@ -99,13 +99,13 @@ impl TableLoad {
     /// Drops on-disk indexes that the table no longer has.
     pub(super) fn drop_obsolete_indexes(&self, store: &Store) -> Result<(), StoreError> {
         let gone = self.copy.indexed().into_iter().filter(|index| !self.indexes.contains(index));
-        gone.into_iter().try_for_each(|index| store.del_index(&self.copy, index))
+        gone.into_iter().try_for_each(|index| store.del_index(&self.copy, &index))
     }
 
     /// Returns the indexes that must be built. For an in-memory table, that is all of them.
-    pub(super) fn missing_indexes(&self) -> impl Iterator<Item = IndexId> {
+    pub(super) fn missing_indexes(&self) -> impl Iterator<Item = &IndexId> {
         let there = self.copy.indexed();
-        self.indexes.iter().copied().filter(move |index| !there.contains(index))
+        self.indexes.iter().filter(move |index| !there.contains(index))
     }
 
     /// Applies all entries.
@@ -161,9 +161,9 @@ impl Loading {
     }
 
     /// Builds only the indexes for which `is_wanted` holds.
-    pub fn retain_indexes(&mut self, is_wanted: impl Fn(TableId, IndexId) -> bool) {
+    pub fn retain_indexes(&mut self, is_wanted: impl Fn(TableId, &IndexId) -> bool) {
         for TableLoad { copy, indexes, .. } in &mut self.loads {
-            indexes.retain(|index| is_wanted(copy.id(), *index));
+            indexes.retain(|index| is_wanted(copy.id(), index));
         }
     }
 
@@ -294,7 +294,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         let copy = &load.copy;
         copy.clear_without_events(self.store.clock());
         for index in &load.indexes {
-            self.store.add_index(copy, *index)?;
+            self.store.add_index(copy, index)?;
         }
         if load.swapped.is_empty() {
             let carried = load.logged.iter().map(|logged| logged.bytes.clone()).collect();

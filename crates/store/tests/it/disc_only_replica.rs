@@ -143,8 +143,8 @@ fn both_kinds_of_store_give_the_same_results() {
             let apply = |store: &Store| {
                 let copy = store.copy(TABLE).unwrap();
                 let indexed = match time_ms % 100 {
-                    20 => store.build_index(&copy, index, &SchemaJob::default(), Some(time_ms)),
-                    90 => store.del_index(&copy, index),
+                    20 => store.build_index(&copy, &index, &SchemaJob::default(), Some(time_ms)),
+                    90 => store.del_index(&copy, &index),
                     _ => Ok(()),
                 };
                 (indexed, store.dry_run(&commit), store.commit_agreed(&commit).map(|applied| applied.clock))
@@ -221,6 +221,6 @@ fn an_index_build_counts_the_rows_that_its_entries_keep_in_memory() {
 
     // A full disk keeps the entry in the write buffer.
     trees.fail_writes(Some(ErrorKind::StorageFull));
-    store.add_index(&store.copy(TABLE).unwrap(), IndexId::on(1)).unwrap();
+    store.add_index(&store.copy(TABLE).unwrap(), &IndexId::on(1)).unwrap();
     assert!(store.pending_bytes() > ROW_BYTES);
 }

@@ -32,7 +32,7 @@ impl Side {
         let store = Store::new(config);
         let [copy, _] = [TABLE, OTHER].map(|table| store.create(table, TableOptions::new(kind)).unwrap());
         if indexed {
-            store.add_index(&copy, IndexId::on(1)).unwrap();
+            store.add_index(&copy, &IndexId::on(1)).unwrap();
         }
         Self { store, copy, inbox, time, snapshots: Vec::new() }
     }

@@ -44,13 +44,21 @@ impl KeyBytes {
     pub fn of(term: TermRef<'_>, keying: Keying) -> Self {
         match NumberKey::new(term, keying) {
             Some(key) => Self(Form::Number(key)),
-            None => Self(Form::Encoded(Buffer::of(term, keying))),
+            None => Self::with(|bytes| key::encode(term, keying, bytes)),
         }
+    }
+
+    /// The bytes that `encode` appends to an empty buffer.
+    pub fn with(encode: impl FnOnce(&mut Vec<u8>)) -> Self {
+        let mut buffer = Buffer::take();
+        encode(&mut buffer.0);
+        Self(Form::Encoded(buffer))
     }
 }
 
 impl Buffer {
-    fn of(term: TermRef<'_>, keying: Keying) -> Self {
+    #[inline]
+    fn take() -> Self {
         // Take the buffer instead of borrowing it, so that a second key in use at the same time gets a
         // separate buffer. The thread-local may be unavailable during thread teardown.
         let mut bytes = SPARE.try_with(Cell::take).unwrap_or_default();
@@ -58,7 +66,6 @@ impl Buffer {
         if bytes.capacity() == 0 {
             bytes.reserve(INITIAL_CAPACITY);
         }
-        key::encode(term, keying, &mut bytes);
         Self(bytes)
     }
 }

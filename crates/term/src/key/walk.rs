@@ -1,7 +1,9 @@
 //! Finds the end of a term in key bytes, so that composite keys can be split.
 
 use crate::key::number::{HUGE, TINY, ZERO};
-use crate::key::{ATOM, BINARY, END, Keying, LIST, LONG_SIZE, MAP, MAP_KEY_FLOAT, MAP_KEY_INT, NIL, TUPLE};
+use crate::key::{
+    ATOM, BINARY, END, Keying, LIST, LONG_SIZE, MAP, MAP_KEY_FLOAT, MAP_KEY_INT, NIL, NONE, SOME, TUPLE,
+};
 use crate::order::Mode;
 use crate::wire::MAX_DEPTH;
 
@@ -45,8 +47,8 @@ fn skip(bytes: &[u8], mode: Mode, depth: usize) -> Option<&[u8]> {
             let values = skip_all(rest, size, Mode::MapKey, nested?)?;
             skip_all(values, size, mode, nested?)
         }
-        NIL => Some(rest),
-        LIST => {
+        NIL | NONE => Some(rest),
+        LIST | SOME => {
             let mut rest = rest;
             loop {
                 match rest.split_first()? {

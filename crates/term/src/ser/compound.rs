@@ -33,6 +33,15 @@ impl<'e> Elements<'e> {
         value.serialize(TermSerializer::new(self.encoder))
     }
 
+    /// The offset at which the next element will begin.
+    pub(crate) fn position(&self) -> usize {
+        self.encoder.position()
+    }
+
+    pub(crate) fn close_sorted(self, starts: &[usize]) -> Result<()> {
+        self.encoder.close_map(self.open, starts)
+    }
+
     pub(crate) fn close(self) -> Result<()> {
         self.encoder.close(self.open, self.count)
     }

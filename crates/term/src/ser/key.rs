@@ -128,7 +128,7 @@ impl<M: Target> Serializer for ScalarSerializer<M> {
     type SerializeStruct = Impossible<M::Output, KeyError>;
     type SerializeStructVariant = Impossible<M::Output, KeyError>;
 
-    scalars!();
+    scalars!(put);
 
     fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<M::Output, KeyError> {
         if M::IS_NUMBER { Err(KeyError::Other) } else { self.serialize_str(&value.to_string()) }

@@ -11,10 +11,21 @@ use crate::ser::TermSerializer;
 use crate::ser::scalar::scalars;
 use crate::view::TermRef;
 
-/// Accepts the types that can be a record, and wrappers around them.
-pub(crate) struct RecordSerializer;
+/// The facts about a serialized value that its record does not show.
+#[derive(Debug, Default)]
+pub struct Notes {
+    /// If this is set beforehand, it receives the name of each field of a struct.
+    pub names: Option<Vec<&'static str>>,
+    /// The positions of the fields that `skip_serializing_if` has omitted.
+    pub skipped: Vec<usize>,
+    /// The number of values that another type stores alike: bytes, and variants named `nil`, `true` or `false`.
+    pub ambiguous: usize,
+}
 
-impl RecordSerializer {
+/// Accepts the types that can be a record, and wrappers around them.
+pub(crate) struct RecordSerializer<'n>(pub(crate) &'n mut Notes);
+
+impl RecordSerializer<'_> {
     fn put(self, _: TermRef<'_>) -> Result<Record> {
         Err(refusal("a single value"))
     }
@@ -30,18 +41,18 @@ fn refusal(what: &str) -> Error {
     ))
 }
 
-impl Serializer for RecordSerializer {
+impl<'n> Serializer for RecordSerializer<'n> {
     type Ok = Record;
     type Error = Error;
-    type SerializeSeq = Attributes;
-    type SerializeTuple = Attributes;
-    type SerializeTupleStruct = Attributes;
+    type SerializeSeq = Attributes<'n>;
+    type SerializeTuple = Attributes<'n>;
+    type SerializeTupleStruct = Attributes<'n>;
     type SerializeTupleVariant = Impossible<Record, Error>;
     type SerializeMap = Impossible<Record, Error>;
-    type SerializeStruct = Attributes;
+    type SerializeStruct = Attributes<'n>;
     type SerializeStructVariant = Impossible<Record, Error>;
 
-    scalars!();
+    scalars!(put);
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<Record> {
         value.serialize(self)
@@ -61,16 +72,16 @@ impl Serializer for RecordSerializer {
         Err(refusal("an enum"))
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Attributes> {
-        Ok(Attributes::new(None))
+    fn serialize_seq(self, _: Option<usize>) -> Result<Attributes<'n>> {
+        Ok(Attributes::new(self.0, None))
     }
 
-    fn serialize_tuple(self, len: usize) -> Result<Attributes> {
-        Ok(Attributes::new(Some(len)))
+    fn serialize_tuple(self, len: usize) -> Result<Attributes<'n>> {
+        Ok(Attributes::new(self.0, Some(len)))
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, len: usize) -> Result<Attributes> {
-        Ok(Attributes::new(Some(len)))
+    fn serialize_tuple_struct(self, _: &'static str, len: usize) -> Result<Attributes<'n>> {
+        Ok(Attributes::new(self.0, Some(len)))
     }
 
     fn serialize_tuple_variant(
@@ -87,8 +98,8 @@ impl Serializer for RecordSerializer {
         Err(refusal("a map"))
     }
 
-    fn serialize_struct(self, _: &'static str, len: usize) -> Result<Attributes> {
-        Ok(Attributes::new(Some(len)))
+    fn serialize_struct(self, _: &'static str, len: usize) -> Result<Attributes<'n>> {
+        Ok(Attributes::new(self.0, Some(len)))
     }
 
     fn serialize_struct_variant(
@@ -103,16 +114,18 @@ impl Serializer for RecordSerializer {
 }
 
 /// A record being filled.
-pub(crate) struct Attributes {
+pub(crate) struct Attributes<'n> {
+    notes: &'n mut Notes,
     builder: RecordBuilder,
     /// The declared number of fields, excluding skipped fields.
     announced: Option<usize>,
     written: usize,
 }
 
-impl Attributes {
-    fn new(announced: Option<usize>) -> Self {
-        Self { builder: RecordBuilder::new(), announced, written: 0 }
+impl<'n> Attributes<'n> {
+    #[inline]
+    fn new(notes: &'n mut Notes, announced: Option<usize>) -> Self {
+        Self { notes, builder: RecordBuilder::new(), announced, written: 0 }
     }
 
     fn attribute<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
@@ -120,7 +133,16 @@ impl Attributes {
         self.builder.attribute(|encoder| value.serialize(TermSerializer::new(encoder)))
     }
 
+    #[inline]
+    fn note_name(&mut self, name: &'static str) {
+        if let Some(names) = &mut self.notes.names {
+            names.push(name);
+        }
+    }
+
+    #[inline]
     fn finish(self) -> Result<Record> {
+        self.notes.ambiguous = self.builder.encoder.ambiguous;
         match self.announced {
             Some(expected) if expected != self.written => Err(Error::Arity { expected, found: self.written }),
             _ => self.builder.finish(),
@@ -128,7 +150,7 @@ impl Attributes {
     }
 }
 
-impl SerializeSeq for Attributes {
+impl SerializeSeq for Attributes<'_> {
     type Ok = Record;
     type Error = Error;
 
@@ -141,7 +163,7 @@ impl SerializeSeq for Attributes {
     }
 }
 
-impl SerializeTuple for Attributes {
+impl SerializeTuple for Attributes<'_> {
     type Ok = Record;
     type Error = Error;
 
@@ -154,7 +176,7 @@ impl SerializeTuple for Attributes {
     }
 }
 
-impl SerializeTupleStruct for Attributes {
+impl SerializeTupleStruct for Attributes<'_> {
     type Ok = Record;
     type Error = Error;
 
@@ -167,16 +189,19 @@ impl SerializeTupleStruct for Attributes {
     }
 }
 
-impl SerializeStruct for Attributes {
+impl SerializeStruct for Attributes<'_> {
     type Ok = Record;
     type Error = Error;
 
-    fn serialize_field<T: Serialize + ?Sized>(&mut self, _: &'static str, value: &T) -> Result<()> {
+    fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<()> {
+        self.note_name(name);
         self.attribute(value)
     }
 
     /// A skipped field keeps its position.
-    fn skip_field(&mut self, _: &'static str) -> Result<()> {
+    fn skip_field(&mut self, name: &'static str) -> Result<()> {
+        self.note_name(name);
+        self.notes.skipped.push(self.builder.arity());
         self.builder.push(TermRef::NIL)
     }
 

@@ -2,9 +2,10 @@
 //! to `put`.
 
 /// Generates the scalar methods of a `Serializer` that has `put(self, TermRef)` and `put_text(self, &str)`,
-/// and whose error type converts from [`Error`](crate::Error).
+/// and whose error type converts from [`Error`](crate::Error). The argument names the method that receives
+/// [ambiguous](crate::Notes::ambiguous) values.
 macro_rules! scalars {
-    () => {
+    ($put_ambiguous:ident) => {
         $crate::ser::scalar::scalars!(@int
             serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64, serialize_i128 i128,
             serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64, serialize_u128 u128
@@ -32,7 +33,7 @@ macro_rules! scalars {
         }
 
         fn serialize_bytes(self, value: &[u8]) -> Result<Self::Ok, Self::Error> {
-            self.put(TermRef::Binary(value))
+            self.$put_ambiguous(TermRef::Binary(value))
         }
 
         fn serialize_none(self) -> Result<Self::Ok, Self::Error> {
@@ -54,7 +55,10 @@ macro_rules! scalars {
             variant: &'static str,
         ) -> Result<Self::Ok, Self::Error> {
             $crate::atom::check_name(variant)?;
-            self.put(TermRef::Atom(variant))
+            match variant {
+                "nil" | "true" | "false" => self.$put_ambiguous(TermRef::Atom(variant)),
+                _ => self.put(TermRef::Atom(variant)),
+            }
         }
     };
     (@int $($method:ident $type:ty),*) => {$(

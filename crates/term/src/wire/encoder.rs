@@ -33,12 +33,14 @@ pub(crate) struct Open(usize);
 pub(crate) struct Encoder {
     out: Vec<u8>,
     depth: usize,
+    /// See [`Notes::ambiguous`](crate::Notes::ambiguous).
+    pub(crate) ambiguous: usize,
 }
 
 impl Encoder {
     #[inline]
     pub(crate) fn with_capacity(capacity: usize) -> Self {
-        Self { out: Vec::with_capacity(capacity), depth: 0 }
+        Self { out: Vec::with_capacity(capacity), depth: 0, ambiguous: 0 }
     }
 
     pub(crate) fn into_bytes(self) -> Vec<u8> {
@@ -218,7 +220,7 @@ impl Encoder {
     }
 
     /// Closes a map whose pairs begin at `starts` and may be in any order. Sorts them into map-key order and
-    /// keeps the last of any duplicate keys.
+    /// keeps the last of any duplicate keys. This also sorts the elements of a set.
     pub(crate) fn close_map(&mut self, open: Open, starts: &[usize]) -> Result<()> {
         let key = |start: usize| self.out.get(start..).and_then(|bytes| read(bytes, 0)).map(|(key, _)| key);
         let compare = |a: usize, b: usize| match (key(a), key(b)) {

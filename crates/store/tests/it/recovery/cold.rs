@@ -179,7 +179,7 @@ fn entries_of_a_dropped_index_are_deleted_and_not_reused() {
     index(&mut node);
     node.store().flush_rows(&node.copy()).unwrap();
     assert!(node.copy().disc_bytes() > without && led_to(&node) == 40);
-    node.store().del_index(&node.copy(), IndexId::on(1)).unwrap();
+    node.store().del_index(&node.copy(), &IndexId::on(1)).unwrap();
     (0..20).for_each(|number| {
         let delete = Op::Delete { key: key(number).into(), cause: Cause::Delete, version: 0 };
         node.perform(&Step::One(delete)).unwrap();

@@ -145,6 +145,6 @@ pub(super) fn seen(store: &Store) -> String {
     let copy = store.copy(TABLE).unwrap();
     let state = TableState::of(store, &copy);
     state.check_indexes().unwrap();
-    let indexed = copy.indexed().into_iter().map(|at| (at, state.index_rows(at.first()).len()));
+    let indexed = copy.indexed().into_iter().map(|at| (at.clone(), state.index_rows(at.first()).len()));
     format!("{:?} {:?}", state.rows(), indexed.collect::<BTreeMap<_, _>>())
 }
