@@ -1,6 +1,6 @@
 //! Crash reports: why recent processes have failed, and how their supervisors reacted.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -40,13 +40,17 @@ pub struct CrashReport {
     pub supervisor: Option<(Pid, SupervisorAction)>,
 }
 
-/// The most recent reports, newest first.
 #[derive(Default)]
-pub(crate) struct Crashes(Mutex<VecDeque<CrashReport>>);
+pub(crate) struct Crashes {
+    /// The most recent reports, newest first.
+    reports: Mutex<VecDeque<CrashReport>>,
+    /// See [`System::abandoned_children`].
+    abandoned: Mutex<BTreeMap<String, ExitReason>>,
+}
 
 impl Crashes {
     pub(crate) fn add(&self, pid: Pid, name: Option<String>, module: &'static str, reason: ExitReason) {
-        let mut reports = self.0.lock();
+        let mut reports = self.reports.lock();
         reports.truncate(REPORTS_MAX - 1);
         reports.push_front(CrashReport { pid, name, module, reason, at: Instant::now(), supervisor: None });
     }
@@ -55,16 +59,26 @@ impl Crashes {
 /// Completes the report of a child, if it has one.
 pub(crate) fn record_action(supervisor: &Me, (child, id): (Pid, &str), action: SupervisorAction) {
     let system = supervisor.system();
-    if let Some(report) = system.kernel().crashes.0.lock().iter_mut().find(|report| report.pid == child) {
+    if let Some(report) = system.kernel().crashes.reports.lock().iter_mut().find(|report| report.pid == child)
+    {
         (report.name, report.supervisor) = (Some(id.to_owned()), Some((supervisor.pid(), action)));
     }
 }
 
-/// Changes the last action of a supervisor that has exceeded its restart limit.
-pub(crate) fn record_escalation(supervisor: &Me) {
-    tracing::error!(supervisor = %supervisor.pid(), "restart limit exceeded; the supervisor is stopping");
+pub(crate) fn record_start(supervisor: &Me, id: &str) {
+    supervisor.system().kernel().crashes.abandoned.lock().remove(id);
+}
+
+/// Records that the exit of a child has exceeded its supervisor's restart limit.
+pub(crate) fn record_escalation(supervisor: &Me, child: &str, reason: Option<ExitReason>) {
+    tracing::error!(supervisor = %supervisor.pid(), child, "restart limit exceeded; the supervisor is stopping");
     let system = supervisor.system();
-    let mut reports = system.kernel().crashes.0.lock();
+    let mut abandoned = system.kernel().crashes.abandoned.lock();
+    if abandoned.len() < REPORTS_MAX {
+        abandoned.insert(child.to_owned(), reason.unwrap_or(ExitReason::Normal));
+    }
+    drop(abandoned);
+    let mut reports = system.kernel().crashes.reports.lock();
     let restart = Some((supervisor.pid(), SupervisorAction::Restart));
     if let Some(report) = reports.iter_mut().find(|report| report.supervisor == restart) {
         report.supervisor = Some((supervisor.pid(), SupervisorAction::Escalate));
@@ -72,9 +86,16 @@ pub(crate) fn record_escalation(supervisor: &Me) {
 }
 
 impl System {
+    /// The IDs and last exit reasons of up to 100 children that have exceeded their supervisor's restart limit. A child is
+    /// listed until a supervisor starts one with its ID.
+    #[must_use]
+    pub fn abandoned_children(&self) -> Vec<(String, ExitReason)> {
+        self.kernel().crashes.abandoned.lock().clone().into_iter().collect()
+    }
+
     /// The last 100 crashes, newest first.
     #[must_use]
     pub fn crash_reports(&self) -> Vec<CrashReport> {
-        self.kernel().crashes.0.lock().iter().cloned().collect()
+        self.kernel().crashes.reports.lock().iter().cloned().collect()
     }
 }

@@ -4,6 +4,7 @@
 //! children. When the restart limit is exceeded, a supervisor stops all its children and exits, which
 //! escalates the failure to its own supervisor. The restart decisions are pure functions in [`rules`].
 
+mod backoff;
 mod child;
 mod dynamic;
 mod fixed;

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::backoff::Backoff;
 use super::{DynamicSpec, SupervisorSpec};
 use crate::context::{Context, Me};
-use crate::crash::{SupervisorAction, record_action};
+use crate::crash::{SupervisorAction, record_action, record_start};
 use crate::error::{Error, Result};
 use crate::gen_server::{CatchPanic, GenServer, Start};
+use crate::message::{Envelope, Message, Payload};
 use crate::pid::Pid;
 use crate::reason::{ExitReason, IntoExit};
 use crate::running::Exiting;
@@ -71,6 +73,7 @@ pub(crate) type StartChild = Arc<dyn Fn(Me) -> StartFuture + Send + Sync>;
 /// Records the child ID and the previous instance's exit reason on the child's process.
 pub(crate) fn record_child_info(me: &Me, pid: Pid, spec: &ChildSpec, last_exit: Option<ExitReason>) {
     // The new process may already have exited.
+    record_start(me, &spec.id);
     let Ok(process) = me.system().find(pid) else { return };
     let mut state = process.lock();
     state.child = Some(spec.id.clone());
@@ -86,6 +89,8 @@ pub struct ChildSpec {
     pub(crate) restart: Restart,
     pub(crate) shutdown: Shutdown,
     pub(crate) kind: ChildKind,
+    /// Boxed, because a supervisor may have one child per client.
+    pub(super) backoff: Option<Box<Backoff>>,
     start: StartChild,
 }
 
@@ -121,6 +126,7 @@ impl ChildSpec {
             restart: Restart::Permanent,
             shutdown: Shutdown::Timeout(Duration::from_secs(5)),
             kind: ChildKind::Worker,
+            backoff: None,
             start: Arc::new(move |me| Box::pin(start(me))),
         }
     }
@@ -213,6 +219,29 @@ impl ChildSpec {
     pub fn restart(mut self, restart: Restart) -> Self {
         self.restart = restart;
         self
+    }
+
+    /// Waits before each restart, for a child that fails while something it needs is down. The delay begins at `first` and
+    /// doubles up to `longest`. It is reset once the child has run for `longest`.
+    ///
+    /// These restarts do not count towards the supervisor's restart limit, so the child is retried for as long as it takes.
+    /// Siblings that the strategy restarts with it stay stopped during the delay.
+    #[must_use]
+    pub fn backoff(mut self, first: Duration, longest: Duration) -> Self {
+        self.backoff = Some(Box::new(Backoff::new(first, longest)));
+        self
+    }
+
+    /// Sends the supervisor a timer message after the child's backoff, or at once. A full mailbox cannot reject it.
+    pub(super) fn schedule_restart(&mut self, supervisor: &Me, message: impl Clone + Send + 'static) {
+        let timer =
+            self.backoff.as_mut().map(|backoff| supervisor.send_after(backoff.next_delay(), message.clone()));
+        if !matches!(timer, Some(Ok(_))) {
+            // Without a timer, the restart limit must apply.
+            self.backoff = None;
+            let (reference, payload) = (supervisor.system().kernel().new_reference(), Payload::new(message));
+            drop(supervisor.process().signal(Envelope::Message(Message::Timer { reference, payload })));
+        }
     }
 
     /// Sets how the child is stopped.

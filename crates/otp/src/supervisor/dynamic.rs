@@ -17,7 +17,7 @@ use crate::crash;
 use crate::error::{Error, Result};
 use crate::gen_server::{CallOutcome, GenServer, Info, Init, Next, ReplyTo, ServerRef, Start};
 use crate::kind::{ProcessKind, Role};
-use crate::message::{Envelope, Message, Payload};
+use crate::message::Message;
 use crate::name::Name;
 use crate::pid::Pid;
 use crate::reason::ExitReason;
@@ -223,6 +223,7 @@ struct History {
 }
 
 /// The message that the supervisor sends itself to retry a failed restart.
+#[derive(Clone)]
 struct RetryRestart(u64);
 
 struct Dynamic {
@@ -285,6 +286,10 @@ impl GenServer for Dynamic {
                     return Next::Wait;
                 }
                 child.record_last_exit(reason);
+                if child.spec.backoff.is_some() {
+                    self.restart_later(child, ctx);
+                    return Next::Wait;
+                }
                 self.restart(child, ctx).await
             }
             Info::Message(Message::Timer { payload, .. }) => match payload.downcast() {
@@ -363,10 +368,15 @@ impl Dynamic {
         all.into_iter().map(|(_, info)| info).collect()
     }
 
+    fn restart_later(&mut self, mut child: Child, ctx: &Me) {
+        child.spec.schedule_restart(ctx, RetryRestart(child.number));
+        self.failed.insert(child.number, child);
+    }
+
     /// Restarts a child that has exited.
     async fn restart(&mut self, mut child: Child, ctx: &Me) -> Next<Self> {
-        if !self.restarts.allow(Instant::now()) {
-            crash::record_escalation(ctx);
+        if child.spec.backoff.is_none() && !self.restarts.allow(Instant::now()) {
+            crash::record_escalation(ctx, &child.spec.id, child.last_exit());
             return Next::Stop(ExitReason::Shutdown);
         }
         if let Some(history) = &mut child.history {
@@ -381,12 +391,7 @@ impl Dynamic {
             Ok(None) => {}
             Err(error) => {
                 child.record_last_exit(error.into());
-                let number = child.number;
-                self.failed.insert(number, child);
-                // Send the retry as a timer message, which a full mailbox cannot reject.
-                let payload = Payload::new(RetryRestart(number));
-                let reference = ctx.system().kernel().new_reference();
-                drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));
+                self.restart_later(child, ctx);
             }
         }
         Next::Wait

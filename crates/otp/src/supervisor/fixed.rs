@@ -2,7 +2,7 @@
 //!
 //! A restart stops the affected children in reverse order, then starts them in order. If a child fails to
 //! start, it is marked as restarting and the supervisor sends itself a retry message, which queues behind the
-//! messages already in its mailbox. Each attempt counts as a restart.
+//! messages already in its mailbox. Each attempt counts as a restart, unless the child has a backoff.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::context::{Context, Me};
 use crate::crash;
 use crate::error::{Error, Result};
 use crate::gen_server::{CallOutcome, GenServer, Info, Init, Next, ReplyTo};
-use crate::message::{Envelope, Message, Payload};
+use crate::message::Message;
 use crate::pid::Pid;
 use crate::reason::ExitReason;
 
@@ -94,6 +94,11 @@ impl Child {
         Ok(self.pid)
     }
 
+    fn restart_later(&mut self, supervisor: &Me) {
+        self.restarting = true;
+        self.spec.schedule_restart(supervisor, RetryRestart(self.spec.id.clone()));
+    }
+
     /// Whether this is a temporary child that declined to start, whose specification must be removed.
     fn is_ignored_temporary(&self) -> bool {
         self.pid.is_none() && self.spec.restart == Restart::Temporary
@@ -108,6 +113,7 @@ impl Child {
 }
 
 /// The message that a supervisor sends itself to retry a failed restart.
+#[derive(Clone)]
 struct RetryRestart(Arc<str>);
 
 pub(crate) struct StaticSupervisor {
@@ -161,6 +167,15 @@ impl GenServer for StaticSupervisor {
                 };
                 self.children[at].spec.report_exit(ctx, from, &reason);
                 match self.record_last_exit(at, reason) {
+                    RestartDecision::Restart if self.children[at].spec.backoff.is_some() => {
+                        let id = self.children[at].spec.id.clone();
+                        self.stop_range(self.strategy.restart_range(at, self.children.len()), ctx).await;
+                        // Stopping removes temporary children, so the index may have changed.
+                        if let Ok(at) = self.find(&id) {
+                            self.children[at].restart_later(ctx);
+                        }
+                        return Next::Wait;
+                    }
                     RestartDecision::Restart => at,
                     RestartDecision::Keep => return Next::Wait,
                     RestartDecision::Remove => {
@@ -208,28 +223,21 @@ impl StaticSupervisor {
 
     /// Restarts child `at` and the siblings that the strategy includes, if the restart limit allows.
     async fn restart(&mut self, at: usize, ctx: &mut Context) -> Next<Self> {
-        if !self.restarts.allow(Instant::now()) {
-            crash::record_escalation(ctx);
+        let Some(child) = self.children.get_mut(at) else { return Next::Wait };
+        if child.spec.backoff.is_none() && !self.restarts.allow(Instant::now()) {
+            crash::record_escalation(ctx, &child.spec.id, child.last_exit.clone());
             // Do not retry the failing child during shutdown.
-            if let Some(child) = self.children.get_mut(at) {
-                child.restarting = false;
-            }
+            child.restarting = false;
             return Next::Stop(ExitReason::Shutdown);
         }
-        if let Some(child) = self.children.get_mut(at) {
-            child.restarts += 1;
-        }
+        child.restarts += 1;
         let restart_range = self.strategy.restart_range(at, self.children.len());
         let range = self.stop_range(restart_range, ctx).await;
         if let Err((failed, error)) = self.start_range(range, ctx).await
             && let Some(child) = self.children.get_mut(failed)
         {
-            child.restarting = true;
             child.last_exit = Some(error.into());
-            // Send the retry as a timer message, which a full mailbox cannot reject.
-            let payload = Payload::new(RetryRestart(child.spec.id.clone()));
-            let reference = ctx.system().kernel().new_reference();
-            drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));
+            child.restart_later(ctx);
         }
         Next::Wait
     }

@@ -3,6 +3,7 @@
 
 mod agents;
 mod applications;
+mod backoff;
 mod dynamic_model;
 mod events;
 mod exits;
