@@ -15,14 +15,14 @@ use std::io::Read;
 
 use mnemon_store::Row;
 use mnemon_table::schema::Schema;
-use mnemon_table::{BulkLoad, Catalog, RestoreInto, RowReplacement, TableError};
+use mnemon_table::{BulkLoad, Catalog, Rekeying, RestoreInto, RowReplacement, TableError};
 use serde::{Deserialize, Serialize};
 
 use crate::create::Progress;
 use crate::error::BackupError;
 use crate::format::BackedTable;
 use crate::reader::{BackupReader, Part};
-use checking::{Action, check, check_against, decide};
+use checking::{Action, admit, check, decide};
 pub(crate) use checking::{check_caught_up, check_for_next_start};
 use homes::Homes;
 use plan::Partitions;
@@ -269,8 +269,8 @@ impl<R: Read> Run<'_, R> {
         table: &BackedTable,
         action: &Action,
     ) -> Result<u64, BackupError> {
-        let mut count = 0;
-        while let Some(rows) = self.next_rows(table, action, count)? {
+        let (mut count, mut rekeying) = (0, action.rekeying(table));
+        while let Some(rows) = self.next_rows(table, action, &mut rekeying, count)? {
             count += rows.len() as u64;
             if !replacement.put(rows).await {
                 break;
@@ -337,8 +337,8 @@ impl<R: Read> Run<'_, R> {
         table: &BackedTable,
         action: &Action,
     ) -> Result<u64, BackupError> {
-        let mut count = 0;
-        while let Some(mut rows) = self.next_rows(table, action, count)? {
+        let (mut count, mut rekeying) = (0, action.rekeying(table));
+        while let Some(mut rows) = self.next_rows(table, action, &mut rekeying, count)? {
             rows.retain(|row| bulk_load.selects(row));
             bulk_load.put(&rows).await?;
             count += rows.len() as u64;
@@ -351,15 +351,18 @@ impl<R: Read> Run<'_, R> {
         &mut self,
         table: &BackedTable,
         action: &Action,
+        rekeying: &mut Option<Rekeying>,
         done: u64,
     ) -> Result<Option<Vec<Row>>, BackupError> {
         self.progress.note(done, self.reader.offset());
         match self.reader.next_part()? {
             Some(Part::Rows(block)) => {
-                let rows = block.rows().collect::<Result<Vec<_>, _>>()?;
                 // Check again, because the file may have been overwritten since it was verified.
-                rows.iter().try_for_each(|row| check_against(table, action, &block, row))?;
-                Ok(Some(rows))
+                block
+                    .rows()
+                    .map(|row| admit(table, action, rekeying, &block, row?))
+                    .collect::<Result<_, _>>()
+                    .map(Some)
             }
             Some(Part::TableEnd { .. }) => Ok(None),
             _ => Err(self.reader.incomplete_table_error()),

@@ -48,8 +48,10 @@ impl FormatLevel {
     pub const GROUP_SOURCES: Self = Self(16);
     /// Adds receipts, from which the reply to a forwarded write can be recovered.
     pub const RECEIPTS: Self = Self(17);
+    /// Adds collations in schemas, indexes and queries, and sorted queries.
+    pub const COLLATIONS: Self = Self(18);
     /// The highest level that this version supports.
-    pub const NEWEST: Self = Self(17);
+    pub const NEWEST: Self = Self(18);
 }
 
 impl Default for FormatLevel {

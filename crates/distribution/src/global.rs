@@ -77,6 +77,9 @@ impl Cluster {
     /// node that acquires the name starts the server. The others stand by, and one of them takes over when
     /// the name is released. `start` is called each time the server is started.
     ///
+    /// The child has a [backoff](ChildSpec::backoff) from 100 ms to 10 s. Otherwise a server that cannot start for a moment
+    /// would exhaust the restart limit of each node in turn.
+    ///
     /// ```
     /// # use mnemon_distribution::Cluster;
     /// # use mnemon_otp::*;
@@ -114,6 +117,7 @@ impl Cluster {
             let child = me.spawn_with(options, |ctx| stand_by(ctx, this, name, start));
             async move { Ok(child?.pid) }
         })
+        .backoff(Duration::from_millis(100), Duration::from_secs(10))
     }
 
     /// Returns the node whose server holds a global name, like Erlang's `global:whereis_name`.

@@ -145,7 +145,8 @@ impl EventualReplica {
         let id = TableId::of_group(EVENTUAL_GROUP, number);
         let create = SchemaChange::create(id, new.spec.clone());
         let define = SchemaChange::Define { table: id, definition: new.definition.clone() };
-        let indexes = new.indexes.iter().map(|index| SchemaChange::AddIndex { table: id, index: *index });
+        let indexes =
+            new.indexes.iter().map(|index| SchemaChange::AddIndex { table: id, index: index.clone() });
         for change in [create].into_iter().chain(indexes).chain([define]) {
             self.store.change_schema(&change)?;
         }

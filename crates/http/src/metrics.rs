@@ -171,8 +171,10 @@ fn write_table_metrics(tables: &[Arc<Table>], text: &mut Exposition) {
     }
 }
 
-/// Writes one sample per damaged table, up to the label limit. A healthy node has none.
+/// Writes the counts of unreadable data, and one sample per damaged table, up to the label limit.
 fn write_damage_metrics(catalog: &Catalog, text: &mut Exposition) {
+    let help = "Records that searches have left out because the program's Rust type cannot decode them.";
+    text.single("mnemon_records_skipped_total", Kind::Counter, help, catalog.type_faults().skipped_records());
     let damaged = catalog.damaged();
     let help = "Tables that are unavailable because of a damaged file.";
     text.single("mnemon_tables_damaged", Kind::Gauge, help, damaged.len());

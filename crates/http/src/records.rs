@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use mnemon_table::query::Query;
 use mnemon_table::{Catalog, Object, RecordScan, Table, TableError};
-use mnemon_term::key::{self, Keying};
+use mnemon_term::TermRef;
 use serde::Deserialize;
 
 use crate::Caller;
@@ -74,7 +74,7 @@ async fn read(catalog: &Catalog, name: &str, wanted: &Wanted) -> Result<Records,
             let place = schema
                 .place_of(attribute)
                 .ok_or_else(|| unsupported("it has no such attribute to sort by"))?;
-            first_in_order(table, &query, (place.into(), is_descending), count).await?
+            first_in_order(table, &query, (place, is_descending), count).await?
         }
         None => {
             // A search of local rows never yields, and may read the whole table.
@@ -113,21 +113,20 @@ fn check_size<'o>(objects: impl Iterator<Item = &'o Object>, table: &str) -> Res
 async fn first_in_order(
     table: Arc<Table>,
     query: &Query,
-    (place, is_descending): (usize, bool),
+    (place, is_descending): (u16, bool),
     count: usize,
 ) -> Result<Vec<Object>, TableError> {
     let (mut scan, mut first) = (RecordScan::new(table.clone()), Vec::new());
+    let (schema, matches) = (Arc::clone(&table.schema()), query.matcher());
     let with_order = |object: Object| {
         let (record, mut order) = (object.record(), Vec::new());
-        record
-            .get(place)
-            .into_iter()
-            .chain(record.key())
-            .for_each(|term| key::encode(term, Keying::Numeric, &mut order));
+        for place in [place, 0] {
+            schema.collation(place).encode(record.get(place.into()).unwrap_or(TermRef::NIL), &mut order);
+        }
         (order, object)
     };
     while let Some(page) = scan.next_page().await? {
-        first.extend(page.into_iter().filter(|object| query.matches(object.record())).map(with_order));
+        first.extend(page.into_iter().filter(|object| matches(object.record())).map(with_order));
         first.sort_by(|(one, _), (other, _)| if is_descending { other.cmp(one) } else { one.cmp(other) });
         first.truncate(count);
         check_size(first.iter().map(|(_, object)| object), &table.name())?;

@@ -316,13 +316,18 @@ impl Disc {
 
     /// Closes the log and releases the directory lock.
     fn release_directory(&self) {
+        self.close_log();
+        lock_blocking(&self.directory).release();
+    }
+
+    /// Writes the pending entries, and makes all later writes fail.
+    pub(crate) fn close_log(&self) {
         let Some(workers) = lock_blocking(&self.workers).take() else { return };
         // A stopped process may have left a flush or compaction running on a thread.
         self.catalog.local_store().stop_flushes_and_compactions();
         if let Err(cause) = workers.close() {
             tracing::error!(%cause, "the write-ahead log was not closed cleanly");
         }
-        lock_blocking(&self.directory).release();
     }
 }
 

@@ -19,12 +19,27 @@ pub struct Lifecycle {
     pub(crate) cluster: Option<ClusterStatus>,
     pub(crate) tree_failure: watch::Receiver<Option<String>>,
     pub(crate) is_stopping: AtomicBool,
+    pub(crate) has_lost_runtime: AtomicBool,
 }
 
 impl Lifecycle {
+    /// Reports that the node's runtime has ended. Its processes are gone, so writes must fail instead of waiting for them.
+    pub fn lose_runtime(&self) {
+        self.has_lost_runtime.store(true, Ordering::SeqCst);
+        if let Some(disc) = self.disc.upgrade() {
+            disc.close_log();
+        }
+    }
+
     /// The reason why the node is not ready, or `None` if it is.
     #[must_use]
     pub fn unready_cause(&self) -> Option<String> {
+        if self.has_lost_runtime.load(Ordering::SeqCst) {
+            return Some(
+                "the tokio runtime that started the node has ended; start it on one that outlives it"
+                    .to_owned(),
+            );
+        }
         let cause = self.is_stopping.load(Ordering::SeqCst).then(|| "the node is stopping".to_owned());
         let cause =
             cause.or_else(|| self.tree_failure.borrow().clone()).or_else(|| self.disc.upgrade()?.failure());

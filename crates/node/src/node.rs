@@ -128,6 +128,7 @@ impl Node {
                 cluster: cluster.as_ref().map(Cluster::status),
                 tree_failure: tree.failure(),
                 is_stopping: false.into(),
+                has_lost_runtime: false.into(),
             });
             Ok::<_, NodeError>(Self { base, servers, channels, tree, backups, cluster, lifecycle })
         };
@@ -289,7 +290,8 @@ impl Node {
         })
     }
 
-    async fn stop_application(&self) {
+    /// Stops the embedding program's processes. This is the first step of a shutdown.
+    pub async fn stop_application(&self) {
         self.drain();
         self.tree.stop_application_processes().await;
     }

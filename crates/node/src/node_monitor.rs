@@ -1,5 +1,6 @@
 //! The operator's view of the node: health checks and the sources of its metrics.
 
+mod application;
 mod checks;
 
 use std::ops::Range;
@@ -283,7 +284,11 @@ impl MonitoredNode for NodeMonitor {
     }
 
     fn alarms(&self) -> Vec<Alarm> {
-        self.cluster.as_ref().map(ClusterStatus::alarms).unwrap_or_default()
+        self.cluster
+            .iter()
+            .flat_map(ClusterStatus::alarms)
+            .chain(application::alarms(&self.system, &self.catalog))
+            .collect()
     }
 
     fn splits(&self) -> Vec<Split> {

@@ -37,7 +37,7 @@ impl TableState {
             rows,
             indexes: attributes
                 .into_iter()
-                .map(|attribute| (attribute, scan(store, copy, Source::Index(attribute))))
+                .map(|attribute| (attribute.clone(), scan(store, copy, Source::Index(attribute))))
                 .collect(),
             counts: (copy.len(), copy.expiring(), copy.row_bytes()),
             schema_version: copy.schema_version(),
@@ -66,7 +66,7 @@ impl TableState {
             let mut expected: Vec<_> = self
                 .rows
                 .iter()
-                .flat_map(|row| entry_keys(row, *attribute).into_iter().map(move |key| (key, row)))
+                .flat_map(|row| entry_keys(row, attribute).into_iter().map(move |key| (key, row)))
                 .collect();
             expected.sort_by(|one, other| one.0.cmp(&other.0));
             let expected: Vec<Row> = expected.into_iter().map(|(_, row)| row.clone()).collect();
@@ -97,7 +97,7 @@ impl TableState {
                 self.schema_version, other.schema_version
             ));
         }
-        let attributes = |state: &Self| state.indexes.iter().map(|index| index.0).collect::<Vec<_>>();
+        let attributes = |state: &Self| state.indexes.iter().map(|index| index.0.clone()).collect::<Vec<_>>();
         if attributes(self) != attributes(other) {
             return Some(format!("indexes on {:?} here, on {:?} there", attributes(self), attributes(other)));
         }
@@ -110,7 +110,7 @@ impl TableState {
 }
 
 fn scan(store: &Store, copy: &TableReplica, source: Source) -> Vec<Row> {
-    let mut scan = Scan::new(source, Bound::Unbounded, Bound::Unbounded, false);
+    let mut scan = Scan::new(source.clone(), Bound::Unbounded, Bound::Unbounded, false);
     let mut rows = Vec::new();
     while let Some(page) = scan
         .next_page(store, copy, None)

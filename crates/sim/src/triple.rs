@@ -340,10 +340,10 @@ fn follow_schemas(leader: &Store, follower: &Store) {
         let theirs = follower.copy(copy.id()).expect("tables are created in all stores");
         let (wanted, present) = (copy.indexed(), theirs.indexed());
         for attribute in present.iter().filter(|attribute| !wanted.contains(attribute)) {
-            follower.del_index(&theirs, *attribute).expect("it is there");
+            follower.del_index(&theirs, attribute).expect("it is there");
         }
         for attribute in wanted.iter().filter(|attribute| !present.contains(attribute)) {
-            follower.add_index(&theirs, *attribute).expect("it is not there");
+            follower.add_index(&theirs, attribute).expect("it is not there");
         }
         follower.set_schema_version(&theirs, copy.schema_version(), false);
     }

@@ -5,6 +5,7 @@ mod backpressure;
 mod bulk_load;
 mod changes;
 mod cleanup;
+mod collations;
 mod commits;
 mod competing_creation;
 mod copy_change;

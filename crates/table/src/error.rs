@@ -200,6 +200,12 @@ pub enum TableError {
     /// The loader of a `fetch` failed or panicked. Every waiting caller receives this error.
     #[error("loading failed: {0}")]
     LoadFailed(String),
+    /// A savepoint has failed, and rolling it back would also have undone other writes. Nothing was committed.
+    #[error(
+        "a savepoint failed while another part of the transaction was writing, so nothing was committed; await each \
+         savepoint before you start other writes or savepoints"
+    )]
+    OverlappingSavepoint,
     /// The snapshot was closed before the reader was done.
     #[error("{0}")]
     SnapshotExpired(StoreError),
@@ -291,6 +297,12 @@ impl TableError {
                 | Self::NoQuorum(_)
                 | Self::Store(StoreError::DiscBusy(_))
         )
+    }
+
+    /// Whether the operation may have taken effect, or may still do so. Repeat it only if it is idempotent.
+    #[must_use]
+    pub fn is_outcome_unknown(&self) -> bool {
+        matches!(self, Self::OutcomeUnknown(_))
     }
 
     /// Converts an error to `OutcomeUnknown` because an earlier step of the operation, described by `done`,

@@ -2,13 +2,13 @@
 //!
 //! Invariants: a load may return data as old as its start, so its result is cached only if the key has not
 //! been written, deleted or cleared since. A caller that arrives after such a change does not wait for a load
-//! that began before it.
+//! that began before it. A load that hangs blocks no caller for longer than its first callers wait for it.
 
 mod lease;
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use mnemon_term::{Record, Term};
 use parking_lot::Mutex;
@@ -70,13 +70,27 @@ struct Progress {
     /// The lease of the key. The result may be cached only if the key has not changed since it was taken.
     lease: Option<Arc<KeyLease>>,
     answer: Option<Result<Record, TableError>>,
+    /// Alive while the caller that started the load is waiting. Callers that arrive in that time share its `Demand`.
+    starter: Weak<Arc<Demand>>,
+    /// Whether all those callers are gone. The load continues, but later callers start another one.
+    is_abandoned: bool,
 }
 
-/// The right to load a key. Dropping it unregisters the load.
+/// Marks a load as abandoned when it is dropped.
+struct Demand(watch::Sender<Progress>);
+
+impl Drop for Demand {
+    fn drop(&mut self) {
+        self.0.send_modify(|progress| progress.is_abandoned = true);
+    }
+}
+
+/// The right to load a key. Dropping it unregisters the load and answers its callers.
 struct Claim {
     loads: Arc<Loads>,
     key: Vec<u8>,
     progress: watch::Sender<Progress>,
+    answer: Option<Result<Record, TableError>>,
 }
 
 impl Loads {
@@ -88,7 +102,7 @@ impl Loads {
         }
         let (progress, running) = watch::channel(Progress::default());
         loads.insert(key.to_vec(), running);
-        Ok(Claim { loads: self.clone(), key: key.to_vec(), progress })
+        Ok(Claim { loads: self.clone(), key: key.to_vec(), progress, answer: None })
     }
 
     /// Unregisters a load, unless a newer one has replaced it.
@@ -102,25 +116,30 @@ impl Loads {
 
 impl Drop for Claim {
     fn drop(&mut self) {
+        // Unregister the load before answering, so that no later caller receives its error.
         self.loads.remove(&self.key, &self.progress.subscribe());
+        let stopped = || {
+            Err(TableError::LoadFailed("the tokio runtime shut down before the loader finished".to_owned()))
+        };
+        self.progress
+            .send_modify(|progress| progress.answer = Some(self.answer.take().unwrap_or_else(stopped)));
     }
 }
 
-/// Waits for a running load. Returns `None` if the key has changed since it began, or it was abandoned before then.
+/// Waits for a running load. Returns `None` if the key has changed since it began, or if it is abandoned.
 async fn join(table: &Table, load: &mut watch::Receiver<Progress>) -> Option<Result<Record, TableError>> {
     let lease = load.wait_for(|progress| progress.lease.is_some()).await.ok()?.lease.clone()?;
+    let starter = load.borrow().starter.clone();
+    let _demand = starter.upgrade().map(|demand| Arc::clone(&*demand));
     if !lease.holds(table).await {
         return None;
     }
     drop(lease);
-    Some(answer_of(load).await)
+    answer_of(load).await
 }
 
-async fn answer_of(load: &mut watch::Receiver<Progress>) -> Result<Record, TableError> {
-    let finished = load.wait_for(|progress| progress.answer.is_some()).await;
-    finished.ok().and_then(|progress| progress.answer.clone()).unwrap_or_else(|| {
-        Err(TableError::LoadFailed("the tokio runtime shut down before the loader finished".to_owned()))
-    })
+async fn answer_of(load: &mut watch::Receiver<Progress>) -> Option<Result<Record, TableError>> {
+    load.wait_for(|progress| progress.answer.is_some() || progress.is_abandoned).await.ok()?.answer.clone()
 }
 
 impl Table {
@@ -159,13 +178,19 @@ impl Table {
             Ok(lease) => Arc::new(lease),
             Err(found) => return Ok(Fetched::Found(found)),
         };
-        claim.progress.send_modify(|progress| progress.lease = Some(lease.clone()));
+        let starter = Arc::new(Arc::new(Demand(claim.progress.clone())));
+        claim.progress.send_modify(|progress| {
+            (progress.lease, progress.starter) = (Some(lease.clone()), Arc::downgrade(&starter))
+        });
         let (mut running, schema) = (claim.progress.subscribe(), Arc::clone(&self.schema()));
         let mut callers = LOADING.try_with(Vec::clone).unwrap_or_default();
         callers.push((self.loads.clone(), bytes));
         let load = tokio::spawn(LOADING.scope(callers, loader(key.clone())));
         tokio::spawn(finish(self.clone(), (key.clone(), lease, schema), load, claim));
-        answer_of(&mut running).await.map(Fetched::Loaded)
+        answer_of(&mut running)
+            .await
+            .expect("a load is not abandoned while its starter waits")
+            .map(Fetched::Loaded)
     }
 
     /// Checks that the calling task is not the loader of this key, nor one that such a loader has started.
@@ -191,7 +216,7 @@ async fn finish<E: std::fmt::Display>(
     table: Arc<Table>,
     (key, lease, schema): (Term, Arc<KeyLease>, Arc<Schema>),
     load: tokio::task::JoinHandle<Result<Load, E>>,
-    claim: Claim,
+    mut claim: Claim,
 ) {
     let answer = match load.await {
         Ok(Ok(loaded)) => keep(&table, &key, loaded, &lease, &schema).await,
@@ -201,11 +226,8 @@ async fn finish<E: std::fmt::Display>(
         }
         Err(_) => Err(TableError::LoadFailed("the loader was cancelled".to_owned())),
     };
-    // Unregister the load after storing its record, so that no caller loads it again in between, and before
-    // answering, so that no later caller receives its error.
-    let progress = claim.progress.clone();
-    drop(claim);
-    progress.send_modify(|progress| progress.answer = Some(answer));
+    // The claim ends only after the record is stored, so that no caller loads it again in between.
+    claim.answer = Some(answer);
 }
 
 /// `schema` is the table's schema before the load.

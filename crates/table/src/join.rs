@@ -17,11 +17,13 @@ mod plan;
 mod reader;
 mod sorter;
 mod stage;
+mod typing;
 
 pub use cursor::Cursor;
 pub use definition::{AttributeRef, Expression, Function, Input, Join, SortKey};
 pub use page::{Page, Row};
 pub use plan::{Method, Step};
+pub use typing::{StoredForm, Typing};
 
 /// The default of [`Join::max_bytes`].
 pub const DEFAULT_MAX_BYTES: usize = 128 << 20;

@@ -18,6 +18,7 @@ use crate::object::Object;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
 use crate::remote::{Read, Request};
+use crate::selection;
 use crate::table_version::{TableInfo, TableVersion};
 use crate::view::SnapshotView;
 use mnemon_store::Kind;
@@ -155,7 +156,7 @@ impl TableVersion {
         self.check_exists()?;
         let attribute = self.index_on(attribute)?;
         let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
-        reading::index_read(&mut SnapshotView::new(self.store(), &snapshot), self, attribute, value)
+        reading::index_read(&mut SnapshotView::new(self.store(), &snapshot), self, &attribute, value)
     }
 
     /// The records that match a pattern.
@@ -176,10 +177,11 @@ impl TableVersion {
     /// `SnapshotExpired`.
     pub async fn select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
         if self.is_remote() || self.has_left().await? {
-            return self.search_anywhere(Read::Select(query.clone())).await?.objects();
+            let found = self.search_anywhere(selection::request(self, query)?).await?.objects()?;
+            return selection::complete(&self.current(), query, found);
         }
         let snapshot = self.settled_snapshot(READ_DEADLINE_MS).await?;
-        reading::select(&mut SnapshotView::new(self.store(), &snapshot), self, query)
+        selection::select(&mut SnapshotView::new(self.store(), &snapshot), self, query)
     }
 
     /// Folds all records of a snapshot. O(n).
@@ -232,7 +234,7 @@ impl TableVersion {
         let place = schema.checked_place_of(attribute)?;
         // Check both: after a crash while adding or dropping an index, the store and the schema may disagree.
         match index.filter(|index| self.copy().indexed().contains(index)) {
-            Some(index) => Ok(index),
+            Some(index) => Ok(index.clone()),
             // The router retries the read until the partition has built the index.
             None if self.expects_index(place) => Err(TableError::Transforming(self.name())),
             None => Err(TableError::NoIndex { table: self.name(), attribute: attribute.to_owned() }),

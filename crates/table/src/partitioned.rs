@@ -11,12 +11,12 @@ mod merge;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use mnemon_store::{Commit, IndexId, Kind, Source, TableOp};
+use mnemon_store::{Commit, Kind, Source, TableOp};
 use mnemon_term::Term;
 
 use crate::catalog::{NOT_IN_PARTITIONS, Partitioned};
 use crate::error::TableError;
-use crate::query::{Condition, Route};
+use crate::query::{Planner, Route};
 use crate::reading::Step;
 use crate::remote::{Read, Reply, Request, Write};
 use crate::router::Destination;
@@ -103,7 +103,7 @@ impl TableVersion {
 
     /// The partitions that may hold records that a search finds.
     fn split_search(&self, of: &Partitioned, search: &Read) -> Result<(Vec<usize>, Merge), TableError> {
-        let (mut limit, mut reverse) = (None, false);
+        let (schema, mut limit, mut reverse) = (self.schema(), None, false);
         let (partitions, order) = match search {
             Read::Range(_) if self.kind() != Kind::OrderedSet => {
                 let cause = "only an ordered_set supports key ranges; use match or select instead";
@@ -114,12 +114,16 @@ impl TableVersion {
                 (None, Order::Keys)
             }
             Read::Index { attribute, .. } => {
-                (None, self.schema().place_of(attribute).map(IndexId::on).map_or(Order::Any, Order::Index))
+                (None, schema.index_named(attribute).cloned().map_or(Order::Any, Order::Index))
             }
-            Read::Match(pattern) => self.narrow(of, &pattern.to_condition()),
+            Read::Match(pattern) => self.narrow(of, Planner::of(&schema).route(&pattern.to_condition())),
+            // `selection::complete` sorts the records.
+            Read::Select(query) if query.sort().is_some() => {
+                (self.narrow(of, query.bound_to(&schema)?.route(&schema)).0, Order::Any)
+            }
             Read::Select(query) => {
                 (limit, reverse) = (query.max_records(), query.is_reverse());
-                self.narrow(of, query.bound_to(&self.schema())?.condition())
+                self.narrow(of, query.bound_to(&schema)?.route(&schema))
             }
             Read::Lookup(_) | Read::Step(..) => (None, Order::Any),
         };
@@ -127,11 +131,11 @@ impl TableVersion {
         Ok((partitions, Merge::Records { order, limit, reverse }))
     }
 
-    /// The partitions of the keys that a condition names, if it names any, and the order in which each partition
+    /// The partitions of the keys that a route names, if it names any, and the order in which each partition
     /// returns the matching records.
-    fn narrow(&self, of: &Partitioned, condition: &Condition) -> (Option<Vec<usize>>, Order) {
+    fn narrow(&self, of: &Partitioned, route: Route) -> (Option<Vec<usize>>, Order) {
         let by_key = if self.kind() == Kind::OrderedSet { Order::Keys } else { Order::Any };
-        match Route::choose(condition, self.kind(), self.schema().index_ids()) {
+        match route {
             Route::Keys(keys) => {
                 let mut partitions: Vec<usize> = keys.iter().map(|key| of.of_key_bytes(key)).collect();
                 partitions.sort_unstable();

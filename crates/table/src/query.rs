@@ -2,36 +2,45 @@
 //!
 //! A [`Query`] is a condition with a limit and a direction. A [`Pattern`] is the argument of Mnesia's
 //! `match_object`. A [`Plan`] describes which rows can satisfy a condition. Invariants: a plan covers every
-//! record that satisfies its condition, evaluation does not allocate, and untrusted input is limited in depth
+//! record that satisfies its condition, and untrusted input is limited in depth
 //! and size before evaluation. This module does not read rows.
 
+mod comparison;
 mod condition;
 mod equality;
 mod explain;
+mod fallback;
 mod key_bounds;
 mod language;
 mod names;
 mod pattern;
 mod plan;
+mod sort;
 mod span;
 mod variants;
 
+#[doc(hidden)]
+pub use comparison::{Compare, Comparison, Decoded};
 pub use condition::{Condition, MAX_NESTING, MAX_NODES, Test};
 pub use equality::equal;
 pub use explain::{Access, Explanation};
 pub use pattern::{Pattern, Slot};
 pub use plan::Plan;
-pub(crate) use plan::Route;
+pub(crate) use plan::{Planner, Route};
+pub(crate) use sort::Position;
+#[doc(hidden)]
+pub use sort::{Sort, SortKey};
 pub(crate) use span::{MAX_SPANS, Spans};
 
 use std::borrow::Cow;
 
 use mnemon_store::Kind;
-use mnemon_term::RecordRef;
+use mnemon_term::{Collation, RecordRef};
 use serde::{Deserialize, Serialize};
 
 use crate::TableError;
 use crate::schema::Schema;
+use comparison::Comparisons;
 use names::Names;
 
 /// A query on one table.
@@ -63,6 +72,11 @@ pub struct Query {
     reverse: bool,
     #[serde(default)]
     names: Names,
+    #[serde(default, skip_serializing_if = "Comparisons::is_empty")]
+    comparisons: Comparisons,
+    /// Overrides `reverse`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sort: Option<Box<Sort>>,
 }
 
 impl Query {
@@ -73,13 +87,14 @@ impl Query {
     pub fn new(mut condition: Condition) -> Result<Self, TableError> {
         let names = Names::take_from(&mut condition)?;
         condition.check()?;
-        Ok(Self { condition, limit: None, reverse: false, names })
+        Ok(Self { condition, names, ..Self::all() })
     }
 
     /// All records of a table.
     #[must_use]
     pub fn all() -> Self {
-        Self { condition: Condition::all(), limit: None, reverse: false, names: Names::default() }
+        let (names, comparisons) = Default::default();
+        Self { condition: Condition::all(), limit: None, reverse: false, names, comparisons, sort: None }
     }
 
     /// Parses a condition in the match language described in `docs/match.md`. O(bytes × nesting).
@@ -90,7 +105,81 @@ impl Query {
     pub fn from_json(input: &[u8], schema: &Schema) -> Result<Self, TableError> {
         let mut query = Self::new(language::parse(input, schema)?)?;
         query.names = Names::from_schema(&mut query.condition, schema);
-        Ok(query)
+        let stored = |place| Some(Comparison::from(schema.collation(place).clone()));
+        if schema.is_collated() { query.compared_by(schema, stored) } else { Ok(query) }
+    }
+
+    /// Replaces the comparisons of the attributes at the positions of `schema` for which `of` returns one.
+    ///
+    /// # Errors
+    /// `BadQuery` if the schema lacks an attribute of the query.
+    #[doc(hidden)]
+    pub fn compared_by(
+        mut self,
+        schema: &Schema,
+        of: impl Fn(u16) -> Option<Comparison>,
+    ) -> Result<Self, TableError> {
+        self.bind(schema)?;
+        for place in (0..=u16::MAX).take(schema.arity()) {
+            let is_tested = self.condition.tests(place);
+            let orders_results =
+                schema.is_sorted_by(place) && (place > 0 || schema.kind() == Kind::OrderedSet);
+            let Some(comparison) = (is_tested || orders_results).then(|| of(place)).flatten() else {
+                continue;
+            };
+            let is_stale = orders_results && !comparison.is_order_of(schema.collation(place));
+            // Conditions on an optional number keep the standard order, which the match language documents.
+            let is_standard = comparison.is_plain()
+                || comparison.is_order_of(&Collation::Nullable) && !(is_stale && place == 0);
+            self.comparisons.0.retain(|(known, _)| *known != place);
+            if (is_tested || is_stale) && !is_standard {
+                self.names.add(place, schema);
+                self.comparisons.0.push((place, comparison));
+            }
+        }
+        Ok(self)
+    }
+
+    /// Whether the query has a comparison of its own for the attribute at this position.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_comparison(&self, place: u16) -> bool {
+        self.comparisons.get(place).is_some()
+    }
+
+    /// Sorts the records by attributes at positions of `schema`.
+    ///
+    /// # Errors
+    /// `BadQuery` if the schema lacks an attribute of the query.
+    #[doc(hidden)]
+    pub fn sorted_by(mut self, schema: &Schema, sort: Sort) -> Result<Self, TableError> {
+        self.bind(schema)?;
+        sort.keys.iter().for_each(|key| self.names.add(key.place, schema));
+        Ok(Self { sort: Some(Box::new(sort)), ..self })
+    }
+
+    pub(crate) fn sort(&self) -> Option<&Sort> {
+        self.sort.as_deref()
+    }
+
+    /// The records that match all queries, whose limits and orders are ignored.
+    pub(crate) fn intersection(queries: &[Self], schema: &Schema) -> Result<Self, TableError> {
+        let (mut conditions, mut comparisons) = (Vec::new(), Vec::new());
+        for query in queries {
+            let query = query.bound_to(schema)?.into_owned();
+            comparisons
+                .extend(query.comparisons.0.into_iter().filter(|(place, _)| query.condition.tests(*place)));
+            conditions.push(query.condition);
+        }
+        // The first comparison of an attribute applies, so it must be the most general one.
+        comparisons.sort_by_key(|(_, comparison)| comparison.decoded_equality().is_none());
+        Ok(Self { comparisons: Comparisons(comparisons), ..Self::new(Condition::And(conditions))? })
+    }
+
+    /// The records whose attribute passes one test.
+    pub(crate) fn on(place: u16, test: Test, comparison: &Comparison) -> Result<Self, TableError> {
+        let comparisons = Vec::from_iter((!comparison.is_plain()).then(|| (place, comparison.clone())));
+        Ok(Self { comparisons: Comparisons(comparisons), ..Self::new(Condition::On(place, test))? })
     }
 
     /// Limits the number of records returned.
@@ -125,10 +214,29 @@ impl Query {
         self.reverse
     }
 
-    /// Whether a record satisfies the condition. O(nodes × bytes); allocates nothing.
+    /// Whether a record satisfies the condition. O(nodes × bytes).
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {
-        self.condition.matches(record)
+        self.matcher()(record)
+    }
+
+    /// Like [`matches`](Self::matches), but faster for many records.
+    #[doc(hidden)]
+    pub fn matcher(&self) -> impl Fn(RecordRef<'_>) -> bool {
+        let mut prepared = (!self.comparisons.is_empty()).then(|| self.condition.clone());
+        if let Some(prepared) = &mut prepared {
+            prepared.visit(|part| {
+                if let Condition::On(place, test) = part {
+                    *test = self.comparisons.of(*place).prepare(test);
+                }
+            });
+        }
+        move |record| match &prepared {
+            None => self.condition.matches(record),
+            Some(prepared) => prepared.holds(&|place, test| {
+                record.get(place.into()).is_some_and(|value| self.comparisons.of(place).passes(test, value))
+            }),
+        }
     }
 
     /// Returns the query with its named attributes bound to their positions in `schema`. Allocates only if
@@ -136,13 +244,39 @@ impl Query {
     ///
     /// # Errors
     /// `BadQuery` if the schema lacks one of them.
-    pub(crate) fn bound_to(&self, schema: &Schema) -> Result<Cow<'_, Self>, TableError> {
+    #[doc(hidden)]
+    pub fn bound_to(&self, schema: &Schema) -> Result<Cow<'_, Self>, TableError> {
         if self.names.fit(schema) {
             return Ok(Cow::Borrowed(self));
         }
         let mut query = self.clone();
-        query.names.rebind(&mut query.condition, schema)?;
+        query.bind(schema)?;
         Ok(Cow::Owned(query))
+    }
+
+    fn bind(&mut self, schema: &Schema) -> Result<(), TableError> {
+        if self.names.fit(schema) {
+            return Ok(());
+        }
+        let relocate = self.names.rebind(schema)?;
+        self.condition.visit(|part| {
+            if let Condition::On(place, _) = part {
+                relocate(place);
+            }
+        });
+        self.comparisons.0.iter_mut().for_each(|(place, _)| relocate(place));
+        self.sort.iter_mut().flat_map(|sort| &mut sort.keys).for_each(|key| relocate(&mut key.place));
+        Ok(())
+    }
+
+    /// The planner for a schema to which the query is bound.
+    pub(crate) fn planner<'p>(&'p self, schema: &'p Schema) -> Planner<'p> {
+        Planner { comparisons: &self.comparisons, ..Planner::of(schema) }
+    }
+
+    /// The route that the indexes of a schema allow, to which the query is bound.
+    pub(crate) fn route(&self, schema: &Schema) -> Route {
+        self.planner(schema).route(&self.condition)
     }
 
     /// Chooses the access plan for a table of this kind whose usable indexes are `indexed`.

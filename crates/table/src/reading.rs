@@ -1,6 +1,5 @@
 //! Mnesia- and ETS-style reads, implemented once for any [`View`].
 
-use std::cell::Cell;
 use std::collections::HashSet;
 use std::ops::Bound;
 
@@ -12,7 +11,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::error::TableError;
 use crate::object::{Object, first_object, objects, push_objects};
-use crate::query::{Pattern, Query, Route, Spans, equal};
+use crate::query::{Comparison, Pattern, Planner, Route, Spans, Test, equal};
 use crate::table_version::TableVersion;
 use crate::traversal::rows_after;
 use crate::view::{Span, View, Walk};
@@ -58,7 +57,9 @@ pub(crate) fn lookup(
 fn row(view: &mut impl View, table: &TableVersion, key: &Term) -> Result<Option<Row>, TableError> {
     match *key {
         // Encode integer keys in place to avoid a copy. See `NumberKey`.
-        Term::Int(value) => view.row(table, &NumberKey::of_int(value, table.kind().keying())),
+        Term::Int(value) if !table.has_collated_key() => {
+            view.row(table, &NumberKey::of_int(value, table.kind().keying()))
+        }
         _ => view.row(table, &table.key(key)),
     }
 }
@@ -112,20 +113,30 @@ pub(crate) fn range(
 pub(crate) fn index_read(
     view: &mut impl View,
     table: &TableVersion,
-    index: IndexId,
+    index: &IndexId,
     value: &Term,
 ) -> Result<Vec<Object>, TableError> {
-    let spans = spans_in(Source::Index(index), Spans::equal_to(value), false);
+    let comparison =
+        Comparison::from(index.attributes().next().map(|(_, of)| of.clone()).unwrap_or_default());
+    let collation = &comparison.collation;
+    let spans = match collation.is_plain() {
+        true => Spans::equal_to(value),
+        false => Spans::collated(&Test::Eq(value.clone()), &comparison, collation),
+    };
+    let spans = spans_in(&Source::Index(index.clone()), spans, false);
     let numbers = table.kind().keying();
     collect(view, table, &spans, None, |record, _| {
         let found = record.get(usize::from(index.first()));
-        found.is_some_and(|found| equal(found, value.view(), numbers))
+        found.is_some_and(|found| match collation.is_plain_except_for_nil() {
+            true => equal(collation.resolve(found), value.view(), numbers),
+            false => comparison.equal(found, value.view()),
+        })
     })
 }
 
 /// Converts `spans` to ranges over `source` (the rows or an index), in the order in which to scan them.
-fn spans_in(source: Source, spans: Spans, reverse: bool) -> SmallVec<[Span; 2]> {
-    let span = |(from, to)| Span { source, from, to, reverse };
+pub(crate) fn spans_in(source: &Source, spans: Spans, reverse: bool) -> SmallVec<[Span; 2]> {
+    let span = |(from, to)| Span { source: source.clone(), from, to, reverse };
     let mut spans: SmallVec<_> = spans.into_bounds().map(span).collect();
     if reverse {
         spans.reverse();
@@ -133,51 +144,13 @@ fn spans_in(source: Source, spans: Spans, reverse: bool) -> SmallVec<[Span; 2]> 
     spans
 }
 
-pub(crate) fn select(
-    view: &mut impl View,
-    table: &TableVersion,
-    query: &Query,
-) -> Result<Vec<Object>, TableError> {
-    loop {
-        let shape = table.shape();
-        let found = select_with_schema_history(view, table, query, shape % 2 == 1);
-        // Retry if a transformation started or ended during the read, because attributes may have changed
-        // position.
-        if table.shape() == shape {
-            return found;
-        }
-    }
-}
-
-/// Runs a query, testing each record against the schema that the record was written with.
-fn select_with_schema_history(
-    view: &mut impl View,
-    table: &TableVersion,
-    query: &Query,
-    is_transforming: bool,
-) -> Result<Vec<Object>, TableError> {
-    let query = query.bound_to(&table.schema())?;
-    // During a transformation, an index may refer to a position in either schema.
-    let indexed = if is_transforming { Default::default() } else { table.copy().indexed() };
-    let route = Route::choose(query.condition(), table.kind(), &indexed);
-    let (since, lacks_attribute) = (table.current_schema_since(), Cell::new(false));
-    let found = find(view, table, route, (query.max_records(), query.is_reverse()), |record, version| {
-        if !is_transforming && (since == 0 || version > since) {
-            return query.matches(record);
-        }
-        let bound = query.bound_to(&table.schema_of(version));
-        lacks_attribute.set(lacks_attribute.get() || bound.is_err());
-        bound.is_ok_and(|query| query.matches(record))
-    });
-    if lacks_attribute.get() { Err(TableError::Transforming(table.name())) } else { found }
-}
-
 pub(crate) fn match_object(
     view: &mut impl View,
     table: &TableVersion,
     pattern: &Pattern,
 ) -> Result<Vec<Object>, TableError> {
-    let route = Route::choose(&pattern.to_condition(), table.kind(), &table.copy().indexed());
+    let route =
+        Planner::of(&table.schema()).with_indexes(&table.copy().indexed()).route(&pattern.to_condition());
     // The pattern of an older program lacks the attributes that were appended since.
     let is_older = table.schema().had_arity(pattern.slots().len());
     let padded = is_older.then(|| pattern.padded_to(table.schema().arity()));
@@ -185,12 +158,12 @@ pub(crate) fn match_object(
 }
 
 /// Reads the records that the access path `route` selects, and returns those for which `wanted` is true.
-fn find(
+pub(crate) fn find(
     view: &mut impl View,
     table: &TableVersion,
     route: Route,
     (limit, reverse): (Option<usize>, bool),
-    wanted: impl Fn(RecordRef<'_>, u64) -> bool,
+    mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     // Unordered rows are never walked backwards.
     let all = Span { reverse: reverse && table.kind() == Kind::OrderedSet, ..Span::all() };
@@ -202,12 +175,14 @@ fn find(
             }
             return find_keys(view, table, keys, limit, wanted);
         }
-        Route::Spans(source, spans) => spans_in(source, spans, reverse),
+        Route::Spans(source, spans) => spans_in(&source, spans, reverse),
         Route::Scan => smallvec![all.clone()],
     };
-    match collect(view, table, &spans, limit, &wanted) {
+    match collect(view, table, &spans, limit, &mut wanted) {
         // The index was dropped or is newer than the snapshot, so scan the rows instead.
-        Err(TableError::Store(StoreError::NoIndex { .. })) => collect(view, table, &[all], limit, &wanted),
+        Err(TableError::Store(StoreError::NoIndex { .. })) => {
+            collect(view, table, &[all], limit, &mut wanted)
+        }
         answer => answer,
     }
 }
@@ -217,7 +192,7 @@ fn find_keys(
     table: &TableVersion,
     keys: Vec<Vec<u8>>,
     limit: Option<usize>,
-    wanted: impl Fn(RecordRef<'_>, u64) -> bool,
+    mut wanted: impl FnMut(RecordRef<'_>, u64) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     let limit = limit.unwrap_or(usize::MAX);
     let mut found = Vec::new();
@@ -226,7 +201,7 @@ fn find_keys(
             break;
         }
         if let Some(row) = view.row(table, &key)? {
-            push_objects(&row, &mut found, &wanted);
+            push_objects(&row, &mut found, &mut wanted);
         }
     }
     found.truncate(limit);
@@ -250,7 +225,7 @@ pub(crate) fn fold<A>(
 }
 
 /// Collects the records for which `wanted` holds from spans of one source, in span order.
-fn collect(
+pub(crate) fn collect(
     view: &mut impl View,
     table: &TableVersion,
     spans: &[Span],

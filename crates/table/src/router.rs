@@ -40,6 +40,7 @@ use crate::cross_group::Coordinators;
 use crate::error::TableError;
 use crate::moves::Moves;
 use crate::remote::{Causes, Sessions};
+use crate::type_faults::TypeFaults;
 use deadline::{Deadline, MOVE_WAIT};
 
 /// Routes requests to replicas. All tables of a catalog share one router.
@@ -49,6 +50,7 @@ pub struct Router {
     /// The state that this node's replicas keep for requests with several steps.
     pub(crate) sessions: Sessions,
     pub(crate) causes: Causes,
+    pub(crate) type_faults: Arc<TypeFaults>,
     pub(crate) coordinators: Coordinators,
     /// Incremented before and after this node applies a schema change of any group.
     pub(crate) schema_changes: AtomicU64,

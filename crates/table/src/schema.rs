@@ -7,13 +7,13 @@ mod attribute;
 mod builder;
 mod check;
 mod choice;
+mod collations;
 mod defaults;
 mod definition;
 mod indexes;
 mod placement;
 mod record_type;
 mod settings;
-mod unknown_fields;
 
 pub use attribute::{Attribute, AttributeType, parse_attributes};
 pub use builder::SchemaBuilder;
@@ -21,13 +21,12 @@ pub use choice::{AccessMode, Consistency, Storage, durability_text, parse_durabi
 pub use indexes::IndexSpec;
 pub use mnemon_store::Kind;
 pub use placement::Placement;
-pub use record_type::{FieldOrder, FieldSource, FieldType, RecordType, read_as, recode, write_as};
-pub use unknown_fields::keep_unknown_fields;
+pub use record_type::{FieldType, RecordType};
 
 pub(crate) use check::shortened;
 
 use mnemon_store::{Durability, TableOptions};
-use mnemon_term::{RecordRef, TermRef, key};
+use mnemon_term::{Collation, RecordRef, TermRef, key};
 use serde::{Deserialize, Serialize};
 
 use crate::TableError;
@@ -59,7 +58,7 @@ pub(crate) use definition::{MAX_PARTITIONS, PARTITION, PARTITION_NUMBERS, partit
 /// # Ok::<(), mnemon_table::TableError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Definition")]
+#[serde(try_from = "Definition", into = "Definition")]
 pub struct Schema(Definition);
 
 impl Schema {
@@ -211,9 +210,11 @@ impl Schema {
         &self.0.migrations
     }
 
-    /// Whether a record has the same meaning under both schemas.
+    /// Whether a record has the same meaning and the same key bytes under both schemas.
     pub fn has_records_of(&self, other: &Self) -> bool {
-        self.attributes() == other.attributes() && self.migrations() == other.migrations()
+        self.attributes() == other.attributes()
+            && self.migrations() == other.migrations()
+            && self.collation(0) == other.collation(0)
     }
 
     /// The position of the named attribute. O(attributes).
@@ -237,7 +238,10 @@ impl Schema {
 
     /// Appends the encoding of a key of this table. O(size of the key).
     pub fn encode_key<'t>(&self, key: impl Into<TermRef<'t>>, out: &mut Vec<u8>) {
-        key::encode(key, self.0.kind.keying(), out);
+        match self.collation(0) {
+            Collation::Plain => key::encode(key, self.0.kind.keying(), out),
+            collation => collation.encode(key.into(), out),
+        }
     }
 
     /// Appends the encoded key of a record. Appends nothing if the record's bytes are malformed, which

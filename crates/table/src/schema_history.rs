@@ -2,7 +2,7 @@
 //! shows which schema a record was written with, and whether a transformation is running.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use mnemon_store::TableId;
@@ -27,8 +27,8 @@ pub(crate) struct SchemaHistory {
     schemas: ArcSwap<Vec<(u64, Arc<Schema>)>>,
     /// Incremented when a transformation starts and when it ends, so it is odd while one is running.
     count: AtomicU32,
-    /// Whether an unreadable record has already been logged.
-    warned: AtomicBool,
+    /// The number of unreadable records that searches have left out.
+    skipped: AtomicU64,
 }
 
 impl SchemaHistory {
@@ -36,7 +36,7 @@ impl SchemaHistory {
         Self {
             schemas: ArcSwap::from_pointee(vec![(0, Arc::new(schema))]),
             count: AtomicU32::new(0),
-            warned: AtomicBool::new(false),
+            skipped: AtomicU64::new(0),
         }
     }
 }
@@ -55,7 +55,7 @@ impl Clone for SchemaHistory {
         Self {
             schemas: ArcSwap::new(self.schemas.load_full()),
             count: AtomicU32::new(self.count.load(Ordering::SeqCst)),
-            warned: AtomicBool::new(self.warned.load(Ordering::Relaxed)),
+            skipped: AtomicU64::new(self.skipped.load(Ordering::Relaxed)),
         }
     }
 }
@@ -125,14 +125,17 @@ impl TableVersion {
         self.schema_history.count.store(count + (count & 1), Ordering::SeqCst);
     }
 
-    /// Logs that a multi-record read skipped an unreadable record, once per table and process start.
+    /// Counts an unreadable record that a search has left out. Logs it whenever the table's count has doubled.
     #[cold]
     pub fn warn_unreadable(&self, error: &TableError) {
-        if !self.schema_history.warned.swap(true, Ordering::Relaxed) {
+        self.router.type_faults.count_skipped(1);
+        let skipped = self.schema_history.skipped.fetch_add(1, Ordering::Relaxed) + 1;
+        if skipped.is_power_of_two() {
             tracing::warn!(
                 %error,
-                "multi-record reads are skipping a record that cannot be decoded as the table's Rust \
-                 type; Table::unreadable lists all such records"
+                skipped,
+                "searches are skipping records that cannot be decoded as the table's Rust type; Table::unreadable \
+                 lists them"
             );
         }
     }

@@ -14,9 +14,10 @@ use mnemon_term::Term;
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::object::Object;
-use crate::query::{Plan, Query, Route};
+use crate::query::{Plan, Query};
 use crate::reading::{self, KeyRange};
 use crate::remote::Read;
+use crate::selection;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 use crate::view::{SnapshotView, Span, View, Walk};
@@ -77,9 +78,9 @@ impl Search {
         match self {
             Self::Range(range) => reading::range(view, table, range),
             Self::Index { attribute, value } => {
-                reading::index_read(view, table, table.index_on(attribute)?, value)
+                reading::index_read(view, table, &table.index_on(attribute)?, value)
             }
-            Self::Select(query) => reading::select(view, table, query),
+            Self::Select(query) => selection::select(view, table, query),
         }
     }
 }
@@ -243,7 +244,7 @@ pub(crate) fn positioned<'r>(
 ) -> Vec<(Vec<u8>, Row)> {
     let mut placed: Vec<(Vec<u8>, Row)> = Vec::new();
     for row in rows {
-        let positions = match span.source {
+        let positions = match &span.source {
             Source::Rows => vec![table.copy().position(row.key())],
             Source::Index(index) => entry_keys(row, index).iter().map(|key| key.to_vec()).collect(),
         };
@@ -260,9 +261,9 @@ impl TableVersion {
     /// The access plan that the query would use now.
     #[must_use]
     pub fn plan(&self, query: &Query) -> Plan {
-        let bound = query.bound_to(&self.schema());
-        bound.map_or(Plan::Scan, |query| {
-            Plan::of(Route::choose(query.condition(), self.kind(), &self.copy().indexed()))
+        let schema = self.schema();
+        query.bound_to(&schema).map_or(Plan::Scan, |query| {
+            Plan::of(query.planner(&schema).with_indexes(&self.copy().indexed()).route(query.condition()))
         })
     }
 

@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use arc_swap::{ArcSwap, Guard};
 use mnemon_derive::ThreadSafe;
 use mnemon_store::{Durability, Expiry, Replica, Snapshot, Store, TableId, TableReplica};
-use mnemon_term::key::{self, KeyBytes};
-use mnemon_term::{RecordRef, Term};
+use mnemon_term::key::KeyBytes;
+use mnemon_term::{RecordRef, Term, TermRef};
 use parking_lot::Mutex;
 
 use crate::catalog::database_number;
@@ -55,6 +55,8 @@ pub struct TableVersion {
     read_only: AtomicBool,
     /// The default time to live of a row, or `NO_TTL`. Cached from the schema.
     ttl_ms: AtomicU64,
+    /// Whether the key has a collation. Cached from the schema.
+    has_collated_key: AtomicBool,
     /// Whether this is a database or a partition of one. Cached, because every command checks it.
     is_database: bool,
     dropped: AtomicBool,
@@ -128,6 +130,7 @@ impl TableVersion {
             schema_history: SchemaHistory::new(schema.clone()),
             read_only: AtomicBool::default(),
             ttl_ms: AtomicU64::default(),
+            has_collated_key: AtomicBool::default(),
             dropped: AtomicBool::new(false),
             expired: AtomicU64::new(0),
             evicted: AtomicU64::new(0),
@@ -242,6 +245,7 @@ impl TableVersion {
         self.store().set_bounds(&self.copy, schema.max_entries(), schema.max_bytes());
         let is_synced = schema.storage().is_on_disc() && schema.durability() == Durability::Commit;
         self.synced.store(is_synced, Ordering::SeqCst);
+        self.has_collated_key.store(!schema.collation(0).is_plain(), Ordering::SeqCst);
         self.schema.store(Arc::new(schema));
     }
 
@@ -398,23 +402,31 @@ impl TableVersion {
         self.read_only.load(Ordering::SeqCst)
     }
 
+    /// Whether keys are encoded by a collation. If not, their bytes depend only on the table's kind.
+    #[must_use]
+    #[inline]
+    pub fn has_collated_key(&self) -> bool {
+        self.has_collated_key.load(Ordering::Relaxed)
+    }
+
     /// Encodes a key for lookup.
     #[must_use]
     pub fn key_bytes(&self, term: &Term) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(24);
-        key::encode(term, self.kind().keying(), &mut bytes);
-        bytes
+        self.key(term).to_vec()
     }
 
     /// Like `key_bytes`, but returns a temporary buffer for a single lookup.
-    pub(crate) fn key(&self, term: &Term) -> KeyBytes {
+    #[inline]
+    pub fn key<'t>(&self, term: impl Into<TermRef<'t>>) -> KeyBytes {
+        if self.has_collated_key() {
+            return KeyBytes::with(|bytes| self.schema.load().encode_key(term, bytes));
+        }
         KeyBytes::of(term.into(), self.kind().keying())
     }
 
     /// Validates a record and returns its encoded key.
     pub(crate) fn record_key(&self, record: RecordRef<'_>) -> Result<KeyBytes, TableError> {
-        let key = self.schema.load().checked_key(record)?;
-        Ok(KeyBytes::of(key, self.kind().keying()))
+        Ok(self.key(self.schema.load().checked_key(record)?))
     }
 
     /// The expiry of a record written now with the table's default time to live.

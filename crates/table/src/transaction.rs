@@ -8,6 +8,7 @@
 mod attempt;
 mod consistent;
 mod contender;
+mod nested;
 mod operations;
 mod remote;
 mod reporting;
@@ -152,6 +153,7 @@ impl Transaction {
             return Err(attempt.mark_conflict(current.id(), None));
         }
         current.check_writable()?;
+        attempt.scopes.record_change();
         Ok((attempt, current))
     }
 
@@ -164,47 +166,10 @@ impl Transaction {
         let (mut attempt, current) = self.enter(table)?;
         read(&mut consistent::AttemptView { attempt: &mut attempt, store: table.store() }, &current)
     }
-
-    /// Runs a nested transaction. If it fails, its writes are rolled back, its reads stay in the read set, and the outer transaction can continue.
-    ///
-    /// # Errors
-    /// Any error returned by `body`.
-    pub async fn nested<T, E, F, A>(&self, body: F) -> Result<T, E>
-    where
-        F: FnOnce(Self) -> A,
-        A: Future<Output = Result<T, E>>,
-        E: From<TableError>,
-    {
-        let savepoint = {
-            let mut attempt = self.0.attempt.lock();
-            if attempt.phase == Phase::Ended {
-                return Err(TableError::NoTransaction.into());
-            }
-            attempt.savepoint()
-        };
-        let mut inner = NestedGuard { shared: &self.0, savepoint, rolls_back: true };
-        let answer = body(self.clone()).await;
-        inner.rolls_back = answer.is_err();
-        drop(inner);
-        answer
-    }
 }
 
 fn address(store: &Store) -> usize {
     std::ptr::from_ref(store).addr()
-}
-
-/// A guard for a running nested transaction, which rolls back its writes if its future is dropped.
-struct NestedGuard<'t> {
-    shared: &'t Shared,
-    savepoint: usize,
-    rolls_back: bool,
-}
-
-impl Drop for NestedGuard<'_> {
-    fn drop(&mut self) {
-        self.shared.attempt.lock().leave(self.savepoint, self.rolls_back);
-    }
 }
 
 impl std::fmt::Debug for Transaction {

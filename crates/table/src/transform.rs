@@ -115,6 +115,7 @@ impl Catalog {
         change: RecordChange,
     ) -> Boxed<'_, u64> {
         Box::pin(async move {
+            let schema = schema.with_keys_of(&source);
             if self.is_replicated_user_table(source.name()) {
                 check_fixed_settings(&source, &schema)?;
                 let mapping = row_mapping(schema.clone(), change);
@@ -236,11 +237,11 @@ impl Catalog {
     ) -> Result<u64, TableError> {
         let table = rewriting.table;
         for index in table.copy().indexed() {
-            self.drop_index(table, index).await?;
+            self.drop_index(table, &index).await?;
         }
         table.begin_layout_change(schema);
         let count = self.rewrite(rewriting, reshaped).await?;
-        for index in schema.index_ids().iter().copied() {
+        for index in schema.index_ids() {
             self.build_index(table, index, rewriting.job).await?;
         }
         Ok(count)

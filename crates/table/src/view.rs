@@ -32,7 +32,7 @@ impl Span {
 
     pub(crate) fn scan(&self) -> Scan {
         let (from, to) = (self.from.as_ref().map(Vec::as_slice), self.to.as_ref().map(Vec::as_slice));
-        Scan::new(self.source, from, to, self.reverse)
+        Scan::new(self.source.clone(), from, to, self.reverse)
     }
 }
 
@@ -45,6 +45,9 @@ pub(crate) enum Walk {
 
 /// A state of the tables that reads can run against.
 pub(crate) trait View {
+    /// Exempts the following walks from any limit on their number of rows, or ends that exemption.
+    fn set_unlimited(&mut self, _is_unlimited: bool) {}
+
     /// The row under these key bytes.
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError>;
 

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use mnemon_store::{Row, StoreError};
+use mnemon_table::Rekeying;
 use mnemon_table::schema::{Placement, Schema};
 use mnemon_table::{Catalog, TableError};
 
@@ -144,18 +145,19 @@ pub(super) fn check<R: Read>(
     (plan, homes): (&RestorePlan, &Homes),
     progress: &Progress,
 ) -> Result<[u8; 16], BackupError> {
-    let mut current: Option<(BackedTable, Action)> = None;
+    let mut current: Option<(BackedTable, Action, Option<Rekeying>)> = None;
     while let Some(part) = reader.next_part()? {
         match part {
             Part::Table(table) => {
                 let (table, mode) = homes.adapt(catalog, reader.label(), *table, plan)?;
                 let action = decide(catalog, &table, mode)?;
-                current = Some((table, action));
+                let rekeying = action.rekeying(&table);
+                current = Some((table, action, rekeying));
             }
             Part::Rows(block) => {
-                let Some((table, action)) = &current else { continue };
+                let Some((table, action, rekeying)) = &mut current else { continue };
                 for row in block.rows() {
-                    check_against(table, action, &block, &row?)?;
+                    admit(table, action, rekeying, &block, row?)?;
                 }
                 progress.note(0, reader.offset());
                 progress.check()?;
@@ -167,17 +169,32 @@ pub(super) fn check<R: Read>(
     Ok(reader.header().id)
 }
 
-/// Checks that a row is valid for its table in the backup and for the existing table.
-pub(super) fn check_against(
+impl Action {
+    /// The conversion of the backup's keys, if the existing table encodes them differently.
+    pub(super) fn rekeying(&self, table: &BackedTable) -> Option<Rekeying> {
+        let Self::InPlace { schema, .. } = self else { return None };
+        Rekeying::between(&table.schema, schema)
+    }
+}
+
+/// Checks that a row is valid for its table in the backup and for the existing table. Returns the row to store.
+pub(super) fn admit(
     table: &BackedTable,
     action: &Action,
+    rekeying: &mut Option<Rekeying>,
     block: &RowBlock,
-    row: &Row,
-) -> Result<(), BackupError> {
-    check_row(&table.schema, table.database, row).map_err(|what| block.corrupt(&what))?;
+    mut row: Row,
+) -> Result<Row, BackupError> {
+    check_row(&table.schema, table.database, &row).map_err(|what| block.corrupt(&what))?;
+    if let Some(rekeying) = rekeying {
+        row = rekeying.convert(&row).map_err(|cause| BackupError::Misfit {
+            table: table.name().to_owned(),
+            cause: format!("{cause}; to keep the backup's own keys, recreate the table from it"),
+        })?;
+    }
     match action {
-        Action::InPlace { schema, .. } => fits(table, schema, row),
-        Action::Aside { .. } | Action::Skip => Ok(()),
+        Action::InPlace { schema, .. } => fits(table, schema, &row).map(|()| row),
+        Action::Aside { .. } | Action::Skip => Ok(row),
     }
 }
 

@@ -138,7 +138,7 @@ impl StateMachine {
                 for new in indexes.iter().filter(|id| !copy.indexed().contains(id)) {
                     to.store.build_index(
                         &copy,
-                        *new,
+                        new,
                         &SchemaJob::default(),
                         new.is_unique().then_some(self.time_ms),
                     )?;

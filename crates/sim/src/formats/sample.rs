@@ -17,6 +17,10 @@ type Names = &'static [&'static str];
 /// The path of the sample that has only first variants.
 const ROOT: &str = ".";
 
+/// Optional fields at the end of structs that were pinned without them. Like a variant, they appear only in the samples
+/// whose path names one of them.
+const ADDED_FIELDS: Names = &["collations", "comparisons"];
+
 /// The variants that samples have used, and paths to the others.
 pub(super) struct Coverage {
     used: RefCell<BTreeSet<String>>,
@@ -80,20 +84,32 @@ impl<'s> Sampler<'s> {
 
     /// Returns the sampler of the variant that leads to the target, or else of the first.
     fn choose(&self, variants: Names) -> Self {
-        let identity = |variant: &Self| format!("{:?}{}", self.types.last(), variant.member);
-        let mut chosen = self.child(variants[0]);
-        for variant in variants.iter().map(|name| self.child(name)) {
-            self.coverage.offered.borrow_mut().push_back((identity(&variant), variant.path.clone()));
+        self.find(variants).unwrap_or_else(|| self.mark_used(self.child(variants[0])))
+    }
+
+    /// Offers each of the members to later samples, and returns the sampler of the one that leads to the target.
+    fn find(&self, members: Names) -> Option<Self> {
+        let mut found = None;
+        for member in members.iter().map(|name| self.child(name)) {
+            self.coverage.offered.borrow_mut().push_back((self.identity(&member), member.path.clone()));
             if self
                 .target
-                .strip_prefix(&variant.path)
+                .strip_prefix(&member.path)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
             {
-                chosen = variant;
+                found = Some(self.mark_used(member));
             }
         }
-        self.coverage.used.borrow_mut().insert(identity(&chosen));
-        chosen
+        found
+    }
+
+    fn mark_used(&self, member: Self) -> Self {
+        self.coverage.used.borrow_mut().insert(self.identity(&member));
+        member
+    }
+
+    fn identity(&self, member: &Self) -> String {
+        format!("{:?}{}", self.types.last(), member.member)
     }
 
     /// The content of an option or collection. It is empty in a type that is nested in itself.
@@ -165,10 +181,14 @@ impl Deserializer<'static> for Sampler<'_> {
 
     fn deserialize_tuple_struct<V: Visitor<'static>>(
         self,
-        _: &str,
+        name: &str,
         len: usize,
         visitor: V,
     ) -> Result<V::Value, Error> {
+        // An index without collations is a single number.
+        if name == "IndexId" {
+            return self.deserialize_u64(visitor);
+        }
         self.tuple_variant(len, visitor)
     }
 
@@ -220,7 +240,10 @@ impl VariantAccess<'static> for Sampler<'_> {
     }
 
     fn struct_variant<V: Visitor<'static>>(self, fields: Names, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_seq(self.children(fields))
+        let (old, added) =
+            fields.split_at(fields.iter().take_while(|name| !ADDED_FIELDS.contains(name)).count());
+        let has_added = !added.is_empty() && self.find(added).is_some();
+        visitor.visit_seq(self.children(if has_added { fields } else { old }))
     }
 }
 

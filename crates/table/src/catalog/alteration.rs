@@ -78,6 +78,7 @@ impl Catalog {
                 self.change_setting(name, |schema| schema.load_order(*order)).await?
             }
             Alteration::Annotation { old, new } => self.replace_annotation(name, old, new).await?,
+            Alteration::Collations(collations) => self.collate_in_place(name, collations).await?,
             Alteration::Placed(placement) => self.record_placement(name, placement).await?,
             Alteration::Reshape { source, schema, columns } => {
                 let (source, schema) = (parse_schema(source)?, parse_schema(schema)?);

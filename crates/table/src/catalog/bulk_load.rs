@@ -167,7 +167,7 @@ impl Catalog {
             // Maintain the indexes during the load, because a second pass over the disk would take as long
             // again. Unique ones come last, because rows that are copied at different times may have the same values.
             for index in bulk_load.table.schema().index_ids().iter().filter(|index| !index.is_unique()) {
-                self.build_index(&bulk_load.table, *index, &Arc::default()).await?;
+                self.build_index(&bulk_load.table, index, &Arc::default()).await?;
             }
         }
         Ok(bulk_load)
@@ -327,7 +327,7 @@ impl<'c> BulkLoad<'c> {
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => {
                 Err(TableError::NoTable(self.table.name()))
             }
-            Err(StoreError::Duplicate { index, .. }) => Err(self.table.schema().duplicate_error(index)),
+            Err(StoreError::Duplicate { index, .. }) => Err(self.table.schema().duplicate_error(&index)),
             Err(cause) if matches!(self.way, LoadMode::Reserved { .. }) => {
                 Err(TableError::from(cause).before_switch())
             }
@@ -402,7 +402,7 @@ impl<'c> BulkLoad<'c> {
     async fn index(&self, schema: &Schema, job: &Arc<SchemaJob>) -> Result<(), TableError> {
         let known = self.table.copy().indexed();
         for index in schema.index_ids().iter().filter(|index| !known.contains(index)) {
-            self.catalog.build_index(&self.table, *index, job).await?;
+            self.catalog.build_index(&self.table, index, job).await?;
         }
         Ok(())
     }

@@ -135,21 +135,22 @@ impl Catalog {
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         let (built, listed) = (table.copy().indexed(), table.schema().index_ids().to_vec());
-        for index in
-            schema.index_ids().iter().filter(|index| !built.contains(index) && !listed.contains(index))
-        {
-            self.build_index(table, *index, job).await?;
-        }
-        let installed = match job.decide() {
-            Ok(()) => self.install(table, schema).await,
-            Err(cancelled) => Err(cancelled.into()),
+        let install = async {
+            for index in
+                schema.index_ids().iter().filter(|index| !built.contains(index) && !listed.contains(index))
+            {
+                self.build_index(table, index, job).await?;
+            }
+            job.decide()?;
+            self.install(table, schema).await
         };
+        let installed = install.await;
         if matches!(installed, Err(TableError::OutcomeUnknown(_))) {
             return installed;
         }
         let listed = table.schema().index_ids().to_vec();
         for index in table.copy().indexed().into_iter().filter(|index| !listed.contains(index)) {
-            if let Err(cause) = self.drop_index(table, index).await {
+            if let Err(cause) = self.drop_index(table, &index).await {
                 return installed.and(Err(cause.after_partial("the index was removed from the schema")));
             }
         }
@@ -167,6 +168,6 @@ pub(super) fn align_after_restart(
     if schema.storage() == Storage::Ram {
         return Ok(store.align_indexes(copy, schema.index_ids())?);
     }
-    let mut stray = copy.indexed().into_iter().filter(|index| schema.is_stray_constraint(*index));
-    Ok(stray.try_for_each(|index| store.del_index(copy, index))?)
+    let mut stray = copy.indexed().into_iter().filter(|index| schema.is_stray_constraint(index));
+    Ok(stray.try_for_each(|index| store.del_index(copy, &index))?)
 }

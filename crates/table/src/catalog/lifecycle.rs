@@ -104,7 +104,7 @@ impl Catalog {
         let mut made = self.make(&schema).await?;
         let table = made.id;
         for index in schema.index_ids() {
-            let add = SchemaChange::AddIndex { table, index: *index };
+            let add = SchemaChange::AddIndex { table, index: index.clone() };
             self.change(&*self.replica, &add, || ()).await?;
         }
         let define = SchemaChange::Define { table, definition: definition(&schema)? };
@@ -269,11 +269,12 @@ impl Catalog {
     pub(crate) async fn build_index(
         &self,
         table: &TableVersion,
-        index: IndexId,
+        index: &IndexId,
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         job.enter("indexing", table.size() as u64);
         let (replica, id, job) = (table.local_replica()?.clone(), table.id(), job.clone());
+        let index = index.clone();
         let built = mnemon_platform::spawn_blocking(move || replica.build_index(id, index, &job)).await;
         match built {
             Ok(result) => result.await.map_err(|refused| match refused {
@@ -286,8 +287,8 @@ impl Catalog {
 
     /// Drops an index that the schema does not list. If the log is full, the next start rebuilds the index,
     /// but it stays unused.
-    pub(crate) async fn drop_index(&self, table: &TableVersion, index: IndexId) -> Result<(), TableError> {
-        let del = SchemaChange::DelIndex { table: table.id(), index };
+    pub(crate) async fn drop_index(&self, table: &TableVersion, index: &IndexId) -> Result<(), TableError> {
+        let del = SchemaChange::DelIndex { table: table.id(), index: index.clone() };
         match table.local_replica()?.change_schema(&del).await {
             Err(StoreError::DiscFull(_) | StoreError::Disc(_)) => {
                 Ok(table.store().del_index(table.copy(), index)?)

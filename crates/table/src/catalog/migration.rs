@@ -32,6 +32,7 @@ use super::Catalog;
 use super::fencing::FencePurpose;
 use super::moving::{RowMapping, records};
 use crate::error::TableError;
+use crate::rekeying::Rekeying;
 use crate::row_stream::{RowChange, RowStream};
 use crate::schema::Schema;
 use crate::table::Table;
@@ -68,6 +69,7 @@ struct Migration<'m> {
 struct Copying<'m> {
     target: Target<'m>,
     mapping: Option<RowMapping>,
+    rekeying: Option<Rekeying>,
     fenced: Option<Fenced<'m>>,
     /// The number of fences that have exceeded their time limit.
     lifted_fences: u8,
@@ -84,18 +86,15 @@ struct Round {
 
 impl<'m> Migration<'m> {
     /// Runs the steps before the switch. Also returns the number of records in the first round.
-    async fn fill(
-        &self,
-        target: Target<'m>,
-        mapping: Option<RowMapping>,
-    ) -> Result<(Copying<'m>, u64), TableError> {
-        let (mut copying, mut restarts) = (Copying::new(target, mapping), 0);
+    async fn fill(&self, mut copying: Copying<'m>) -> Result<(Copying<'m>, u64), TableError> {
+        let mut restarts = 0;
         loop {
             match self.copy(&mut copying).await {
                 Err(TableError::SnapshotExpired(_)) if restarts <= RESTARTS_MAX => restarts += 1,
                 copied => return Ok((copying, copied.map_err(TableError::before_switch)?)),
             }
             copying.deferred.clear();
+            copying.rekeying.iter_mut().for_each(Rekeying::clear);
             copying.target.clear(self.source).await.map_err(TableError::before_switch)?;
             if restarts > RESTARTS_MAX {
                 self.fence(&mut copying, FencePurpose::Move).await?;
@@ -177,7 +176,10 @@ impl<'m> Migration<'m> {
                     round.rows += 1;
                     round.records += if let RowChange::Put(row) = change { records(row) } else { 0 };
                 }
-                let changes = copying.map(changes).await?;
+                let mut changes = copying.map(changes).await?;
+                if let Some(rekeying) = &mut copying.rekeying {
+                    changes = rekeying.convert_changes(&changes)?;
+                }
                 self.progress.advance(changes.len() as u64);
                 copying.write(self.source, changes).await?;
                 self.progress.check()?;
@@ -197,7 +199,7 @@ impl<'m> Migration<'m> {
 
 impl<'m> Copying<'m> {
     fn new(target: Target<'m>, mapping: Option<RowMapping>) -> Self {
-        Self { target, mapping, fenced: None, lifted_fences: 0, deferred: BTreeMap::new() }
+        Self { target, mapping, rekeying: None, fenced: None, lifted_fences: 0, deferred: BTreeMap::new() }
     }
 
     /// Writes changes to the target. Its rows were read at different times, so two may have the same unique values

@@ -1,5 +1,5 @@
-//! Moves a table's rows to or from disk-only storage, transforms a disk-only table, or restores a
-//! table with a unique index.
+//! Moves a table's rows to or from disk-only storage, transforms a disk-only table, rebuilds the keys of a local
+//! table, or restores one with a unique index.
 //!
 //! Disk-only rows have a different layout and may not fit in memory. They are therefore copied in batches
 //! into a hidden table, which replaces the old one in a single log entry, so recovery finds one or the other.
@@ -15,6 +15,7 @@ use super::changes::ChangeGuard;
 use super::{BulkLoad, Catalog};
 use crate::boxed::Boxed;
 use crate::error::TableError;
+use crate::rekeying::Rekeying;
 use crate::schema::{Schema, Storage};
 use crate::table::Table;
 
@@ -168,6 +169,7 @@ async fn copy_rows(
     let phase = if mapping.is_some() { "transforming" } else { "copying records" };
     job.enter(phase, old.first_version().size() as u64);
     let (mut scan, mut count) = (Scan::all(), 0);
+    let mut rekeying = Rekeying::between(&old.schema(), &bulk_load.table().schema());
     loop {
         let (source, mut own) = (old.clone(), scan);
         // Use a blocking thread, since reading may wait for the disk and the mapping may be slow.
@@ -182,7 +184,10 @@ async fn copy_rows(
         let rows: Result<_, TableError>;
         (scan, mapping, rows) = page;
         let Some(rows) = rows? else { return Ok(count) };
-        let (rows, records) = rows?;
+        let (mut rows, records) = rows?;
+        if let Some(rekeying) = &mut rekeying {
+            rows = rows.iter().map(|row| rekeying.convert(row)).collect::<Result<_, _>>()?;
+        }
         bulk_load.put(&rows).await?;
         count += records;
         job.advance(rows.len() as u64);

@@ -161,7 +161,7 @@ impl UniquePartition {
     fn duplicate(&self, table: &str, index: &str) -> Option<StoreError> {
         let is_part = |of: &Arc<Table>| of.name() == table || table_of_partition(&of.name()) == Some(table);
         let part = self.router.catalog()?.tables().into_iter().find(is_part)?;
-        Some(StoreError::Duplicate { table: part.id(), index: part.schema().index_named(index)? })
+        Some(StoreError::Duplicate { table: part.id(), index: part.schema().index_named(index)?.clone() })
     }
 }
 

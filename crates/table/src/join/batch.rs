@@ -35,13 +35,14 @@ impl Batch {
         &self.records[input][self.positions_of(row)[input]]
     }
 
-    pub(super) fn value(&self, row: usize, place: Place) -> TermRef<'_> {
+    pub(super) fn value(&self, row: usize, place: &Place) -> TermRef<'_> {
         attribute(self.record(row, place.input), place.attribute)
     }
 
     /// The value that a row contributes to a column.
-    pub(super) fn operand(&self, row: usize, column: &Column) -> TermRef<'_> {
-        column.place.map_or(TermRef::Int(1), |place| self.value(row, place))
+    pub(super) fn operand<'b>(&'b self, row: usize, column: &'b Column) -> TermRef<'b> {
+        let value = |place: &'b Place| place.typing.comparison.collation.resolve(self.value(row, place));
+        column.place.as_ref().map_or(TermRef::Int(1), value)
     }
 }
 

@@ -1,10 +1,8 @@
 //! A hash index over a list that the caller owns, so that values stay in their encoded records.
-//!
-//! Invariant: values that are [`same`] have the same hash.
 
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 
-use mnemon_term::{Keying, TermRef};
+use mnemon_term::TermRef;
 
 /// The end of a chain.
 const END: usize = usize::MAX;
@@ -35,11 +33,9 @@ impl Buckets {
         }
     }
 
-    pub(super) fn hash_of<'v>(&self, values: impl IntoIterator<Item = TermRef<'v>>) -> u64 {
+    pub(super) fn hash_with(&self, write: impl FnOnce(&mut ahash::AHasher)) -> u64 {
         let mut hasher = self.state.build_hasher();
-        for value in values {
-            feed(value, &mut hasher);
-        }
+        write(&mut hasher);
         hasher.finish()
     }
 
@@ -83,12 +79,8 @@ impl Buckets {
     }
 }
 
-/// The equality of joins and groups: `==` of the match language.
-pub(super) fn same(one: TermRef<'_>, other: TermRef<'_>) -> bool {
-    crate::query::equal(one, other, Keying::Numeric)
-}
-
-fn feed(value: TermRef<'_>, hasher: &mut impl Hasher) {
+/// Hashes a value, so that values which are `==` in the match language have the same hash.
+pub(super) fn feed(value: TermRef<'_>, hasher: &mut impl Hasher) {
     match value {
         TermRef::Int(int) => hasher.write_i64(int),
         TermRef::Float(float) if float as i64 as f64 == float => hasher.write_i64(float as i64),

@@ -57,7 +57,7 @@ impl Cursor {
             }
             if self.remaining == 0 {
                 let rows: Vec<OwnedRow> = self.collected.by_ref().take(BATCH_ROWS).collect();
-                return Ok((!rows.is_empty()).then_some(Page(Rows::Collected(rows))));
+                return Ok((!rows.is_empty()).then(|| Page(Rows::Collected(rows, self.plan.columns.clone()))));
             }
             let Some(mut batch) = self.next_batch().await? else { return Ok(None) };
             let rows = batch.rows().min(self.remaining);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::DEFAULT_MAX_BYTES;
+use super::{DEFAULT_MAX_BYTES, Typing};
 use crate::error::TableError;
 use crate::query::Query;
 use crate::table::Table;
@@ -33,17 +33,27 @@ pub struct Input {
     /// The conditions that its records must satisfy. Their limits and directions are ignored.
     pub filters: Vec<Query>,
     /// Attributes of this table, each with the attribute of an earlier table that it must equal.
-    pub on: Vec<(String, AttributeRef)>,
+    pub on: Vec<(AttributeRef, AttributeRef)>,
 }
 
 /// An attribute of one of the tables.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct AttributeRef {
     /// The table's position in [`Join::inputs`].
     pub input: usize,
     /// The attribute's name.
     pub name: String,
+    /// Its Rust type. Without one, values compare by the attribute's collation.
+    pub typing: Option<Arc<Typing>>,
 }
+
+impl PartialEq for AttributeRef {
+    fn eq(&self, other: &Self) -> bool {
+        (self.input, &self.name) == (other.input, &other.name)
+    }
+}
+
+impl Eq for AttributeRef {}
 
 /// A value to return or to sort by.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +83,7 @@ pub enum Function {
     Avg,
 }
 
-/// A sort key. Values compare in Erlang's standard order.
+/// A sort key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SortKey {
     /// The value to sort by.
@@ -100,7 +110,7 @@ impl Join {
             let cause = "an equality must compare attributes of two different tables of the join";
             return Err(TableError::BadQuery(cause.to_owned()));
         }
-        self.inputs[later.input].on.push((later.name, earlier));
+        self.inputs[later.input].on.push((later, earlier));
         Ok(())
     }
 }

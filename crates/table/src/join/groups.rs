@@ -7,7 +7,7 @@ use mnemon_term::{Term, TermRef};
 
 use super::Function;
 use super::batch::Batch;
-use super::buckets::{Buckets, same};
+use super::buckets::Buckets;
 use super::memory::{Memory, OVERHEAD_BYTES, term_bytes};
 use super::page::OwnedRow;
 use super::plan::Column;
@@ -38,13 +38,16 @@ impl Groups {
 
     pub(super) fn add(&mut self, batch: &Batch, memory: &mut Memory) -> Result<(), TableError> {
         let columns = &*self.columns;
-        let keys: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].function.is_none()).collect();
+        let keys = columns.iter().enumerate().filter(|(_, column)| column.function.is_none());
+        let keys = Vec::from_iter(keys.filter_map(|(at, column)| Some((at, column.typing()?))));
         for row in 0..batch.rows() {
             let operand = |at: usize| batch.operand(row, &columns[at]);
-            let hash = self.buckets.hash_of(keys.iter().map(|at| operand(*at)));
-            let known = self
+            let hash = self
                 .buckets
-                .find(hash, |group| keys.iter().all(|at| same(self.groups[group][*at].view(), operand(*at))));
+                .hash_with(|hasher| keys.iter().for_each(|(at, of)| of.hash(operand(*at), hasher)));
+            let known = self.buckets.find(hash, |group| {
+                keys.iter().all(|(at, of)| of.comparison.equal(self.groups[group][*at].view(), operand(*at)))
+            });
             let group = known.unwrap_or(self.groups.len());
             if known.is_none() {
                 memory.reserve(OVERHEAD_BYTES + columns.len() * size_of::<Accumulator>())?;
@@ -52,7 +55,7 @@ impl Groups {
                 self.groups.push(vec![Accumulator::default(); columns.len()]);
             }
             for (at, accumulator) in self.groups[group].iter_mut().enumerate() {
-                accumulator.add(columns[at].function, operand(at), memory)?;
+                accumulator.add(&columns[at], operand(at), memory)?;
             }
         }
         Ok(())
@@ -79,24 +82,21 @@ impl Accumulator {
         self.value.as_ref().map_or(TermRef::NIL, Term::view)
     }
 
-    fn add(
-        &mut self,
-        function: Option<Function>,
-        value: TermRef<'_>,
-        memory: &mut Memory,
-    ) -> Result<(), TableError> {
+    fn add(&mut self, column: &Column, value: TermRef<'_>, memory: &mut Memory) -> Result<(), TableError> {
         if value.is_nil() {
             return Ok(());
         }
         self.count += 1;
-        let better = match function {
+        let better = match column.function {
             Some(Function::Count) => return Ok(()),
             Some(Function::Sum | Function::Avg) => return self.add_number(value),
             Some(Function::Min) => Some(Ordering::Less),
             Some(Function::Max) => Some(Ordering::Greater),
             None => None,
         };
-        if self.value.is_none() || better.is_some_and(|better| value.compare(self.view()) == better) {
+        if self.value.is_none()
+            || better.is_some_and(|better| column.comparison().compare(value, self.view()) == better)
+        {
             memory.reserve(term_bytes(value))?;
             if let Some(old) = self.value.replace(value.to_term()?) {
                 memory.release(term_bytes(old.view()));

@@ -15,7 +15,7 @@ pub struct Page(pub(super) Rows);
 #[derive(Debug)]
 pub(super) enum Rows {
     Streamed(Batch, Arc<[Column]>),
-    Collected(Vec<OwnedRow>),
+    Collected(Vec<OwnedRow>, Arc<[Column]>),
 }
 
 /// A row that outlives its batch.
@@ -37,7 +37,7 @@ impl Page {
     pub fn rows(&self) -> impl ExactSizeIterator<Item = Row<'_>> {
         let count = match &self.0 {
             Rows::Streamed(batch, _) => batch.rows(),
-            Rows::Collected(rows) => rows.len(),
+            Rows::Collected(rows, _) => rows.len(),
         };
         (0..count).map(move |at| Row { rows: &self.0, at })
     }
@@ -52,7 +52,21 @@ impl<'p> Row<'p> {
     pub fn value(self, column: usize) -> TermRef<'p> {
         match self.rows {
             Rows::Streamed(batch, columns) => batch.operand(self.at, &columns[column]),
-            Rows::Collected(rows) => rows[self.at].values[column].view(),
+            Rows::Collected(rows, _) => rows[self.at].values[column].view(),
+        }
+    }
+
+    /// Calls `read` with the value of a column, in the form that its Rust type has without `#[serde(with)]`.
+    ///
+    /// # Panics
+    /// If the join has no such column.
+    pub fn with_loaded<R>(self, column: usize, read: impl FnOnce(TermRef<'_>) -> R) -> R {
+        let (Rows::Streamed(_, columns) | Rows::Collected(_, columns)) = self.rows;
+        let value = self.value(column);
+        // The minimum of no values is `nil`, even if the attribute has a default.
+        match columns[column].typing().filter(|_| !value.is_nil() || columns[column].function.is_none()) {
+            Some(typing) => typing.with_loaded(value, read),
+            None => read(value),
         }
     }
 
@@ -64,7 +78,7 @@ impl<'p> Row<'p> {
     pub fn record(self, input: usize) -> &'p Object {
         match self.rows {
             Rows::Streamed(batch, _) => batch.record(self.at, input),
-            Rows::Collected(rows) => &rows[self.at].records[input],
+            Rows::Collected(rows, _) => &rows[self.at].records[input],
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use mnemon_term::Term;
+use mnemon_term::{Collation, Term};
 
-use super::{AttributeRef, Expression, Function, Input, Join, MAX_EXPRESSIONS, MAX_TABLES};
+use super::{AttributeRef, Expression, Function, Input, Join, MAX_EXPRESSIONS, MAX_TABLES, Typing};
 use crate::error::TableError;
-use crate::query::{Access, Condition, Query, Test};
+use crate::query::{Access, Comparison, Query, Test};
 use crate::schema::Schema;
 use crate::table::Table;
 
@@ -35,17 +35,48 @@ pub struct Step {
 }
 
 /// A resolved [`AttributeRef`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) input: usize,
     pub(super) attribute: u16,
+    pub(super) typing: Arc<Typing>,
+}
+
+impl Place {
+    fn new(AttributeRef { input, name, typing }: &AttributeRef, schema: &Schema) -> Result<Self, TableError> {
+        let attribute = schema.checked_place_of(name)?;
+        let typing = typing.clone().unwrap_or_else(|| match schema.collation(attribute) {
+            // As in conditions, an optional number keeps the standard order.
+            Collation::Nullable => Arc::default(),
+            collation => Arc::new(Typing { comparison: collation.clone().into(), form: None }),
+        });
+        Ok(Self { input: *input, attribute, typing })
+    }
+}
+
+impl PartialEq for Place {
+    fn eq(&self, other: &Self) -> bool {
+        (self.input, self.attribute) == (other.input, other.attribute)
+    }
 }
 
 /// A resolved [`Expression`]. Only the row count has no place.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Column {
     pub(super) place: Option<Place>,
     pub(super) function: Option<Function>,
+}
+
+impl Column {
+    /// The type of the column's values, unless they are computed numbers.
+    pub(super) fn typing(&self) -> Option<&Typing> {
+        let keeps_type = matches!(self.function, None | Some(Function::Min | Function::Max));
+        self.place.as_ref().filter(|_| keeps_type).map(|place| &*place.typing)
+    }
+
+    pub(super) fn comparison(&self) -> &Comparison {
+        self.typing().map_or(Comparison::PLAIN, |typing| &typing.comparison)
+    }
 }
 
 /// A resolved [`Input`].
@@ -58,7 +89,7 @@ pub(super) struct Source {
     /// Whether the filter can use neither the key nor an index.
     pub(super) needs_scan: bool,
     /// The equalities. Lookups use the first.
-    pub(super) on: Vec<(u16, Place)>,
+    pub(super) on: Vec<(Place, Place)>,
     pub(super) step: Step,
 }
 
@@ -137,14 +168,11 @@ impl Source {
         }
         let shape = table.shape();
         let schema: Arc<Schema> = Arc::clone(&table.schema());
-        let (mut conditions, mut on) = (Vec::new(), Vec::new());
-        for filter in &input.filters {
-            conditions.push(filter.bound_to(&schema)?.condition().clone());
-        }
+        let mut on = Vec::new();
         for (own, other) in &input.on {
-            on.push((schema.checked_place_of(own)?, place_of(other, earlier)?));
+            on.push((Place::new(own, &schema)?, place_of(other, earlier)?));
         }
-        let filter = Query::new(Condition::And(conditions))?;
+        let filter = Query::intersection(&input.filters, &schema)?;
         let access = table.explain_query(&filter)?.access;
         let needs_scan = access == Access::Scan;
         let (method, access) = match choose_lookup(&table, &mut on)? {
@@ -158,10 +186,10 @@ impl Source {
 }
 
 /// Moves an equality on the key, or else one on an indexed attribute, to the front, and returns its access path.
-fn choose_lookup(table: &Table, on: &mut [(u16, Place)]) -> Result<Option<Access>, TableError> {
-    on.sort_by_key(|(own, _)| *own != 0);
+fn choose_lookup(table: &Table, on: &mut [(Place, Place)]) -> Result<Option<Access>, TableError> {
+    on.sort_by_key(|(own, _)| own.attribute != 0);
     for _ in 0..on.len() {
-        let sample = Query::new(Condition::On(on[0].0, Test::Eq(Term::Int(0))))?;
+        let sample = Query::on(on[0].0.attribute, Test::Eq(Term::Int(0)), &on[0].0.typing.comparison)?;
         match table.explain_query(&sample)?.access {
             Access::Scan => on.rotate_left(1),
             access => return Ok(Some(access)),
@@ -171,11 +199,11 @@ fn choose_lookup(table: &Table, on: &mut [(u16, Place)]) -> Result<Option<Access
 }
 
 fn place_of(attribute: &AttributeRef, sources: &[Source]) -> Result<Place, TableError> {
-    let AttributeRef { input, name } = attribute;
+    let AttributeRef { input, name, .. } = attribute;
     let source = sources.get(*input).ok_or_else(|| {
         TableError::BadQuery(format!("attribute {name:?} must belong to an earlier table of the join"))
     })?;
-    Ok(Place { input: *input, attribute: source.schema.checked_place_of(name)? })
+    Place::new(attribute, &source.schema)
 }
 
 fn column_of(expression: &Expression, sources: &[Source]) -> Result<Column, TableError> {

@@ -8,11 +8,11 @@ use mnemon_term::Term;
 
 use super::batch::BATCH_ROWS;
 use super::memory::{Memory, OVERHEAD_BYTES, record_bytes};
-use super::plan::Source;
+use super::plan::{Place, Source};
 use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::object::{Object, first_object, objects};
-use crate::query::{Condition, MAX_SPANS, Query, Test};
+use crate::query::{MAX_SPANS, Query, Test};
 use crate::record_scan::RecordScan;
 use crate::row_stream::SNAPSHOT_TTL_MS;
 use crate::schema::Schema;
@@ -105,7 +105,7 @@ impl Source {
     /// Reads the records whose attribute has one of these distinct values, and reserves their memory.
     pub(super) async fn look_up(
         &self,
-        attribute: u16,
+        Place { attribute, typing, .. }: &Place,
         values: &[Term],
         context: &mut Context,
     ) -> Result<Vec<Object>, TableError> {
@@ -122,7 +122,7 @@ impl Source {
             let mut queries = Vec::new();
             for values in round.chunks(per_query) {
                 // With the filter, the query might use the filter's index instead of this one.
-                let query = Query::new(Condition::On(attribute, Test::In(values.to_vec())))?;
+                let query = Query::on(*attribute, Test::In(values.to_vec()), &typing.comparison)?;
                 queries.push(self.select(query, context));
             }
             for found in try_join_all(queries).await? {
@@ -158,12 +158,15 @@ impl Source {
                 self.check_layout(&self.table.schema_of(object.version()))?;
             }
         }
-        records.retain(|object| self.filter.matches(object.record()));
+        let matches = self.filter.matcher();
+        records.retain(|object| matches(object.record()));
         Ok(records)
     }
 
     fn check_layout(&self, schema: &Schema) -> Result<(), TableError> {
-        if schema.attributes().starts_with(self.schema.attributes()) {
+        if schema.attributes().starts_with(self.schema.attributes())
+            && schema.migrations() == self.schema.migrations()
+        {
             Ok(())
         } else {
             Err(TableError::Transforming(self.table.name()))

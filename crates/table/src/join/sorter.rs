@@ -2,8 +2,6 @@
 
 use std::cmp::Ordering;
 
-use mnemon_term::Term;
-
 use super::batch::Batch;
 use super::memory::{Memory, OVERHEAD_BYTES, record_bytes, term_bytes};
 use super::page::OwnedRow;
@@ -46,7 +44,8 @@ impl Sorter {
 
 fn compare(one: &OwnedRow, other: &OwnedRow, plan: &Plan) -> Ordering {
     for &(column, is_descending) in &plan.order {
-        let ordering = Term::compare(&one.values[column], &other.values[column]);
+        let ordering =
+            plan.columns[column].comparison().compare(one.values[column].view(), other.values[column].view());
         if ordering.is_ne() {
             return if is_descending { ordering.reverse() } else { ordering };
         }

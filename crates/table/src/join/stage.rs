@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use mnemon_term::Term;
+use mnemon_term::{Term, TermRef};
 
 use super::batch::{BATCH_ROWS, Batch, attribute};
-use super::buckets::{Buckets, same};
+use super::buckets::Buckets;
 use super::memory::{Memory, record_bytes};
 use super::plan::{Method, Place, Source};
 use super::reader::Context;
@@ -52,8 +52,15 @@ impl Stage {
         if !self.is_complete {
             self.load(source, context).await?;
         }
-        let hash_of =
-            |row| self.buckets.hash_of(source.on.iter().map(|(_, other)| self.input.value(row, *other)));
+        let hash_of = |row| {
+            self.buckets.hash_with(|hasher| {
+                for (own, other) in &source.on {
+                    own.typing.with_value_of(&other.typing, self.input.value(row, other), |value| {
+                        own.typing.hash(value, hasher)
+                    });
+                }
+            })
+        };
         // Separate short loops let the processor overlap the cache misses of several rows.
         let hashes: Vec<u64> = (0..self.input.rows()).map(hash_of).collect();
         self.candidates = hashes.into_iter().map(|hash| self.buckets.first(hash)).collect();
@@ -68,8 +75,8 @@ impl Stage {
         let mut records = match all {
             Some(all) => all,
             None => {
-                let (own, other) = source.on[0];
-                let values = distinct_values(&self.input, other)?;
+                let (own, other) = &source.on[0];
+                let values = distinct_values(&self.input, own, other)?;
                 self.lookups += values.len() as u64;
                 source.look_up(own, &values, context).await?
             }
@@ -131,7 +138,12 @@ impl Stage {
         let mut positions = Vec::with_capacity(pairs.len() * records.len());
         for (row, entry) in pairs {
             let record = &self.records[entry];
-            if source.on.iter().all(|(own, other)| same(attribute(record, *own), input.value(row, *other))) {
+            let holds = |(own, other): &(Place, Place)| {
+                let equals =
+                    |value: TermRef<'_>| own.typing.comparison.equal(attribute(record, own.attribute), value);
+                own.typing.with_value_of(&other.typing, input.value(row, other), equals) == Some(true)
+            };
+            if source.on.iter().all(holds) {
                 positions.extend_from_slice(input.positions_of(row));
                 positions.push(entry);
             }
@@ -146,21 +158,27 @@ impl Stage {
 fn index(records: &[Object], source: &Source) -> Buckets {
     let mut buckets = Buckets::with_capacity(records.len());
     for record in records {
-        let hash = buckets.hash_of(source.on.iter().map(|(own, _)| attribute(record, *own)));
+        let hash = buckets.hash_with(|hasher| {
+            source.on.iter().for_each(|(own, _)| own.typing.hash(attribute(record, own.attribute), hasher));
+        });
         buckets.push(hash);
     }
     buckets
 }
 
-fn distinct_values(batch: &Batch, place: Place) -> Result<Vec<Term>, TableError> {
+/// The distinct values of the attribute `other`, in the form of the attribute `own`.
+fn distinct_values(batch: &Batch, own: &Place, other: &Place) -> Result<Vec<Term>, TableError> {
     let (mut buckets, mut values) = (Buckets::with_capacity(batch.rows()), Vec::<Term>::new());
-    for row in 0..batch.rows() {
-        let value = batch.value(row, place);
-        let hash = buckets.hash_of([value]);
-        if buckets.find(hash, |entry| same(values[entry].view(), value)).is_none() {
+    let mut add = |value: TermRef<'_>| {
+        let hash = buckets.hash_with(|hasher| own.typing.hash(value, hasher));
+        if buckets.find(hash, |entry| own.typing.comparison.equal(values[entry].view(), value)).is_none() {
             buckets.push(hash);
             values.push(value.to_term()?);
         }
+        Ok::<_, TableError>(())
+    };
+    for row in 0..batch.rows() {
+        own.typing.with_value_of(&other.typing, batch.value(row, other), &mut add).transpose()?;
     }
     Ok(values)
 }

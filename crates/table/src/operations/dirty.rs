@@ -9,6 +9,7 @@ use crate::object::Object;
 use crate::prepared::Prepared;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
+use crate::selection;
 use crate::table_version::TableVersion;
 use crate::view::{CurrentView, View};
 
@@ -156,7 +157,7 @@ impl TableVersion {
     pub fn dirty_index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
         let attribute = self.index_on(attribute)?;
-        reading::index_read(&mut CurrentView(self.store()), self, attribute, value)
+        reading::index_read(&mut CurrentView(self.store()), self, &attribute, value)
     }
 
     /// Like [`TableVersion::match_object`], without a snapshot.
@@ -174,6 +175,6 @@ impl TableVersion {
     /// Same as `select`.
     pub fn dirty_select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
-        reading::select(&mut CurrentView(self.store()), self, query)
+        selection::select(&mut CurrentView(self.store()), self, query)
     }
 }

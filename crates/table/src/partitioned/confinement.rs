@@ -8,7 +8,7 @@ use mnemon_term::{Term, TermRef};
 
 use crate::catalog::{Partitioned, TEXT_KEY, slot};
 use crate::error::TableError;
-use crate::query::{Condition, Route};
+use crate::query::{Condition, Planner, Route};
 use crate::remote::Read;
 use crate::search::Search;
 use crate::table_version::TableVersion;
@@ -35,22 +35,33 @@ impl TableVersion {
                 let encoded = |bound: &Bound<Term>| bound.as_ref().map(|key| self.key_bytes(key));
                 slot_of_span(&encoded(&range.from), &encoded(&range.to)).map(|slot| of.of_slot(slot))
             }
-            Read::Match(pattern) => self.partition_of_condition(of, &pattern.to_condition()),
+            Read::Match(pattern) => {
+                self.partition_of_condition(of, Planner::of(&self.schema()), &pattern.to_condition())
+            }
             Read::Select(query) => {
-                self.partition_of_condition(of, query.bound_to(&self.schema())?.condition())
+                let schema = self.schema();
+                let query = query.bound_to(&schema)?;
+                self.partition_of_condition(of, query.planner(&schema), query.condition())
             }
             Read::Index { .. } | Read::Step(..) => None,
         };
         partition.ok_or_else(|| TableError::Unsupported { table: self.name(), cause: NOT_CONFINED })
     }
 
-    fn partition_of_condition(&self, of: &Partitioned, condition: &Condition) -> Option<usize> {
+    fn partition_of_condition(
+        &self,
+        of: &Partitioned,
+        planner: Planner<'_>,
+        condition: &Condition,
+    ) -> Option<usize> {
         // A string in a condition also matches the atom with the same characters, which has another slot.
         let schema = self.schema();
         let key_type = schema.attributes().first()?.attribute_type();
-        let is_text = key_type.admits(TermRef::Binary(b"a")) && !key_type.admits(TermRef::Atom("a"));
+        let is_text = !self.has_collated_key()
+            && key_type.admits(TermRef::Binary(b"a"))
+            && !key_type.admits(TermRef::Atom("a"));
         let is_possible = |key: &[u8]| !is_text || key.first() == Some(&TEXT_KEY);
-        let slots: Vec<Option<u16>> = match Route::choose(condition, self.kind(), &[]) {
+        let slots: Vec<Option<u16>> = match planner.with_indexes(&[]).route(condition) {
             Route::Keys(keys) => {
                 let keys = keys.iter().filter(|key| is_possible(key));
                 keys.map(|key| Some(Partitioned::slot_of_key_bytes(key))).collect()

@@ -10,7 +10,7 @@ use crate::router::{Applied, Destination, describe_partial_write};
 use crate::table_version::{TableInfo, TableVersion};
 
 /// How the replies of the partitions are merged.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Merge {
     /// There is only one reply.
     First,
@@ -31,7 +31,7 @@ pub(crate) enum Merge {
 }
 
 /// The order in which each partition returns its records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
     Any,
     Keys,
@@ -66,7 +66,7 @@ impl TableVersion {
                     records.extend(reply?.records()?);
                 }
                 if order != Order::Any && count > 1 {
-                    records.sort_by_cached_key(|(_, record)| self.position(order, record));
+                    records.sort_by_cached_key(|(_, record)| self.position(&order, record));
                     if reverse {
                         records.reverse();
                     }
@@ -90,7 +90,7 @@ impl TableVersion {
     }
 
     /// A record's sort key for `order`, as bytes that compare in that order.
-    fn position(&self, order: Order, record: &Record) -> Vec<u8> {
+    fn position(&self, order: &Order, record: &Record) -> Vec<u8> {
         let mut bytes = Vec::new();
         if let Order::Index(index) = order {
             index.encode_values(record.as_ref(), &mut bytes);

@@ -33,6 +33,8 @@ pub enum Condition {
 /// characters, including inside tuples, lists and map values. A unit variant written by a Rust program
 /// therefore matches the string written by other clients, and vice versa. Ordering still distinguishes them:
 /// every string is `Ge` the empty string, and no atom is.
+///
+/// In a table of a Rust type, timestamps, decimals, structs and enums compare as they do in Rust instead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Test {
     /// Equal (`==`).
@@ -58,6 +60,30 @@ pub enum Test {
 }
 
 impl Test {
+    pub(crate) fn is_ordering(&self) -> bool {
+        matches!(self, Self::Lt(_) | Self::Le(_) | Self::Gt(_) | Self::Ge(_))
+    }
+
+    /// The values of an equality, one of which the attribute must have.
+    pub(crate) fn equal_values(&self) -> Option<&[Term]> {
+        match self {
+            Self::Eq(term) | Self::Exact(term) => Some(std::slice::from_ref(term)),
+            Self::In(terms) => Some(terms),
+            _ => None,
+        }
+    }
+
+    /// The values with which the attribute is compared.
+    #[doc(hidden)]
+    pub fn operands_mut(&mut self) -> &mut [Term] {
+        match self {
+            Self::Eq(term) | Self::Ne(term) | Self::Exact(term) => std::slice::from_mut(term),
+            Self::Lt(term) | Self::Le(term) | Self::Gt(term) | Self::Ge(term) => std::slice::from_mut(term),
+            Self::In(terms) => terms,
+            Self::Prefix(_) | Self::Exists(_) => &mut [],
+        }
+    }
+
     /// Whether a value passes the test. O(size of the smaller operand); allocates nothing.
     #[must_use]
     pub fn passes(&self, value: TermRef<'_>) -> bool {
@@ -88,11 +114,25 @@ impl Condition {
     /// input must be checked first.
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {
+        self.holds(&|place, test| record.get(place.into()).is_some_and(|value| test.passes(value)))
+    }
+
+    /// Evaluates the condition, given the result of each test.
+    pub(super) fn holds(&self, passes: &impl Fn(u16, &Test) -> bool) -> bool {
         match self {
-            Self::On(place, test) => record.get(usize::from(*place)).is_some_and(|value| test.passes(value)),
-            Self::And(conditions) => conditions.iter().all(|condition| condition.matches(record)),
-            Self::Or(conditions) => conditions.iter().any(|condition| condition.matches(record)),
-            Self::Not(condition) => !condition.matches(record),
+            Self::On(place, test) => passes(*place, test),
+            Self::And(conditions) => conditions.iter().all(|condition| condition.holds(passes)),
+            Self::Or(conditions) => conditions.iter().any(|condition| condition.holds(passes)),
+            Self::Not(condition) => !condition.holds(passes),
+        }
+    }
+
+    /// Whether the condition tests the attribute at this position.
+    pub(super) fn tests(&self, place: u16) -> bool {
+        match self {
+            Self::On(tested, _) => *tested == place,
+            Self::And(conditions) | Self::Or(conditions) => conditions.iter().any(|of| of.tests(place)),
+            Self::Not(condition) => condition.tests(place),
         }
     }
 

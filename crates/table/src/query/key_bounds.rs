@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mnemon_term::{Keying, Term, TermRef, key};
 
-use crate::query::Test;
-use crate::query::span::Spans;
+use crate::query::span::{Spans, equal_sort_bytes};
 use crate::query::variants::variants;
+use crate::query::{Planner, Test};
 
 /// Maximum number of keys to read individually.
 const MAX_KEYS: usize = 4_096;
@@ -30,9 +30,16 @@ pub(crate) struct KeyBounds {
 impl KeyBounds {
     /// The bounds implied by one test. They include value ranges if the attribute is `ordered`, and a list of
     /// keys if the attribute is the primary key.
-    pub(crate) fn of(place: u16, test: &Test, keying: Keying, ordered: bool) -> Option<Self> {
-        let keys = if place == 0 { keys(test, keying) } else { None };
-        let spans = if ordered { BTreeMap::from([(place, Spans::of(test))]) } else { BTreeMap::new() };
+    pub(crate) fn of(place: u16, test: &Test, planner: &Planner<'_>, ordered: bool) -> Option<Self> {
+        let (wanted, stored) = (planner.comparisons.of(place), planner.collation(place));
+        let keying = planner.kind.keying();
+        let keys = match place {
+            0 if !stored.is_plain() => equal_sort_bytes(test, wanted, stored).map(BTreeSet::from_iter),
+            0 if wanted.is_plain() => keys(test, keying),
+            0 => wanted.synonyms(test).and_then(|terms| keys(&Test::In(terms), keying)),
+            _ => None,
+        };
+        let spans = BTreeMap::from_iter(ordered.then(|| (place, Spans::collated(test, wanted, stored))));
         Self { keys, spans }.if_satisfiable()
     }
 

@@ -39,7 +39,7 @@ impl Condition {
 
     /// Visits the condition and its parts, outermost first. Uses no recursion, because the depth may not have
     /// been checked yet.
-    fn visit(&mut self, mut visit: impl FnMut(&mut Self)) {
+    pub(super) fn visit(&mut self, mut visit: impl FnMut(&mut Self)) {
         let mut pending = vec![self];
         while let Some(condition) = pending.pop() {
             visit(condition);
@@ -89,6 +89,14 @@ impl Names {
         }
     }
 
+    /// Adds the name that `schema` gives to a position.
+    pub(super) fn add(&mut self, place: u16, schema: &Schema) {
+        if self.0.iter().all(|(known, _)| *known != place) {
+            self.0
+                .extend(schema.attributes().get(usize::from(place)).map(|of| (place, of.name().to_owned())));
+        }
+    }
+
     /// Whether `schema` has every name at the same position.
     pub(super) fn fit(&self, schema: &Schema) -> bool {
         let attributes = schema.attributes();
@@ -97,11 +105,11 @@ impl Names {
             .all(|(place, name)| attributes.get(usize::from(*place)).is_some_and(|at| at.name() == name))
     }
 
-    /// Moves the names, and the tests of `condition`, to their positions in `schema`.
+    /// Moves the names to their positions in `schema`. Returns a function that moves any position.
     ///
     /// # Errors
     /// `BadQuery` if the schema lacks one of the names.
-    pub(super) fn rebind(&mut self, condition: &mut Condition, schema: &Schema) -> Result<(), TableError> {
+    pub(super) fn rebind(&mut self, schema: &Schema) -> Result<impl Fn(&mut u16) + use<>, TableError> {
         let mut moved = BTreeMap::new();
         for (place, name) in &mut self.0 {
             let new = schema.place_of(name).ok_or_else(|| {
@@ -112,11 +120,6 @@ impl Names {
             })?;
             moved.insert(std::mem::replace(place, new), new);
         }
-        condition.visit(|part| {
-            if let Condition::On(place, _) = part {
-                *place = moved.get(place).copied().unwrap_or(*place);
-            }
-        });
-        Ok(())
+        Ok(move |place: &mut u16| *place = moved.get(place).copied().unwrap_or(*place))
     }
 }

@@ -4,10 +4,12 @@ use std::cmp::Reverse;
 use std::ops::Bound;
 
 use mnemon_store::{IndexId, Kind, Source};
+use mnemon_term::Collation;
 
 use crate::query::key_bounds::KeyBounds;
 use crate::query::span::Spans;
-use crate::query::{Condition, MAX_NESTING};
+use crate::query::{Comparisons, Condition, MAX_NESTING, Sort};
+use crate::schema::Schema;
 
 /// The part of a table to search. It contains all matching records and possibly others, so the caller must
 /// test each record.
@@ -64,7 +66,8 @@ impl Plan {
     /// ```
     #[must_use]
     pub fn choose(condition: &Condition, kind: Kind, indexed: &[u16]) -> Self {
-        Self::of(Route::choose(condition, kind, &Vec::from_iter(indexed.iter().copied().map(IndexId::on))))
+        let indexed = Vec::from_iter(indexed.iter().copied().map(IndexId::on));
+        Self::of(Planner::plain(kind, &indexed).route(condition))
     }
 
     pub(crate) fn of(route: Route) -> Self {
@@ -100,35 +103,6 @@ pub(crate) enum Route {
     Scan,
 }
 
-impl Route {
-    pub(crate) fn choose(condition: &Condition, kind: Kind, indexed: &[IndexId]) -> Self {
-        let Some(key_bounds) = (Planner { kind, indexed }).key_bounds(condition, 1) else {
-            return Self::Keys(Vec::new());
-        };
-        if let Some(mut keys) = key_bounds.keys {
-            // Position 0 (the key) has ranges only in an `ordered_set`.
-            if let Some(spans) = key_bounds.spans.get(&0) {
-                keys.retain(|key| spans.contains(key));
-            }
-            return Self::Keys(keys.into_iter().collect());
-        }
-        let spans = &key_bounds.spans;
-        // Index 0 stands for the key. Ties go to the lower ID, so that all partitions return the same order.
-        let ranked = indexed.iter().copied().chain([IndexId::on(0)]).filter_map(|index| {
-            let first = spans.get(&index.first())?;
-            let (class, values) = rank(index.first(), first)?;
-            let (spans, attributes) =
-                first.followed_by(index.positions().skip(1).map_while(|at| spans.get(&at)));
-            Some(((class, Reverse(attributes), values, index), spans))
-        });
-        match ranked.min_by_key(|(rank, _)| *rank) {
-            Some(((.., index), spans)) if index.first() == 0 => Self::Spans(Source::Rows, spans),
-            Some(((.., index), spans)) => Self::Spans(Source::Index(index), spans),
-            None => Self::Scan,
-        }
-    }
-}
-
 /// Ranks a candidate route; lower is better. `None` for unbounded spans.
 fn rank(place: u16, spans: &Spans) -> Option<(u8, usize)> {
     let values = spans.points().filter(|_| place != 0);
@@ -143,12 +117,122 @@ fn rank(place: u16, spans: &Spans) -> Option<(u8, usize)> {
     })
 }
 
-struct Planner<'p> {
-    kind: Kind,
-    indexed: &'p [IndexId],
+/// Chooses the routes through one table.
+#[derive(Clone, Copy)]
+pub(crate) struct Planner<'p> {
+    pub(super) kind: Kind,
+    /// The source of the collations, if there are any.
+    pub(super) schema: Option<&'p Schema>,
+    pub(super) indexed: &'p [IndexId],
+    pub(super) comparisons: &'p Comparisons,
 }
 
-impl Planner<'_> {
+impl<'p> Planner<'p> {
+    /// For a table without collations.
+    fn plain(kind: Kind, indexed: &'p [IndexId]) -> Self {
+        Self { kind, schema: None, indexed, comparisons: Comparisons::NONE }
+    }
+
+    /// For conditions in the standard order, and all indexes of the schema.
+    pub(crate) fn of(schema: &'p Schema) -> Self {
+        Self { schema: Some(schema), ..Self::plain(schema.kind(), schema.index_ids()) }
+    }
+
+    pub(crate) fn with_indexes(self, indexed: &'p [IndexId]) -> Self {
+        Self { indexed, ..self }
+    }
+
+    pub(super) fn collation(&self, place: u16) -> &'p Collation {
+        self.schema.map_or(&Collation::Plain, |schema| schema.collation(place))
+    }
+
+    /// While an index is rebuilt, the store has it in two orders.
+    fn usable_indexes(&self) -> impl Iterator<Item = &IndexId> {
+        self.indexed.iter().filter(|index| index.attributes().all(|(place, of)| of == self.collation(place)))
+    }
+
+    pub(crate) fn route(&self, condition: &Condition) -> Route {
+        let Some(key_bounds) = self.key_bounds(condition, 1) else {
+            return Route::Keys(Vec::new());
+        };
+        if let Some(mut keys) = key_bounds.keys {
+            // Position 0 (the key) has ranges only in an `ordered_set`.
+            if let Some(spans) = key_bounds.spans.get(&0) {
+                keys.retain(|key| spans.contains(key));
+            }
+            return Route::Keys(keys.into_iter().collect());
+        }
+        let spans = &key_bounds.spans;
+        // Index 0 stands for the key. Ties go to the lower ID, so that all partitions return the same order.
+        let key = IndexId::on(0);
+        let ranked = self.usable_indexes().chain([&key]).filter_map(|index| {
+            let first = spans.get(&index.first())?;
+            let (class, values) = rank(index.first(), first)?;
+            let (spans, attributes) =
+                first.followed_by(index.positions().skip(1).map_while(|at| spans.get(&at)));
+            Some(((class, Reverse(attributes), values, index), spans))
+        });
+        match ranked.min_by_key(|(rank, _)| *rank) {
+            Some(((.., index), spans)) if index.first() == 0 => Route::Spans(Source::Rows, spans),
+            Some(((.., index), spans)) => Route::Spans(Source::Index(index.clone()), spans),
+            None => Route::Scan,
+        }
+    }
+
+    /// The indexed attributes that a condition limits to single values.
+    pub(super) fn fixed(&self, condition: &Condition) -> Vec<u16> {
+        let spans = self.key_bounds(condition, 1).unwrap_or_default().spans;
+        spans.into_iter().filter_map(|(place, spans)| spans.points().map(|_| place)).collect()
+    }
+
+    /// Finds spans each of which has its records in the order `sort`, so that a limit ends the walk. Returns `None` if
+    /// there are none, or if they would forgo the narrower `route`.
+    pub(crate) fn sorted_route(
+        &self,
+        condition: &Condition,
+        sort: &Sort,
+        route: &Route,
+    ) -> Option<(Source, Spans)> {
+        let (schema, reverse) = (self.schema?, sort.ends_descending());
+        let is_stored_order = sort
+            .keys
+            .iter()
+            .all(|key| key.is_descending == reverse && key.comparison.is_order_of(self.collation(key.place)));
+        // A row of a bag has several records, in the order of their insertion.
+        if !is_stored_order || self.kind == Kind::Bag {
+            return None;
+        }
+        let places = Vec::from_iter(sort.keys.iter().map(|key| key.place).take_while(|place| *place != 0));
+        let bounds = self.key_bounds(condition, 1)?.spans;
+        let mut rest = bounds.get(places.first().unwrap_or(&0)).cloned().unwrap_or_else(Spans::all);
+        if let Some(key) = sort.after.get(sort.keys.len()) {
+            let mut entry = Vec::new();
+            for (place, value) in places.iter().zip(&sort.after) {
+                self.collation(*place).encode(value.view(), &mut entry);
+            }
+            schema.encode_key(key, &mut entry);
+            rest = rest.intersection(&Spans::beyond(entry, reverse));
+        }
+        let narrowed = match route {
+            Route::Spans(Source::Index(index), _) => Some(index),
+            Route::Scan | Route::Spans(..) if places.is_empty() => {
+                return (self.kind == Kind::OrderedSet).then_some((Source::Rows, rest));
+            }
+            Route::Scan => None,
+            Route::Keys(_) | Route::Spans(..) => return None,
+        };
+        let mut candidates = narrowed.into_iter().chain(self.usable_indexes());
+        candidates.find_map(|index| {
+            let positions = Vec::from_iter(index.positions());
+            let is_as_narrow = narrowed.is_none_or(|narrowed| narrowed.first() == index.first());
+            let fixed = positions.strip_suffix(places.as_slice()).filter(|_| is_as_narrow)?;
+            let parts: Vec<_> =
+                fixed.iter().map(|place| bounds.get(place)).chain([Some(&rest)]).collect::<Option<_>>()?;
+            let (spans, attributes) = parts[0].followed_by(parts[1..].iter().copied());
+            (attributes == parts.len()).then(|| (Source::Index(index.clone()), spans))
+        })
+    }
+
     /// The bounds of a condition, or `None` if it is unsatisfiable.
     fn key_bounds(&self, condition: &Condition, level: usize) -> Option<KeyBounds> {
         if level > MAX_NESTING {
@@ -161,7 +245,7 @@ impl Planner<'_> {
                 } else {
                     self.indexed.iter().any(|index| index.positions().any(|at| at == *place))
                 };
-                KeyBounds::of(*place, test, self.kind.keying(), ordered)
+                KeyBounds::of(*place, test, self, ordered)
             }
             Condition::And(conditions) => {
                 conditions.iter().try_fold(KeyBounds::default(), |key_bounds, condition| {

@@ -1,16 +1,16 @@
 //! Spans: the ranges of sort positions that the values passing a test can occupy.
 //!
-//! Positions are keys encoded with [`Keying::Numeric`]. No encoding is a prefix of another, so the same span
+//! Positions are the sort bytes of a [`Collation`]. No encoding is a prefix of another, so the same span
 //! works for `ordered_set` keys and for index entries, where the primary key follows the attribute's bytes.
 
 use std::ops::Bound;
 
-use mnemon_term::{Keying, Term, TermRef, key};
+use mnemon_term::{Collation, Keying, Term, TermRef, key};
 use smallvec::{SmallVec, smallvec};
 
-use crate::query::Test;
 use crate::query::key_bounds::encode;
-use crate::query::variants::{replace_twins, twins};
+use crate::query::variants::{replace_twins, twins, variants};
+use crate::query::{Comparison, Test};
 
 /// Maximum number of spans to walk. Above it, spans with the same first byte are merged, leaving about one
 /// per type.
@@ -52,7 +52,57 @@ impl Span {
 pub(crate) struct Spans(SmallVec<[Span; 2]>);
 
 impl Spans {
-    /// The spans of the values that pass a test.
+    /// All positions.
+    pub(crate) fn all() -> Self {
+        Self(smallvec![Span { from: Vec::new(), to: None }])
+    }
+
+    /// The spans in the order `stored` that contain the values which pass a test under the comparison `wanted`.
+    pub(crate) fn collated(test: &Test, wanted: &Comparison, stored: &Collation) -> Self {
+        if wanted.decoded_for(test).is_some() {
+            return Self::all();
+        }
+        let bytes = |term: &Term| stored.sort_bytes(term.view());
+        let one = |from, to| Self::new([Span { from, to }]);
+        if *test == Test::Exists(true) && !stored.is_plain() && !wanted.passes(test, TermRef::NIL) {
+            return one(Collation::AFTER_NONE.to_vec(), None);
+        }
+        if stored.is_plain_except_for_nil() && wanted.collation.is_plain_except_for_nil() {
+            let needs_nil = !(stored.is_plain() && wanted.is_plain())
+                && wanted.passes(&wanted.prepare(test), TermRef::NIL);
+            // `nil` has another position in the standard order.
+            let is_above_none =
+                !wanted.is_plain() && matches!(test, Test::Gt(term) | Test::Ge(term) if term.is_nil());
+            let spans = if is_above_none { Self::all() } else { Self::of(test) };
+            return if needs_nil { spans.union(Self::at([bytes(&Term::nil())])) } else { spans };
+        }
+        if let Some(points) = equal_sort_bytes(test, wanted, stored) {
+            return Self::at(points);
+        }
+        match test {
+            _ if wanted.collation != *stored => Self::all(),
+            Test::Lt(term) => one(Collation::AFTER_NONE.to_vec(), Some(bytes(term))),
+            Test::Le(term) => one(Collation::AFTER_NONE.to_vec(), key::successor_of_prefix(&bytes(term))),
+            Test::Gt(term) => one(key::successor_of_prefix(&bytes(term)).unwrap_or_default(), None),
+            Test::Ge(term) => one(bytes(term), None),
+            _ => Self::all(),
+        }
+    }
+
+    /// The spans of single values.
+    fn at(points: impl IntoIterator<Item = Vec<u8>>) -> Self {
+        Self::new(points.into_iter().map(Span::with_prefix))
+    }
+
+    /// The positions after an entry, or before it if `reverse` is set.
+    pub(crate) fn beyond(entry: Vec<u8>, reverse: bool) -> Self {
+        Self::new([match reverse {
+            true => Span { from: Vec::new(), to: Some(entry) },
+            false => Span { from: key::successor_of_prefix(&entry).unwrap_or_default(), to: None },
+        }])
+    }
+
+    /// The spans, in the standard order, of the values that pass a test.
     pub(crate) fn of(test: &Test) -> Self {
         let bytes = |term: &Term| encode(term.view(), Keying::Numeric);
         let one = |from, to| Self::new([Span { from, to }]);
@@ -70,7 +120,7 @@ impl Spans {
                 Self::new([Span::with_prefix(bytes)])
             }
             Test::Exists(false) => Self::equal_to(&Term::nil()),
-            Test::Ne(_) | Test::Exists(true) => one(Vec::new(), None),
+            Test::Ne(_) | Test::Exists(true) => Self::all(),
         }
     }
 
@@ -160,7 +210,10 @@ impl Spans {
     /// Whether there is a lower bound and an upper bound.
     pub(crate) fn bounded(&self) -> (bool, bool) {
         let (first, last) = (self.0.first(), self.0.last());
-        (first.is_none_or(|span| !span.from.is_empty()), last.is_none_or(|span| span.to.is_some()))
+        (
+            first.is_none_or(|span| *span.from > *Collation::AFTER_NONE || span.is_point()),
+            last.is_none_or(|span| span.to.is_some()),
+        )
     }
 
     /// The number of spans if each covers a single value, otherwise `None`.
@@ -181,6 +234,20 @@ impl Spans {
             (from, to.map_or(Bound::Unbounded, Bound::Excluded))
         })
     }
+}
+
+/// The sort bytes in the order `stored` of all values that pass an equality test, if they can be listed.
+pub(super) fn equal_sort_bytes(test: &Test, wanted: &Comparison, stored: &Collation) -> Option<Vec<Vec<u8>>> {
+    let bytes = |terms: &[Term]| terms.iter().map(|term| stored.sort_bytes(term.view())).collect();
+    if *test == Test::Exists(false) {
+        return Some(bytes(&[Term::nil()]));
+    }
+    if wanted.collation == *stored && !stored.is_plain_except_for_nil() && wanted.decoded_for(test).is_none()
+    {
+        return test.equal_values().map(bytes);
+    }
+    let lists = wanted.synonyms(test)?.into_iter().map(|term| variants(&term, Keying::Exact));
+    Some(bytes(&lists.collect::<Option<Vec<_>>>()?.concat()))
 }
 
 /// Merges adjacent spans for which `belong` holds. The spans must be sorted by their start.

@@ -1,7 +1,7 @@
 //! The requests that a table handle sends to a replica, and their replies.
 
 use mnemon_store::{Awaited, Fence, StoreError, When};
-use mnemon_term::{Record, Term};
+use mnemon_term::{Collation, Record, Term};
 use serde::{Deserialize, Serialize};
 
 use super::RemoteError;
@@ -162,6 +162,7 @@ pub(crate) enum Alteration {
         old: String,
         new: String,
     },
+    Collations(Vec<(String, Collation)>),
 }
 
 impl Request {

@@ -12,6 +12,7 @@ use crate::error::TableError;
 use crate::operations::READ_DEADLINE_MS;
 use crate::reading;
 use crate::schema::partition_of;
+use crate::selection;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 use crate::view::{CurrentView, SnapshotView, View};
@@ -178,10 +179,10 @@ impl Read {
             Self::Lookup(key) => reading::lookup(view, table, key)?,
             Self::Range(range) => reading::range(view, table, range)?,
             Self::Index { attribute, value } => {
-                reading::index_read(view, table, table.index_on(attribute)?, value)?
+                reading::index_read(view, table, &table.index_on(attribute)?, value)?
             }
             Self::Match(pattern) => reading::match_object(view, table, pattern)?,
-            Self::Select(query) => reading::select(view, table, query)?,
+            Self::Select(query) => selection::select(view, table, query)?,
             Self::Step(step, key) => {
                 return Ok(Reply::Keys(
                     reading::step(view, table, *step, key.first())?.into_iter().collect(),

@@ -48,6 +48,7 @@ impl SchemaBuilder {
             migrations: Vec::new(),
             annotation: None,
             reshaped_by: None,
+            collations: Vec::new(),
             record_type: RecordTypeCell::default(),
         };
         Self {
@@ -60,7 +61,7 @@ impl SchemaBuilder {
     }
 
     pub(crate) fn from_definition(definition: &Definition) -> Self {
-        let indexes = definition.indexes.iter().map(|id| IndexSpec::of(definition, *id)).collect();
+        let indexes = definition.indexes.iter().map(|id| IndexSpec::of(definition, id)).collect();
         let version = definition.version.saturating_add(1);
         let definition = Definition { version, ..definition.clone() };
         Self { definition, indexes, has_storage: true, default_placement: None, is_existing_table: true }
@@ -85,9 +86,14 @@ impl SchemaBuilder {
         self
     }
 
-    /// Replaces all attributes. Indexes are kept by attribute name.
+    /// Replaces all attributes. Indexes and collations are kept by attribute name, and the key keeps its collation.
     pub fn attributes(mut self, attributes: impl IntoIterator<Item = Attribute>) -> Self {
-        self.definition.attributes = attributes.into_iter().collect();
+        let old = std::mem::replace(&mut self.definition.attributes, attributes.into_iter().collect());
+        let collation = |(place, new): (usize, &Attribute)| {
+            let origin = if place == 0 { Some(0) } else { old.iter().position(|of| of.name() == new.name()) };
+            origin.and_then(|origin| self.definition.collations.get(origin)).cloned().unwrap_or_default()
+        };
+        self.definition.collations = self.definition.attributes.iter().enumerate().map(collation).collect();
         self.definition.fields.clear();
         self.definition.defaults.clear();
         self.definition.record_type = RecordTypeCell::default();

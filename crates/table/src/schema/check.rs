@@ -46,7 +46,9 @@ impl Schema {
             }
             self.check_attribute(attribute, place == 0, term)?;
         }
-        if record.as_bytes().len() > SHORT_RECORD_BYTES && self.has_disc_only_replica() {
+        if (record.as_bytes().len() > SHORT_RECORD_BYTES || self.is_collated())
+            && self.has_disc_only_replica()
+        {
             self.check_lengths(record)?;
         }
         Ok(key)
@@ -62,7 +64,7 @@ impl Schema {
 
     /// Like `check_lengths`, for a stored row.
     pub(crate) fn check_row_lengths(&self, row: &Row) -> Result<(), TableError> {
-        let entries = self.index_ids().iter().flat_map(|index| entry_keys(row, *index));
+        let entries = self.index_ids().iter().flat_map(|index| entry_keys(row, index));
         let longest = entries.map(|entry| entry.len()).chain([row.key().len()]).max();
         match longest.filter(|bytes| *bytes > MAX_KEY_BYTES) {
             Some(bytes) => Err(TableError::key_too_long(self.name(), bytes, MAX_KEY_BYTES)),

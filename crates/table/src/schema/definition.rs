@@ -1,7 +1,7 @@
 //! The fields of a schema and their validation rules.
 
 use mnemon_store::{Durability, IndexId, Kind};
-use mnemon_term::MAX_ARITY;
+use mnemon_term::{Collation, MAX_ARITY};
 use serde::{Deserialize, Serialize};
 
 use crate::schema::record_type::RecordTypeCell;
@@ -60,6 +60,9 @@ pub(crate) struct Definition {
     /// The random ID of the last job that reshaped the table in its own group: see `catalog/migration/reshaping.rs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reshaped_by: Option<u64>,
+    /// The collations of the first attributes. The remaining ones are plain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) collations: Vec<Collation>,
     #[serde(skip)]
     pub(crate) record_type: RecordTypeCell,
 }
@@ -81,6 +84,7 @@ impl TryFrom<Definition> for Schema {
     fn try_from(mut definition: Definition) -> Result<Self, TableError> {
         check_table_name(&definition.name)?;
         check_attributes(&definition)?;
+        super::collations::normalise(&mut definition);
         super::indexes::normalise(&mut definition)?;
         normalise_storages(&mut definition)?;
         check_bounds(&definition)?;
@@ -224,7 +228,7 @@ fn check_partitions(definition: &Definition) -> Result<(), TableError> {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_sim::formats::pin_json;
+    use mnemon_sim::formats::{pin_json, pin_postcard};
 
     use super::*;
     use crate::schema::{AttributeType, SchemaBuilder};
@@ -345,5 +349,6 @@ mod tests {
     #[test]
     fn the_encoding_is_pinned() {
         pin_json::<Definition>("definition");
+        pin_postcard::<Collation>("collation");
     }
 }

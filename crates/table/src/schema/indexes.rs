@@ -32,7 +32,7 @@ impl IndexSpec {
         self.name.split(SEPARATOR)
     }
 
-    pub(super) fn of(definition: &Definition, id: IndexId) -> Self {
+    pub(super) fn of(definition: &Definition, id: &IndexId) -> Self {
         let name = |position| definition.attributes.get(usize::from(position)).map_or("?", Attribute::name);
         Self::new(Vec::from_iter(id.positions().map(name)).join(SEPARATOR), id.is_unique())
     }
@@ -71,7 +71,7 @@ impl IndexSpec {
 /// Validates and sorts the indexes.
 pub(super) fn normalise(definition: &mut Definition) -> Result<(), TableError> {
     definition.indexes.sort_unstable();
-    let specs = Vec::from_iter(definition.indexes.iter().map(|id| IndexSpec::of(definition, *id)));
+    let specs = Vec::from_iter(definition.indexes.iter().map(|id| IndexSpec::of(definition, id)));
     for (at, spec) in specs.iter().enumerate() {
         spec.resolve(definition)?;
         if specs[..at].iter().any(|earlier| earlier.name == spec.name) {
@@ -104,7 +104,7 @@ impl Schema {
 
     /// All indexes, including composite ones. Allocates.
     pub fn index_specs(&self) -> Vec<IndexSpec> {
-        self.0.indexes.iter().map(|id| IndexSpec::of(&self.0, *id)).collect()
+        self.0.indexes.iter().map(|id| IndexSpec::of(&self.0, id)).collect()
     }
 
     /// Whether the table has this index, or a unique one on the same attributes.
@@ -117,26 +117,26 @@ impl Schema {
         &self.0.indexes
     }
 
-    pub(crate) fn unique_indexes(&self) -> impl Iterator<Item = IndexId> {
-        self.0.indexes.iter().copied().filter(|index| index.is_unique())
+    pub(crate) fn unique_indexes(&self) -> impl Iterator<Item = &IndexId> {
+        self.0.indexes.iter().filter(|index| index.is_unique())
     }
 
     pub(crate) fn has_unique_index(&self) -> bool {
         self.unique_indexes().next().is_some()
     }
 
-    pub(crate) fn index_named(&self, name: &str) -> Option<IndexId> {
+    pub(crate) fn index_named(&self, name: &str) -> Option<&IndexId> {
         let positions = || name.split(SEPARATOR).map(|attribute| self.place_of(attribute));
-        self.0.indexes.iter().copied().find(|id| id.positions().map(Some).eq(positions()))
+        self.0.indexes.iter().find(|id| id.positions().map(Some).eq(positions()))
     }
 
     /// Whether an index of the store would enforce a constraint that this schema lacks. A crash while adding or
     /// dropping an index of a local table can leave one.
-    pub(crate) fn is_stray_constraint(&self, id: IndexId) -> bool {
-        id.is_unique() && !self.0.indexes.contains(&id)
+    pub(crate) fn is_stray_constraint(&self, id: &IndexId) -> bool {
+        id.is_unique() && !self.0.indexes.contains(id)
     }
 
-    pub(crate) fn duplicate_error(&self, id: IndexId) -> TableError {
+    pub(crate) fn duplicate_error(&self, id: &IndexId) -> TableError {
         let table = table_of_partition(self.name()).unwrap_or(self.name()).to_owned();
         TableError::Duplicate { table, index: IndexSpec::of(&self.0, id).name }
     }

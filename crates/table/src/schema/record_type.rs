@@ -7,15 +7,13 @@
 
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, OnceLock};
 
-use mnemon_term::{Record, RecordRef, Term, TermRef, from_named_record, from_record, to_record};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use smallvec::SmallVec;
+use mnemon_term::{Record, RecordRef, Term, TermRef};
 
 use crate::TableError;
-use crate::schema::{Schema, keep_unknown_fields};
+use crate::schema::Schema;
 
 /// The Rust type of a table's records.
 pub struct RecordType {
@@ -23,88 +21,12 @@ pub struct RecordType {
     pub name: &'static str,
     /// The field types, in attribute order.
     pub fields: Vec<FieldType>,
-    /// The positions of the type's fields in a record, or `None` if they are in declaration order.
-    pub order: Option<Arc<FieldOrder>>,
-    /// Normalizes a record by decoding it as the Rust type and encoding it again. Points to [`recode`] for
-    /// that type.
-    pub recode: fn(RecordRef<'_>, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
+    /// Normalizes a record by decoding it as the Rust type and encoding it again.
+    pub recode: Box<Recode>,
 }
 
-/// Maps a type's fields to a table that has additional attributes, or has them in a different order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FieldOrder {
-    /// The Rust field name of each attribute, in attribute order.
-    pub names: Vec<String>,
-    /// The source of each attribute's value.
-    pub places: Vec<FieldSource>,
-}
-
-/// The source of an attribute's value when a Rust value is encoded.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FieldSource {
-    /// The field with this index within the type.
-    Field(usize),
-    /// The type has no field for the attribute, which has this default.
-    Unknown(Term),
-}
-
-impl FieldOrder {
-    /// The positions of the attributes for which the type has no field.
-    pub fn unknown(&self) -> impl Iterator<Item = usize> {
-        (0..self.places.len()).filter(|place| matches!(self.places[*place], FieldSource::Unknown(_)))
-    }
-
-    /// The position of the first unknown attribute, if all later ones are unknown too.
-    #[must_use]
-    pub fn unknown_tail(&self) -> Option<u8> {
-        let first = self.unknown().next()?;
-        u8::try_from(first).ok().filter(|_| first + self.unknown().count() == self.places.len())
-    }
-}
-
-/// Decodes a record as a `T`.
-///
-/// # Errors
-/// The errors of [`from_record`] and [`from_named_record`].
-#[inline]
-pub fn read_as<T: DeserializeOwned>(
-    record: RecordRef<'_>,
-    order: Option<&FieldOrder>,
-) -> Result<T, mnemon_term::Error> {
-    match order {
-        None => from_record(record),
-        Some(order) => from_named_record(record, &order.names),
-    }
-}
-
-/// Encodes a value as a record.
-///
-/// # Errors
-/// The errors of [`to_record`].
-#[inline]
-pub fn write_as<T: Serialize>(value: &T, order: Option<&FieldOrder>) -> Result<Record, mnemon_term::Error> {
-    let record = to_record(value)?;
-    let Some(order) = order else { return Ok(record) };
-    let fields: SmallVec<[TermRef<'_>; 8]> = record.as_ref().iter().collect();
-    let (index, arity) = (order.places.len(), fields.len());
-    let in_order = order.places.iter().map(|source| match source {
-        FieldSource::Field(place) => fields.get(*place).copied(),
-        FieldSource::Unknown(default) => Some(default.view()),
-    });
-    let in_order = in_order.collect::<Option<SmallVec<[_; 8]>>>();
-    Record::new(in_order.ok_or(mnemon_term::Error::Arity { expected: index, found: arity })?)
-}
-
-/// Normalizes a record by decoding it as a `T` and encoding it again. Fields that `T` does not know are kept.
-///
-/// # Errors
-/// If the record is not a valid `T`.
-pub fn recode<T: Serialize + DeserializeOwned>(
-    record: RecordRef<'_>,
-    order: Option<&FieldOrder>,
-) -> Result<Record, mnemon_term::Error> {
-    keep_unknown_fields::<T>(record, write_as(&read_as::<T>(record, order)?, order)?, order)
-}
+type Recode =
+    dyn Fn(RecordRef<'_>) -> Result<Record, mnemon_term::Error> + Send + Sync + RefUnwindSafe + UnwindSafe;
 
 /// The type of a field, to the extent that it affects encoding and counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -177,12 +99,10 @@ impl Schema {
     pub fn admit(&self, record: Record) -> Result<Record, TableError> {
         self.check(record.as_ref())?;
         let Some(record_type) = self.record_type() else { return Ok(record) };
-        let recoded =
-            (record_type.recode)(record.as_ref(), record_type.order.as_deref()).map_err(|error| {
-                let cause =
-                    format!("the record is not a valid `{}`: {}", record_type.name, self.explain(&error));
-                TableError::BadRecord { table: self.name().to_owned(), cause }
-            })?;
+        let recoded = (record_type.recode)(record.as_ref()).map_err(|error| {
+            let cause = format!("the record is not a valid `{}`: {}", record_type.name, self.explain(&error));
+            TableError::BadRecord { table: self.name().to_owned(), cause }
+        })?;
         if recoded != record {
             self.check(recoded.as_ref())?;
         }

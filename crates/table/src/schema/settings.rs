@@ -1,15 +1,17 @@
 //! The part of a schema that can change without rewriting or moving records.
 
 use mnemon_store::IndexId;
+use mnemon_term::Collation;
 
 use super::definition::Definition;
 use super::{AccessMode, Schema};
 use crate::TableError;
 
-/// A table's indexes, access mode, time to live, bounds, load order and annotation.
+/// A table's indexes, collations, access mode, time to live, bounds, load order and annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     indexes: Vec<IndexId>,
+    collations: Vec<Collation>,
     access: AccessMode,
     ttl_ms: Option<u64>,
     max_entries: Option<u64>,
@@ -22,7 +24,16 @@ impl Schema {
     pub(crate) fn settings(&self) -> Settings {
         let Definition { access, ttl_ms, max_entries, max_bytes, load_order, .. } = self.0;
         let (indexes, annotation) = (self.index_ids().to_vec(), self.0.annotation.clone());
-        Settings { indexes, access, ttl_ms, max_entries, max_bytes, load_order, annotation }
+        Settings {
+            indexes,
+            collations: self.0.collations.clone(),
+            access,
+            ttl_ms,
+            max_entries,
+            max_bytes,
+            load_order,
+            annotation,
+        }
     }
 
     /// The settings of each of this table's partitions, which share the bounds.
@@ -34,9 +45,11 @@ impl Schema {
 
     /// Returns this schema with other settings, under the given version.
     pub(crate) fn with_settings(&self, settings: Settings, version: u64) -> Result<Self, TableError> {
-        let Settings { indexes, access, ttl_ms, max_entries, max_bytes, load_order, annotation } = settings;
+        let Settings { indexes, collations, access, ttl_ms, max_entries, max_bytes, load_order, annotation } =
+            settings;
         Self::try_from(Definition {
             indexes,
+            collations,
             access,
             ttl_ms,
             max_entries,
@@ -46,6 +59,7 @@ impl Schema {
             version,
             ..self.0.clone()
         })
+        .map(|schema| schema.with_keys_of(self))
     }
 
     /// Returns the position of an attribute that a request names.

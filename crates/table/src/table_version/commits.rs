@@ -199,7 +199,7 @@ impl TableVersion {
             // The rows are being rewritten, have just moved, or are about to move.
             StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
             StoreError::Loading(_) | StoreError::Damaged { .. } => self.unavailable_error(),
-            StoreError::Duplicate { index, .. } => self.schema().duplicate_error(index),
+            StoreError::Duplicate { index, .. } => self.schema().duplicate_error(&index),
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
             StoreError::Eventual(_) => TableError::eventual(&self.name()),
             StoreError::Unmergeable(_) => {

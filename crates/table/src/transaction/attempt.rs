@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 use crate::error::TableError;
 use crate::table_version::TableVersion;
 use crate::transaction::consistent::AttemptView;
+use crate::transaction::nested::Scopes;
 use crate::transaction::remote::RemoteAttempt;
 use crate::transaction::retry_queues::ContestedRow;
 use crate::transaction::serve::Mark;
@@ -71,6 +72,8 @@ pub(crate) struct Attempt {
     bag_ops: Vec<TableOp<'static>>,
     pub(super) scans: Vec<ScanRead>,
     pub(super) scanned: usize,
+    /// Whether the rows of the current scan are left out of `scanned`.
+    pub(super) is_unlimited: bool,
     /// The earliest expiry among the rows read.
     pub(super) first_expiry: Option<u64>,
     pub(super) schemas: SmallVec<[ReadSchema; 2]>,
@@ -83,6 +86,7 @@ pub(crate) struct Attempt {
     pub(crate) conflicted_on: ConflictedOn,
     /// The nested transactions that are running, outermost first.
     pub(super) savepoints: Vec<Savepoint>,
+    pub(super) scopes: Scopes,
     /// The tables to which transactions were prepared to write when the snapshot was opened.
     unsettled: Vec<TableId>,
     /// Whether this is one group's part of an attempt, which another [`Attempt`] coordinates.
@@ -290,7 +294,7 @@ impl Attempt {
         }
         for ScanRead { table, index, from, to, seen } in &self.scans {
             let (from, to, seen) = (from.clone(), to.clone(), seen.clone());
-            checks.push(Check::Scan { table: *table, index: *index, from, to, seen });
+            checks.push(Check::Scan { table: *table, index: index.clone(), from, to, seen });
         }
         checks
     }

@@ -113,7 +113,7 @@ impl AttemptView<'_> {
         if self.store.pending.covers(read.table, None) {
             return Ok(None);
         }
-        let source = read.index.map_or(Source::Rows, Source::Index);
+        let source = read.index.clone().map_or(Source::Rows, Source::Index);
         let bound = |bound: &Bound<Box<[u8]>>| bound.as_ref().map(|bytes| bytes.to_vec());
         let span = Span { source, from: bound(&read.from), to: bound(&read.to), reverse: false };
         let mut now: Vec<Seen> = Vec::with_capacity(read.seen.len());
@@ -160,9 +160,9 @@ impl AttemptView<'_> {
         span: &Span,
         visit: &mut dyn FnMut(&Self, &Row) -> Walk,
     ) -> Result<(), TableError> {
-        let index = match span.source {
+        let index = match &span.source {
             Source::Rows => None,
-            Source::Index(index) => Some(index),
+            Source::Index(index) => Some(index.clone()),
         };
         let own = |bound: &Bound<Vec<u8>>| bound.as_ref().map(|bytes| Box::from(&**bytes));
         let (from, to) = (own(&span.from), own(&span.to));
@@ -196,7 +196,7 @@ impl AttemptView<'_> {
             }
             scan = ahead;
             pages += 1;
-            self.attempt.scanned += page.rows.len();
+            self.attempt.scanned += if self.attempt.is_unlimited { 0 } else { page.rows.len() };
             if self.attempt.scanned > SCANNED_MAX {
                 return Err(TableError::TooLarge(SCANNED_MAX));
             }
@@ -263,6 +263,10 @@ impl AttemptView<'_> {
 }
 
 impl View for AttemptView<'_> {
+    fn set_unlimited(&mut self, is_unlimited: bool) {
+        self.attempt.is_unlimited = is_unlimited;
+    }
+
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
         if let Some(snapshot) = &self.attempt.snapshot {
             let row = self.store.get_at(table.copy(), key, snapshot);

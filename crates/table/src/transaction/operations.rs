@@ -11,6 +11,7 @@ use crate::prepared::Prepared;
 use crate::query::{Pattern, Query};
 use crate::reading::{self, KeyRange, Step};
 use crate::remote::{Read, Reply, Write};
+use crate::selection;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -124,9 +125,8 @@ impl Transaction {
         {
             return reply.flag().map(drop);
         }
-        let key = table.key(key);
         let (mut attempt, current) = self.enter_for_write(table, u64::MAX)?;
-        attempt.delete(&current, &key);
+        attempt.delete(&current, &current.key(key));
         Ok(())
     }
 
@@ -262,7 +262,9 @@ impl Transaction {
         {
             return reply.objects();
         }
-        self.reading(table, |view, table| reading::index_read(view, table, table.index_on(attribute)?, value))
+        self.reading(table, |view, table| {
+            reading::index_read(view, table, &table.index_on(attribute)?, value)
+        })
     }
 
     /// The records that match a pattern.
@@ -285,12 +287,13 @@ impl Transaction {
     /// Same as `read`.
     pub async fn select(&self, table: &Table, query: &Query) -> Result<Vec<Object>, TableError> {
         if !self.is_local_to_group(table)
-            && let Some(reply) =
-                self.run_elsewhere(table, &|| Ok(Action::Read(Read::Select(query.clone())).into())).await?
+            && let Some(reply) = self
+                .run_elsewhere(table, &|| Ok(Action::Read(selection::request(table, query)?).into()))
+                .await?
         {
-            return reply.objects();
+            return selection::complete(table, query, reply.objects()?);
         }
-        self.reading(table, |view, table| reading::select(view, table, query))
+        self.reading(table, |view, table| selection::select(view, table, query))
     }
 
     /// Runs a read that is given as data.

@@ -116,6 +116,9 @@ impl Transaction {
         let marks = {
             let mut attempt = self.0.attempt.lock();
             attempt.check_running()?;
+            if is_write {
+                attempt.scopes.record_change();
+            }
             let remote = attempt.remote.as_mut().ok_or(TableError::NoTransaction)?;
             remote.locks.extend(parts.iter().map(|(to, _)| RowLock::new(to.clone(), key.as_deref())));
             remote.touched.push((version.id(), key.map(Into::into)));

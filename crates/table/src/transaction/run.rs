@@ -144,6 +144,12 @@ impl Catalog {
         let mut attempt = handle.0.attempt.lock();
         let has_conflicted = std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Conflicted;
         let open = |submitted| AttemptEnd::Open(Box::new(submitted));
+        if attempt.scopes.has_bad_rollback && has_succeeded && !has_conflicted {
+            if let Some(remote) = &mut attempt.remote {
+                drop(remote.end(false, None));
+            }
+            return open(Submitted::Refused(TableError::OverlappingSavepoint));
+        }
         if let Some(remote) = &mut attempt.remote
             && let Some(commit) = remote.end(has_succeeded && !has_conflicted, retry.contention.take_locks())
         {
@@ -195,6 +201,7 @@ impl Catalog {
                 return Ok(false);
             }
             Submitted::Committed(result) => result,
+            Submitted::Refused(cause) => return Err(cause),
             Submitted::WriteLocked => {
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
                 return Ok(false);
@@ -234,6 +241,8 @@ enum Submitted {
     WriteLocked,
     /// The attempt writes rows on which other transactions block writers.
     Closed(BTreeSet<ContestedRow>),
+    /// The attempt must not commit, and a retry would not help.
+    Refused(TableError),
 }
 
 struct EndOnDrop {

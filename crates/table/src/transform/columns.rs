@@ -78,6 +78,7 @@ impl Catalog {
         reshape: Reshape,
     ) -> Boxed<'_, u64> {
         Box::pin(async move {
+            let schema = schema.with_keys_of(&source);
             if source.is_eventual() && self.is_replicated_user_table(source.name()) {
                 super::check_fixed_settings(&source, &schema)?;
                 let defaults = reshape

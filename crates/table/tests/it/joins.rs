@@ -15,7 +15,7 @@ const NAMES: [&str; 4] = ["key", "indexed", "plain", "serial"];
 const SERIAL: usize = 3;
 
 fn at(input: usize, place: usize) -> AttributeRef {
-    AttributeRef { input, name: NAMES[place].to_owned() }
+    AttributeRef { input, name: NAMES[place].to_owned(), typing: None }
 }
 
 fn serial(input: usize) -> Expression {
@@ -64,7 +64,7 @@ async fn random_join(catalog: &Catalog, random: &mut Random) -> Join {
         let mut input = Input::new(create(catalog, &format!("t{number}"), kind, records).await);
         let equalities = if number == 0 { 0 } else { 1 + usize::from(random.chance(20)) };
         for _ in 0..equalities {
-            input.on.push((NAMES[random.index(3)].to_owned(), at(random.index(number), random.index(3))));
+            input.on.push((at(number, random.index(3)), at(random.index(number), random.index(3))));
         }
         if random.chance(30) {
             let condition = Condition::On(random.below(3) as u16, Test::Ge(value(random, size / 3)));
@@ -87,10 +87,9 @@ async fn nested_loops(join: &Join) -> Vec<Vec<i64>> {
         found.retain(|object| input.filters.iter().all(|filter| filter.matches(object.record())));
         let records = Vec::from_iter(found.iter().map(|object| object.record().to_terms().unwrap()));
         for row in std::mem::take(&mut rows) {
-            let tests = input
-                .on
-                .iter()
-                .map(|(own, other)| (place(own), Test::Eq(row[other.input][place(&other.name)].clone())));
+            let tests = input.on.iter().map(|(own, other)| {
+                (place(&own.name), Test::Eq(row[other.input][place(&other.name)].clone()))
+            });
             let tests = Vec::from_iter(tests);
             for record in &records {
                 if tests.iter().all(|(own, test)| test.passes(record[*own].view())) {

@@ -115,7 +115,11 @@ impl Statement {
             let schema = self.join.inputs[input].table.schema();
             for name in schema.attribute_names() {
                 self.names.push(format!("{alias}.{name}"));
-                self.join.columns.push(Expression::Attribute(AttributeRef { input, name: name.to_owned() }));
+                self.join.columns.push(Expression::Attribute(AttributeRef {
+                    input,
+                    name: name.to_owned(),
+                    typing: None,
+                }));
             }
         }
     }
@@ -140,6 +144,7 @@ impl Statement {
     fn attribute(&self, item: &str) -> Result<AttributeRef, TableError> {
         let candidates = self.aliases.iter().enumerate().filter_map(|(input, alias)| {
             Some(AttributeRef {
+                typing: None,
                 input,
                 name: item.strip_prefix(alias.as_str())?.strip_prefix('.')?.to_owned(),
             })

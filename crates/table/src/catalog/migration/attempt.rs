@@ -125,7 +125,7 @@ impl Catalog {
         let _moving = (!self.is_partition(name)).then(|| self.moving(name));
         let migration = Migration { catalog: self, source: &source, before: &before, progress, attempt };
         let filled = if keeps_rows {
-            migration.fill(target, None).await?.0
+            migration.fill(Copying::new(target, None)).await?.0
         } else {
             let mut empty = Copying::new(target, None);
             migration.fence(&mut empty, FencePurpose::Discard).await.map(|()| empty)?

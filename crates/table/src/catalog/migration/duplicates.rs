@@ -37,9 +37,9 @@ impl Duplicates {
     pub(super) fn record(&mut self, change: &RowChange) {
         for index in self.schema.unique_indexes() {
             let digest = |bytes: &[u8]| self.hashers.each_ref().map(|hasher| hasher.hash_one(bytes));
-            let key = (index, digest(change.key()));
+            let key = (index.clone(), digest(change.key()));
             if let Some((value, expiry)) = self.rows.remove(&key)
-                && let Some(holders) = self.holders.get_mut(&(index, value))
+                && let Some(holders) = self.holders.get_mut(&(index.clone(), value))
                 && let Some(position) = holders.iter().position(|of| *of == expiry)
             {
                 holders.swap_remove(position);
@@ -47,10 +47,12 @@ impl Duplicates {
             if let RowChange::Put(row) = change
                 && let Some(value) = index.occupied_values(row).as_deref().map(digest)
             {
-                let (holders, expiry) =
-                    (self.holders.entry((index, value)).or_default(), row.expires_at().unwrap_or(u64::MAX));
+                let (holders, expiry) = (
+                    self.holders.entry((index.clone(), value)).or_default(),
+                    row.expires_at().unwrap_or(u64::MAX),
+                );
                 holders.push(expiry);
-                self.contested.extend((holders.len() > 1).then_some((index, value)));
+                self.contested.extend((holders.len() > 1).then_some((index.clone(), value)));
                 self.rows.insert(key, (value, expiry));
             }
         }
@@ -63,6 +65,6 @@ impl Duplicates {
         self.contested
             .iter()
             .find(is_shared)
-            .map_or(Ok(()), |(index, _)| Err(self.schema.duplicate_error(*index)))
+            .map_or(Ok(()), |(index, _)| Err(self.schema.duplicate_error(index)))
     }
 }

@@ -8,12 +8,13 @@ use mnemon_control::{AttemptId, Job, JobChange, Verdict};
 use mnemon_store::SchemaJob;
 use serde::{Deserialize, Serialize};
 
-use super::Migration;
 use super::rewriting::with_layout_of;
+use super::{Copying, Migration};
 use crate::boxed::Boxed;
 use crate::catalog::Catalog;
 use crate::catalog::jobs::JobGoal;
 use crate::error::TableError;
+use crate::rekeying::Rekeying;
 use crate::remote::Request;
 use crate::row_transfer::random_number;
 use crate::schema::Schema;
@@ -90,7 +91,8 @@ impl Catalog {
         let migration = Migration { catalog: self, source: &table, before: &before, progress, attempt };
         // The previous job may have switched the table since its schema was read.
         migration.check_schema().await?;
-        let (filled, records) = migration.fill(target, mapping).await?;
+        let rekeying = Rekeying::between(&before, &after);
+        let (filled, records) = migration.fill(Copying { rekeying, ..Copying::new(target, mapping) }).await?;
         self.report_records(source.name(), records, attempt, progress).await?;
         if !is_staged {
             return migration.switch(filled).await.map(|()| Verdict::Done);

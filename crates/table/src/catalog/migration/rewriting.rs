@@ -92,6 +92,9 @@ impl Catalog {
         {
             self.router.require_level(FormatLevel::REPLICA_STORAGE).await?;
         }
+        if schema.is_collated() {
+            self.router.require_level(FormatLevel::COLLATIONS).await?;
+        }
         if !schema.migrations().is_empty() {
             self.router.require_level(FormatLevel::MIGRATIONS).await?;
         }
@@ -200,8 +203,8 @@ impl<'m> Migration<'m> {
     /// Fills the target and fences the source.
     async fn fill_with(&self, target: Target<'m>, rows: NewRows) -> Result<(Copying<'m>, u64), TableError> {
         let ((mut copying, records), backup) = match rows {
-            NewRows::Mapped(mapping) => return self.fill(target, Some(mapping)).await,
-            NewRows::Merged(backup) => (self.fill(target, None).await?, backup),
+            NewRows::Mapped(mapping) => return self.fill(Copying::new(target, Some(mapping))).await,
+            NewRows::Merged(backup) => (self.fill(Copying::new(target, None)).await?, backup),
             NewRows::Restored(backup) => ((Copying::new(target, None), 0), backup),
         };
         backup.load(self.source, &mut copying, self.progress).await?;

@@ -138,7 +138,7 @@ impl StagedRows {
         commit.checks = vec![Check::Schema { table: self.rows.id, version: self.schema.version() }];
         let outcomes = match self.group.commit(&commit).await {
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => return Err(aborted()),
-            Err(StoreError::Duplicate { index, .. }) => return Err(self.schema.duplicate_error(index)),
+            Err(StoreError::Duplicate { index, .. }) => return Err(self.schema.duplicate_error(&index)),
             applied => applied?.outcomes,
         };
         let refusal = outcomes.into_iter().find_map(Result::err);

@@ -32,7 +32,7 @@ impl<'c> RowChange<'c> {
     }
 
     /// The values that the row may have in an index after the commit.
-    pub(super) fn possible_values(&self, index: IndexId) -> BTreeSet<Vec<u8>> {
+    pub(super) fn possible_values(&self, index: &IndexId) -> BTreeSet<Vec<u8>> {
         let (mut values, mut next_ms) = (BTreeSet::new(), Some(0));
         while let Some(time_ms) = next_ms {
             let (row, until_ms) = self.result_at(time_ms);
@@ -94,7 +94,7 @@ mod tests {
             change.push(op);
         }
         let expected = values.iter().map(|value| index.occupied_values(&row(*value, None)).unwrap());
-        assert_eq!(change.possible_values(index), BTreeSet::from_iter(expected));
+        assert_eq!(change.possible_values(&index), BTreeSet::from_iter(expected));
     }
 
     #[test]

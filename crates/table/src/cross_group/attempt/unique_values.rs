@@ -41,7 +41,7 @@ impl Coordinator {
                 commit.ops.clear();
                 commit.checks.retain(|check| !matches!(check, Check::Unused { .. }));
                 self.commit(std::mem::take(commit)).await.map_err(before_decision)?;
-                return Err(handle.schema().duplicate_error(index));
+                return Err(handle.schema().duplicate_error(&index));
             }
         }
         Ok(self)
@@ -64,7 +64,7 @@ impl CrossGroupAttempt {
             }
             for index in Vec::from_iter(handle.schema().unique_indexes()) {
                 let Some(taken) = new_values(index, &changes) else {
-                    repeated = Some(index);
+                    repeated = Some(index.clone());
                     break;
                 };
                 if !taken.is_empty() {
@@ -76,7 +76,7 @@ impl CrossGroupAttempt {
                     let old = own.filter_map(|change| index.occupied_values(change.before.as_ref()?));
                     let values = Vec::from_iter(old.chain(taken.iter().cloned()));
                     self.value_locks.extend(values.iter().map(|value| RowLock::value(to.clone(), value)));
-                    checks.push(Check::Unused { table: piece.table, index, values });
+                    checks.push(Check::Unused { table: piece.table, index: index.clone(), values });
                 }
             }
             checks.extend(self.pieces.values().flat_map(Piece::checks));
@@ -129,7 +129,7 @@ impl CrossGroupAttempt {
 
 /// The values that rows take in an index, or `None` if two rows may end up with the same. A row that may expire before
 /// the commit is applied takes its value again.
-fn new_values(index: IndexId, changes: &BTreeMap<&[u8], RowChange<'_>>) -> Option<Vec<Vec<u8>>> {
+fn new_values(index: &IndexId, changes: &BTreeMap<&[u8], RowChange<'_>>) -> Option<Vec<Vec<u8>>> {
     let (mut all, mut taken) = (BTreeSet::new(), Vec::new());
     for change in changes.values() {
         let lasting = change.before.as_ref().filter(|row| row.expires_at().is_none());

@@ -129,7 +129,7 @@ fn an_unsatisfiable_condition_gets_an_empty_plan() {
 /// Whether a record is covered by both the plan and its route, also with composite indexes.
 fn holds(condition: &Condition, kind: Kind, indexed: &[u16], record: RecordRef<'_>) -> bool {
     let key = encode(record.key().unwrap(), kind.keying());
-    let on_route = |indexes: &[IndexId]| match Route::choose(condition, kind, indexes) {
+    let on_route = |indexes: &[IndexId]| match Planner::plain(kind, indexes).route(condition) {
         Route::Keys(keys) => keys.contains(&key),
         Route::Spans(Source::Rows, spans) => spans.contains(&key),
         Route::Spans(Source::Index(index), spans) => {

@@ -1,0 +1,95 @@
+//! Changes the collations of a table, and rebuilds the key or the indexes that are sorted by them.
+
+use std::sync::Arc;
+
+use mnemon_control::FormatLevel;
+use mnemon_term::Collation;
+
+use super::Catalog;
+use crate::boxed::Boxed;
+use crate::error::TableError;
+use crate::remote::Alteration;
+use crate::schema::{Placement, Schema};
+
+/// New collations, each with the name of its attribute.
+type Collations = [(String, Collation)];
+
+impl Catalog {
+    /// Whether a table with this placement may get collations. Even a local one must stay readable for the older version
+    /// to which a cluster can still be rolled back.
+    ///
+    /// # Errors
+    /// `NoQuorum` for a replicated table.
+    pub async fn allows_collations(&self, placement: &Placement) -> Result<bool, TableError> {
+        match self.router.require_level(FormatLevel::COLLATIONS).await {
+            Err(TableError::NeedsUpgrade { .. }) => Ok(false),
+            Err(_) if *placement == Placement::Local => Ok(false),
+            required => required.map(|()| true),
+        }
+    }
+
+    /// Gives attributes new collations. A new collation of the key copies the table, as a transformation does.
+    ///
+    /// # Errors
+    /// The table is unchanged after these: `NeedsUpgrade`; `BadRecord` or `Duplicate` if two keys or unique values would
+    /// be equal; `Unsupported` for the key of an eventual table; `Transforming` if another change interferes.
+    pub fn change_collations<'f>(
+        self: &'f Arc<Self>,
+        name: &'f str,
+        collations: &'f Collations,
+    ) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            self.router.require_level(FormatLevel::COLLATIONS).await?;
+            let (source, _) = self.current_schema(&*self.open_anywhere(name).await?).await?;
+            let schema = collated(&source, collations);
+            if schema == source {
+                return Ok(());
+            }
+            // As in `add_index`, an index that a partition could reject is built on a copy.
+            let may_be_rejected = source.partitions().is_some()
+                && (!schema.unique_indexes().eq(source.unique_indexes())
+                    || source.has_disc_only_replica() && schema.index_ids() != source.index_ids());
+            if schema.collation(0) == source.collation(0) && !may_be_rejected {
+                let here = Box::pin(self.collate_in_place(name, collations));
+                self.alter_anywhere(name, Alteration::Collations(collations.to_vec()), here).await
+            } else if source.is_eventual() {
+                let cause = "the keys of an eventually consistent table cannot be rebuilt; copy its records to a new table";
+                Err(TableError::Unsupported { table: name.to_owned(), cause })
+            } else if self.is_replicated(name) {
+                self.reshape_replicated(source, schema, None).await.map(drop)
+            } else {
+                let copy = tokio::spawn(self.clone().rekey_local_table(source, schema));
+                copy.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+            }
+        })
+    }
+
+    /// Changes collations other than that of the key. Continues if the future is dropped.
+    pub(super) async fn collate_in_place(
+        self: &Arc<Self>,
+        name: &str,
+        collations: &Collations,
+    ) -> Result<(), TableError> {
+        let (catalog, name, collations) = (self.clone(), name.to_owned(), collations.to_vec());
+        let change = tokio::spawn(async move {
+            let change = |schema: &Schema| collated(schema, &collations).with_keys_of(schema).alter().build();
+            catalog.change_settings(&name, &Arc::default(), &change).await
+        });
+        change.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+    }
+
+    async fn rekey_local_table(self: Arc<Self>, source: Schema, schema: Schema) -> Result<(), TableError> {
+        let listed = self.register_change(source.name(), "rebuild".to_owned());
+        let changing = self.changing.lock().await;
+        listed.check_cancelled()?;
+        self.user_table(source.name())?.check_schema_is(&source)?;
+        listed.end(self.move_table(changing, schema, None, &listed).await).map(drop)
+    }
+}
+
+fn collated(schema: &Schema, collations: &Collations) -> Schema {
+    schema.with_collations(|place| {
+        let new = collations.iter().find(|(name, _)| schema.place_of(name) == Some(place));
+        new.map_or(schema.collation(place), |(_, collation)| collation).clone()
+    })
+}

@@ -1,0 +1,202 @@
+//! Runs a query: on the rows of a view, or on the records that other nodes have returned for it.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use mnemon_control::FormatLevel;
+use mnemon_store::StoreError;
+use mnemon_term::{RecordRef, Term};
+
+use crate::error::TableError;
+use crate::object::Object;
+use crate::query::{Position, Query, Sort};
+use crate::reading::{collect, find, spans_in};
+use crate::remote::Read;
+use crate::schema::Schema;
+use crate::table_version::TableVersion;
+use crate::view::View;
+
+pub(crate) fn select(
+    view: &mut impl View,
+    table: &TableVersion,
+    query: &Query,
+) -> Result<Vec<Object>, TableError> {
+    loop {
+        let selection = Selection::new(table, query)?;
+        // A query must not become too large because its index needs a rebuild.
+        view.set_unlimited(selection.query.meets_stale_order(&selection.schema));
+        let found = selection.read(view);
+        view.set_unlimited(false);
+        // Retry if a transformation started or ended during the read, because attributes may have changed position.
+        if table.shape() == selection.shape {
+            return selection.check_attributes().and(found);
+        }
+    }
+}
+
+/// The request that finds at least the records of a query on other nodes. Pass its result to [`complete`].
+pub(crate) fn request(table: &TableVersion, query: &Query) -> Result<Read, TableError> {
+    Ok(Read::Select(if query.is_plain() {
+        query.clone()
+    } else {
+        query.adapted_to(&table.schema())?.portable(table.router.has_level(FormatLevel::COLLATIONS))
+    }))
+}
+
+/// Applies the parts of a query that [`request`] had to leave out, and merges the sorted records of partitions.
+pub(crate) fn complete(
+    table: &TableVersion,
+    query: &Query,
+    mut found: Vec<Object>,
+) -> Result<Vec<Object>, TableError> {
+    if query.is_plain() {
+        return Ok(found);
+    }
+    let selection = Selection::new(table, query)?;
+    found = table.retain_matches(query, found)?;
+    if let Some(sort) = selection.query.sort() {
+        let mut first = FirstRecords::new(&selection, sort);
+        found.into_iter().for_each(|object| first.offer(object));
+        found = first.into_sorted();
+    }
+    found.truncate(query.max_records().unwrap_or(usize::MAX));
+    selection.check_attributes().map(|()| found)
+}
+
+impl TableVersion {
+    /// Keeps those of the table's records that satisfy the condition of a query.
+    ///
+    /// # Errors
+    /// Same as [`select`](Self::select).
+    pub fn retain_matches(&self, query: &Query, mut records: Vec<Object>) -> Result<Vec<Object>, TableError> {
+        let selection = Selection::new(self, query)?;
+        let matches = selection.matcher();
+        records.retain(|object| matches(object.record(), object.version()));
+        selection.check_attributes().map(|()| records)
+    }
+}
+
+/// One run of a query. Each record is tested against the schema that it was written with.
+struct Selection<'s> {
+    table: &'s TableVersion,
+    shape: u32,
+    schema: Arc<Schema>,
+    /// The clock after which records were written with `schema`.
+    since: u64,
+    query: Cow<'s, Query>,
+    /// Set when a record lacks an attribute of the query.
+    lacks_attribute: Cell<bool>,
+}
+
+impl<'s> Selection<'s> {
+    fn new(table: &'s TableVersion, query: &'s Query) -> Result<Self, TableError> {
+        let (shape, schema) = (table.shape(), Arc::clone(&table.schema()));
+        let (query, since) = (query.adapted_to(&schema)?, table.current_schema_since());
+        Ok(Self { table, shape, schema, since, query, lacks_attribute: Cell::new(false) })
+    }
+
+    fn is_transforming(&self) -> bool {
+        self.shape % 2 == 1
+    }
+
+    /// The query for a record whose attributes are at other positions.
+    #[inline]
+    fn rebound_for(&self, version: u64) -> Option<Query> {
+        if !self.is_transforming() && (self.since == 0 || version > self.since) {
+            return None;
+        }
+        match self.query.bound_to(&self.table.schema_of(version)) {
+            Ok(Cow::Owned(query)) => return Some(query),
+            Ok(Cow::Borrowed(_)) => {}
+            Err(_) => self.lacks_attribute.set(true),
+        }
+        None
+    }
+
+    fn check_attributes(&self) -> Result<(), TableError> {
+        if self.lacks_attribute.get() { Err(TableError::Transforming(self.table.name())) } else { Ok(()) }
+    }
+
+    fn matcher(&self) -> impl Fn(RecordRef<'_>, u64) -> bool {
+        let matches = self.query.matcher();
+        move |record, version| {
+            self.rebound_for(version).map_or_else(|| matches(record), |query| query.matches(record))
+        }
+    }
+
+    fn read(&self, view: &mut impl View) -> Result<Vec<Object>, TableError> {
+        // During a transformation, an index may refer to a position in either schema.
+        let indexed = if self.is_transforming() { Vec::new() } else { self.table.copy().indexed() };
+        let (query, matches) = (&self.query, self.matcher());
+        let planner = query.planner(&self.schema).with_indexes(&indexed);
+        let route = planner.route(query.condition());
+        let Some(sort) = query.sort() else {
+            return find(view, self.table, route, (query.max_records(), query.is_reverse()), matches);
+        };
+        let mut first = FirstRecords::new(self, sort);
+        if let Some((source, spans)) = planner.sorted_route(query.condition(), sort, &route) {
+            let read = spans_in(&source, spans, sort.ends_descending()).into_iter().try_for_each(|span| {
+                let found = collect(view, self.table, &[span], query.max_records(), &matches);
+                found.map(|found| found.into_iter().for_each(|object| first.offer(object)))
+            });
+            // The index was dropped or is newer than the snapshot.
+            if !matches!(read, Err(TableError::Store(StoreError::NoIndex { .. }))) {
+                return read.map(|()| first.into_sorted());
+            }
+        }
+        find(view, self.table, route, (None, false), |record, version| {
+            if matches(record, version) {
+                first.offer_with(record, version, || Some(Object::own(record.to_record().ok()?, version)));
+            }
+            false
+        })?;
+        Ok(first.into_sorted())
+    }
+}
+
+/// The first records of a sorted query. It holds no more than the query's limit.
+struct FirstRecords<'s> {
+    selection: &'s Selection<'s>,
+    sort: &'s Sort,
+    after: Option<Position<'s>>,
+    records: BTreeMap<Position<'s>, Object>,
+}
+
+impl<'s> FirstRecords<'s> {
+    fn new(selection: &'s Selection<'s>, sort: &'s Sort) -> Self {
+        let after = (!sort.after.is_empty())
+            .then(|| sort.position(sort.after.iter().map(Term::view), &selection.schema));
+        Self { selection, sort, after, records: BTreeMap::new() }
+    }
+
+    fn offer(&mut self, object: Object) {
+        self.offer_with(object.record(), object.version(), || Some(object.clone()));
+    }
+
+    /// Calls `keep` only if the record is among the first so far.
+    fn offer_with(&mut self, record: RecordRef<'_>, version: u64, keep: impl FnOnce() -> Option<Object>) {
+        let (Selection { schema, query, .. }, rebound) =
+            (self.selection, self.selection.rebound_for(version));
+        let values =
+            rebound.as_ref().and_then(Query::sort).unwrap_or(self.sort).values(record, schema.kind());
+        let (position, limit) =
+            (self.sort.position(values, schema), query.max_records().unwrap_or(usize::MAX));
+        let fits = self.records.len() < limit
+            || self.records.last_key_value().is_some_and(|(last, _)| position < *last);
+        if fits
+            && self.after.as_ref().is_none_or(|after| position > *after)
+            && let Some(object) = keep()
+        {
+            self.records.insert(position, object);
+            if self.records.len() > limit {
+                self.records.pop_last();
+            }
+        }
+    }
+
+    fn into_sorted(self) -> Vec<Object> {
+        self.records.into_values().collect()
+    }
+}
